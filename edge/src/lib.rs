@@ -50,3 +50,6 @@ pub use input::pods::{PodTable, Pods};
 pub use metrics::EdgeMetrics;
 pub use options::Options;
 pub use totals::{GroupTotals, TotalsCursor, TotalsHandle, TotalsPage};
+
+/// The declarations of this crate's metrics.
+pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[EdgeMetrics::SPECS, metrics::SPECS];

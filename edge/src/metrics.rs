@@ -4,73 +4,159 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use tributary_journal::log::Damage;
-use tributary_proto::{Counter, Gauge, Histogram, Metric, ShardId};
+use tributary_proto::{Histogram, Metric, ShardId, metric_specs, metrics};
 use tributary_receivers::ReceiverMetrics;
 
 use crate::input::answer::TraceAnswer;
 
-#[derive(Debug, Default)]
-pub struct EdgeMetrics {
-    /// Requests that arrived completely: accepted, duplicate, rejected, or in progress.
-    pub requests_received: Counter,
-    pub requests_accepted: Counter,
-    /// Requests that repeat an earlier one. They are acknowledged, but not counted again.
-    pub requests_duplicate: Counter,
-    pub spans_accepted: Counter,
-    pub spans_late: Counter,
-    pub spans_future: Counter,
-    pub spans_shortened: Counter,
-    pub spans_clamped: Counter,
-    /// Spans of new groups, while there were as many groups as allowed.
-    pub spans_overflowed_limit: Counter,
-    /// Spans of new groups, while the groups used all memory that they may have.
-    pub spans_overflowed_memory: Counter,
-    pub spans_left_out: Counter,
-    pub invalid_numbers: Counter,
-    pub spans_slow: Counter,
-    pub groups: Gauge,
-    pub groups_bytes: Gauge,
-    pub open_deltas: Gauge,
-    pub open_bytes: Gauge,
-    pub totals_bytes: Gauge,
-    pub groups_retired: Counter,
-    pub exemplars_left_out: Counter,
-    pub dedup_entries: Gauge,
-    pub dedup_bytes: Gauge,
-    pub dedup_evicted: Gauge,
-    /// The following four describe damage that was found at the start.
-    pub fingerprint_records_damaged: Gauge,
-    pub journal_records_damaged: Gauge,
-    pub journal_bytes_damaged: Gauge,
-    pub journal_deltas_dropped: Gauge,
-    /// Items of the signals that no destination takes.
-    pub rejected_data_points: Counter,
-    pub rejected_log_records: Counter,
-    pub rejected_profiles: Counter,
-    pub flushes: Counter,
-    pub batches_acked: Counter,
-    pub batches_rejected: Counter,
-    pub batches_dropped: Counter,
-    pub batches_lost: Counter,
-    pub proposals_retried: Counter,
-    pub journal_records: Counter,
-    pub journal_syncs: Counter,
-    pub journal_failures: Counter,
-    /// Time to append records to the journal and sync them.
-    pub journal_seconds: Histogram,
-    pub journal_bytes: Gauge,
-    /// Memory of the requests that wait for the journal.
-    pub queue_bytes: Gauge,
-    /// Batches and other messages that shards have not acknowledged yet.
-    pub outbox_messages: Gauge,
-    pub outbox_bytes: Gauge,
-    /// Acknowledged messages that are not in the backup yet, and those of them for which the outbox had no room.
-    pub outbox_kept_messages: Gauge,
-    pub outbox_evicted_messages: Counter,
-    pub receivers: Arc<ReceiverMetrics>,
-    pub(crate) unacked_since: UnackedSince,
-    pub unacked_age_seconds: Gauge,
-    pub(crate) ack_seconds: AckSeconds,
+metrics! {
+    #[derive(Debug, Default)]
+    pub struct EdgeMetrics ["edge"] {
+        /// Requests with traces or delta metrics that the edge has read completely, whatever their
+        /// outcome. Requests that are rejected before that count only as refused.
+        /// In the Collector: `rpc_server_duration_count`, `http_server_request_duration_count`,
+        /// whatever the status.
+        Counter "tributary_edge_requests_received_total" => pub requests_received;
+        /// Trace requests that were acknowledged, without retries.
+        /// In the Collector: `rpc_server_duration_count`, `http_server_request_duration_count` with
+        /// a successful status.
+        Counter "tributary_edge_requests_accepted_total" => pub requests_accepted;
+        /// Retries of an acknowledged request. They are acknowledged again, but their spans are not
+        /// counted again.
+        Counter "tributary_edge_requests_duplicate_total" => pub requests_duplicate;
+        /// OTLP data points that were rejected, and log records and profiles that no destination
+        /// takes.
+        /// In the Collector: `otelcol_receiver_refused_metric_points`,
+        /// `otelcol_receiver_refused_log_records`.
+        Counter "tributary_edge_items_rejected_total" by "signal" {
+            pub rejected_data_points = "metrics",
+            pub rejected_log_records = "logs",
+            pub rejected_profiles = "profiles",
+        };
+        /// Spans that were counted and synced to the journal.
+        /// In the Collector: `otelcol_receiver_accepted_spans`.
+        Counter "tributary_edge_spans_accepted_total" => pub spans_accepted;
+        /// Spans in accepted requests that were not counted, because they ended too far in the past
+        /// (`late`) or in the future (`future`).
+        /// In the Collector: the closest is `otelcol_processor_dropped_spans`.
+        Counter "tributary_edge_spans_dropped_total" by "reason" {
+            pub spans_late = "late",
+            pub spans_future = "future",
+        };
+        /// Spans whose service name, span name or dimension was truncated to 1 KiB.
+        Counter "tributary_edge_spans_shortened_total" => pub spans_shortened;
+        /// Spans that were counted with a duration of zero, because they ended before they began.
+        Counter "tributary_edge_spans_clamped_total" => pub spans_clamped;
+        /// Spans that a tenant's [`leave_out` filters](../guides/tenants.md#span-processing)
+        /// dropped.
+        /// In the Collector: `otelcol_processor_filter_spans_filtered`.
+        Counter "tributary_edge_spans_left_out_total" => pub spans_left_out;
+        /// [Sampling thresholds and rates](../guides/sampling.md), and values of
+        /// [sums](../guides/tenants.md#sums), that were ignored because they are malformed or out
+        /// of range.
+        Counter "tributary_edge_invalid_numbers_total" => pub invalid_numbers;
+        /// Spans in an unusual protobuf encoding, which takes several times as long to decode. The
+        /// OpenTelemetry SDKs and the Collector do not produce it.
+        Counter "tributary_edge_spans_slow_total" => pub spans_slow;
+        /// Spans that were counted in an overflow label set, because the edge had reached
+        /// `edge.groups.limit` (`limit`) or `edge.groups.memory` (`memory`).
+        /// In the Collector: the span metrics connector's series with `otel.metric.overflow`.
+        Counter "tributary_edge_spans_overflowed_total" by "reason" {
+            pub spans_overflowed_limit = "limit",
+            pub spans_overflowed_memory = "memory",
+        };
+        /// Requests whose hashes the edge remembers, in order to recognise retries.
+        Gauge "tributary_edge_dedup_requests" => pub dedup_entries;
+        /// Memory used for the hashes of earlier requests. The limit is `edge.dedup.memory`.
+        Gauge "tributary_edge_dedup_bytes" => pub dedup_bytes;
+        /// Hashes of requests that were forgotten before `edge.dedup.window` had passed, because of
+        /// `edge.dedup.memory`.
+        Gauge "tributary_edge_dedup_evicted_early" => pub dedup_evicted;
+        /// Damaged records of the hashes of earlier requests, found at startup. Each covers up to
+        /// 1,024 requests, whose retries would be counted again.
+        Gauge "tributary_edge_fingerprint_records_damaged" => pub fingerprint_records_damaged;
+        /// Label sets in the edge's memory.
+        Gauge "tributary_edge_groups" => pub groups;
+        /// Memory used for the table of label sets.
+        Gauge "tributary_edge_groups_bytes" => pub groups_bytes;
+        /// Label sets that were removed from memory after `edge.groups.idle` without spans.
+        Counter "tributary_edge_groups_retired_total" => pub groups_retired;
+        /// Exemplars that were dropped because 50,000 were already in memory.
+        Counter "tributary_edge_exemplars_left_out_total" => pub exemplars_left_out;
+        /// Deltas in windows that are still open: one for each label set and window.
+        Gauge "tributary_edge_open_deltas" => pub open_deltas;
+        /// Memory used for the windows that are still open.
+        Gauge "tributary_edge_open_bytes" => pub open_bytes;
+        /// Memory used for the totals that port 8889 serves. It is 0 until the first scrape.
+        Gauge "tributary_edge_totals_bytes" => pub totals_bytes;
+        /// Memory used for requests that wait to be written to the journal. Above 64 MiB, requests
+        /// are rejected.
+        /// In the Collector: `otelcol_exporter_queue_size`, with a queue in memory.
+        Gauge "tributary_edge_queue_bytes" => pub queue_bytes;
+        /// Size of the journal. The limit is `edge.journal.limit`.
+        /// In the Collector: `otelcol_exporter_queue_size`, with a persistent queue; the limit is
+        /// `otelcol_exporter_queue_capacity`.
+        Gauge "tributary_edge_journal_bytes" => pub journal_bytes;
+        /// Records that were written to the journal and synced.
+        Counter "tributary_edge_journal_records_total" => pub journal_records;
+        /// Syncs of the journal. One sync covers all waiting records.
+        Counter "tributary_edge_journal_syncs_total" => pub journal_syncs;
+        /// Time to write and sync the waiting records.
+        Histogram "tributary_edge_journal_seconds" => pub journal_seconds;
+        /// Failed writes or syncs of the journal.
+        /// In the Collector: `otelcol_exporter_enqueue_failed_spans`.
+        Counter "tributary_edge_journal_failures_total" => pub journal_failures;
+        /// Journal records that were lost to damage, including those that depend on a damaged
+        /// record. They are reported at every startup until that part of the journal is deleted.
+        Gauge "tributary_edge_journal_records_damaged" => pub journal_records_damaged;
+        /// Damaged bytes of the journal, found at startup.
+        Gauge "tributary_edge_journal_bytes_damaged" => pub journal_bytes_damaged;
+        /// Deltas that were dropped at startup to avoid counting them twice, because the record
+        /// that says whether they were sent is damaged.
+        Gauge "tributary_edge_journal_deltas_dropped" => pub journal_deltas_dropped;
+        /// Times that the edge closed windows and turned them into batches.
+        Counter "tributary_edge_flushes_total" => pub flushes;
+        /// Batches and other messages that wait in the outbox for a shard's acknowledgement.
+        /// In the Collector: `otelcol_exporter_queue_size`.
+        Gauge "tributary_edge_outbox_messages" => pub outbox_messages;
+        /// Size of the messages in the outbox on disk, including the kept ones. The limit is
+        /// `edge.outbox.limit`.
+        Gauge "tributary_edge_outbox_bytes" => pub outbox_bytes;
+        /// Age of the oldest waiting batch, measured from the end of its last window. It is 0 if no
+        /// batch is waiting.
+        Gauge "tributary_edge_unacked_age_seconds" => pub unacked_age_seconds;
+        /// Batches that shards have acknowledged as durable.
+        /// In the Collector: `otelcol_exporter_sent_metric_points`.
+        Counter "tributary_edge_batches_acked_total" => pub batches_acked;
+        /// Batches that a shard rejected permanently, because their checksum did not match, they
+        /// were malformed, or their producer was closed.
+        /// In the Collector: `otelcol_exporter_send_failed_metric_points`.
+        Counter "tributary_edge_batches_rejected_total" => pub batches_rejected;
+        /// Acknowledged messages that the edge keeps until they are in the cluster's
+        /// [backup](../guides/backup.md).
+        Gauge "tributary_edge_outbox_kept_messages" => pub outbox_kept_messages;
+        /// Kept messages that the edge has removed before they were in the backup, because its
+        /// outbox was half full.
+        Counter "tributary_edge_outbox_evicted_messages_total" => pub outbox_evicted_messages;
+        /// Batches that a shard lacked after a restore or after damage, and that the edge no longer
+        /// had.
+        Counter "tributary_edge_batches_lost_total" => pub batches_lost;
+        /// Batches from before the edge's last restart that were dropped, because the shard already
+        /// had them or lacked earlier ones.
+        Counter "tributary_edge_batches_dropped_total" => pub batches_dropped;
+        /// Messages that were sent to a shard again, because it had not acknowledged them.
+        Counter "tributary_edge_proposals_retried_total" => pub proposals_retried;
+    } and {
+        pub receivers: Arc<ReceiverMetrics>,
+        pub(crate) unacked_since: UnackedSince,
+        pub(crate) ack_seconds: AckSeconds,
+    }
+}
+
+metric_specs! {
+    /// Time until a shard acknowledged a message, including retries. Every pause of writes shows
+    /// here.
+    Histogram "tributary_edge_ack_seconds" ["edge"] => ACK_SECONDS;
 }
 
 /// What a request adds to the edge's metrics, once its record is on disk.
@@ -159,195 +245,11 @@ impl EdgeMetrics {
         }
     }
 
+    /// The metrics without the label `edge`, which the node adds.
     pub fn collect(&self) -> Vec<Metric> {
-        let parts = [
-            self.request_metrics(),
-            self.rejection_metrics(),
-            self.span_metrics(),
-            self.group_metrics(),
-            self.receivers.collect(),
-            self.journal_metrics(),
-            self.flush_metrics(),
-        ];
-        parts.concat()
-    }
-
-    fn request_metrics(&self) -> Vec<Metric> {
-        vec![
-            self.requests_received.metric(
-                "tributary_edge_requests_received_total",
-                "Trace requests that arrived completely: accepted, duplicate, rejected, or in progress.",
-            ),
-            self.requests_accepted
-                .metric("tributary_edge_requests_accepted_total", "Trace requests acknowledged, once each."),
-            self.requests_duplicate.metric(
-                "tributary_edge_requests_duplicate_total",
-                "Trace requests that repeat an acknowledged one. They are acknowledged, but not counted again.",
-            ),
-            self.dedup_entries
-                .metric("tributary_edge_dedup_requests", "Requests whose fingerprints are kept, to recognize repeats."),
-            self.dedup_bytes
-                .metric("tributary_edge_dedup_bytes", "Memory of the fingerprints of earlier requests."),
-            self.dedup_evicted.metric(
-                "tributary_edge_dedup_evicted_early",
-                "Fingerprints removed before the dedup window was over, because of the memory limit.",
-            ),
-            self.fingerprint_records_damaged.metric(
-                "tributary_edge_fingerprint_records_damaged",
-                "Damaged records of fingerprints, found at the start. Repeats of their requests count again.",
-            ),
-        ]
-    }
-
-    fn rejection_metrics(&self) -> Vec<Metric> {
-        const REJECTED: &str = "tributary_edge_items_rejected_total";
-        const REJECTED_HELP: &str =
-            "OTLP data points, log records and profiles that were rejected.";
-        vec![
-            self.rejected_data_points.labelled(REJECTED, REJECTED_HELP, &[("signal", "metrics")]),
-            self.rejected_log_records.labelled(REJECTED, REJECTED_HELP, &[("signal", "logs")]),
-            self.rejected_profiles.labelled(REJECTED, REJECTED_HELP, &[("signal", "profiles")]),
-        ]
-    }
-
-    fn span_metrics(&self) -> Vec<Metric> {
-        const DROPPED: &str = "tributary_edge_spans_dropped_total";
-        const HELP: &str = "Spans of accepted requests that were not counted, by reason.";
-        const OVERFLOWED: &str = "tributary_edge_spans_overflowed_total";
-        const OVERFLOWED_HELP: &str = "Spans counted in a tenant's overflow group, since there were too many groups, by reason.";
-        vec![
-            self.spans_accepted.metric("tributary_edge_spans_accepted_total", "Spans counted."),
-            self.spans_overflowed_limit.labelled(
-                OVERFLOWED,
-                OVERFLOWED_HELP,
-                &[("reason", "limit")],
-            ),
-            self.spans_overflowed_memory.labelled(
-                OVERFLOWED,
-                OVERFLOWED_HELP,
-                &[("reason", "memory")],
-            ),
-            self.spans_left_out.metric(
-                "tributary_edge_spans_left_out_total",
-                "Accepted spans that their tenant's span processing drops.",
-            ),
-            self.spans_slow.metric(
-                "tributary_edge_spans_slow_total",
-                "Spans in an unusual protobuf encoding, which take several times as long to read.",
-            ),
-            self.invalid_numbers.metric(
-                "tributary_edge_invalid_numbers_total",
-                "Sampling thresholds, sampling rates and values of sums that were ignored, because they are malformed or out of range.",
-            ),
-            self.spans_shortened.metric(
-                "tributary_edge_spans_shortened_total",
-                "Spans counted with a service, name or dimension that was cut to 1 KiB.",
-            ),
-            self.spans_clamped.metric(
-                "tributary_edge_spans_clamped_total",
-                "Spans counted with a duration of zero, since they ended before they began.",
-            ),
-            self.spans_late.labelled(DROPPED, HELP, &[("reason", "late")]),
-            self.spans_future.labelled(DROPPED, HELP, &[("reason", "future")]),
-        ]
-    }
-
-    fn group_metrics(&self) -> Vec<Metric> {
-        vec![
-            self.groups.metric("tributary_edge_groups", "Groups in the edge's memory."),
-            self.groups_bytes.metric("tributary_edge_groups_bytes", "Memory of the group table."),
-            self.groups_retired.metric(
-                "tributary_edge_groups_retired_total",
-                "Groups removed from memory because they were idle.",
-            ),
-            self.exemplars_left_out.metric(
-                "tributary_edge_exemplars_left_out_total",
-                "Exemplars that were left out, since there are too many in their minute.",
-            ),
-            self.open_deltas.metric(
-                "tributary_edge_open_deltas",
-                "Deltas in open windows: one for each group and window.",
-            ),
-            self.open_bytes.metric("tributary_edge_open_bytes", "Memory of the open windows."),
-            self.totals_bytes.metric(
-                "tributary_edge_totals_bytes",
-                "Memory of the totals that port 8889 serves. It is 0 until the first scrape.",
-            ),
-        ]
-    }
-
-    fn journal_metrics(&self) -> Vec<Metric> {
-        vec![
-            self.journal_records
-                .metric("tributary_edge_journal_records_total", "Records synced to disk."),
-            self.journal_syncs
-                .metric("tributary_edge_journal_syncs_total", "Syncs of the journal."),
-            self.journal_failures.metric(
-                "tributary_edge_journal_failures_total",
-                "Appends or syncs of the journal that failed.",
-            ),
-            self.journal_seconds.metric(
-                "tributary_edge_journal_seconds",
-                "Time to append records to the journal and sync them.",
-            ),
-            self.journal_bytes.metric("tributary_edge_journal_bytes", "Size of the journal."),
-            self.queue_bytes.metric(
-                "tributary_edge_queue_bytes",
-                "Memory of the requests that wait for the journal.",
-            ),
-            self.journal_records_damaged.metric(
-                "tributary_edge_journal_records_damaged",
-                "Journal records that were lost to damage, found at the start.",
-            ),
-            self.journal_bytes_damaged.metric(
-                "tributary_edge_journal_bytes_damaged",
-                "Damaged bytes of the journal, found at the start.",
-            ),
-            self.journal_deltas_dropped.metric(
-                "tributary_edge_journal_deltas_dropped",
-                "Deltas dropped at the start, since a damaged record may have sent them already.",
-            ),
-        ]
-    }
-
-    fn flush_metrics(&self) -> Vec<Metric> {
-        vec![
-            self.flushes.metric("tributary_edge_flushes_total", "Flushes written to the journal."),
-            self.outbox_messages.metric(
-                "tributary_edge_outbox_messages",
-                "Batches and other messages that wait for their shards.",
-            ),
-            self.outbox_bytes
-                .metric("tributary_edge_outbox_bytes", "Size of the messages that wait for their shards."),
-            self.outbox_kept_messages.metric(
-                "tributary_edge_outbox_kept_messages",
-                "Acknowledged messages that the edge keeps until they are in the cluster's backup.",
-            ),
-            self.outbox_evicted_messages.metric(
-                "tributary_edge_outbox_evicted_messages_total",
-                "Acknowledged messages that the edge removed for lack of room before they were in the backup.",
-            ),
-            self.batches_lost.metric(
-                "tributary_edge_batches_lost_total",
-                "Batches that a shard lacked, after a restore or damage, and that the edge no longer had.",
-            ),
-            self.ack_seconds.0.metric("tributary_edge_ack_seconds", "Time until a shard has acknowledged a message, with all attempts."),
-            self.unacked_age_seconds.metric(
-                "tributary_edge_unacked_age_seconds",
-                "Time since the last window of the oldest unacknowledged batch ended.",
-            ),
-            self.batches_acked
-                .metric("tributary_edge_batches_acked_total", "Batches that shards acknowledged."),
-            self.batches_rejected.metric(
-                "tributary_edge_batches_rejected_total",
-                "Batches of this process that a shard rejected: digest mismatch, closed producer or malformed.",
-            ),
-            self.batches_dropped.metric(
-                "tributary_edge_batches_dropped_total",
-                "Batches of earlier processes that a shard rejected, and that were dropped.",
-            ),
-            self.proposals_retried
-                .metric("tributary_edge_proposals_retried_total", "Proposals sent again because the shard did not acknowledge them."),
-        ]
+        let mut metrics = self.read(&[]);
+        metrics.push(ACK_SECONDS.read(&[], &self.ack_seconds.0));
+        metrics.extend(self.receivers.read(&[]));
+        metrics
     }
 }

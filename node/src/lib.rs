@@ -35,6 +35,17 @@ pub mod web;
 
 use tributary_proto::link::Levels;
 
+/// The declarations of this crate's metrics.
+pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[
+    probe::ProbeMetrics::SPECS,
+    process::disk_space::SPECS,
+    process::running::SPECS,
+    remote_write::RemoteWriteMetrics::SPECS,
+    scrape::ScrapeMetrics::SPECS,
+    self_metrics::SPECS,
+    self_metrics::process::SPECS,
+];
+
 /// The format levels of this build. In the build with injected bugs, `TRIBUTARY_PREVIOUS_LEVEL` hides
 /// the newest one, so that tests of rolling upgrades can begin with the level before it.
 fn levels() -> Levels {

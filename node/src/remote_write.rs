@@ -20,7 +20,7 @@ use tributary_edge::{EdgeHandle, SampleDelivery};
 use tributary_http::{Methods, Routes, read_body};
 use tributary_model::{Limit, RequestSamples, Tenant};
 use tributary_prometheus::IMPORT_HEADER;
-use tributary_proto::{Clock, Counter, Metric};
+use tributary_proto::{Clock, metrics};
 use tributary_receivers::IngestError;
 
 /// The requests of one tenant that run or wait. Each of them holds one of the connections that all tenants share.
@@ -45,29 +45,16 @@ pub(crate) struct RemoteWrite {
     metrics: Arc<RemoteWriteMetrics>,
 }
 
-#[derive(Debug, Default)]
-pub(crate) struct RemoteWriteMetrics {
-    samples: Counter,
-    refused: Counter,
-    deduplicated: Counter,
-}
-
-impl RemoteWriteMetrics {
-    pub(crate) fn collect(&self) -> Vec<Metric> {
-        vec![
-            self.samples.metric(
-                "tributary_remote_write_samples_total",
-                "Samples that were stored from remote write requests.",
-            ),
-            self.deduplicated.metric(
-                "tributary_remote_write_deduplicated_samples_total",
-                "Samples that were not stored, because the other server of their HA pair is elected.",
-            ),
-            self.refused.metric(
-                "tributary_remote_write_requests_refused_total",
-                "Remote write requests that were answered with an error.",
-            ),
-        ]
+metrics! {
+    #[derive(Debug, Default)]
+    pub(crate) struct RemoteWriteMetrics {
+        /// Samples and exemplars that were stored from remote write requests.
+        Counter "tributary_remote_write_samples_total" => samples;
+        /// Samples that were not stored, because another replica of their [HA
+        /// pair](../guides/import.md#ha-pairs-of-prometheus-servers) is elected.
+        Counter "tributary_remote_write_deduplicated_samples_total" => deduplicated;
+        /// Remote write requests that got an error.
+        Counter "tributary_remote_write_requests_refused_total" => refused;
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use super::metric::Distribution;
-use crate::metric::{Metric, MetricValue};
+use crate::metric::{Instrument, MetricValue};
 
 /// Upper bounds in seconds for disk latencies, with more buckets where most syncs end.
 const LATENCY_SECONDS: &[f64] = &[
@@ -53,9 +53,11 @@ impl Histogram {
         });
         Distribution { buckets: buckets.collect(), sum: f64::from_bits(self.sum.load(Relaxed)) }
     }
+}
 
-    pub fn metric(&self, name: &'static str, help: &'static str) -> Metric {
-        Metric { name, help, labels: Vec::new(), value: MetricValue::Histogram(self.get()) }
+impl Instrument for Histogram {
+    fn value(&self) -> MetricValue {
+        MetricValue::Histogram(self.get())
     }
 }
 

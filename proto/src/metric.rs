@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 #[derive(Clone, Debug, PartialEq)]
 pub struct Metric {
     pub name: &'static str,
-    pub help: &'static str,
+    pub help: String,
     pub labels: Vec<(&'static str, String)>,
     pub value: MetricValue,
 }
@@ -60,6 +60,11 @@ impl MetricValue {
     }
 }
 
+/// A counter, a gauge or a histogram.
+pub trait Instrument {
+    fn value(&self) -> MetricValue;
+}
+
 /// A value that only increases.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
@@ -72,19 +77,11 @@ impl Counter {
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
+}
 
-    pub fn metric(&self, name: &'static str, help: &'static str) -> Metric {
-        self.labelled(name, help, &[])
-    }
-
-    pub fn labelled(
-        &self,
-        name: &'static str,
-        help: &'static str,
-        labels: &[(&'static str, &str)],
-    ) -> Metric {
-        let labels = labels.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
-        Metric { name, help, labels, value: MetricValue::Counter(self.get() as f64) }
+impl Instrument for Counter {
+    fn value(&self) -> MetricValue {
+        MetricValue::Counter(self.get() as f64)
     }
 }
 
@@ -108,19 +105,11 @@ impl Gauge {
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
+}
 
-    pub fn metric(&self, name: &'static str, help: &'static str) -> Metric {
-        self.labelled(name, help, &[])
-    }
-
-    pub fn labelled(
-        &self,
-        name: &'static str,
-        help: &'static str,
-        labels: &[(&'static str, &str)],
-    ) -> Metric {
-        let labels = labels.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
-        Metric { name, help, labels, value: MetricValue::Gauge(self.get() as f64) }
+impl Instrument for Gauge {
+    fn value(&self) -> MetricValue {
+        MetricValue::Gauge(self.get() as f64)
     }
 }
 
@@ -141,13 +130,14 @@ impl Distribution {
 
 #[cfg(test)]
 mod tests {
-    use crate::histogram::Histogram;
+    use crate::{Histogram, MetricKind, MetricSpec};
 
     #[test]
     fn histogram_has_bucket_sum_and_count_samples() {
         let histogram = Histogram::new(&[0.5, 1.0]);
         [0.25, 0.75, 8.0].iter().for_each(|value| histogram.observe(*value));
-        let samples = histogram.metric("wait_seconds", "Waiting.").samples();
+        let spec = MetricSpec::new(MetricKind::Histogram, "wait_seconds", "Waiting.");
+        let samples = spec.read(&[], &histogram).samples();
         let found: Vec<_> =
             samples.iter().map(|s| (s.name.as_str(), s.le.as_deref(), s.value)).collect();
         let expected = [

@@ -47,3 +47,7 @@ pub use replication::applied_log::AppliedLog;
 pub use replication::parked_replica::ParkedReplica;
 pub use replication::raft_groups::{ChangeError, RaftGroups};
 pub use replication::replicated_store::ReplicatedStore;
+
+/// The declarations of this crate's metrics.
+pub const METRICS: &[&[tributary_proto::MetricSpec]] =
+    &[replication::metrics::SPECS, replication::metrics::ReplicationMetrics::SPECS];

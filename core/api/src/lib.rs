@@ -38,3 +38,6 @@ pub use request_counts::RequestCounts;
 pub use routes::routes;
 pub use state::{Api, Storage};
 pub use workers::Workers;
+
+/// The declarations of this crate's metrics.
+pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[request_counts::SPECS, metrics::SPECS];

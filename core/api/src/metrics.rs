@@ -1,8 +1,18 @@
 //! The API's metrics.
 
-use tributary_proto::{Counter, Metric, MetricValue};
+use tributary_proto::{Counter, Metric, metric_specs};
 
 use crate::request::error::ApiErrorKind;
+
+metric_specs! {
+    /// Requests to the HTTP API that got an error.
+    Counter "tributary_api_requests_refused_total"
+        by "reason" in ApiErrorKind::ALL.map(ApiErrorKind::reason) => ERRORS;
+    /// Completed queries, including those for labels and series.
+    Counter "tributary_api_queries_total" => QUERIES;
+    /// Time spent on completed queries, without the time that they waited for a slot.
+    Counter "tributary_api_query_seconds_total" => QUERY_SECONDS;
+}
 
 #[derive(Debug, Default)]
 pub struct ApiMetrics {
@@ -13,24 +23,9 @@ pub struct ApiMetrics {
 
 impl ApiMetrics {
     pub fn collect(&self) -> Vec<Metric> {
-        let errors = self.errors.iter().zip(ApiErrorKind::ALL).map(|(counter, kind)| {
-            counter.labelled(
-                "tributary_api_requests_refused_total",
-                "Requests to the query API that failed, by reason.",
-                &[("reason", kind.reason())],
-            )
-        });
-        let mut metrics: Vec<_> = errors.collect();
-        metrics.push(self.queries.metric(
-            "tributary_api_queries_total",
-            "Finished queries, including those for labels and series.",
-        ));
-        metrics.push(Metric {
-            name: "tributary_api_query_seconds_total",
-            help: "Time that these queries ran, without the time that they waited.",
-            labels: Vec::new(),
-            value: MetricValue::Counter(self.query_micros.get() as f64 / 1e6),
-        });
+        let mut metrics = ERRORS.read_each(&[], &self.errors);
+        metrics.push(QUERIES.read(&[], &self.queries));
+        metrics.push(QUERY_SECONDS.of(&[], self.query_micros.get() as f64 / 1e6));
         metrics
     }
 
@@ -42,6 +37,8 @@ impl ApiMetrics {
 
 #[cfg(test)]
 mod tests {
+    use tributary_proto::MetricValue;
+
     use super::*;
 
     /// The metrics that are not zero.

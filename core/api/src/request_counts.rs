@@ -6,7 +6,13 @@ use std::sync::Arc;
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::map_request_with_state;
 use tributary_http::Routes;
-use tributary_proto::{Counter, Metric};
+use tributary_proto::{Counter, Metric, metric_specs};
+
+metric_specs! {
+    /// Requests to the API, by the path of their [route](routes.md), or `other` if there is no such
+    /// route.
+    Counter "tributary_api_requests_total" ["handler"] => REQUESTS;
+}
 
 /// The value of the label `handler` for paths that do not exist.
 const OTHER: &str = "other";
@@ -24,11 +30,7 @@ impl RequestCounts {
     }
 
     pub fn collect(&self) -> Vec<Metric> {
-        let help = "Requests to the API, by the path of their route.";
-        let metric = |(path, counter): (&&str, &Counter)| {
-            counter.labelled("tributary_api_requests_total", help, &[("handler", path)])
-        };
-        self.0.iter().map(metric).collect()
+        self.0.iter().map(|(path, counter)| REQUESTS.read(&[path], counter)).collect()
     }
 }
 

@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 use tributary_link::pki::CertificateAuthority;
 use tributary_metadata::{BackupChange, BackupGap};
-use tributary_proto::{Counter, Metric, MetricValue};
+use tributary_proto::{Counter, Metric, metric_specs};
 use tributary_raft::Cluster;
 
 use crate::error::{BackupError, Result};
@@ -35,6 +35,17 @@ const LOG_EVERY: Duration = Duration::from_secs(300);
 
 /// The longest text of an error in the cluster status, in characters. A proxy may answer with a whole web page.
 const MAX_PROBLEM_CHARACTERS: usize = 600;
+
+metric_specs! {
+    /// Time since the backup last had all that the shards had stored. It is normally below 20.
+    Gauge "tributary_backup_lag_seconds" => LAG;
+    /// Time since a verification last found nothing wrong, or since the backup began.
+    Gauge "tributary_backup_unverified_seconds" => UNVERIFIED;
+    /// Damaged or missing objects that the last verification has found, up to 20.
+    Gauge "tributary_backup_verification_problems" => PROBLEMS;
+    /// Rounds of uploads, verifications and rebuilds that have failed on this core.
+    Counter "tributary_backup_failures_total" => FAILURES;
+}
 
 pub struct Backups {
     cluster: Cluster,
@@ -210,33 +221,12 @@ impl Backups {
         let complete_ms =
             |shard| backup.shards.get(&shard).map_or(began_ms, |shard| shard.complete_ms);
         let complete_ms = (0..state.membership.shards).map(complete_ms).min().unwrap_or(began_ms);
-        let gauge = |name, help, value| Metric {
-            name,
-            help,
-            labels: Vec::new(),
-            value: MetricValue::Gauge(value),
-        };
         let age = |time_ms: i64| (self.cluster.now_ms() - time_ms).max(0) as f64 / 1000.0;
         let mut metrics = vec![
-            gauge(
-                "tributary_backup_lag_seconds",
-                "Time since the backup last had all that the shards had stored.",
-                age(complete_ms),
-            ),
-            gauge(
-                "tributary_backup_unverified_seconds",
-                "Time since a verification of the backup last found nothing wrong, or since the backup began.",
-                age(backup.verified_ms.max(began_ms)),
-            ),
-            gauge(
-                "tributary_backup_verification_problems",
-                "Damaged or missing objects that the last verification has found, up to 20.",
-                backup.verification.problems.len() as f64,
-            ),
-            self.failures.metric(
-                "tributary_backup_failures_total",
-                "Rounds of uploads, verifications and rebuilds that have failed.",
-            ),
+            LAG.of(&[], age(complete_ms)),
+            UNVERIFIED.of(&[], age(backup.verified_ms.max(began_ms))),
+            PROBLEMS.of(&[], backup.verification.problems.len() as f64),
+            FAILURES.read(&[], &self.failures),
         ];
         metrics.extend(bucket.collect());
         metrics

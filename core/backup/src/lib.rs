@@ -38,3 +38,7 @@ pub use objects::bucket::Bucket;
 pub use objects::key::EncryptionKey;
 pub use options::Options;
 pub use restore::prepare::{Restore, RestoreTarget};
+
+/// The declarations of this crate's metrics.
+pub const METRICS: &[&[tributary_proto::MetricSpec]] =
+    &[backups::SPECS, objects::bucket::Usage::SPECS];

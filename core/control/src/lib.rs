@@ -44,3 +44,7 @@ pub use tenants::Tenants;
 pub use tokens::Tokens;
 pub use upgrades::{UpgradeWait, Upgrades};
 pub use usage::{ClusterUsage, UsageService};
+
+/// The declarations of this crate's metrics.
+pub const METRICS: &[&[tributary_proto::MetricSpec]] =
+    &[status::metrics::SPECS, edges::relay::SPECS, usage::SPECS];

@@ -18,10 +18,18 @@ use tributary_metadata::{MetadataCommand, RaftGroupId, id_text};
 use tributary_model::Tenant;
 use tributary_proto::link::{NodeUsage, Usage, UsageAnswer};
 use tributary_proto::node::TenantUse;
-use tributary_proto::{Metric, MetricValue};
+use tributary_proto::{Metric, metric_specs};
 use tributary_raft::Cluster;
 
 use crate::status::EdgeReports;
+
+metric_specs! {
+    /// Label sets that have had spans today. Only for tenants with the limit `groups`, and only on
+    /// the leader of the cluster metadata.
+    Gauge "tributary_tenant_groups" ["tenant"] => GROUPS;
+    /// The tenant's limits. Only on the leader of the cluster metadata.
+    Gauge "tributary_tenant_limit" ["tenant", "limit"] => LIMIT;
+}
 
 const COUNT_EVERY: Duration = Duration::from_secs(10);
 /// The pause after a count is at least this many times as long as the count, which reads the index of each tenant.
@@ -153,20 +161,11 @@ impl UsageService {
         }
         let counted = self.counted_groups.lock().expect("nothing panics while it is held");
         for (tenant, spec) in &self.cluster.access().tenant_registry().tenants {
-            metrics.extend(spec.limits.by_name().map(|(name, limit)| Metric {
-                name: "tributary_tenant_limit",
-                help: "A limit of a tenant.",
-                labels: vec![("tenant", tenant.to_string()), ("limit", name.into())],
-                value: MetricValue::Gauge(limit as f64),
-            }));
-            metrics.extend(spec.limits.groups.and(counted.get(tenant.as_str())).map(|groups| {
-                Metric {
-                    name: "tributary_tenant_groups",
-                    help: "Label sets (groups) that have had spans today, for a tenant that has a limit on them.",
-                    labels: vec![("tenant", tenant.to_string())],
-                    value: MetricValue::Gauge(*groups as f64),
-                }
-            }));
+            let tenant = tenant.as_str();
+            let limits = spec.limits.by_name();
+            metrics.extend(limits.map(|(name, limit)| LIMIT.of(&[tenant, name], limit as f64)));
+            let groups = spec.limits.groups.and(counted.get(tenant));
+            metrics.extend(groups.map(|groups| GROUPS.of(&[tenant], *groups as f64)));
         }
         metrics
     }

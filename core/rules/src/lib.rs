@@ -41,3 +41,12 @@ pub use duration::{DurationError, format_duration, parse_duration};
 pub use evaluation::{Alert, AlertPhase, Gap, GroupState, RuleState, WrapQuery};
 pub use evaluator::{Alertmanagers, EvaluatorService, RuleMetrics};
 pub use template::{ExpansionError, External, InvalidTemplate, Template};
+
+/// The declarations of this crate's metrics.
+pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[
+    RuleMetrics::SPECS,
+    evaluator::alertmanagers::NotificationMetrics::SPECS,
+    evaluator::metrics::SPECS,
+    evaluator::remote_write::metrics::TargetMetrics::SPECS,
+    evaluator::remote_write::metrics::SPECS,
+];

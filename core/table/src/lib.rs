@@ -29,3 +29,6 @@ mod upload;
 pub use metrics::TableMetrics;
 pub use options::Options;
 pub use service::TableService;
+
+/// The declarations of this crate's metrics.
+pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[TableMetrics::SPECS];

@@ -15,7 +15,7 @@ use tracing::warn;
 use tributary_journal::disk::{DiskError, Files};
 use tributary_journal::log::{Index, LogError};
 use tributary_model::{Signal, Tenant};
-use tributary_proto::{Gauge, Metric, Shutdown};
+use tributary_proto::{Metric, Shutdown, metric_specs};
 use tributary_receivers::{IngestError, LARGE_BYTES};
 
 use crate::destination::Destination;
@@ -23,6 +23,13 @@ use crate::entry::{Audience, Entry};
 use crate::progress::{DropReason, Progress};
 use crate::queue::{APPEND_BYTES, Queue, QueueReader, record_bytes};
 use crate::sender::Sender;
+
+metric_specs! {
+    /// The size of the queue on disk. The limit is `forwarding.limit`.
+    Gauge "tributary_forward_queue_bytes" => QUEUE_BYTES;
+    /// Requests in the queue that were lost, because they could not be read.
+    Counter "tributary_forward_damaged_requests_total" => DAMAGED_REQUESTS;
+}
 
 /// The time between two writes of the positions. What was sent since the last one is sent again after a crash. A backlog is
 /// sent much faster than it has arrived, so the positions are then written ten times as often.
@@ -420,15 +427,8 @@ impl ForwarderHandle {
             self.senders.borrow().iter().flat_map(|sender| sender.progress.collect(now_ms)),
         );
         if !metrics.is_empty() {
-            let bytes = Gauge::default();
-            bytes.set(self.queue.extent().bytes);
-            metrics.push(bytes.metric(
-                "tributary_forward_queue_bytes",
-                "The size of the forwarding queue on disk.",
-            ));
-            let help = "Requests in the forwarding queue that could not be read.";
-            metrics
-                .push(self.queue.damaged.metric("tributary_forward_damaged_requests_total", help));
+            metrics.push(QUEUE_BYTES.of(&[], self.queue.extent().bytes as f64));
+            metrics.push(DAMAGED_REQUESTS.read(&[], &self.queue.damaged));
         }
         metrics
     }

@@ -35,3 +35,11 @@ pub use forwarding::Forwarding;
 pub use message::edits::{AttributeEdits, Edits};
 pub use message::filter::Filter;
 pub use sampling::{Sampler, SamplerHandle, SamplerOptions};
+
+/// The declarations of this crate's metrics.
+pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[
+    progress::SPECS,
+    forwarder::SPECS,
+    sampling::metrics::SamplerMetrics::SPECS,
+    sampling::tenant::SPECS,
+];

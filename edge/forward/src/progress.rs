@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 use tributary_journal::log::Index;
 use tributary_model::Signal;
-use tributary_proto::{Counter, Gauge, Metric};
+use tributary_proto::{Counter, Gauge, Metric, metric_specs};
 
 use crate::destination::Cause;
 
@@ -28,6 +28,29 @@ pub(crate) enum DropReason {
 
 const CAUSES: [&str; 4] = ["connection", "busy", "credential", "address"];
 const REASONS: [&str; 5] = ["filtered", "rejected", "too_large", "malformed", "queue_full"];
+
+metric_specs! {
+    /// Items that a destination has accepted.
+    /// In the Collector: `otelcol_exporter_sent_spans`, and those for the other signals.
+    Counter "tributary_forward_sent_items_total" ["destination"]
+        by "signal" in Signal::ALL.map(Signal::name) => SENT;
+    /// Items that did not reach a destination: its filters left them out, it rejected them, one did
+    /// not fit into `max_message`, their request could not be edited, or the queue was full.
+    /// In the Collector: `otelcol_exporter_send_failed_spans`,
+    /// `otelcol_exporter_enqueue_failed_spans`.
+    Counter "tributary_forward_dropped_items_total" ["destination"]
+        by "reason" in REASONS => DROPPED;
+    /// Requests to a destination that failed, and are repeated.
+    Counter "tributary_forward_failures_total" ["destination"] by "cause" in CAUSES => FAILURES;
+    /// 0 while a request to a destination is being repeated, and otherwise 1.
+    Gauge "tributary_forward_up" ["destination"] => UP;
+    /// The age of the oldest request that waits for a destination.
+    Gauge "tributary_forward_backlog_seconds" ["destination"] => BACKLOG_SECONDS;
+    /// Bytes of the queue from a destination's position on, including the requests for other
+    /// destinations.
+    /// In the Collector: `otelcol_exporter_queue_size`.
+    Gauge "tributary_forward_backlog_bytes" ["destination"] => BACKLOG_BYTES;
+}
 
 #[derive(Default)]
 pub(crate) struct Progress {
@@ -135,53 +158,18 @@ impl Progress {
     }
 
     pub(crate) fn collect(&self, now_ms: i64) -> Vec<Metric> {
-        let own = ("destination", self.name.as_str());
-        let gauge = |name, help, value: u64| {
-            let gauge = Gauge::default();
-            gauge.set(value);
-            gauge.labelled(name, help, &[own])
-        };
+        let labels = &[self.name.as_str()];
         let oldest_ms = self.state().in_flight.iter().find_map(|batch| batch.arrival_ms);
         let age_s = oldest_ms.map_or(0, |oldest_ms| (now_ms - oldest_ms).max(0) as u64 / 1000);
-        let sent = Signal::ALL.iter().zip(&self.sent).map(|(signal, sent)| {
-            let help =
-                "Spans, data points, log records and profiles that a destination has accepted.";
-            sent.labelled(
-                "tributary_forward_sent_items_total",
-                help,
-                &[own, ("signal", signal.name())],
-            )
-        });
-        let dropped = REASONS.iter().zip(&self.dropped).map(|(reason, dropped)| {
-            let help = "Items that were not forwarded to a destination, by reason.";
-            dropped.labelled(
-                "tributary_forward_dropped_items_total",
-                help,
-                &[own, ("reason", reason)],
-            )
-        });
-        let failures = CAUSES.iter().zip(&self.failures).map(|(cause, failures)| {
-            let help = "Requests to a destination that failed and are repeated, by cause.";
-            failures.labelled("tributary_forward_failures_total", help, &[own, ("cause", cause)])
-        });
-        let rest = [
-            gauge(
-                "tributary_forward_up",
-                "Whether a destination takes data.",
-                self.problem().is_none().into(),
-            ),
-            gauge(
-                "tributary_forward_backlog_seconds",
-                "The age of the oldest request that waits for a destination.",
-                age_s,
-            ),
-            gauge(
-                "tributary_forward_backlog_bytes",
-                "Bytes of the queue from a destination's position on.",
-                self.backlog_bytes.get(),
-            ),
+        let mut metrics = vec![
+            UP.of(labels, self.problem().is_none().into()),
+            BACKLOG_SECONDS.of(labels, age_s as f64),
+            BACKLOG_BYTES.read(labels, &self.backlog_bytes),
         ];
-        sent.chain(dropped).chain(failures).chain(rest).collect()
+        metrics.extend(SENT.read_each(labels, &self.sent));
+        metrics.extend(DROPPED.read_each(labels, &self.dropped));
+        metrics.extend(FAILURES.read_each(labels, &self.failures));
+        metrics
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -18,6 +18,7 @@ mod last_error;
 pub mod librdkafka;
 mod options;
 mod source;
+mod source_metrics;
 mod source_status;
 
 pub use consumer::{KafkaConsumer, KafkaMessage};
@@ -26,3 +27,6 @@ pub use last_error::{ClientError, LastError};
 pub use options::{Brokers, ExporterOptions, Properties, Sasl, SourceOptions};
 pub use source::{SourceReader, SourceSink};
 pub use source_status::SourceStatus;
+
+/// The declarations of this crate's metrics.
+pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[source_metrics::SourceMetrics::SPECS];

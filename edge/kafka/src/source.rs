@@ -160,7 +160,7 @@ impl SourceReader {
         while let Some(known) =
             messages.front().filter(|first| self.sink.counted.has_counted(first.offset))
         {
-            status.repeated.add(1);
+            status.metrics.repeated.add(1);
             self.commit(partition, known.offset);
             messages.pop_front();
         }
@@ -181,7 +181,7 @@ impl SourceReader {
             let body =
                 Vec::from_iter(messages.range(..length).map(|message| &*message.body)).concat();
             match self.consume(signal, body.into(), end).await {
-                Ok(()) => status.accepted.add(length as u64),
+                Ok(()) => status.metrics.accepted.add(length as u64),
                 Err(error) if error.is_retryable() => {
                     *status.refusal() = Some(error.to_string());
                     break;
@@ -202,7 +202,7 @@ impl SourceReader {
                         1,
                         &reason,
                     );
-                    status.rejected.add(1);
+                    status.metrics.rejected.add(1);
                 }
             }
             messages.drain(..length);

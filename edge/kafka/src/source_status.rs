@@ -2,20 +2,17 @@
 
 use std::sync::{Mutex, MutexGuard};
 
-use tributary_proto::{Counter, Gauge, Metric};
+use tributary_proto::{Counter, Metric};
 
 use crate::last_error::LastError;
+use crate::source_metrics::SourceMetrics;
 
 #[derive(Default)]
 pub struct SourceStatus {
     pub last_error: LastError,
-    pub(crate) accepted: Counter,
-    pub(crate) repeated: Counter,
-    pub(crate) rejected: Counter,
+    pub(crate) metrics: SourceMetrics,
     /// It changes when partitions are assigned or taken away.
     pub(crate) rebalances: Counter,
-    partitions: Gauge,
-    lag: Gauge,
     refusal: Mutex<Option<String>>,
 }
 
@@ -23,14 +20,14 @@ impl SourceStatus {
     /// Records that partitions were assigned or revoked. `partitions` is the number after that.
     pub fn record_rebalance(&self, partitions: usize) {
         self.rebalances.add(1);
-        self.partitions.set(partitions as u64);
+        self.metrics.partitions.set(partitions as u64);
         if partitions > 0 {
             self.last_error.clear();
         }
     }
 
     pub fn set_lag(&self, messages: u64) {
-        self.lag.set(messages);
+        self.metrics.lag.set(messages);
     }
 
     /// Why messages wait in Kafka, if they do.
@@ -48,27 +45,7 @@ impl SourceStatus {
     }
 
     pub fn collect(&self) -> Vec<Metric> {
-        let outcomes = [
-            ("accepted", &self.accepted),
-            ("repeated", &self.repeated),
-            ("rejected", &self.rejected),
-        ];
-        let messages = outcomes.map(|(outcome, count)| {
-            count.labelled(
-                "tributary_source_messages_total",
-                "Messages that were read from Kafka.",
-                &[("outcome", outcome)],
-            )
-        });
-        let is_up = Gauge::default();
-        is_up.set(self.problem().is_none().into());
-        let gauges = [
-            is_up.metric("tributary_source_up", "Whether a source can be read."),
-            self.partitions
-                .metric("tributary_source_partitions", "Partitions that this node reads."),
-            self.lag
-                .metric("tributary_source_lag_messages", "Messages that wait in these partitions."),
-        ];
-        [messages, gauges].concat()
+        self.metrics.is_up.set(self.problem().is_none().into());
+        self.metrics.read(&[])
     }
 }

@@ -36,7 +36,7 @@ async fn offset_is_committed_only_when_the_journal_has_the_message() {
     settle().await;
     assert_eq!(kafka.lock().committed, [2, 1]);
     assert_eq!(node.counted(), ["a", "b", "c"]);
-    assert_eq!(node.status.accepted.get(), 3);
+    assert_eq!(node.status.metrics.accepted.get(), 3);
 }
 
 #[tokio::test(start_paused = true)]
@@ -78,7 +78,7 @@ async fn refused_message_holds_back_only_the_rest_of_its_partition() {
     settle().await;
     assert_eq!(kafka.lock().committed, [4, 1]);
     assert_eq!(node.counted(), ["a", "b", "c", "d"]);
-    assert_eq!(node.status.rejected.get(), 1);
+    assert_eq!(node.status.metrics.rejected.get(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -92,8 +92,8 @@ async fn malformed_messages_are_skipped_and_their_neighbours_count_once() {
     let node = Node::start(&kafka, &MemoryDisk::new()).await;
     assert_eq!(kafka.lock().committed, [5, 0]);
     assert_eq!(node.counted(), ["a", "b", "c"]);
-    assert_eq!(node.status.accepted.get(), 3);
-    assert_eq!(node.status.rejected.get(), 2);
+    assert_eq!(node.status.metrics.accepted.get(), 3);
+    assert_eq!(node.status.metrics.rejected.get(), 2);
     assert_eq!(node.status.problem(), None);
 }
 
@@ -121,7 +121,7 @@ async fn after_a_crash_messages_in_the_journal_are_committed_and_not_counted_aga
     kafka.produce(0, request("d"));
     let node = Node::start(&kafka, &disk).await;
     assert_eq!(node.counted(), ["d"]);
-    assert_eq!(node.status.repeated.get(), 3);
+    assert_eq!(node.status.metrics.repeated.get(), 3);
     assert_eq!(kafka.lock().committed, [3, 1]);
 }
 
@@ -177,7 +177,7 @@ async fn messages_that_a_rebalance_delivers_again_count_once() {
     kafka.produce(0, request("c"));
     settle().await;
     assert_eq!(node.counted(), ["a", "b", "c"]);
-    assert_eq!(node.status.repeated.get(), 2);
+    assert_eq!(node.status.metrics.repeated.get(), 2);
     assert_eq!(kafka.lock().committed, [3, 0]);
 }
 

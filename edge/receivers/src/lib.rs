@@ -27,3 +27,6 @@ pub use ingest_error::IngestError;
 pub use memory_limits::{LARGE_BYTES, MemoryLimits};
 pub use metrics::ReceiverMetrics;
 pub use source_offsets::{SourceOffset, SourceOffsets};
+
+/// The declarations of this crate's metrics.
+pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[ReceiverMetrics::SPECS];

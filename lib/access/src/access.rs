@@ -8,13 +8,19 @@ use http::HeaderMap;
 use tokio::sync::watch;
 use tributary_model::Tenant;
 use tributary_proto::node::TenantUse;
-use tributary_proto::{Metric, MetricValue};
+use tributary_proto::{Metric, metric_specs};
 
 use crate::account::Account;
 use crate::authorize::{Authorizer, Caller, Denied, KeyPolicy, Permission};
 use crate::fair_slots::Share;
 use crate::secret::{Fingerprint, new_secret};
 use crate::tenant_registry::TenantRegistry;
+
+metric_specs! {
+    /// The version of the node's copy of the tenants and API keys. It is the same on all connected
+    /// nodes.
+    Gauge "tributary_tenant_registry_version" => REGISTRY_VERSION;
+}
 
 pub struct Access {
     tenant_registry: watch::Sender<Arc<TenantRegistry>>,
@@ -109,12 +115,7 @@ impl Access {
     }
 
     pub fn collect(&self) -> Vec<Metric> {
-        let version = Metric {
-            name: "tributary_tenant_registry_version",
-            help: "The version of the tenant registry (tenants and API keys) that the node uses.",
-            labels: Vec::new(),
-            value: MetricValue::Gauge(self.tenant_registry().version as f64),
-        };
+        let version = REGISTRY_VERSION.of(&[], self.tenant_registry().version as f64);
         let accounts = self.accounts.read().expect("nothing panics while it is held");
         accounts.values().flat_map(|account| account.collect()).chain([version]).collect()
     }

@@ -7,12 +7,29 @@ use tokio::time::Instant;
 use tracing::warn;
 use tributary_model::{Limit, LimitExceeded, SeriesId, Tenant};
 use tributary_proto::node::TenantUse;
-use tributary_proto::{Counter, Gauge, Metric, MetricValue};
+use tributary_proto::{Counter, Gauge, Metric, metric_specs};
 
 use crate::active_series::ActiveSeries;
 use crate::rate::{OverLimit, Rate};
 use crate::rejections::Rejections;
 use crate::tenant::Limits;
+
+metric_specs! {
+    /// Spans that the tenant sent to this node.
+    Counter "tributary_tenant_spans_total" ["tenant"] => SPANS;
+    /// Samples that the tenant sent to this node by remote write.
+    Counter "tributary_tenant_samples_total" ["tenant"] => SAMPLES;
+    /// Requests that were refused because the tenant exceeded a limit or its share of a resource.
+    Counter "tributary_tenant_requests_refused_total" ["tenant"] => REFUSED;
+    /// Samples, OTLP data points and log records that were not stored. The reason is a [limit or
+    /// another reason](limits.md#remote-write), `kafka_message` or `otlp_logs`.
+    Counter "tributary_tenant_rejected_total" ["tenant", "reason"] => REJECTED;
+    /// Series that received a sample on this core in the last 20 minutes. Only for tenants with the
+    /// limit `active_series`.
+    Gauge "tributary_tenant_active_series" ["tenant"] => ACTIVE_SERIES;
+    /// Queries of the tenant that are running on this core.
+    Gauge "tributary_tenant_running_queries" ["tenant"] => RUNNING_QUERIES;
+}
 
 /// What a rate counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,44 +120,21 @@ impl Account {
     }
 
     pub(crate) fn collect(&self) -> Vec<Metric> {
-        let labels = [("tenant", self.tenant.as_str())];
-        let total = |volume, name, help| Metric {
-            name,
-            help,
-            labels: vec![("tenant", self.tenant.to_string())],
-            value: MetricValue::Counter(self.rate(volume).total as f64),
-        };
+        let tenant = self.tenant.as_str();
+        let total = |volume| self.rate(volume).total as f64;
         let mut all = vec![
-            total(Volume::Spans, "tributary_tenant_spans_total", "Spans that a tenant has sent."),
-            total(
-                Volume::Samples,
-                "tributary_tenant_samples_total",
-                "Samples that a tenant has sent by remote write.",
-            ),
-            self.refused.labelled(
-                "tributary_tenant_requests_refused_total",
-                "Requests that were refused because a tenant was above a limit or its share.",
-                &labels,
-            ),
-            self.running_queries.labelled(
-                "tributary_tenant_running_queries",
-                "Queries of a tenant that are running.",
-                &labels,
-            ),
+            SPANS.of(&[tenant], total(Volume::Spans)),
+            SAMPLES.of(&[tenant], total(Volume::Samples)),
+            REFUSED.read(&[tenant], &self.refused),
+            RUNNING_QUERIES.read(&[tenant], &self.running_queries),
         ];
-        let active_series = Some(self.count_active_series()).filter(|count| *count > 0);
-        all.extend(active_series.map(|count| Metric {
-            name: "tributary_tenant_active_series",
-            help: "Series that have had a sample by remote write in the last 20 minutes, of a tenant with a limit of them.",
-            labels: vec![("tenant", self.tenant.to_string())],
-            value: MetricValue::Gauge(count as f64),
-        }));
-        all.extend(lock(&self.rejections).totals().map(|(reason, count)| Metric {
-            name: "tributary_tenant_rejected_total",
-            help: "Samples, OTLP data points and log records of a tenant that were not stored, by reason.",
-            labels: vec![("tenant", self.tenant.to_string()), ("reason", reason.into())],
-            value: MetricValue::Counter(count as f64),
-        }));
+        let active_series = self.count_active_series();
+        if active_series > 0 {
+            all.push(ACTIVE_SERIES.of(&[tenant], active_series as f64));
+        }
+        for (reason, count) in lock(&self.rejections).totals() {
+            all.push(REJECTED.of(&[tenant, reason], count as f64));
+        }
         all
     }
 

@@ -22,3 +22,6 @@ pub use node_identity::{IdentityOptions, NodeIdentity, issue_credentials};
 pub use registrar::{CallError, Registrar, is_on_loopback};
 pub use renewal::{follow_cores, renew_as_core, renew_as_edge};
 pub use token::{JoinToken, Role};
+
+/// The declarations of this crate's metrics.
+pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[node_identity::SPECS];

@@ -12,11 +12,17 @@ use tributary_link::pki::{
     CertificateAuthority, NodeKey, PeerName, PkiError, PublicKey, fingerprint_of,
 };
 use tributary_link::{CongestionControl, Identity};
-use tributary_proto::{Clock, Metric, MetricValue};
+use tributary_proto::{Clock, Metric, metric_specs};
 
 use crate::error::{CredentialsError, Result};
 use crate::identity_record::{CA_FILE, IdentityRecord};
 use crate::token::Role;
+
+metric_specs! {
+    /// Time until the node's certificate for connections between nodes expires. The node renews it
+    /// after half of its lifetime.
+    Gauge "tributary_link_certificate_remaining_seconds" => CERTIFICATE_REMAINING;
+}
 
 /// The lifetime of the certificate with which a core starts. The cluster's own setting applies once the core is open.
 const FIRST_LIFETIME: Duration = Duration::from_secs(24 * 3600);
@@ -132,12 +138,7 @@ impl NodeIdentity {
     }
 
     pub fn collect(&self) -> Vec<Metric> {
-        vec![Metric {
-            name: "tributary_link_certificate_remaining_seconds",
-            help: "Time until the node's certificate for the link expires. The node renews it after half of its lifetime.",
-            labels: Vec::new(),
-            value: MetricValue::Gauge(self.remaining_and_lifetime_s().0 as f64),
-        }]
+        vec![CERTIFICATE_REMAINING.of(&[], self.remaining_and_lifetime_s().0 as f64)]
     }
 
     /// Whether less than a quarter of the certificate's lifetime is left.

@@ -34,3 +34,6 @@ pub use server::{LinkServer, LinkService, PeerIdentity};
 pub use server_certificates::ServerCertificates;
 pub use tls::provider;
 pub use tls::{CongestionControl, Identity, IdentityError, Validity};
+
+/// The declarations of this crate's metrics.
+pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[protocol_errors::SPECS];

@@ -5,7 +5,13 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use tracing::error;
-use tributary_proto::{Metric, MetricValue};
+use tributary_proto::{Metric, metric_specs};
+
+metric_specs! {
+    /// Invalid responses that this node received from cores. Any increase means a bug or
+    /// incompatible releases, and the log names the core.
+    Counter "tributary_link_protocol_errors_total" => ERRORS;
+}
 
 /// Logs and counts the protocol errors on all links of a node. Clones share one count.
 #[derive(Clone, Default)]
@@ -43,12 +49,7 @@ impl ProtocolErrors {
     }
 
     pub fn collect(&self) -> Vec<Metric> {
-        vec![Metric {
-            name: "tributary_link_protocol_errors_total",
-            help: "Answers of cores that the protocol does not allow.",
-            labels: Vec::new(),
-            value: MetricValue::Counter(self.lock().count as f64),
-        }]
+        vec![ERRORS.of(&[], self.lock().count as f64)]
     }
 
     fn lock(&self) -> MutexGuard<'_, Reported> {

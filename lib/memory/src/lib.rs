@@ -25,7 +25,7 @@ use std::time::Instant;
 
 use mimalloc::MiMalloc;
 pub use queries::{CountedQuery, count_read, is_short_for_query};
-use tributary_proto::{Metric, MetricValue};
+use tributary_proto::{Metric, MetricSpec, metric_specs};
 
 /// The allocator of the process, for `#[global_allocator]`.
 pub struct CountingAllocator;
@@ -233,29 +233,25 @@ fn limit_c_heaps(heaps: usize) {
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 fn limit_c_heaps(_: usize) {}
 
+metric_specs! {
+    /// Memory that the process has allocated, without that of RocksDB.
+    /// In the Collector: `otelcol_process_runtime_heap_alloc_bytes`.
+    Gauge "tributary_memory_allocated_bytes" => ALLOCATED_BYTES;
+    /// The figure that is compared with the limits in `edge.memory`: allocated memory, plus other
+    /// resident memory as last measured.
+    Gauge "tributary_memory_used_bytes" => USED_BYTES;
+    /// Memory used by running queries. The limit is `query.memory`.
+    Gauge "tributary_memory_queries_bytes" => QUERIES_BYTES;
+}
+
+/// The declarations of this crate's metrics.
+pub const METRICS: &[&[MetricSpec]] = &[SPECS];
+
 pub fn metrics() -> Vec<Metric> {
-    let gauge = |name, help, bytes| Metric {
-        name,
-        help,
-        labels: Vec::new(),
-        value: MetricValue::Gauge(bytes as f64),
-    };
     vec![
-        gauge(
-            "tributary_memory_allocated_bytes",
-            "Memory that the process has allocated, without that of RocksDB.",
-            allocated_bytes(),
-        ),
-        gauge(
-            "tributary_memory_used_bytes",
-            "Memory in use, as compared with the memory limits: allocated and other resident memory.",
-            used_bytes(),
-        ),
-        gauge(
-            "tributary_memory_queries_bytes",
-            "Memory of running queries, which is a part of the allocated memory.",
-            queries_bytes(),
-        ),
+        ALLOCATED_BYTES.of(&[], allocated_bytes() as f64),
+        USED_BYTES.of(&[], used_bytes() as f64),
+        QUERIES_BYTES.of(&[], queries_bytes() as f64),
     ]
 }
 

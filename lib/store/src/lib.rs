@@ -46,3 +46,6 @@ pub use store_handle::StoreHandle;
 /// A shard panics in the middle of applying a batch of the tenant with this name. Tests use that as a bug.
 #[cfg(feature = "testing")]
 pub const PANICKING_TENANT: &str = "panics-when-applied";
+
+/// The declarations of this crate's metrics.
+pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[StoreMetrics::SPECS, metrics::SPECS];

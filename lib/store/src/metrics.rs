@@ -1,41 +1,69 @@
 //! Metrics of a store, summed over its shards.
 
 use tributary_journal::log::streams::Usage;
-use tributary_proto::{Ack, Counter, Gauge, Metric, MetricValue, ProposeError};
+use tributary_proto::{Ack, Histogram, Metric, ProposeError, metric_specs, metrics};
 
-#[derive(Debug, Default)]
-pub struct StoreMetrics {
-    pub applied: Counter,
-    pub duplicates: Counter,
-    /// Batches rejected because an earlier one of the same producer is missing.
-    pub resends: Counter,
-    pub forked: Counter,
-    pub closed: Counter,
-    pub malformed: Counter,
-    pub unavailable: Counter,
-    /// Samples dropped because their time is before the retention cutoff.
-    pub samples_expired: Counter,
-    /// Samples dropped because their time is too far after the time of receipt.
-    pub samples_ahead: Counter,
-    /// Samples dropped because the labels of their series are too large.
-    pub samples_too_large: Counter,
-    /// Samples dropped because another value was stored for the same timestamp.
-    pub samples_in_conflict: Counter,
-    /// Entries whose data was discarded on the word of an operator.
-    pub entries_skipped: Counter,
-    pub commits: Counter,
-    pub checkpoints: Counter,
-    pub checkpoints_failed: Counter,
-    /// Size of the data that is in memory only, until a checkpoint writes it.
-    pub head_bytes: Gauge,
-    pub compactions: Counter,
-    /// Groups and series removed because no data of them is retained.
-    pub series_expired: Counter,
-    /// Times that a shard's database was reopened after a failed flush or write.
-    pub reopened: Counter,
-    pub scrubbed_rows: Counter,
-    /// When the last scrub of all rows ended, in seconds since 1970.
-    pub scrubbed_seconds: Gauge,
+metrics! {
+    #[derive(Debug, Default)]
+    pub struct StoreMetrics {
+        /// Messages from edges to shards, by the shard's response.
+        Counter "tributary_store_entries_total" by "answer" {
+            pub applied = "applied",
+            pub duplicates = "duplicate",
+            pub resends = "out_of_sequence",
+            pub forked = "digest_mismatch",
+            pub closed = "producer_closed",
+            pub malformed = "malformed",
+            pub unavailable = "unavailable",
+        };
+        /// Times that a shard applied one or more Raft log entries together.
+        Counter "tributary_store_commits_total" => pub commits;
+        /// Checkpoints, in which a shard writes its data from memory to RocksDB.
+        Counter "tributary_store_checkpoints_total" => pub checkpoints;
+        /// Failed checkpoints. The data stays in the Raft log, and the shard tries again.
+        Counter "tributary_store_checkpoints_failed_total" => pub checkpoints_failed;
+        /// Data in memory that no checkpoint has written yet.
+        Gauge "tributary_store_head_bytes" => pub head_bytes;
+        /// Label sets and series that were removed, because all their data had expired.
+        Counter "tributary_store_series_expired_total" => pub series_expired;
+        /// Compaction steps, which merge, move or delete stored rows.
+        Counter "tributary_store_compactions_total" => pub compactions;
+        /// Times that a shard was reopened after a failed disk write.
+        Counter "tributary_store_reopened_total" => pub reopened;
+        /// Log entries whose data was discarded by [`tributary ctl shard
+        /// skip`](../guides/backup.md#when-a-shard-cannot-apply-an-entry).
+        Counter "tributary_store_entries_skipped_total" => pub entries_skipped;
+        /// Samples that a shard dropped: older than the retention (`gone`), more than 10 minutes in
+        /// the future (`ahead`), above the [limit `series_bytes`](limits.md#shards-and-edges)
+        /// (`too_large`), or with a different value than an earlier sample of the same time
+        /// (`conflict`).
+        Counter "tributary_store_samples_refused_total" by "reason" {
+            pub samples_expired = "gone",
+            pub samples_ahead = "ahead",
+            pub samples_too_large = "too_large",
+            pub samples_in_conflict = "conflict",
+        };
+        /// Stored rows that were checked for damage.
+        Counter "tributary_store_scrubbed_rows_total" => pub scrubbed_rows;
+        /// When the last check of all rows finished. It is 0 if none has finished since startup.
+        Gauge "tributary_store_scrubbed_timestamp_seconds" => pub scrubbed_seconds;
+    }
+}
+
+metric_specs! {
+    /// [Shards that are unavailable](../guides/backup.md#when-a-shard-is-lost), because their data
+    /// is damaged or unreadable.
+    Gauge "tributary_store_failed_shards" => FAILED_SHARDS;
+    /// Size of the Raft log, which all shards of a core share.
+    Gauge "tributary_store_log_bytes" => LOG_BYTES;
+    /// The part of the Raft log that is still needed.
+    Gauge "tributary_store_log_live_bytes" => LOG_LIVE_BYTES;
+    /// Syncs of the log. One sync serves all waiting shards.
+    Counter "tributary_store_log_syncs_total" => LOG_SYNCS;
+    /// Time to write and sync the waiting log entries. A slow disk also delays Raft heartbeats.
+    Histogram "tributary_store_log_seconds" => LOG_SECONDS;
+    /// Log records that could not be read when they were copied to a newer log segment.
+    Counter "tributary_store_log_records_lost_total" => LOG_RECORDS_LOST;
 }
 
 impl StoreMetrics {
@@ -52,101 +80,21 @@ impl StoreMetrics {
         counter.add(1);
     }
 
-    pub fn collect(&self) -> Vec<Metric> {
-        const ENTRIES: &str = "tributary_store_entries_total";
-        const ENTRIES_HELP: &str = "Messages proposed to shards, by the shard's answer.";
-        let entries = |counter: &Counter, answer| {
-            counter.labelled(ENTRIES, ENTRIES_HELP, &[("answer", answer)])
-        };
-        const REFUSED: &str = "tributary_store_samples_refused_total";
-        const REFUSED_HELP: &str = "Samples that were dropped, by reason.";
-        let refused =
-            |counter: &Counter, why| counter.labelled(REFUSED, REFUSED_HELP, &[("reason", why)]);
-        vec![
-            entries(&self.applied, "applied"),
-            entries(&self.duplicates, "duplicate"),
-            entries(&self.resends, "out_of_sequence"),
-            entries(&self.forked, "digest_mismatch"),
-            entries(&self.closed, "producer_closed"),
-            entries(&self.malformed, "malformed"),
-            entries(&self.unavailable, "unavailable"),
-            refused(&self.samples_expired, "gone"),
-            refused(&self.samples_ahead, "ahead"),
-            refused(&self.samples_in_conflict, "conflict"),
-            refused(&self.samples_too_large, "too_large"),
-            self.entries_skipped.metric(
-                "tributary_store_entries_skipped_total",
-                "Log entries that could not be applied, and whose data an operator has discarded.",
-            ),
-            self.commits.metric(
-                "tributary_store_commits_total",
-                "Groups of log entries that shards wrote, synced and applied together.",
-            ),
-            self.checkpoints.metric(
-                "tributary_store_checkpoints_total",
-                "Checkpoints: times that a shard wrote its data in memory as rows.",
-            ),
-            self.checkpoints_failed.metric(
-                "tributary_store_checkpoints_failed_total",
-                "Checkpoints that failed. The data stays in the log, and the shard tries again.",
-            ),
-            self.head_bytes.metric(
-                "tributary_store_head_bytes",
-                "Size of the data in memory that no checkpoint has written yet.",
-            ),
-            self.compactions.metric(
-                "tributary_store_compactions_total",
-                "Compaction steps, which merge, move or delete rows.",
-            ),
-            self.series_expired.metric(
-                "tributary_store_series_expired_total",
-                "Groups and series that were removed because none of their data is retained.",
-            ),
-            self.reopened.metric(
-                "tributary_store_reopened_total",
-                "Times that a shard was reopened after a failed flush or write.",
-            ),
-            self.scrubbed_rows.metric(
-                "tributary_store_scrubbed_rows_total",
-                "Rows that the scrubber has checked for damage.",
-            ),
-            self.scrubbed_seconds.metric(
-                "tributary_store_scrubbed_timestamp_seconds",
-                "When the last scrub of all rows ended; 0 if none has ended since the start.",
-            ),
-        ]
+    pub(crate) fn collect(
+        &self,
+        failed_shards: usize,
+        log: Usage,
+        log_seconds: &Histogram,
+    ) -> Vec<Metric> {
+        let mut metrics = self.read(&[]);
+        metrics.extend([
+            FAILED_SHARDS.of(&[], failed_shards as f64),
+            LOG_BYTES.of(&[], log.bytes as f64),
+            LOG_LIVE_BYTES.of(&[], log.live_bytes as f64),
+            LOG_SYNCS.of(&[], log.syncs as f64),
+            LOG_SECONDS.read(&[], log_seconds),
+            LOG_RECORDS_LOST.of(&[], log.lost_records as f64),
+        ]);
+        metrics
     }
-}
-
-pub(crate) fn of_shards(refused: usize) -> Metric {
-    Metric {
-        name: "tributary_store_failed_shards",
-        help: "Shards that are unavailable because their data is damaged or cannot be read.",
-        labels: Vec::new(),
-        value: MetricValue::Gauge(refused as f64),
-    }
-}
-
-pub(crate) fn of_log(usage: Usage) -> [Metric; 4] {
-    let metric = |name, help, value| Metric { name, help, labels: Vec::new(), value };
-    let gauge = |name, help, bytes: u64| metric(name, help, MetricValue::Gauge(bytes as f64));
-    let counter = |name, help, count: u64| metric(name, help, MetricValue::Counter(count as f64));
-    [
-        gauge("tributary_store_log_bytes", "Size of the shards' log.", usage.bytes),
-        gauge(
-            "tributary_store_log_live_bytes",
-            "Size of the records in the shards' log that are still needed.",
-            usage.live_bytes,
-        ),
-        counter(
-            "tributary_store_log_syncs_total",
-            "Syncs of the shards' log. One sync serves all shards that wait for it.",
-            usage.syncs,
-        ),
-        counter(
-            "tributary_store_log_records_lost_total",
-            "Log records that were lost because they could not be read when the log was compacted.",
-            usage.lost_records,
-        ),
-    ]
 }

@@ -14,7 +14,7 @@ use crate::command::{ShardCommand, TimestampedCommand};
 use crate::delete::{DeleteRequest, PartlyDeleted};
 use crate::expire_series::ExpireSeries;
 use crate::export::{ExportError, Exports, Manifest, Part, ReadExported};
-use crate::metrics::{self, StoreMetrics};
+use crate::metrics::StoreMetrics;
 use crate::shard::{ScrubCursor, ScrubPage, ShardFailure, ShardHandle, View};
 
 #[derive(Clone)]
@@ -34,14 +34,7 @@ impl StoreHandle {
     }
 
     pub fn collect(&self) -> Vec<Metric> {
-        let mut all = self.metrics.collect();
-        all.push(metrics::of_shards(self.failed_shards().len()));
-        all.extend(metrics::of_log(self.log.usage()));
-        all.push(self.log_seconds.metric(
-            "tributary_store_log_seconds",
-            "Time to write and sync the entries that wait for the shards' log.",
-        ));
-        all
+        self.metrics.collect(self.failed_shards().len(), self.log.usage(), &self.log_seconds)
     }
 
     /// Disk usage of the shards' log.

@@ -207,7 +207,7 @@ impl CoreProcess {
             self.process.health().watch(&format!("probe:{}", state.target.url()), check);
         }
         let metrics = probes.metrics().clone();
-        self.process.registry().add(&[], move || metrics.collect());
+        self.process.registry().add(&[], move || metrics.read(&[]));
     }
 
     /// The routes of the query API, and of what shares its port.
@@ -229,7 +229,7 @@ impl CoreProcess {
             process.clock(),
         );
         let metrics = remote_write.metrics().clone();
-        process.registry().add(&[], move || metrics.collect());
+        process.registry().add(&[], move || metrics.read(&[]));
         api::routes(api)
             .merge(web::routes())
             // A Prometheus serves its own metrics on the port of its API.

@@ -11,7 +11,7 @@ use tracing::{info, warn};
 use tributary_api::ProbedTarget;
 use tributary_edge::{EdgeHandle, Sample, SampleDelivery};
 use tributary_model::{Labels, METRIC_NAME, Metadata};
-use tributary_proto::{Clock, DAY_MS, Metric, MetricValue, Shutdown};
+use tributary_proto::{Clock, DAY_MS, Metric, Shutdown};
 
 use super::metrics::ProbeMetrics;
 use super::options::Options;
@@ -217,14 +217,8 @@ fn metadata(registry: &Registry) -> impl Iterator<Item = Metadata> {
         let help = help.into();
         Metadata { metric, kind, help, unit: String::new() }
     };
-    let own = registry.collect().into_iter().map(move |metric| {
-        let kind = match metric.value {
-            MetricValue::Counter(_) => "counter",
-            MetricValue::Gauge(_) => "gauge",
-            MetricValue::Histogram(_) => "histogram",
-        };
-        entry(metric.name, kind, metric.help)
-    });
+    let metrics = registry.collect().into_iter();
+    let own = metrics.map(move |metric| entry(metric.name, metric.value.kind(), &metric.help));
     let up = entry("up", "gauge", "1 if the last probe of the target succeeded, else 0.");
     own.chain([up]).collect::<BTreeSet<_>>().into_iter()
 }

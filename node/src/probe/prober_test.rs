@@ -6,19 +6,18 @@ use std::time::Duration;
 use axum::Router;
 use axum::routing::{get, post};
 use tributary_api::testing::{Rig, closed_port};
-use tributary_proto::{Counter, Histogram, SystemClock};
+use tributary_proto::{Histogram, MetricKind, MetricSpec, SystemClock};
 
 use super::{Handle, Options, Prober, Target, TargetHealth};
 use crate::self_metrics::{self, Registry};
 
 fn registry() -> Registry {
     let registry = Registry::default();
-    let counter = Counter::default();
-    counter.add(7);
     let waits = Histogram::new(&[0.5]);
     waits.observe(0.25);
-    let collect =
-        move || vec![counter.metric("test_total", "Test."), waits.metric("test_seconds", "Test.")];
+    let total = MetricSpec::new(MetricKind::Counter, "test_total", "Test.");
+    let seconds = MetricSpec::new(MetricKind::Histogram, "test_seconds", "Test.");
+    let collect = move || vec![total.of(&[], 7.0), seconds.read(&[], &waits)];
     registry.add(&[("edge", "local")], collect);
     registry
 }

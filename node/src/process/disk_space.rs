@@ -7,7 +7,15 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tributary_core::Stage;
-use tributary_proto::{Metric, MetricValue};
+use tributary_proto::{Metric, metric_specs};
+
+metric_specs! {
+    /// Free space on the disk with the node's data folder. Below 5 % of the disk, or 2 GiB if that
+    /// is less, the disk counts as nearly full.
+    Gauge "tributary_store_disk_free_bytes" => FREE;
+    /// Size of the disk with the node's data folder.
+    Gauge "tributary_store_disk_size_bytes" => SIZE;
+}
 
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 
@@ -35,24 +43,7 @@ impl DiskSpace {
     }
 
     pub(super) fn collect(self) -> Vec<Metric> {
-        let gauge = |name, help, bytes: u64| Metric {
-            name,
-            help,
-            labels: Vec::new(),
-            value: MetricValue::Gauge(bytes as f64),
-        };
-        vec![
-            gauge(
-                "tributary_store_disk_free_bytes",
-                "Free space of the disk with the data folder.",
-                self.free_bytes,
-            ),
-            gauge(
-                "tributary_store_disk_size_bytes",
-                "Size of the disk with the data folder.",
-                self.size_bytes,
-            ),
-        ]
+        vec![FREE.of(&[], self.free_bytes as f64), SIZE.of(&[], self.size_bytes as f64)]
     }
 
     /// Returns `None` for a disk that does not work, which the store and the journal report.

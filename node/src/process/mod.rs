@@ -2,7 +2,7 @@
 //! `Process` that runs edges and stops its tasks in stages.
 
 mod data_folder;
-mod disk_space;
+pub(crate) mod disk_space;
 mod endpoints;
 mod health_port;
 mod joining;
@@ -10,7 +10,7 @@ mod local_edges;
 mod options;
 pub(crate) mod ports;
 mod protection;
-mod running;
+pub(crate) mod running;
 mod signals;
 mod stages;
 mod system;

@@ -6,7 +6,6 @@ use anyhow::Result;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tributary_access::Access;
-use tributary_admin_proto::EdgeStatus;
 use tributary_config::Config;
 use tributary_core::{Stage, TaskFailure};
 use tributary_edge::{BootIdentity, Edge, EdgeError, EdgeHandle, EdgeMetrics};
@@ -14,7 +13,7 @@ use tributary_http::{self as http, Guard, Routes};
 use tributary_identity::NodeIdentity;
 use tributary_memory as memory;
 use tributary_model::Labels;
-use tributary_proto::{Clock, Shards, SystemClock};
+use tributary_proto::{Clock, Shards, SystemClock, metric_specs};
 
 use super::data_folder::DataFolder;
 use super::disk_space::DiskSpace;
@@ -28,6 +27,12 @@ use crate::kubernetes::watch_pods;
 use crate::probe::{self, Prober, Target};
 use crate::scrape;
 use crate::self_metrics::{self, Registry};
+
+metric_specs! {
+    /// Requests that were denied because the API key was missing, invalid or lacked the permission.
+    /// OTLP requests are not included.
+    Counter "tributary_http_requests_denied_total" => DENIED;
+}
 
 const RENEWAL_OVERDUE: &str = "the renewal of the node's certificate is overdue: the log says why. The node has to reach the admin port of a core";
 
@@ -209,7 +214,7 @@ impl Process {
         let options = scrape::Options { naming, ..scrape::Options::default() };
         let scrape = scrape::Scrape::new(options, self.edges.scraped());
         let metrics = scrape.metrics().clone();
-        self.registry.add(&[], move || metrics.collect());
+        self.registry.add(&[], move || metrics.read(&[]));
         self.serve("the span metrics port", listeners, scrape::routes(scrape));
     }
 
@@ -243,9 +248,7 @@ impl Process {
         self.registry.add(&[], move || DiskSpace::collect(*disk_space.borrow()));
         let Guard { access, denied, .. } = self.endpoints.guard().clone();
         self.registry.add(&[], move || access.collect());
-        let help = "Requests denied because the API key was missing, invalid or lacked the permission. OTLP requests are not included.";
-        self.registry
-            .add(&[], move || vec![denied.metric("tributary_http_requests_denied_total", help)]);
+        self.registry.add(&[], move || vec![DENIED.read(&[], &*denied)]);
         if let Some(identity) = self.endpoints.identity().cloned() {
             let watched = identity.clone();
             self.registry.add(&[], move || identity.collect());

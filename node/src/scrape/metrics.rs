@@ -1,29 +1,15 @@
 //! Self-metrics of the span metrics endpoint.
 
-use tributary_proto::{Counter, Histogram, Metric};
+use tributary_proto::metrics;
 
-#[derive(Debug, Default)]
-pub struct ScrapeMetrics {
-    pub(super) requests: Counter,
-    pub(super) rejected: Counter,
-    pub(super) seconds: Histogram,
-}
-
-impl ScrapeMetrics {
-    pub fn collect(&self) -> Vec<Metric> {
-        vec![
-            self.requests.metric(
-                "tributary_scrape_requests_total",
-                "Scrapes of the span metrics endpoint.",
-            ),
-            self.rejected.metric(
-                "tributary_scrape_requests_refused_total",
-                "Scrapes of the span metrics endpoint that were rejected because too many were running.",
-            ),
-            self.seconds.metric(
-                "tributary_scrape_seconds",
-                "Time until a scrape response was sent completely, which depends on how fast the client reads.",
-            ),
-        ]
+metrics! {
+    #[derive(Debug, Default)]
+    pub struct ScrapeMetrics {
+        /// Scrapes of the span metrics on port 8889.
+        Counter "tributary_scrape_requests_total" => pub(super) requests;
+        /// Scrapes that were rejected because 16 were already in progress.
+        Counter "tributary_scrape_requests_refused_total" => pub(super) rejected;
+        /// Duration of a scrape, which depends on how fast the client reads.
+        Histogram "tributary_scrape_seconds" => pub(super) seconds;
     }
 }

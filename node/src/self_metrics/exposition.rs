@@ -24,7 +24,7 @@ pub(super) fn text(metrics: &[Metric]) -> String {
 fn family(text: &mut String, name: &str, metrics: &[&Metric]) {
     let first = metrics[0];
     let _ = write!(text, "# HELP {name} ");
-    escape_help(text, first.help);
+    escape_help(text, &first.help);
     let _ = writeln!(text, "\n# TYPE {name} {}", first.value.kind());
     for metric in metrics {
         for sample in metric.samples() {
@@ -47,13 +47,13 @@ fn family(text: &mut String, name: &str, metrics: &[&Metric]) {
 
 #[cfg(test)]
 mod tests {
-    use tributary_proto::{Histogram, MetricValue};
+    use tributary_proto::{Histogram, MetricKind, MetricSpec, MetricValue};
 
     use super::*;
 
     fn metric(name: &'static str, reason: &str, value: f64) -> Metric {
         let labels = if reason.is_empty() { vec![] } else { vec![("reason", reason.to_owned())] };
-        Metric { name, help: "What\nit is.", labels, value: MetricValue::Counter(value) }
+        Metric { name, help: "What\nit is.".into(), labels, value: MetricValue::Counter(value) }
     }
 
     #[test]
@@ -78,7 +78,8 @@ b_total{reason="say \"no\"\\\n"} +Inf
     fn label_le_follows_the_other_labels() {
         let histogram = Histogram::new(&[0.5]);
         histogram.observe(0.25);
-        let mut wait = histogram.metric("wait_seconds", "Waiting.");
+        let spec = MetricSpec::new(MetricKind::Histogram, "wait_seconds", "Waiting.");
+        let mut wait = spec.read(&[], &histogram);
         wait.labels.push(("edge", "local".into()));
         let expected = r#"# HELP wait_seconds Waiting.
 # TYPE wait_seconds histogram

@@ -4,7 +4,7 @@
 //! while this port answers.
 
 mod exposition;
-mod process;
+pub(crate) mod process;
 mod registry;
 
 use axum::http::{StatusCode, header};
@@ -12,7 +12,13 @@ pub use process::process;
 pub use registry::Registry;
 use tributary_access::Permission;
 use tributary_http::{Methods, Routes};
-use tributary_proto::{Metric, MetricValue};
+use tributary_proto::{Metric, metric_specs};
+
+metric_specs! {
+    /// Always 1. The label is the version of the running build.
+    /// In the Collector: `target_info`, label `service_version`.
+    Gauge "tributary_build_info" ["version"] => BUILD_INFO;
+}
 
 /// The routes of port 8888.
 pub fn routes(registry: Registry) -> Routes {
@@ -39,12 +45,6 @@ pub fn metrics_route(registry: Registry) -> Routes {
     )
 }
 
-/// A metric that is always 1. Its label is the version of the build.
 pub fn build_info() -> Vec<Metric> {
-    vec![Metric {
-        name: "tributary_build_info",
-        help: "The version of the running build.",
-        labels: vec![("version", env!("CARGO_PKG_VERSION").to_owned())],
-        value: MetricValue::Gauge(1.0),
-    }]
+    vec![BUILD_INFO.of(&[env!("CARGO_PKG_VERSION")], 1.0)]
 }

@@ -3,7 +3,23 @@
 
 use std::fs;
 
-use tributary_proto::{Metric, MetricValue};
+use tributary_proto::{Metric, metric_specs};
+
+metric_specs! {
+    /// CPU time, user and system.
+    /// In the Collector: `otelcol_process_cpu_seconds`.
+    Counter "process_cpu_seconds_total" => CPU_SECONDS;
+    /// Resident memory.
+    /// In the Collector: `otelcol_process_memory_rss`.
+    Gauge "process_resident_memory_bytes" => RESIDENT_MEMORY;
+    /// Virtual memory.
+    /// In the Collector: the closest is `otelcol_process_runtime_total_sys_memory_bytes`.
+    Gauge "process_virtual_memory_bytes" => VIRTUAL_MEMORY;
+    /// Threads.
+    Gauge "process_threads" => THREADS;
+    /// Open file descriptors.
+    Gauge "process_open_fds" => OPEN_FDS;
+}
 
 /// The unit of CPU time in `/proc`. Linux fixes it at 100 for user space.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -12,24 +28,14 @@ pub fn process() -> Vec<Metric> {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let open = fs::read_dir("/proc/self/fd").ok().map(|entries| entries.count() as f64);
-    let gauge: fn(f64) -> MetricValue = MetricValue::Gauge;
-    [
-        ("process_resident_memory_bytes", "Memory in RAM.", gauge, bytes(&status, "VmRSS:")),
-        ("process_virtual_memory_bytes", "Address space in use.", gauge, bytes(&status, "VmSize:")),
-        ("process_threads", "Threads.", gauge, field(&status, "Threads:")),
-        ("process_open_fds", "Open file descriptors.", gauge, open),
-        (
-            "process_cpu_seconds_total",
-            "CPU time, user and system.",
-            MetricValue::Counter,
-            cpu_seconds(&stat),
-        ),
-    ]
-    .into_iter()
-    .filter_map(|(name, help, kind, value)| {
-        Some(Metric { name, help, labels: Vec::new(), value: kind(value?) })
-    })
-    .collect()
+    let values = [
+        (CPU_SECONDS, cpu_seconds(&stat)),
+        (RESIDENT_MEMORY, bytes(&status, "VmRSS:")),
+        (VIRTUAL_MEMORY, bytes(&status, "VmSize:")),
+        (THREADS, field(&status, "Threads:")),
+        (OPEN_FDS, open),
+    ];
+    values.into_iter().filter_map(|(spec, value)| Some(spec.of(&[], value?))).collect()
 }
 
 fn bytes(status: &str, key: &str) -> Option<f64> {

@@ -45,7 +45,7 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
-    use tributary_proto::Counter;
+    use tributary_proto::{MetricKind, MetricSpec};
 
     use super::*;
 
@@ -53,8 +53,8 @@ mod tests {
     fn labels_distinguish_components_of_the_same_kind() {
         let registry = Registry::default();
         for edge in ["local", "demo"] {
-            let counter = Counter::default();
-            registry.add(&[("edge", edge)], move || vec![counter.metric("spans", "Spans.")]);
+            let spec = MetricSpec::new(MetricKind::Counter, "spans", "Spans.");
+            registry.add(&[("edge", edge)], move || vec![spec.of(&[], 0.0)]);
         }
         let found = registry.collect();
         assert_eq!(found[0].labels, [("edge", "local".to_owned())]);

@@ -5,19 +5,43 @@ use std::sync::Mutex;
 
 use openraft::LogIdOptionExt;
 use openraft::async_runtime::WatchReceiver;
-use tributary_proto::{Counter, Metric, MetricValue};
+use tributary_proto::{Metric, metric_specs, metrics};
 
 use crate::node::raft_node::RaftNode;
 use crate::replication::raft_group::RaftGroup;
 
-#[derive(Debug, Default)]
-pub(crate) struct ReplicationMetrics {
-    pub(crate) leader_changes: Counter,
-    /// Shards that were copied from another core.
-    pub(crate) copies: Counter,
-    pub(crate) copied_bytes: Counter,
-    /// The requests of other nodes, by kind.
-    requests: Mutex<BTreeMap<&'static str, u64>>,
+metrics! {
+    #[derive(Debug, Default)]
+    pub(crate) struct ReplicationMetrics {
+        /// Times that a shard on this core got a new leader.
+        Counter "tributary_raft_leader_changes_total" => pub(crate) leader_changes;
+        /// Shards that this core copied from another core, because its replica was new, damaged or
+        /// far behind.
+        Counter "tributary_raft_copies_total" => pub(crate) copies;
+        /// Bytes in the shards that this core copied from another core.
+        Counter "tributary_raft_copied_bytes_total" => pub(crate) copied_bytes;
+    } and {
+        /// The requests of other nodes, by kind.
+        requests: Mutex<BTreeMap<&'static str, u64>>,
+    }
+}
+
+metric_specs! {
+    /// 1 if this core can reach the other core, and 0 otherwise.
+    Gauge "tributary_core_up" ["core"] => CORE_UP;
+    /// Shards for which this core has not known a leader with a majority for 5 seconds.
+    Gauge "tributary_raft_shards_without_leader" => WITHOUT_LEADER;
+    /// Shards that this core leads, and that have a replica that is down or lagging.
+    Gauge "tributary_raft_shards_under_replicated" => UNDER_REPLICATED;
+    /// Shards that this core leads.
+    Gauge "tributary_raft_shards_led" => LED;
+    /// The largest number of log entries by which a replica lags, among the shards that this core
+    /// leads.
+    Gauge "tributary_raft_lag_entries" => LAG;
+    /// Bytes that remain of the copies in progress, or 0.
+    Gauge "tributary_raft_bytes_to_copy" => BYTES_TO_COPY;
+    /// Requests that this core received from edges and other cores.
+    Counter "tributary_link_requests_total" ["kind"] => REQUESTS;
 }
 
 impl ReplicationMetrics {
@@ -27,12 +51,6 @@ impl ReplicationMetrics {
     }
 
     pub(crate) fn collect(&self, node: &RaftNode, shards: &[RaftGroup]) -> Vec<Metric> {
-        let gauge = |name, help, value: u64| Metric {
-            name,
-            help,
-            labels: Vec::new(),
-            value: MetricValue::Gauge(value as f64),
-        };
         let led = shards.iter().filter(|shard| shard.leader() == Some(shard.node.id)).count();
         let lag = shards.iter().filter_map(|shard| {
             let metrics = shard.running()?.raft.metrics().borrow_watched().clone();
@@ -49,55 +67,19 @@ impl ReplicationMetrics {
         let has_no_leader =
             |shard: &&RaftGroup| !node.is_alone() && !shard.activity.majority.is_recent();
         let membership = node.membership();
-        let others =
-            membership.staying().filter(|(id, _)| *id != node.id).map(|(id, core)| Metric {
-                labels: vec![("core", core.name.clone())],
-                ..gauge(
-                    "tributary_core_up",
-                    "Whether another core of the cluster answers this one.",
-                    node.is_up(id).into(),
-                )
-            });
-        let ReplicationMetrics { leader_changes, copies, copied_bytes, requests } = self;
-        let requests = requests.lock().expect("nothing panics while it is held").clone();
-        let requests = requests.into_iter().map(|(kind, count)| Metric {
-            name: "tributary_link_requests_total",
-            help: "Requests of edges and of other cores.",
-            labels: vec![("kind", kind.into())],
-            value: MetricValue::Counter(count as f64),
-        });
-        let own = [
-            gauge(
-                "tributary_raft_shards_under_replicated",
-                "Shards that this node leads and that lack a caught-up replica.",
-                shards.iter().filter(is_short).count() as u64,
-            ),
-            gauge(
-                "tributary_raft_shards_without_leader",
-                "Shards for which this node knows no leader that a majority follows.",
-                shards.iter().filter(has_no_leader).count() as u64,
-            ),
-            leader_changes.metric(
-                "tributary_raft_leader_changes_total",
-                "Times that a shard of this node got another leader.",
-            ),
-            gauge("tributary_raft_shards_led", "Shards that this node leads.", led as u64),
-            gauge(
-                "tributary_raft_lag_entries",
-                "The most log entries that another member lacks, over the shards that this node leads.",
-                lag.max().unwrap_or(0),
-            ),
-            copies.metric(
-                "tributary_raft_copies_total",
-                "Shards that were copied from another node.",
-            ),
-            copied_bytes.metric("tributary_raft_copied_bytes_total", "Bytes of these copies."),
-            gauge(
-                "tributary_raft_bytes_to_copy",
-                "Bytes of the current copies that are still to come.",
-                shards.iter().map(|shard| shard.bytes_to_copy.get()).sum(),
-            ),
-        ];
-        own.into_iter().chain(others).chain(requests).collect()
+        let others = membership.staying().filter(|(id, _)| *id != node.id);
+        let requests = self.requests.lock().expect("nothing panics while it is held").clone();
+        let bytes_to_copy: u64 = shards.iter().map(|shard| shard.bytes_to_copy.get()).sum();
+        let mut metrics = self.read(&[]);
+        metrics.extend([
+            UNDER_REPLICATED.of(&[], shards.iter().filter(is_short).count() as f64),
+            WITHOUT_LEADER.of(&[], shards.iter().filter(has_no_leader).count() as f64),
+            LED.of(&[], led as f64),
+            LAG.of(&[], lag.max().unwrap_or(0) as f64),
+            BYTES_TO_COPY.of(&[], bytes_to_copy as f64),
+        ]);
+        metrics.extend(others.map(|(id, core)| CORE_UP.of(&[&core.name], node.is_up(id).into())));
+        metrics.extend(requests.iter().map(|(kind, count)| REQUESTS.of(&[kind], *count as f64)));
+        metrics
     }
 }

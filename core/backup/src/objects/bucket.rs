@@ -8,7 +8,7 @@ use object_store::path::Path;
 use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
 use serde::{Deserialize, Serialize};
 use tributary_journal::FORMAT;
-use tributary_proto::{Counter, Metric, off_runtime_if_large};
+use tributary_proto::{Metric, metrics, off_runtime_if_large};
 use tributary_store::export::{FileSum, Manifest, Part};
 
 use super::key::EncryptionKey;
@@ -46,13 +46,19 @@ pub(crate) struct Marker {
     key_fingerprint: String,
 }
 
-#[derive(Default)]
-struct Usage {
-    puts: Counter,
-    gets: Counter,
-    lists: Counter,
-    deletes: Counter,
-    uploaded_bytes: Counter,
+metrics! {
+    #[derive(Default)]
+    pub(crate) struct Usage {
+        /// Requests of this core to the bucket, without retries.
+        Counter "tributary_backup_requests_total" by "method" {
+            puts = "put",
+            gets = "get",
+            lists = "list",
+            deletes = "delete",
+        };
+        /// Bytes that this core has uploaded.
+        Counter "tributary_backup_uploaded_bytes_total" => uploaded_bytes;
+    }
 }
 
 /// The owner of the bucket.
@@ -114,19 +120,7 @@ impl Bucket {
     }
 
     pub(crate) fn collect(&self) -> Vec<Metric> {
-        let Usage { puts, gets, lists, deletes, uploaded_bytes } = &*self.usage;
-        let requests = [("put", puts), ("get", gets), ("list", lists), ("delete", deletes)].map(
-            |(method, count)| {
-                count.labelled(
-                    "tributary_backup_requests_total",
-                    "Requests to the bucket, without retries.",
-                    &[("method", method)],
-                )
-            },
-        );
-        let uploaded = uploaded_bytes
-            .metric("tributary_backup_uploaded_bytes_total", "Bytes that this core has uploaded.");
-        requests.into_iter().chain([uploaded]).collect()
+        self.usage.read(&[])
     }
 }
 

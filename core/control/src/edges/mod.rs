@@ -5,7 +5,7 @@
 //! - `relay` passes the decisions of tail sampling from edge to edge.
 
 mod registry;
-mod relay;
+pub(crate) mod relay;
 mod service;
 
 pub use registry::EdgeRegistry;

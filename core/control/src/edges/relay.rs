@@ -14,8 +14,14 @@ use tokio::time::{Instant, timeout};
 use tributary_metadata::{RaftGroupId, id_text};
 use tributary_model::{Limit, LimitExceeded, Tenant};
 use tributary_proto::link::{ShareDecisions, SharedDecisions};
-use tributary_proto::{Counter, DecisionRelay, Metric};
+use tributary_proto::{Counter, DecisionRelay, Metric, metric_specs};
 use tributary_raft::{Cluster, ReplicationError};
+
+metric_specs! {
+    /// Ids of kept traces that a core has dropped early, because its memory for them was full.
+    /// Edges that were down miss them.
+    Counter "tributary_relay_evicted_bytes_total" => EVICTED_BYTES;
+}
 
 /// Memory for decisions. Beyond it, the tenant that has most loses its oldest.
 const LIMIT_BYTES: usize = 64 << 20;
@@ -171,8 +177,7 @@ impl Relay {
     }
 
     fn metric(&self) -> Metric {
-        let help = "Bytes of sampling decisions that a core has dropped early, because its memory for them was full.";
-        self.evicted_bytes.metric("tributary_relay_evicted_bytes_total", help)
+        EVICTED_BYTES.read(&[], &self.evicted_bytes)
     }
 
     fn evict(&mut self) {

@@ -2,11 +2,24 @@
 
 use std::collections::BTreeMap;
 
-use tributary_proto::{EdgeId, Metric, MetricValue};
+use tributary_proto::{EdgeId, Metric, metric_specs};
 use tributary_raft::Cluster;
 
 pub(crate) struct NodeMetrics<'a> {
     pub(crate) cluster: &'a Cluster,
+}
+
+metric_specs! {
+    /// How far an edge is lagging: the age of its oldest watermark in this core's shards. It is
+    /// normally below two windows plus `edge.grace`, and grows while the edge is unreachable.
+    Gauge "tributary_cluster_edge_lag_seconds" ["edge", "region"] => EDGE_LAG;
+    /// How far the other core's clock is ahead of this core's, in whole seconds.
+    Gauge "tributary_core_clock_offset_seconds" ["core"] => CLOCK_OFFSET;
+    /// 1 if the node holds the [upgrade lock](../guides/upgrade.md#upgrade-with-installsh). Every
+    /// core reports it for all nodes that were installed with `install.sh`.
+    Gauge "tributary_rollout_has_lock" ["node"] => HAS_LOCK;
+    /// Releases that have failed on the node. `tributary ctl upgrade retry` resets it.
+    Gauge "tributary_rollout_failed_releases" ["node"] => FAILED_RELEASES;
 }
 
 impl NodeMetrics<'_> {
@@ -40,11 +53,8 @@ impl NodeMetrics<'_> {
                 *lowest_ms = (*lowest_ms).min(watermark_ms);
             }
         }
-        let lags = by_name.into_iter().map(|((name, region), watermark_ms)| Metric {
-            name: "tributary_cluster_edge_lag_seconds",
-            help: "Age of an edge's lowest watermark in the shards of this core.",
-            labels: vec![("edge", name), ("region", region)],
-            value: MetricValue::Gauge(now_ms.saturating_sub(watermark_ms) as f64 / 1000.0),
+        let lags = by_name.into_iter().map(|((name, region), watermark_ms)| {
+            EDGE_LAG.of(&[&name, &region], now_ms.saturating_sub(watermark_ms) as f64 / 1000.0)
         });
         lags.collect()
     }
@@ -53,12 +63,7 @@ impl NodeMetrics<'_> {
         let membership = self.cluster.membership();
         let offsets = membership.staying().filter_map(|(id, core)| {
             let offset_ms = self.cluster.reported_now_ms(id)?.saturating_sub(now_ms);
-            Some(Metric {
-                name: "tributary_core_clock_offset_seconds",
-                help: "How far the clock of another core is ahead of the clock of this one.",
-                labels: vec![("core", core.name.clone())],
-                value: MetricValue::Gauge((offset_ms / 1000) as f64),
-            })
+            Some(CLOCK_OFFSET.of(&[&core.name], (offset_ms / 1000) as f64))
         });
         offsets.collect()
     }
@@ -67,18 +72,9 @@ impl NodeMetrics<'_> {
         let state = self.cluster.metadata();
         let mut metrics = Vec::new();
         for (node, installation) in &state.rollout.nodes {
-            metrics.push(Metric {
-                name: "tributary_rollout_has_lock",
-                help: "Whether a node holds the upgrade lock, which allows it to restart with another release.",
-                labels: vec![("node", node.to_string())],
-                value: MetricValue::Gauge(f64::from(installation.lock_at(now_ms).is_some())),
-            });
-            metrics.push(Metric {
-                name: "tributary_rollout_failed_releases",
-                help: "Releases that have failed on a node, and are not tried again.",
-                labels: vec![("node", node.to_string())],
-                value: MetricValue::Gauge(installation.failures.len() as f64),
-            });
+            let node = node.to_string();
+            metrics.push(HAS_LOCK.of(&[&node], installation.lock_at(now_ms).is_some().into()));
+            metrics.push(FAILED_RELEASES.of(&[&node], installation.failures.len() as f64));
         }
         metrics
     }

@@ -7,7 +7,7 @@
 mod backup;
 mod cluster_status;
 mod edge_reports;
-mod metrics;
+pub(crate) mod metrics;
 mod readiness;
 mod warnings;
 

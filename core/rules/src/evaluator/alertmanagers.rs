@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 use tracing::{info, warn};
 use tributary_model::{Labels, Tenant, rfc3339};
-use tributary_proto::{Counter, Metric};
+use tributary_proto::{Metric, metrics};
 
 use super::notification::Notification;
 use super::role::{RoleCheck, lock};
@@ -44,9 +44,20 @@ pub struct Alertmanagers {
 struct Target {
     config: AlertmanagerTarget,
     queues: Mutex<BTreeMap<SocketAddr, Arc<Queue>>>,
-    sent: Counter,
-    errors: Counter,
-    dropped: Counter,
+    metrics: NotificationMetrics,
+}
+
+metrics! {
+    #[derive(Default)]
+    pub(crate) struct NotificationMetrics ["alertmanager"] {
+        /// Alerts that the Alertmanager accepted.
+        Counter "tributary_notifications_sent_total" => sent;
+        /// Failed attempts to reach the Alertmanager.
+        Counter "tributary_notifications_errors_total" => errors;
+        /// Alerts that the Alertmanager refused, or that were dropped because it had no address or
+        /// its queue was full.
+        Counter "tributary_notifications_dropped_total" => dropped;
+    }
 }
 
 #[derive(Default)]
@@ -69,9 +80,7 @@ impl Alertmanagers {
         let target = |config: &AlertmanagerTarget| Target {
             config: config.clone(),
             queues: Mutex::default(),
-            sent: Counter::default(),
-            errors: Counter::default(),
-            dropped: Counter::default(),
+            metrics: NotificationMetrics::default(),
         };
         Arc::new(Alertmanagers {
             external: options.external.clone(),
@@ -86,18 +95,7 @@ impl Alertmanagers {
     }
 
     pub fn collect(&self) -> Vec<Metric> {
-        let of_target = |target: &Target| {
-            let labels = [("alertmanager", &*target.config.url)];
-            [
-                target.sent.labelled("tributary_notifications_sent_total", "Alerts that an Alertmanager has accepted.", &labels),
-                target.errors.labelled("tributary_notifications_errors_total", "Attempts to reach an Alertmanager that failed.", &labels),
-                target.dropped.labelled(
-                    "tributary_notifications_dropped_total",
-                    "Alerts that an Alertmanager has refused, or for which there was no address or no room in the queue.",
-                    &labels,
-                ),
-            ]
-        };
+        let of_target = |target: &Target| target.metrics.read(&[&target.config.url]);
         self.targets.iter().flat_map(of_target).collect()
     }
 
@@ -111,7 +109,7 @@ impl Alertmanagers {
             for target in self.targets.iter().filter(|target| target.takes(&notification.tenant)) {
                 let queues = lock(&target.queues);
                 let full = queues.values().filter(|queue| !queue.push(role, &labels, &alert));
-                target.dropped.add(full.count() as u64 + u64::from(queues.is_empty()));
+                target.metrics.dropped.add(full.count() as u64 + u64::from(queues.is_empty()));
             }
         }
     }
@@ -196,10 +194,10 @@ impl Target {
                     queue.remove(&alerts);
                     continue;
                 }
-                Delivery::Accepted => (Some(&self.sent), None),
+                Delivery::Accepted => (Some(&self.metrics.sent), None),
                 Delivery::Rejected(reason) | Delivery::TooLarge(reason) => {
                     let failure = format!("the Alertmanager refuses some alerts: {reason}");
-                    (Some(&self.dropped), Some(failure))
+                    (Some(&self.metrics.dropped), Some(failure))
                 }
                 Delivery::Failed(reason) => (None, Some(reason)),
             };
@@ -218,7 +216,7 @@ impl Target {
     fn report(&self, failure: Option<String>, is_failing: &mut bool, address: Option<SocketAddr>) {
         let url = &self.config.url;
         let address = address.map(tracing::field::display);
-        self.errors.add(u64::from(failure.is_some()));
+        self.metrics.errors.add(u64::from(failure.is_some()));
         match (std::mem::replace(is_failing, failure.is_some()), failure) {
             (false, Some(reason)) => {
                 warn!(url, address, "alerts cannot be sent to an Alertmanager: {reason}");

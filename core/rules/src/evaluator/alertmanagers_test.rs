@@ -142,8 +142,8 @@ impl Sender {
 
     /// Returns the counters `sent`, `errors` and `dropped` of the first target.
     fn counters(&self) -> [u64; 3] {
-        let Target { sent, errors, dropped, .. } = &self.alertmanagers.targets[0];
-        [sent, errors, dropped].map(Counter::get)
+        let NotificationMetrics { sent, errors, dropped } = &self.alertmanagers.targets[0].metrics;
+        [sent, errors, dropped].map(tributary_proto::Counter::get)
     }
 }
 

@@ -4,25 +4,46 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use tributary_model::Tenant;
-use tributary_proto::{Counter, Gauge, Metric, MetricValue};
+use tributary_proto::{Metric, metric_specs, metrics};
 
 use super::remote_write::TargetMetrics;
 use super::role::lock;
 use crate::cluster::catalogue::ScheduledGroup;
 use crate::cluster::document::Key;
 
-#[derive(Default)]
-pub struct RuleMetrics {
-    pub(super) is_evaluator: Gauge,
-    pub(super) evaluations: Counter,
-    pub(super) failures: Counter,
-    pub(super) missed: Counter,
-    pub(super) groups: Mutex<BTreeMap<Key, GroupMetrics>>,
-    pub(super) targets: Mutex<BTreeMap<String, Arc<TargetMetrics>>>,
-    /// The tenant of each rule file and backfill that cannot be read.
-    pub(super) unreadable: Mutex<Vec<Tenant>>,
-    /// For each tenant, when a saved state last turned out to be unreadable. The next evaluation replaces that state.
-    pub(super) lost_states: Mutex<BTreeMap<Tenant, i64>>,
+metrics! {
+    #[derive(Default)]
+    pub struct RuleMetrics {
+        /// 1 on the core that evaluates the rules.
+        Gauge "tributary_rules_is_evaluator" => pub(super) is_evaluator;
+        /// Evaluations of rules.
+        Counter "tributary_rule_evaluations_total" => pub(super) evaluations;
+        /// Evaluations of rules that failed.
+        Counter "tributary_rule_evaluation_failures_total" => pub(super) failures;
+        /// Timestamps that rule groups skipped, because they took longer than their interval.
+        Counter "tributary_rule_group_iterations_missed_total" => pub(super) missed;
+    } and {
+        pub(super) groups: Mutex<BTreeMap<Key, GroupMetrics>>,
+        pub(super) targets: Mutex<BTreeMap<String, Arc<TargetMetrics>>>,
+        /// The tenant of each rule file and backfill that cannot be read.
+        pub(super) unreadable: Mutex<Vec<Tenant>>,
+        /// For each tenant, when a saved state last turned out to be unreadable. The next
+        /// evaluation replaces that state.
+        pub(super) lost_states: Mutex<BTreeMap<Tenant, i64>>,
+    }
+}
+
+metric_specs! {
+    /// Stored rule files, backfills and alert states that [cannot be
+    /// read](../guides/operations.md#tributaryrulesunreadable). An alert state counts for 15
+    /// minutes. Only on the evaluator.
+    Gauge "tributary_rules_unreadable" ["tenant"] => UNREADABLE;
+    /// Rules in the rule group whose last evaluation failed. Only on the evaluator.
+    Gauge "tributary_rules_failing" ["tenant", "file", "group"] => FAILING;
+    /// How long the rule group's next evaluation is overdue. Only on the evaluator.
+    Gauge "tributary_rule_group_behind_seconds" ["tenant", "file", "group"] => BEHIND;
+    /// How long the rule group's last evaluation took. Only on the evaluator.
+    Gauge "tributary_rule_group_last_duration_seconds" ["tenant", "file", "group"] => LAST_DURATION;
 }
 
 /// How long an unreadable state is reported, so that an alert can fire.
@@ -38,19 +59,7 @@ pub(super) struct GroupMetrics {
 
 impl RuleMetrics {
     pub fn collect(&self, now_ms: i64) -> Vec<Metric> {
-        let mut all = vec![
-            self.is_evaluator
-                .metric("tributary_rules_is_evaluator", "Whether this core evaluates the rules."),
-            self.evaluations.metric("tributary_rule_evaluations_total", "Evaluations of rules."),
-            self.failures.metric(
-                "tributary_rule_evaluation_failures_total",
-                "Evaluations of rules that failed.",
-            ),
-            self.missed.metric(
-                "tributary_rule_group_iterations_missed_total",
-                "Timestamps that rule groups left out, since they take longer than their interval.",
-            ),
-        ];
+        let mut all = self.read(&[]);
         all.extend(
             lock(&self.targets).iter().flat_map(|(name, target)| target.collect(name, now_ms)),
         );
@@ -62,42 +71,19 @@ impl RuleMetrics {
                 .map(|(tenant, _)| tenant),
         );
         unreadable.sort();
-        all.extend(unreadable.chunk_by(PartialEq::eq).map(|of_tenant| Metric {
-            name: "tributary_rules_unreadable",
-            help: "Rule files and backfills that cannot be read, and one more for 15 minutes after the state of a rule group could not be read.",
-            labels: vec![("tenant", of_tenant[0].to_string())],
-            value: MetricValue::Gauge(of_tenant.len() as f64),
-        }));
+        all.extend(
+            unreadable
+                .chunk_by(PartialEq::eq)
+                .map(|of_tenant| UNREADABLE.of(&[of_tenant[0].as_str()], of_tenant.len() as f64)),
+        );
         for GroupMetrics { scheduled, due_ms, failing, seconds } in lock(&self.groups).values() {
             let ScheduledGroup { tenant, file, group, .. } = &**scheduled;
-            let labels = vec![
-                ("tenant", tenant.to_string()),
-                ("file", file.clone()),
-                ("group", group.name.clone()),
-            ];
-            let gauge = |name, help, value| Metric {
-                name,
-                help,
-                labels: labels.clone(),
-                value: MetricValue::Gauge(value),
-            };
+            let labels = &[tenant.as_str(), file, &group.name];
             let behind = (now_ms - due_ms).max(0) as f64 / 1000.0;
             all.extend([
-                gauge(
-                    "tributary_rules_failing",
-                    "Rules of a rule group whose last evaluation failed.",
-                    *failing as f64,
-                ),
-                gauge(
-                    "tributary_rule_group_behind_seconds",
-                    "How long the next timestamp of a rule group has been due.",
-                    behind,
-                ),
-                gauge(
-                    "tributary_rule_group_last_duration_seconds",
-                    "How long the last timestamp of a rule group took.",
-                    f64::from(*seconds),
-                ),
+                FAILING.of(labels, *failing as f64),
+                BEHIND.of(labels, behind),
+                LAST_DURATION.of(labels, f64::from(*seconds)),
             ]);
         }
         all

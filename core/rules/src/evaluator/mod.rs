@@ -1,14 +1,14 @@
 //! The evaluator: the core that leads the Raft group of the states of rules claims the role, and runs a task for each rule group.
 
-mod alertmanagers;
+pub(crate) mod alertmanagers;
 mod backfill_task;
 mod context;
 mod group_task;
-mod metrics;
+pub(crate) mod metrics;
 mod notification;
 mod objectives;
 mod readiness;
-mod remote_write;
+pub(crate) mod remote_write;
 mod role;
 
 use std::collections::BTreeMap;

@@ -18,7 +18,7 @@
 
 mod environment;
 mod exchange;
-mod metrics;
+pub(crate) mod metrics;
 pub(crate) mod policies;
 mod rate;
 pub(crate) mod record;
@@ -26,7 +26,7 @@ mod release;
 mod sampler;
 #[cfg(test)]
 mod sampler_test;
-mod tenant;
+pub(crate) mod tenant;
 mod waiting;
 
 pub use environment::SamplerOptions;

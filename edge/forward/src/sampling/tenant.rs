@@ -9,7 +9,7 @@ use tokio::sync::{Notify, OnceCell, mpsc, oneshot};
 use tokio::time::Instant;
 use tributary_journal::log::{Index, LogError, MAX_RECORD_BYTES};
 use tributary_model::{TailSampling, Tenant, Threshold};
-use tributary_proto::{Metric, MetricValue};
+use tributary_proto::{Metric, metric_specs};
 use tributary_receivers::IngestError;
 
 use super::environment::Environment;
@@ -20,6 +20,21 @@ use super::record::{Decision, Record, Summary};
 use super::waiting::{Waiting, WaitingRecord};
 use crate::entry::Entry;
 use crate::queue::{APPEND_BYTES, Queue, QueueReader, record_bytes};
+
+metric_specs! {
+    /// 1 if the node has not exchanged ids with the cores for ten seconds.
+    Gauge "tributary_sampling_alone" ["tenant"] => ALONE;
+    /// The share that is kept of the traces that match no condition.
+    Gauge "tributary_sampling_probability" ["tenant"] => PROBABILITY;
+    /// Spans and decisions that wait on disk. The limit for all tenants is
+    /// `forwarding.sampling_limit`.
+    Gauge "tributary_sampling_waiting_bytes" ["tenant"] => WAITING_BYTES;
+    /// Memory used for decisions, and for the index of the spans that wait. The limit for all
+    /// tenants is `forwarding.sampling_memory`.
+    Gauge "tributary_sampling_memory_bytes" ["tenant"] => MEMORY_BYTES;
+    /// Requests and lists of ids that were lost, because they could not be read.
+    Counter "tributary_sampling_damaged_records_total" ["tenant"] => DAMAGED_RECORDS;
+}
 
 /// An edge counts as cut off when the relay has not answered for this long. An election takes less.
 const ALONE_AFTER: Duration = Duration::from_secs(10);
@@ -189,45 +204,18 @@ impl TenantSampler {
     }
 
     pub(super) fn collect(&self) -> Vec<Metric> {
-        let gauge = |name, help, value| Metric {
-            name,
-            help,
-            labels: Vec::new(),
-            value: MetricValue::Gauge(value),
-        };
-        let (is_alone, policies) = (self.is_alone(), self.policies());
-        let (State { waiting, rate, .. }, mut metrics) = (&*self.state(), self.metrics.collect());
+        let labels = &[self.tenant.as_str()];
+        let is_alone = self.is_alone();
+        let policies = self.policies();
+        let State { waiting, rate, .. } = &*self.state();
+        let mut metrics = self.metrics.read(labels);
         metrics.extend([
-            gauge(
-                "tributary_sampling_alone",
-                "Whether the edge samples without the decisions of other edges.",
-                is_alone.into(),
-            ),
-            gauge(
-                "tributary_sampling_probability",
-                "The share that is kept of the traces that match no condition.",
-                policies.threshold_at(rate.total()).probability(),
-            ),
-            gauge(
-                "tributary_sampling_waiting_bytes",
-                "Bytes of spans and decisions that wait on disk.",
-                waiting.disk_bytes as f64,
-            ),
-            gauge(
-                "tributary_sampling_memory_bytes",
-                "Memory for decisions, and for the index of the spans that wait.",
-                waiting.memory_bytes as f64,
-            ),
+            ALONE.of(labels, is_alone.into()),
+            PROBABILITY.of(labels, policies.threshold_at(rate.total()).probability()),
+            WAITING_BYTES.of(labels, waiting.disk_bytes as f64),
+            MEMORY_BYTES.of(labels, waiting.memory_bytes as f64),
         ]);
-        let help = "Records of tail sampling that could not be read.";
-        metrics.extend(
-            self.log
-                .get()
-                .map(|log| log.damaged.metric("tributary_sampling_damaged_records_total", help)),
-        );
-        metrics
-            .iter_mut()
-            .for_each(|metric| metric.labels.push(("tenant", self.tenant.to_string())));
+        metrics.extend(self.log.get().map(|log| DAMAGED_RECORDS.read(labels, &log.damaged)));
         metrics
     }
 

@@ -8,7 +8,7 @@
 //!
 //! The next evaluator goes on from the saved position, so it repeats at most one round.
 
-mod metrics;
+pub(crate) mod metrics;
 mod sender;
 mod task;
 

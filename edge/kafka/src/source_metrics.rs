@@ -1,0 +1,23 @@
+//! The metrics of a Kafka source.
+
+use tributary_proto::metrics;
+
+metrics! {
+    #[derive(Default)]
+    pub(crate) struct SourceMetrics ["source"] {
+        /// Messages that were accepted, that the journal had already, or that were skipped as
+        /// malformed or too large.
+        Counter "tributary_source_messages_total" by "outcome" {
+            pub(crate) accepted = "accepted",
+            pub(crate) repeated = "repeated",
+            pub(crate) rejected = "rejected",
+        };
+        /// 0 while Kafka reports an error or the node takes no messages, and otherwise 1.
+        Gauge "tributary_source_up" => pub(crate) is_up;
+        /// Partitions that this node reads.
+        Gauge "tributary_source_partitions" => pub(crate) partitions;
+        /// Messages after the committed offsets of the partitions that this node reads.
+        /// In the Collector: `otelcol_kafka_receiver_offset_lag`.
+        Gauge "tributary_source_lag_messages" => pub(crate) lag;
+    }
+}
