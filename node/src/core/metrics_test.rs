@@ -1,19 +1,21 @@
-//! `docs/reference/metrics.md` lists exactly the metrics that a running node has, with their labels.
+//! The tables of `docs/reference/metrics.md` are generated from the declarations of the metrics,
+//! and a running node has the metrics that are declared.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use expect_test::expect_file;
 use tributary_model::Tenant;
+use tributary_proto::MetricSpec;
 
 use super::running::CoreProcess;
 use super::servers::ServerListeners;
 
 const PAGE: &str = include_str!("../../../docs/reference/metrics.md");
 
-/// Labels whose values depend on the configuration or the build, so that the page does not list them.
-const FREE_LABELS: [&str; 4] = ["edge", "handler", "tenant", "version"];
-
-/// The labels of each metric, with their values if the page lists them.
-type Labelled = BTreeMap<String, BTreeMap<String, BTreeSet<String>>>;
+const TABLE_HEADER: &str = "
+| Metric | Type | Meaning | Labels | In the Collector |
+|---|---|---|---|---|
+";
 
 /// Metrics that a core has only with other cores, with limits of tenants, with Alertmanagers, or once it evaluates rules or rejects data.
 const OF_CLUSTERS: [&str; 19] = [
@@ -46,77 +48,101 @@ const OF_FEATURES: [&str; 4] = [
     "tributary_source_",
 ];
 
+#[test]
+fn documented_metrics_are_the_declared_ones() {
+    let mut remaining = declared();
+    let mut page = String::new();
+    let mut lines = PAGE.lines().peekable();
+    while let Some(line) = lines.next() {
+        page += &format!("{line}\n");
+        // This comment lists the prefixes of the metrics in the table that follows it.
+        let Some(prefixes) = line.strip_prefix("<!-- Table of: ") else { continue };
+        lines.next_if_eq(&"");
+        while lines.next_if(|line| line.starts_with('|')).is_some() {}
+        page += TABLE_HEADER;
+        for prefix in prefixes.trim_end_matches("-->").split_whitespace() {
+            let has_prefix = |spec: &mut &MetricSpec| {
+                spec.name.trim_start_matches("tributary_").starts_with(prefix)
+            };
+            page.extend(remaining.extract_if(.., has_prefix).map(row));
+        }
+    }
+    let left_over: Vec<_> = remaining.iter().map(|spec| spec.name).collect();
+    assert!(left_over.is_empty(), "no table of docs/reference/metrics.md takes {left_over:?}");
+    expect_file!["../../../docs/reference/metrics.md"].assert_eq(&page);
+}
+
 #[tokio::test]
-async fn documented_metrics_are_those_of_a_running_node() {
+async fn declared_metrics_are_those_of_a_running_node() {
     let dir = tempfile::tempdir().expect("creates a folder");
     let mut core = CoreProcess::open_for_test(dir.path()).await;
     // No listeners are needed: metrics exist before they are requested.
     core.serve(ServerListeners::default()).await.expect("serves");
     core.cluster().access().account(&Tenant::default());
-    let mut exported = Labelled::new();
-    for metric in core.process.registry().collect() {
-        let labels = exported.entry(metric.name.to_owned()).or_default();
-        for (label, value) in metric.labels {
-            let values = labels.entry(label.to_owned()).or_default();
-            if !FREE_LABELS.contains(&label) {
-                values.insert(value);
-            }
-        }
-    }
-    let mut on_page: Labelled = PAGE.lines().filter_map(row).collect();
-    on_page.retain(|name, _| {
-        !OF_CLUSTERS.contains(&&**name)
-            && !OF_FEATURES.iter().any(|prefix| name.starts_with(prefix))
-    });
-    let missing: Vec<_> =
-        exported.iter().filter(|(name, _)| !on_page.contains_key(*name)).collect();
-    let gone: Vec<_> = on_page.keys().filter(|name| !exported.contains_key(*name)).collect();
-    assert!(
-        missing.is_empty() && gone.is_empty(),
-        "docs/reference/metrics.md lacks {missing:?} and lists {gone:?}, which do not exist"
-    );
-    for (name, labels) in &exported {
-        assert_eq!(
-            labels, &on_page[name],
-            "left: the labels of {name}, right: docs/reference/metrics.md"
-        );
-    }
+    let exported = core.process.registry().collect();
     core.stop().await.expect("stops");
-}
 
-/// Parses a row such as `| `name` | description | `label`, `label`: `value`, `value` | … |` into the metric's name
-/// and its labels.
-fn row(line: &str) -> Option<(String, BTreeMap<String, BTreeSet<String>>)> {
-    let mut columns = line.strip_prefix("| `")?.split('|').map(str::trim);
-    let name = columns.next()?.strip_suffix('`')?;
-    let column = columns.nth(1)?;
-    let mut labels = BTreeMap::new();
-    let mut label = String::new();
-    // The text between two backticks is a label's name, or a value if there was a colon before it.
-    let mut parts = column.split('`');
-    let mut is_value = false;
-    while let (Some(between), Some(quoted)) = (parts.next(), parts.next()) {
-        is_value |= between.contains(':');
-        if is_value {
-            labels.entry(label.clone()).or_insert_with(BTreeSet::new).insert(quoted.to_owned());
-        } else {
-            label = quoted.to_owned();
-            labels.entry(label.clone()).or_default();
+    let mut specs = BTreeMap::new();
+    for spec in declared() {
+        assert!(specs.insert(spec.name, spec).is_none(), "{} is declared twice", spec.name);
+    }
+    for metric in &exported {
+        let name = metric.name;
+        let spec = specs.get(name).unwrap_or_else(|| panic!("no list `METRICS` has {name}"));
+        let labels = spec.labels.iter().copied().chain(spec.breakdown.map(|by| by.label));
+        let found: BTreeSet<_> = metric.labels.iter().map(|(label, _)| *label).collect();
+        assert_eq!(found, labels.collect(), "the labels of {name}");
+        assert_eq!(metric.value.kind(), kind(spec), "the type of {name}");
+    }
+    for (name, spec) in specs {
+        let is_absent = OF_CLUSTERS.contains(&name)
+            || OF_FEATURES.iter().any(|prefix| name.starts_with(prefix));
+        let series = exported.iter().filter(|metric| metric.name == name).count();
+        assert_eq!(series == 0, is_absent, "{name} has {series} series");
+        if let Some(by) = spec.breakdown {
+            assert!(series.is_multiple_of((by.values)().len()), "{name} has {series} series");
         }
     }
-    Some((name.to_owned(), labels))
 }
 
-#[test]
-fn row_lists_labels_and_their_values() {
-    let (name, labels) =
-        row("| `lost_total` | what is lost | `edge`, `reason`: `late`, `future` | – |")
-            .expect("is one");
-    let set = |values: &[&str]| values.iter().map(|value| (*value).to_owned()).collect();
-    let expected: BTreeMap<String, BTreeSet<String>> =
-        [("edge".into(), set(&[])), ("reason".into(), set(&["late", "future"]))].into();
-    assert_eq!((name.as_str(), labels), ("lost_total", expected));
-    let plain = row("| `all_total` | what there is | | `otelcol_all` |");
-    assert_eq!(plain, Some(("all_total".to_owned(), BTreeMap::new())));
-    assert_eq!(row("| metric | what it says | labels | in the Collector |"), None);
+fn declared() -> Vec<&'static MetricSpec> {
+    let of_crates = [
+        tributary_edge::METRICS,
+        tributary_receivers::METRICS,
+        tributary_forward::METRICS,
+        tributary_kafka::METRICS,
+        tributary_store::METRICS,
+        tributary_raft::METRICS,
+        tributary_control::METRICS,
+        tributary_link::METRICS,
+        tributary_identity::METRICS,
+        tributary_backup::METRICS,
+        tributary_access::METRICS,
+        tributary_api::METRICS,
+        tributary_rules::METRICS,
+        tributary_table::METRICS,
+        tributary_memory::METRICS,
+        crate::METRICS,
+    ];
+    of_crates.concat().into_iter().flatten().collect()
+}
+
+fn row(spec: &MetricSpec) -> String {
+    let quoted = |words: &[&str]| Vec::from_iter(words.iter().map(|word| format!("`{word}`")));
+    let mut labels = quoted(spec.labels);
+    if let Some(by) = spec.breakdown {
+        labels.push(format!("`{}`: {}", by.label, quoted(&(by.values)()).join(", ")));
+    }
+    format!(
+        "| `{}` | {} | {} | {} | {} |\n",
+        spec.name,
+        kind(spec),
+        spec.description().trim_end_matches('.'),
+        labels.join(", "),
+        spec.in_collector().unwrap_or("–").trim_end_matches('.'),
+    )
+}
+
+fn kind(spec: &MetricSpec) -> String {
+    format!("{:?}", spec.kind).to_lowercase()
 }
