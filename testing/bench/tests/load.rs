@@ -215,7 +215,7 @@ async fn what_is_refused_or_rejected_is_told() {
     let refusing = Receiver { refuses: Some(Code::InvalidArgument), ..Receiver::default() };
     let report = load(grpc(refusing).await, "--seconds 60 --requests 10").await;
     assert_eq!((report.acked_requests, report.failed_requests), (0, 10));
-    assert_eq!(report.errors["grpc-status 3: not%20today"], 10);
+    assert_eq!(report.errors["gRPC 3: not%20today"], 10);
 
     let rejecting = Receiver { rejects: 2, ..Receiver::default() };
     let report = load(grpc(rejecting).await, "--seconds 60 --requests 10").await;

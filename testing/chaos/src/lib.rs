@@ -16,7 +16,6 @@
 
 pub mod abuse;
 mod disk;
-mod http_link;
 pub mod injected_bugs;
 mod load;
 pub mod options;

@@ -14,7 +14,6 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::task::JoinHandle;
 
-use crate::http_link;
 use crate::load::Ports;
 
 const STANDARD_PORTS: [u16; 6] = [4317, 4318, 9090, 8428, 8888, 13133];
@@ -173,9 +172,9 @@ impl Server {
 
     /// The sum of a self-metric over its labels; `None` if it is missing or the product does not answer.
     pub(crate) async fn counter(&self, name: &str) -> Option<f64> {
-        let page = http_link::get(8888 + self.offset, "/metrics");
-        let (_, page) = tokio::time::timeout(SCRAPE_LIMIT, page).await.ok()?.ok()?;
-        sum_of(&String::from_utf8_lossy(&page), name)
+        let page = tributary_test_client::get(8888 + self.offset, "/metrics");
+        let page = tokio::time::timeout(SCRAPE_LIMIT, page).await.ok()?.ok()?;
+        sum_of(&String::from_utf8_lossy(&page.body), name)
     }
 
     pub(crate) fn log_tail(&self) -> String {

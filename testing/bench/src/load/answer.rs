@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
-use prost::Message;
+use tributary_test_client::{ExportError, Response, Status};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
@@ -21,14 +20,23 @@ pub(super) enum Answer {
     Unknown(String),
 }
 
-/// Interprets the message of a successful response.
-pub(super) fn of_success(message: &[u8]) -> Answer {
-    let response = match ExportTraceServiceResponse::decode(message) {
-        Ok(response) => response,
-        Err(broken) => return Answer::Unknown(format!("the answer cannot be read: {broken}")),
-    };
-    match response.partial_success.map_or(0, |partial| partial.rejected_spans) {
-        0 => Answer::Acked,
-        rejected => Answer::Partial { rejected_spans: rejected.unsigned_abs() },
+impl Answer {
+    pub(super) fn of(exported: Result<Response, ExportError>) -> Answer {
+        let response = match exported {
+            Ok(response) => response,
+            Err(ExportError::NotSent(_)) => return Answer::Retry { after: None },
+            Err(error @ ExportError::NoResponse(_)) => return Answer::Unknown(error.to_string()),
+        };
+        match response.status {
+            Status::GRPC_OK | Status::Http(200) => match response.rejected_spans() {
+                Ok(0) => Answer::Acked,
+                Ok(rejected_spans) => Answer::Partial { rejected_spans },
+                Err(error) => Answer::Unknown(format!("the response cannot be read: {error}")),
+            },
+            Status::GRPC_UNAVAILABLE | Status::Http(429 | 502..=504) => {
+                Answer::Retry { after: response.retry_after }
+            }
+            _ => Answer::Refused(response.to_string()),
+        }
     }
 }

@@ -7,10 +7,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use anyhow::Context;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
+use tributary_test_client::{self as client, Channel, Credentials};
 
 use super::answer::Answer;
-use super::channel::Channel;
-use super::credentials::Credentials;
 use super::options::{Options, Protocol};
 use super::pace::Pace;
 use super::report::{Expected, Percentiles, Report};
@@ -38,7 +37,6 @@ pub async fn prepare(options: Options) -> anyhow::Result<Prepared> {
     let seed = if options.encoder.is_some() { RECORDED_SEED } else { options.seed };
     let mut generator = Generator::new(options.shape(), seed)?;
     let first_number = now_ns()?.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    let packing = options.packing();
     let count = options.prepared_requests();
     let requests = match options.encoder {
         Some(encoder) => {
@@ -47,18 +45,18 @@ pub async fn prepare(options: Options) -> anyhow::Result<Prepared> {
         }
         None => (0..count).map(|_| generator.request()).collect(),
     };
-    let supply = Supply::new(requests, packing, first_number);
+    let supply = Supply::new(requests, options.compression(), first_number);
     // HTTP/1.1 answers one request after the other: each worker has a connection of its own.
-    let connections = match options.protocol {
-        Protocol::Grpc => options.connections,
-        Protocol::Http => options.connections * options.in_flight,
+    let (protocol, connections) = match options.protocol {
+        Protocol::Grpc => (client::Protocol::Grpc, options.connections),
+        Protocol::Http => (client::Protocol::Http, options.connections * options.in_flight),
     };
-    let credentials = Arc::new(Credentials::read(&options)?);
+    let credentials = Arc::new(Credentials::read(options.keys.as_deref(), options.ca.as_deref())?);
     let channel =
-        || Arc::new(Channel::new(options.protocol, options.to, packing, credentials.clone()));
+        || Arc::new(Channel::new(protocol, options.to).with_credentials(credentials.clone()));
     let channels: Vec<_> = (0..connections).map(|_| channel()).collect();
     for channel in &channels {
-        channel.connected().await.context("the receiver cannot be reached")?;
+        channel.connect().await.context("the receiver cannot be reached")?;
     }
     Ok(Prepared { options, generator, supply, channels })
 }
@@ -122,7 +120,7 @@ impl Run {
 
 async fn worker(run: Arc<Run>, channel: Arc<Channel>) -> anyhow::Result<()> {
     while let Some(due) = run.pace.next().await {
-        let taken = run.state().supply.take(now_ns()?)?;
+        let taken = run.state().supply.take(now_ns()?);
         let sending = taken.context("there are fewer prepared requests than workers")?;
         let since = due.since();
         let answer = send(&run, &channel, &sending).await;
@@ -135,11 +133,10 @@ async fn worker(run: Arc<Run>, channel: Arc<Channel>) -> anyhow::Result<()> {
 async fn send(run: &Run, channel: &Channel, sending: &Sending) -> Answer {
     let mut pause = FIRST_PAUSE;
     loop {
-        run.state().outcome.sent_bytes += sending.framed.len() as u64;
-        let exporting = channel.export(sending.framed.clone());
-        let answer = timeout_at(run.give_up, exporting)
+        run.state().outcome.sent_bytes += sending.body.framed.len() as u64;
+        let answer = timeout_at(run.give_up, channel.export(&sending.body))
             .await
-            .unwrap_or_else(|_| Answer::Unknown("no answer came".into()));
+            .map_or_else(|_| Answer::Unknown("no answer came".into()), Answer::of);
         let Answer::Retry { after } = answer else { return answer };
         let wait = after.unwrap_or(pause);
         if Instant::now() + wait >= run.give_up {

@@ -14,14 +14,9 @@
 //! and it is not sent again.
 
 mod answer;
-mod channel;
-mod credentials;
-mod grpc;
-mod http;
 mod loader;
 mod options;
 mod pace;
-mod packing;
 mod report;
 mod supply;
 

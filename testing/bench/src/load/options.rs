@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clap::{Args, ValueEnum};
+use tributary_test_client::Compression;
 
-use super::packing::Packing;
 use crate::spans::{Encoder, Shape};
 
 #[derive(Clone, Debug, Args)]
@@ -125,11 +125,11 @@ impl Options {
             .with_context(|| format!("--seconds {} is not a duration", self.seconds))
     }
 
-    pub(super) fn packing(&self) -> Packing {
+    pub(super) fn compression(&self) -> Compression {
         match (self.gzip, self.zstd) {
-            (true, _) => Packing::Gzip { level: self.level },
-            (_, true) => Packing::Zstd { level: self.level },
-            _ => Packing::Plain,
+            (true, _) => Compression::Gzip { level: self.level },
+            (_, true) => Compression::Zstd { level: self.level },
+            _ => Compression::None,
         }
     }
 

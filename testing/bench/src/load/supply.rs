@@ -2,16 +2,15 @@
 
 use std::collections::VecDeque;
 
-use bytes::Bytes;
 use tributary_oracle::Tally;
+use tributary_test_client::{Body, Compression};
 
-use super::packing::Packing;
 use crate::spans::{GroupIndex, Request};
 
 pub(super) struct Supply {
     requests: Vec<Request>,
     idle: VecDeque<usize>,
-    packing: Packing,
+    compression: Compression,
     /// The number of the next stamp. Each run begins with another one.
     number: u64,
     acked: Vec<Sent>,
@@ -28,32 +27,38 @@ pub(super) struct Sent {
 pub(super) struct Sending {
     pub(super) sent: Sent,
     /// Gives back what it was lent; a compressed one is only dropped.
-    pub(super) framed: Bytes,
+    pub(super) body: Body,
     pub(super) spans: usize,
 }
 
 impl Supply {
-    pub(super) fn new(requests: Vec<Request>, packing: Packing, number: u64) -> Self {
-        Supply { idle: (0..requests.len()).collect(), requests, packing, number, acked: Vec::new() }
+    pub(super) fn new(requests: Vec<Request>, compression: Compression, number: u64) -> Self {
+        Supply {
+            idle: (0..requests.len()).collect(),
+            requests,
+            compression,
+            number,
+            acked: Vec::new(),
+        }
     }
 
     /// Takes a request to send. Returns `None` if all are in flight.
-    pub(super) fn take(&mut self, end_ns: u64) -> anyhow::Result<Option<Sending>> {
-        let Some(which) = self.idle.pop_front() else { return Ok(None) };
+    pub(super) fn take(&mut self, end_ns: u64) -> Option<Sending> {
+        let which = self.idle.pop_front()?;
         self.number = self.number.wrapping_add(1);
         let request = &mut self.requests[which];
         request.stamp(self.number, end_ns);
-        let framed = match self.packing {
-            Packing::Plain => request.lend(),
-            packing => packing.pack(request.body())?,
+        let body = match self.compression {
+            Compression::None => Body { framed: request.lend(), encoding: None, is_json: false },
+            compression => compression.compress(request.body()),
         };
-        Ok(Some(Sending { sent: Sent { which, end_ns }, framed, spans: request.spans() }))
+        Some(Sending { sent: Sent { which, end_ns }, body, spans: request.spans() })
     }
 
     pub(super) fn put(&mut self, sending: Sending, acked: bool) {
-        let Sending { sent, framed, .. } = sending;
-        if self.packing == Packing::Plain {
-            self.requests[sent.which].take_back(framed);
+        let Sending { sent, body, .. } = sending;
+        if self.compression == Compression::None {
+            self.requests[sent.which].take_back(body.framed);
         }
         self.idle.push_back(sent.which);
         if acked {

@@ -26,5 +26,5 @@ mod shape;
 pub use catalogue::{Catalogue, Group, GroupIndex, Kind, Status};
 pub use generator::{Batch, Generator, requests};
 pub use recording::{Encoder, SEED as RECORDED_SEED};
-pub use request::{GRPC_HEAD_BYTES, Request};
+pub use request::Request;
 pub use shape::{BadShape, Shape};

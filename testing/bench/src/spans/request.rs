@@ -2,12 +2,10 @@
 
 use bytes::{Bytes, BytesMut};
 use tributary_oracle::Tally;
+use tributary_test_client::GRPC_HEAD_BYTES;
 
 use super::catalogue::GroupIndex;
 use crate::rng::Rng;
-
-/// What stands before a message on a gRPC stream: one byte of flags, four of length.
-pub const GRPC_HEAD_BYTES: usize = 5;
 
 /// The message and, before it, its gRPC head, in one stretch of memory.
 #[derive(Clone)]

@@ -10,18 +10,19 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
+use tributary_test_client::Protocol;
 
 use crate::load::{Groups, How, Outcome, Ports, Request, Tally, Wire, draw_recent};
 
 const SPANS: usize = 512;
 /// Together they send 50 requests a second by gRPC and 10 by HTTP.
 const CONNECTIONS: [How; 6] = [
-    How::Grpc { gzip: false },
-    How::Grpc { gzip: false },
-    How::Grpc { gzip: true },
-    How::Grpc { gzip: false },
-    How::Grpc { gzip: false },
-    How::Http { gzip: false },
+    How { protocol: Protocol::Grpc, gzip: false },
+    How { protocol: Protocol::Grpc, gzip: false },
+    How { protocol: Protocol::Grpc, gzip: true },
+    How { protocol: Protocol::Grpc, gzip: false },
+    How { protocol: Protocol::Grpc, gzip: false },
+    How { protocol: Protocol::Http, gzip: false },
 ];
 const EVERY: Duration = Duration::from_millis(100);
 /// What a client waits before it sends again what was refused.

@@ -100,7 +100,7 @@ impl Client {
 
     /// Sends in all manners until it is told to stop.
     pub(super) async fn load(&mut self, ports: Ports, mut stop: watch::Receiver<bool>) {
-        let mut wires = [Wire::new(ports), Wire::new(ports)];
+        let wires = [Wire::new(ports), Wire::new(ports)];
         while !*stop.borrow_and_update() {
             let request = match self.waiting.pop_front() {
                 Some(request) if self.waiting.len() >= MAX_WAITING || self.rng.gen_bool(0.5) => {
@@ -112,13 +112,13 @@ impl Client {
                 }
             };
             let went_well = match self.rng.gen_range(0..20) {
-                0..=2 if self.hangs_up => self.hang_up_on(&mut wires[0], request).await,
-                3..=5 => self.send_twice(&mut wires, request).await,
+                0..=2 if self.hangs_up => self.hang_up_on(&wires[0], request).await,
+                3..=5 => self.send_twice(&wires, request).await,
                 6..=7 => {
-                    self.send_again(&mut wires[0]).await;
-                    self.send(&mut wires[0], request).await
+                    self.send_again(&wires[0]).await;
+                    self.send(&wires[0], request).await
                 }
-                _ => self.send(&mut wires[0], request).await,
+                _ => self.send(&wires[0], request).await,
             };
             if !went_well {
                 // Back off, as a client should; a stop is heard at once.
@@ -130,10 +130,10 @@ impl Client {
 
     /// Sends each waiting request once, in the plain manner.
     pub(super) async fn retry(&mut self, ports: Ports) {
-        let mut wire = Wire::new(ports);
+        let wire = Wire::new(ports);
         for _ in 0..self.waiting.len() {
             if let Some(request) = self.waiting.pop_front() {
-                self.send(&mut wire, request).await;
+                self.send(&wire, request).await;
             }
         }
     }
@@ -159,7 +159,7 @@ impl Client {
         Request::new(drawn)
     }
 
-    async fn send(&mut self, wire: &mut Wire, mut request: Request) -> bool {
+    async fn send(&mut self, wire: &Wire, mut request: Request) -> bool {
         self.note_try(&mut request);
         let how = How::draw(&mut self.rng);
         let outcome = wire.send(how, &request.body, &mut self.rng).await;
@@ -167,7 +167,7 @@ impl Client {
     }
 
     /// Drops the call at some moment.
-    async fn hang_up_on(&mut self, wire: &mut Wire, mut request: Request) -> bool {
+    async fn hang_up_on(&mut self, wire: &Wire, mut request: Request) -> bool {
         self.note_try(&mut request);
         let how = How::draw(&mut self.rng);
         let patience = Duration::from_micros(10f64.powf(self.rng.gen_range(1.5..4.3)) as u64);
@@ -185,7 +185,7 @@ impl Client {
     }
 
     /// On two connections at one time.
-    async fn send_twice(&mut self, wires: &mut [Wire; 2], mut request: Request) -> bool {
+    async fn send_twice(&mut self, wires: &[Wire; 2], mut request: Request) -> bool {
         self.seen.twice += 1;
         self.note_try(&mut request);
         self.note_try(&mut request);
@@ -203,7 +203,7 @@ impl Client {
     }
 
     /// As if the answer to an earlier request had been lost.
-    async fn send_again(&mut self, wire: &mut Wire) {
+    async fn send_again(&mut self, wire: &Wire) {
         while let Some(sent) = self.recent.front().and_then(|request| request.first_sent)
             && sent.elapsed() > AGAIN_LIMIT
         {

@@ -2,7 +2,6 @@
 
 mod client;
 mod crew;
-mod grpc;
 mod request;
 mod spans;
 mod wire;

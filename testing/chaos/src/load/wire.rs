@@ -1,19 +1,11 @@
 //! How a request goes out, and what came of it.
 
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::{Request, StatusCode};
-use http_body_util::Full;
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
-use prost::Message;
 use rand::Rng;
-use tonic::Code;
-use tonic::transport::{Channel, Endpoint};
-
-use super::grpc;
-use super::request::gzip;
-use crate::http_link::HttpLink;
+use tokio::time::timeout;
+use tributary_test_client::{Body, Channel, Compression, ExportError, Protocol, Response, Status};
 
 /// An answer that takes longer counts as none.
 const ANSWER_LIMIT: Duration = Duration::from_secs(15);
@@ -25,15 +17,16 @@ pub(crate) struct Ports {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum How {
-    Grpc { gzip: bool },
-    Http { gzip: bool },
+pub(crate) struct How {
+    pub(crate) protocol: Protocol,
+    pub(crate) gzip: bool,
 }
 
 impl How {
     pub(super) fn draw(rng: &mut impl Rng) -> Self {
         let gzip = rng.gen_bool(0.5);
-        if rng.gen_bool(0.5) { How::Grpc { gzip } } else { How::Http { gzip } }
+        let protocol = if rng.gen_bool(0.5) { Protocol::Grpc } else { Protocol::Http };
+        How { protocol, gzip }
     }
 }
 
@@ -52,100 +45,55 @@ pub(crate) enum Outcome {
 
 /// The connections of one client to one process of the product.
 pub(crate) struct Wire {
-    ports: Ports,
-    http: Option<HttpLink>,
-    grpc: Option<Channel>,
+    grpc: Channel,
+    http: Channel,
 }
 
 impl Wire {
     pub(crate) fn new(ports: Ports) -> Self {
-        Wire { ports, http: None, grpc: None }
+        Wire {
+            grpc: Channel::new(Protocol::Grpc, (Ipv4Addr::LOCALHOST, ports.grpc).into()),
+            http: Channel::new(Protocol::Http, (Ipv4Addr::LOCALHOST, ports.http).into()),
+        }
+    }
+
+    pub(crate) fn channel(&self, protocol: Protocol) -> &Channel {
+        match protocol {
+            Protocol::Grpc => &self.grpc,
+            Protocol::Http => &self.http,
+        }
     }
 
     /// Dropping what this returns hangs up in the middle of the request.
-    pub(crate) async fn send(&mut self, how: How, body: &Bytes, rng: &mut impl Rng) -> Outcome {
-        let sent = async {
-            match how {
-                How::Grpc { gzip } => self.send_grpc(body.clone(), gzip).await,
-                How::Http { gzip: true } => self.send_http(gzip(body, rng), true).await,
-                How::Http { gzip: false } => self.send_http(body.clone(), false).await,
-            }
+    pub(crate) async fn send(&self, how: How, body: &Body, rng: &mut impl Rng) -> Outcome {
+        let body = if how.gzip {
+            // The level is random, so that the tries of one request differ on the wire.
+            Compression::Gzip { level: rng.gen_range(1..=9) }.compress(&body.content())
+        } else {
+            body.clone()
         };
-        match tokio::time::timeout(ANSWER_LIMIT, sent).await {
-            Ok(outcome) => outcome,
+        match timeout(ANSWER_LIMIT, self.channel(how.protocol).export(&body)).await {
+            Ok(exported) => Outcome::of(exported),
             Err(_) => Outcome::Unanswered(format!("no answer within {ANSWER_LIMIT:?}")),
         }
     }
-
-    async fn send_grpc(&mut self, body: Bytes, gzip: bool) -> Outcome {
-        let channel = match &self.grpc {
-            Some(channel) => channel.clone(),
-            None => {
-                let address = format!("http://127.0.0.1:{}", self.ports.grpc);
-                let endpoint = Endpoint::from_shared(address).expect("a port makes a good address");
-                self.grpc.insert(endpoint.connect_lazy()).clone()
-            }
-        };
-        match grpc::export(channel, body, gzip).await {
-            Ok(answer) => acked(&answer),
-            Err(status) => {
-                let is_transport = std::error::Error::source(&status).is_some();
-                let text = format!("gRPC {:?}: {}", status.code(), status.message());
-                match status.code() {
-                    _ if is_transport => Outcome::Unanswered(text),
-                    Code::Unavailable => Outcome::Refused(text),
-                    // What tonic says of a stream that ended in the middle.
-                    Code::Unknown | Code::Internal | Code::Cancelled => Outcome::Unanswered(text),
-                    _ => Outcome::Wrong(text),
-                }
-            }
-        }
-    }
-
-    async fn send_http(&mut self, body: Bytes, gzip: bool) -> Outcome {
-        // Back in its place only when the answer came whole: a dropped call must hang up.
-        let link = match self.http.take() {
-            Some(link) => Ok(link),
-            None => HttpLink::connect(self.ports.http).await,
-        };
-        let mut link = match link {
-            Ok(link) => link,
-            Err(error) => return Outcome::Unanswered(format!("{error:#}")),
-        };
-        let mut request = Request::post("/v1/traces")
-            .header("host", "localhost")
-            .header("content-type", "application/x-protobuf");
-        if gzip {
-            request = request.header("content-encoding", "gzip");
-        }
-        let request = request.body(Full::new(body)).expect("fixed headers are good");
-        match link.send(request).await {
-            Ok((status, answer)) => {
-                self.http = Some(link);
-                match status {
-                    StatusCode::OK => acked(&answer),
-                    StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => {
-                        Outcome::Refused(format!("HTTP {status}: {}", printable(&answer)))
-                    }
-                    _ => Outcome::Wrong(format!("HTTP {status}: {}", printable(&answer))),
-                }
-            }
-            Err(error) => Outcome::Unanswered(format!("{error:#}")),
-        }
-    }
 }
 
-fn acked(answer: &[u8]) -> Outcome {
-    match ExportTraceServiceResponse::decode(answer) {
-        Ok(answer) => {
-            let rejected = answer.partial_success.map_or(0, |partial| partial.rejected_spans);
-            Outcome::Acked { rejected: rejected.unsigned_abs() }
+impl Outcome {
+    fn of(exported: Result<Response, ExportError>) -> Outcome {
+        let response = match exported {
+            Ok(response) => response,
+            Err(error) => return Outcome::Unanswered(error.to_string()),
+        };
+        match response.status {
+            Status::GRPC_OK | Status::Http(200) => match response.rejected_spans() {
+                Ok(rejected) => Outcome::Acked { rejected },
+                Err(error) => Outcome::Wrong(format!("an answer that is no OTLP: {error}")),
+            },
+            Status::GRPC_UNAVAILABLE | Status::Http(429 | 503) => {
+                Outcome::Refused(response.to_string())
+            }
+            _ => Outcome::Wrong(response.to_string()),
         }
-        Err(error) => Outcome::Wrong(format!("an answer that is no OTLP: {error}")),
     }
-}
-
-fn printable(answer: &[u8]) -> String {
-    let text: String = String::from_utf8_lossy(answer).chars().take(200).collect();
-    text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect()
 }

@@ -5,9 +5,9 @@ use std::collections::HashMap;
 use anyhow::{Context, bail};
 use serde_json::Value;
 use tributary_oracle::{BOUNDS_MS, BUCKETS, WINDOW_MS, WindowEnd};
+use tributary_test_client::{Response, get};
 
 use super::compare::{Answers, Field};
-use crate::http_link;
 use crate::load::{GroupId, Groups, Series};
 
 const CALLS: &str = "llm_traces_span_metrics_calls_total";
@@ -67,7 +67,7 @@ impl Api {
             to.0 / 1000,
             WINDOW_MS / 1000
         );
-        let (status, body) = http_link::get(self.port, &path).await?;
+        let Response { status, body, .. } = get(self.port, &path).await?;
         let answer: Value = serde_json::from_slice(&body)
             .with_context(|| format!("{status}, and not JSON: {body:?}"))?;
         if answer["status"] != "success" {

@@ -4,13 +4,12 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use http::StatusCode;
 use tokio::time::{Instant, sleep};
+use tributary_test_client::{Status, post};
 
 use super::Run;
 use super::eio::{JOURNAL, LOG, SHARDS};
 use crate::disk::Step;
-use crate::http_link;
 
 /// Rounds in which the same step fails: in each place, for want of room and else.
 const WAYS: u64 = 6;
@@ -36,7 +35,7 @@ pub(super) async fn round(run: &mut Run, number: u64) -> anyhow::Result<()> {
         }
         if within == SHARDS {
             // Without a checkpoint the shards would not write for hours. The request may fail.
-            http_link::post(port, CHECKPOINT).await?;
+            post(port, CHECKPOINT).await?;
         }
         sleep(PAUSE).await;
     }
@@ -44,7 +43,7 @@ pub(super) async fn round(run: &mut Run, number: u64) -> anyhow::Result<()> {
     run.crew = Some(load.stop().await?);
     run.drain().await?;
     let began = Instant::now();
-    while http_link::post(port, CHECKPOINT).await?.0 != StatusCode::NO_CONTENT {
+    while post(port, CHECKPOINT).await?.status != Status::Http(204) {
         if began.elapsed() > LIMIT {
             bail!("after {step:?} no checkpoint goes well");
         }

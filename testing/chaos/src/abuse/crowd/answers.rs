@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use anyhow::Context;
+use tokio::time::timeout;
+use tributary_test_client::{Body, Channel, Status};
 
 use crate::abuse::Kind;
 
@@ -12,6 +15,8 @@ pub(in crate::abuse) type Counted = BTreeMap<String, BTreeMap<String, u64>>;
 
 /// Not a sum of its own: of several rounds the largest counts.
 pub(in crate::abuse) const MOST_OPEN: &str = "most connections open";
+/// The time for which a hostile client waits for a response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
 
 #[derive(Clone, Default)]
 pub(super) struct Answers(Arc<Mutex<State>>);
@@ -50,6 +55,19 @@ impl Answers {
 }
 
 impl AnswersOf {
+    /// Sends a request and counts its outcome. Returns the status if a complete response came.
+    pub(super) async fn export(&self, channel: &Channel, body: &Body) -> Option<Status> {
+        match timeout(RESPONSE_TIMEOUT, channel.export(body)).await {
+            Ok(Ok(response)) => {
+                self.note(response.status.to_string());
+                return Some(response.status);
+            }
+            Ok(Err(_)) => self.note("broken off"),
+            Err(_) => self.note("no answer"),
+        }
+        None
+    }
+
     pub(super) fn note(&self, answer: impl Into<String>) {
         self.add(answer, 1);
     }

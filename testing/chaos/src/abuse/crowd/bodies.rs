@@ -3,9 +3,9 @@
 use std::io::{self, Read};
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use tributary_test_client::Body;
 
 use crate::abuse::Kind;
 
@@ -15,35 +15,33 @@ const OBJECTS: usize = 399_000;
 const MIB: u64 = 1 << 20;
 /// The product's limit on the size of a request.
 const LIMIT: u64 = 64 * MIB;
-const GRPC_PREFIX_BYTES: usize = 5;
 const NAME: &str = "abuse";
 
-/// A request's body, as it is and in gRPC's frame.
+/// The body that a hostile client sends again and again.
 #[derive(Clone, Debug)]
-pub(super) struct Body {
-    pub(super) plain: Bytes,
-    pub(super) framed: Bytes,
-    pub(super) coding: Option<&'static str>,
-    pub(super) is_json: bool,
-    /// Whether it is taken, and then answered from memory when it comes again.
-    is_good: bool,
+pub(super) enum Template {
+    /// The same bytes are sent each time.
+    Fixed(Body),
+    /// A JSON object that gets another first field each time. The product accepts it, and would
+    /// recognise the same bytes as a retry.
+    Numbered(String),
 }
 
 #[derive(Default)]
 pub(super) struct Bodies {
-    pub(super) bombs: Arc<[Body]>,
-    pub(super) deep: Arc<[Body]>,
-    pub(super) wide: Arc<[Body]>,
+    pub(super) bombs: Arc<[Template]>,
+    pub(super) deep: Arc<[Template]>,
+    pub(super) wide: Arc<[Template]>,
 }
 
 impl Bodies {
     pub(super) fn make(kinds: &[Kind]) -> Bodies {
         let mut bodies = Bodies::default();
         if kinds.contains(&Kind::Bombs) {
-            bodies.bombs = bombs().into();
+            bodies.bombs = bombs().into_iter().map(Template::Fixed).collect();
         }
         if kinds.contains(&Kind::Deep) {
-            bodies.deep = deep().into();
+            bodies.deep = deep().into_iter().map(Template::Fixed).collect();
         }
         if kinds.contains(&Kind::Wide) {
             bodies.wide = wide(OBJECTS).into();
@@ -52,29 +50,14 @@ impl Bodies {
     }
 }
 
-impl Body {
-    pub(super) fn protobuf(plain: Vec<u8>) -> Body {
-        Body::new(plain, None, false)
-    }
-
-    fn new(plain: Vec<u8>, coding: Option<&'static str>, is_json: bool) -> Body {
-        let mut framed = BytesMut::with_capacity(GRPC_PREFIX_BYTES + plain.len());
-        framed.put_u8(coding.is_some().into());
-        framed.put_u32(plain.len() as u32);
-        framed.put_slice(&plain);
-        let mut framed = framed.freeze();
-        let whole = framed.clone();
-        let plain = framed.split_off(GRPC_PREFIX_BYTES);
-        Body { plain, framed: whole, coding, is_json, is_good: false }
-    }
-
-    /// Other bytes each time, where the same ones would cost nothing.
+impl Template {
     pub(super) fn to_send(&self, number: u64) -> Body {
-        if !(self.is_good && self.is_json) {
-            return self.clone();
+        match self {
+            Template::Fixed(body) => body.clone(),
+            Template::Numbered(object) => {
+                Body::json(format!(r#"{{"n":{number},{}"#, &object[1..]).as_bytes())
+            }
         }
-        let head = format!(r#"{{"n":{number},"#);
-        Body::new([head.as_bytes(), &self.plain[1..]].concat(), self.coding, true)
     }
 }
 
@@ -86,12 +69,12 @@ fn bombs() -> Vec<Body> {
         io::Cursor::new(before_text(text)).chain(io::repeat(b'a').take(text))
     };
     vec![
-        Body::new(gzip(zeros(1024 * MIB)), Some("gzip"), false),
-        Body::new(zstd(zeros(8 * 1024 * MIB), 8 * MIB), Some("zstd"), false),
-        Body::new(gzip(good()), Some("gzip"), false),
-        Body::new(zstd(good(), 8 * MIB), Some("zstd"), false),
+        Body::new(&gzip(zeros(1024 * MIB)), Some("gzip")),
+        Body::new(&zstd(zeros(8 * 1024 * MIB), 8 * MIB), Some("zstd")),
+        Body::new(&gzip(good()), Some("gzip")),
+        Body::new(&zstd(good(), 8 * MIB), Some("zstd")),
         // A window that no decoder has to take.
-        Body::new(zstd(zeros(1024 * MIB), 128 * MIB), Some("zstd"), false),
+        Body::new(&zstd(zeros(1024 * MIB), 128 * MIB), Some("zstd")),
     ]
 }
 
@@ -117,7 +100,7 @@ fn deep() -> Vec<Body> {
     // ArrayValue.values; KeyValueList.values and its KeyValue.value.
     for tags in [&[0x2a, 0x0a][..], &[0x32, 0x0a, 0x12]] {
         for key in ["service.name", "http.route"] {
-            bodies.push(Body::protobuf(request_with(key, nested(tags))));
+            bodies.push(Body::new(&request_with(key, nested(tags)), None));
         }
     }
     let lists = |levels: usize| {
@@ -128,16 +111,16 @@ fn deep() -> Vec<Body> {
         r#"{{"resourceSpans":[{{"resource":{{"attributes":[{{"key":"service.name","value":{}}}]}},"scopeSpans":[{{"spans":[{{"name":"{NAME}"}}]}}]}}]}}"#,
         lists(LEVELS)
     );
-    bodies.push(Body::new(json.into_bytes(), None, true));
+    bodies.push(Body::json(json.as_bytes()));
     for (open, close) in [("[", "]"), (r#"{"a":"#, "}")] {
         let (open, close) = (open.repeat(LEVELS), close.repeat(LEVELS));
-        bodies.push(Body::new(format!(r#"{{"x":{open}1{close}}}"#).into_bytes(), None, true));
+        bodies.push(Body::json(format!(r#"{{"x":{open}1{close}}}"#).as_bytes()));
     }
     bodies
 }
 
 /// JSON with very many empty objects. Each takes three bytes, and a hundred times as much in a parsed tree.
-fn wide(count: usize) -> Vec<Body> {
+fn wide(count: usize) -> Vec<Template> {
     let objects = |object: &str, count| vec![object; count].join(",");
     let spans = |objects: &str| {
         format!(r#"{{"resourceSpans":[{{"scopeSpans":[{{"spans":[{objects}]}}]}}]}}"#)
@@ -150,8 +133,7 @@ fn wide(count: usize) -> Vec<Body> {
         spans(&format!(r#"{{"attributes":[{attributes}]}}"#)),
         format!(r#"{{"resourceSpans":[{many}]}}"#),
     ];
-    let body = |text: String| Body { is_good: true, ..Body::new(text.into_bytes(), None, true) };
-    texts.map(body).to_vec()
+    texts.map(Template::Numbered).to_vec()
 }
 
 /// An `AnyValue` in so many others, each in messages of these tags.
@@ -243,9 +225,9 @@ mod tests {
     #[test]
     fn what_is_wide_is_a_request_and_other_bytes_each_time() {
         for (body, spans) in wide(100).iter().zip([100, 1000, 1, 0]) {
-            let [first, second] = [1, 2].map(|number| body.to_send(number));
-            assert_ne!(first.plain, second.plain);
-            let request: ExportTraceServiceRequest = serde_json::from_slice(&first.plain).unwrap();
+            let [first, second] = [1, 2].map(|number| body.to_send(number).content());
+            assert_ne!(first, second);
+            let request: ExportTraceServiceRequest = serde_json::from_slice(&first).unwrap();
             let scopes = request.resource_spans.iter().flat_map(|resource| &resource.scope_spans);
             assert_eq!(scopes.map(|scope| scope.spans.len()).sum::<usize>(), spans);
         }
@@ -253,11 +235,12 @@ mod tests {
 
     #[test]
     fn a_bomb_is_small_until_it_is_opened() {
-        let body = Body::new(zstd(io::repeat(0).take(64 * MIB), 8 * MIB), Some("zstd"), false);
-        assert!(body.plain.len() < 16 << 10, "{} bytes", body.plain.len());
+        let body = Body::new(&zstd(io::repeat(0).take(64 * MIB), 8 * MIB), Some("zstd"));
+        let content = body.content();
+        assert!(content.len() < 16 << 10, "{} bytes", content.len());
         assert_eq!(body.framed[..1], [1]);
-        assert_eq!(body.framed[GRPC_PREFIX_BYTES..], body.plain);
-        let opened = zstd::stream::decode_all(&body.plain[..]).unwrap();
+        assert_eq!(body.framed[1..5], (content.len() as u32).to_be_bytes());
+        let opened = zstd::stream::decode_all(&content[..]).unwrap();
         assert_eq!(opened.len() as u64, 64 * MIB);
     }
 }

@@ -9,11 +9,10 @@ use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
 use prost::Message;
 use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
+use tributary_test_client::{Body, Protocol, Status};
 
 use super::answers::AnswersOf;
-use super::bodies::Body;
-use super::link::{Link, Protocol};
-use crate::load::Ports;
+use crate::load::{Ports, Wire};
 
 const SENDERS: u32 = 8;
 const SPANS: u64 = 1000;
@@ -40,20 +39,19 @@ pub(super) fn join(
 }
 
 async fn send(ports: Ports, every: Duration, next: &AtomicU64, answers: &AnswersOf) {
-    let mut link = Link::new(ports);
+    let wire = Wire::new(ports);
     let mut due = tokio::time::interval(every);
     due.set_missed_tick_behavior(MissedTickBehavior::Burst);
     loop {
         due.tick().await;
         let first = next.fetch_add(SPANS, Relaxed);
         answers.add(SENT, SPANS);
-        let answer = link.call(Protocol::Grpc, &body(first)).await;
-        if answer == "gRPC 0" {
+        let status = answers.export(wire.channel(Protocol::Grpc), &body(first)).await;
+        if status == Some(Status::GRPC_OK) {
             answers.add("new groups taken", SPANS);
         } else {
             tokio::time::sleep(REFUSED_PAUSE).await;
         }
-        answers.note(answer);
     }
 }
 
@@ -74,5 +72,5 @@ fn body(first: u64) -> Body {
             ..ResourceSpans::default()
         }],
     };
-    Body::protobuf(request.encode_to_vec())
+    Body::new(&request.encode_to_vec(), None)
 }

@@ -16,7 +16,6 @@ mod groups;
 mod handle;
 mod heads;
 mod least;
-mod link;
 mod resets;
 mod senders;
 mod slow;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
+use tributary_test_client::Protocol;
 
 use super::answers::AnswersOf;
-use super::bodies::Body;
-use super::link::{Link, Protocol};
-use crate::load::Ports;
+use super::bodies::Template;
+use crate::load::{Ports, Wire};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
@@ -35,7 +35,7 @@ impl Pace {
 pub(super) fn join(
     ports: Ports,
     pace: Pace,
-    bodies: &Arc<[Body]>,
+    bodies: &Arc<[Template]>,
     answers: &AnswersOf,
     crowd: &mut JoinSet<()>,
 ) {
@@ -44,9 +44,15 @@ pub(super) fn join(
     }
 }
 
-async fn send(ports: Ports, number: u64, every: Duration, bodies: Arc<[Body]>, answers: AnswersOf) {
+async fn send(
+    ports: Ports,
+    number: u64,
+    every: Duration,
+    bodies: Arc<[Template]>,
+    answers: AnswersOf,
+) {
     let mut rng = StdRng::seed_from_u64(number);
-    let mut link = Link::new(ports);
+    let wire = Wire::new(ports);
     // Not all at one moment.
     tokio::time::sleep(every.mul_f64(rng.r#gen())).await;
     let mut due = tokio::time::interval(every);
@@ -56,10 +62,8 @@ async fn send(ports: Ports, number: u64, every: Duration, bodies: Arc<[Body]>, a
         let body = bodies[rng.gen_range(0..bodies.len())].to_send(rng.r#gen());
         let by_grpc = !body.is_json && rng.gen_bool(0.5);
         let protocol = if by_grpc { Protocol::Grpc } else { Protocol::Http };
-        let answer = link.call(protocol, &body).await;
-        if answer == "broken off" {
+        if answers.export(wire.channel(protocol), &body).await.is_none() {
             tokio::time::sleep(PAUSE).await;
         }
-        answers.note(answer);
     }
 }
