@@ -2,4 +2,5 @@
 
 mod any_split;
 mod damage;
+mod kit;
 mod running;

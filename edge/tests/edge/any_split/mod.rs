@@ -12,19 +12,18 @@
 
 mod expected;
 mod mutations;
-mod place;
 mod replicas;
+mod scenario;
 mod sent;
 mod split;
-mod world;
 
 use proptest::prelude::*;
 
+use crate::kit::place::Place;
 use expected::{Sums, naive};
-use place::Place;
+use scenario::World;
 use sent::{Sent, any_sent};
 use split::Split;
-use world::World;
 
 /// Runs both splits and answers the first thing that differs.
 fn compare(place: &Place, sent: &Sent, splits: [u64; 2]) -> Result<(), String> {

@@ -3,10 +3,10 @@
 use tributary_oracle::WindowEnd;
 
 use crate::any_split::expected::{Sums, duration_ns, naive, series};
-use crate::any_split::place::Place;
+use crate::any_split::scenario::World;
 use crate::any_split::sent::{BASE_NS, Sent, SentSpan};
 use crate::any_split::split::{Split, Step};
-use crate::any_split::world::World;
+use crate::kit::place::Place;
 
 fn span(ago_ns: u64, duration_ns: u64) -> SentSpan {
     let end_ns = BASE_NS - ago_ns;

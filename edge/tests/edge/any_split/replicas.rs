@@ -13,10 +13,10 @@ use tokio::task::spawn_local;
 use tributary_proto::{Ack, Digest, ProducerMessage, ProposeError, ShardId, Shards, Shutdown};
 use tributary_store::StoreHandle;
 
-use crate::any_split::place::{NodeDisk, Place};
+use crate::any_split::scenario::{World, paused};
 use crate::any_split::sent::{Sent, any_sent};
 use crate::any_split::split::Split;
-use crate::any_split::world::{World, paused};
+use crate::kit::place::{NodeDisk, Place};
 
 type Proposal = (ShardId, ProducerMessage);
 

@@ -5,7 +5,7 @@
 
 mod core;
 mod journal;
-mod world;
+mod scenario;
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use tokio::time::sleep;
 
 use core::Counted;
 use journal::{Damage, Kind, StoredRecord, records};
-use world::{Acked, Snapshot, World, after_crashes, paused};
+use scenario::{Acked, Snapshot, World, after_crashes, paused};
 
 struct Case {
     name: String,

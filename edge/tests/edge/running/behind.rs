@@ -7,7 +7,7 @@ use tokio::time::sleep;
 use tributary_edge::Options;
 use tributary_proto::Clock;
 
-use crate::running::world::{FLUSHED, World, request};
+use crate::kit::world::{FLUSHED, World, request};
 
 const HOURS: u64 = 3;
 const BATCH_BYTES: usize = 8 << 10;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tributary_edge::Options;
 
-use crate::running::world::{FLUSHED, World};
+use crate::kit::world::{FLUSHED, World};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 const SEGMENT_BYTES: u64 = 4 << 10;

@@ -7,7 +7,7 @@ use tokio::time::sleep;
 use tributary_edge::Options;
 use tributary_receivers::IngestError;
 
-use crate::running::world::{FLUSHED, World};
+use crate::kit::world::{FLUSHED, World};
 
 const LIMIT_BYTES: u64 = 64 << 10;
 const OUTBOX_BYTES: u64 = 384 << 10;

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use tributary_edge::Options;
 use tributary_receivers::{IngestError, MemoryLimits};
 
-use crate::running::world::World;
+use crate::kit::world::World;
 
 #[tokio::test]
 async fn new_groups_count_as_overflow_once_groups_use_all_their_memory() {

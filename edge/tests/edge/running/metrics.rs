@@ -15,7 +15,7 @@ use tributary_proto::{
     Ack, Clock, Metric, ProducerMessage, ProposeError, ShardId, Shards, Shutdown,
 };
 
-use crate::running::world::{BASE_NS, IDENTITY, World, numbered_request, request_of, span};
+use crate::kit::world::{BASE_NS, IDENTITY, World, numbered_request, request_of, span};
 
 /// A core that does not answer until the channel holds `true`.
 struct Silent(watch::Receiver<bool>);

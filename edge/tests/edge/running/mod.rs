@@ -10,4 +10,3 @@ mod restart;
 mod totals;
 mod under_load;
 mod wide;
-mod world;

@@ -9,7 +9,7 @@ use tributary_model::Signal;
 use tributary_proto::Clock;
 use tributary_receivers::{Consumer, ExportRequest, SourceOffset};
 
-use super::world::{FLUSHED, World, numbered_request};
+use crate::kit::world::{FLUSHED, World, numbered_request};
 
 #[tokio::test(start_paused = true)]
 async fn offsets_outlive_a_crash_and_the_records_that_had_them() {

@@ -13,7 +13,7 @@ use tributary_journal::disk::{self, File, Files, Lock};
 use tributary_proto::Clock;
 use tributary_proto::testing::TokioClock;
 
-use crate::running::world::{World, numbered_request};
+use crate::kit::world::{World, numbered_request};
 
 const SYNC: Duration = Duration::from_millis(50);
 const WINDOW_MS: i64 = 10_000;

@@ -4,7 +4,7 @@ use tributary_edge::{Options, TraceRequest};
 use tributary_otlp::Config;
 use tributary_proto::Clock;
 
-use crate::running::world::{World, request};
+use crate::kit::world::{World, request};
 
 const LABELS: usize = 60;
 

@@ -23,9 +23,9 @@ use tributary_proto::{BootId, Clock, Digest, EdgeId, ProducerId, Shards, Shutdow
 use tributary_store::{StoreHandle, View};
 
 use crate::any_split::expected::REGION;
-use crate::any_split::place::{NodeDisk, Place};
 use crate::any_split::sent::{BASE_NS, Sent, SentSpan};
 use crate::any_split::split::{Split, Step};
+use crate::kit::place::{NodeDisk, Place};
 
 /// What a store holds in the end.
 #[derive(Debug)]
