@@ -19,15 +19,15 @@ mod split;
 
 use proptest::prelude::*;
 
-use crate::kit::place::Place;
 use expected::{Sums, naive};
-use scenario::World;
 use sent::{Sent, any_sent};
 use split::Split;
 
+use crate::kit::place::Place;
+
 /// Runs both splits and answers the first thing that differs.
 fn compare(place: &Place, sent: &Sent, splits: [u64; 2]) -> Result<(), String> {
-    let [one, other] = splits.map(|seed| World::run(place, sent, &Split::new(seed, sent)));
+    let [one, other] = splits.map(|seed| scenario::run(place, sent, &Split::new(seed, sent)));
     let naive = naive(sent);
     naive
         .differs_from(&Sums::of(&one.content))
@@ -70,7 +70,7 @@ proptest! {
     #[test]
     fn both_disks_hold_the_same(sent in any_sent(), seed in any::<u64>()) {
         let split = Split::new(seed, &sent);
-        let [memory, real] = [Place::Memory, Place::Real].map(|place| World::run(&place, &sent, &split));
+        let [memory, real] = [Place::Memory, Place::Real].map(|place| scenario::run(&place, &sent, &split));
         prop_assert_eq!(memory.digests, real.digests);
     }
 }

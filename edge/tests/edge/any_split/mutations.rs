@@ -3,7 +3,7 @@
 use tributary_oracle::WindowEnd;
 
 use crate::any_split::expected::{Sums, duration_ns, naive, series};
-use crate::any_split::scenario::World;
+use crate::any_split::scenario::{run, run_bent};
 use crate::any_split::sent::{BASE_NS, Sent, SentSpan};
 use crate::any_split::split::{Split, Step};
 use crate::kit::place::Place;
@@ -40,9 +40,8 @@ fn arrival_time_for_event_time_is_noticed() {
     let spans = vec![span(0, 1_000_000), span(3_600_000_000_000, 1_000_000)];
     let sent = Sent { spans, ..Sent::default() };
     let splits = [one_by_one(&[0, 1], 0), one_by_one(&[0, 1], 25_000)];
-    let right = splits.each_ref().map(|split| World::run(&Place::Memory, &sent, split));
-    let bent =
-        splits.each_ref().map(|split| World::run_bent(&Place::Memory, &sent, split, by_arrival));
+    let right = splits.each_ref().map(|split| run(&Place::Memory, &sent, split));
+    let bent = splits.each_ref().map(|split| run_bent(&Place::Memory, &sent, split, by_arrival));
     assert_eq!(naive(&sent).differs_from(&Sums::of(&right[0].content)), None);
     assert!(naive(&sent).differs_from(&Sums::of(&bent[0].content)).is_some(), "from the naive sum");
     assert_eq!(right[0].digests, right[1].digests);
@@ -72,8 +71,7 @@ fn float_sums_are_noticed() {
     let sent = Sent { spans, ..Sent::default() };
     let forth: Vec<usize> = (0..sent.spans.len()).collect();
     let back: Vec<usize> = forth.iter().rev().copied().collect();
-    let held =
-        [&forth, &back].map(|order| World::run(&Place::Memory, &sent, &one_by_one(order, 0)));
+    let held = [&forth, &back].map(|order| run(&Place::Memory, &sent, &one_by_one(order, 0)));
     assert_eq!(held[0].digests, held[1].digests);
     let held = Sums::of(&held[0].content);
     assert_eq!(naive(&sent).differs_from(&held), None);

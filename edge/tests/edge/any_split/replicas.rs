@@ -1,58 +1,24 @@
 //! Replicas apply the same entries in batches of their own; what they hold, watermarks included, is
 //! the same.
 
-use std::sync::{Arc, Mutex};
-
-use async_trait::async_trait;
 use futures::future::join_all;
 use proptest::prelude::*;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tempfile::TempDir;
-use tokio::task::spawn_local;
-use tributary_proto::{Ack, Digest, ProducerMessage, ProposeError, ShardId, Shards, Shutdown};
-use tributary_store::StoreHandle;
+use tributary_proto::Digest;
 
-use crate::any_split::scenario::{World, paused};
+use crate::any_split::scenario;
 use crate::any_split::sent::{Sent, any_sent};
 use crate::any_split::split::Split;
+use crate::kit::core::{Core, Proposal};
+use crate::kit::paused;
 use crate::kit::place::{NodeDisk, Place};
-
-type Proposal = (ShardId, ProducerMessage);
-
-/// Records what edges propose.
-struct Recorder {
-    store: StoreHandle,
-    proposed: Mutex<Vec<Proposal>>,
-}
-
-#[async_trait]
-impl Shards for Recorder {
-    async fn count(&self) -> u16 {
-        self.store.shards()
-    }
-
-    async fn propose(&self, shard: ShardId, entry: ProducerMessage) -> Result<Ack, ProposeError> {
-        self.proposed.lock().expect("not poisoned").push((shard, entry.clone()));
-        self.store.propose(shard, entry).await
-    }
-}
 
 /// What edges proposed, with repeats: some entries come twice, the second time later.
 fn proposals(sent: &Sent, seed: u64) -> Vec<Proposal> {
     let split = Split::new(seed, sent).without_restarts();
-    let mut proposed = paused(async {
-        let folder = TempDir::new().expect("a folder");
-        let disk = NodeDisk::new(&Place::Memory, &folder);
-        let (store, handle) = disk.store().await;
-        let (_stop, stopped) = Shutdown::channel();
-        spawn_local(store.run(stopped));
-        let recorder = Arc::new(Recorder { store: handle.clone(), proposed: Mutex::default() });
-        let mut world = World::new(handle, recorder.clone(), &disk, split.edges).await;
-        world.take(sent, &split, |span, _| span.clone()).await;
-        world.until_complete(sent).await;
-        std::mem::take(&mut *recorder.proposed.lock().expect("not poisoned"))
-    });
+    let mut proposed = scenario::run(&Place::Memory, sent, &split).proposed;
     let mut rng = StdRng::seed_from_u64(seed);
     for at in (0..proposed.len()).rev().filter(|_| rng.gen_ratio(1, 8)).collect::<Vec<_>>() {
         let later = rng.gen_range(at..proposed.len());
@@ -66,9 +32,7 @@ fn replica(place: &Place, proposed: &[Proposal], batches: u64) -> Vec<Digest> {
     paused(async {
         let folder = TempDir::new().expect("a folder");
         let disk = NodeDisk::new(place, &folder);
-        let (store, handle) = disk.store().await;
-        let (stop, stopped) = Shutdown::channel();
-        let running = spawn_local(store.run(stopped));
+        let (core, store) = Core::start(&disk).await;
         let mut rng = StdRng::seed_from_u64(batches);
         // So few are polled in order within one turn of the executor, which keeps their order. With more, a
         // watermark could overtake a batch, and the replicas would not get the same.
@@ -77,18 +41,17 @@ fn replica(place: &Place, proposed: &[Proposal], batches: u64) -> Vec<Digest> {
         while !rest.is_empty() {
             let (batch, behind) = rest.split_at(rng.gen_range(1..=longest).min(rest.len()));
             let proposals =
-                batch.iter().map(|(shard, entry)| handle.propose(*shard, entry.clone()));
+                batch.iter().map(|(shard, entry)| core.store.propose(*shard, entry.clone()));
             for answer in join_all(proposals).await {
                 answer.expect("every proposal is answered");
             }
             rest = behind;
         }
         let mut digests = Vec::new();
-        for view in handle.views() {
+        for view in core.store.views() {
             digests.push(view.replica_digest().await.expect("the shard can be read"));
         }
-        stop.send_replace(true);
-        running.await.expect("the store ends in peace");
+        store.stop().await;
         digests
     })
 }

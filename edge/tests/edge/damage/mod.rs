@@ -16,7 +16,9 @@ use tokio::time::sleep;
 
 use core::Counted;
 use journal::{Damage, Kind, StoredRecord, records};
-use scenario::{Acked, Snapshot, World, after_crashes, paused};
+use scenario::{Acked, Scenario, Snapshot, after_crashes};
+
+use crate::kit::paused;
 
 struct Case {
     name: String,
@@ -61,23 +63,23 @@ impl Case {
 
     fn run(&self) -> Outcome {
         paused(async {
-            let mut world = World::of(&self.snapshot).await;
+            let mut scenario = Scenario::of(&self.snapshot).await;
             let mut rng = StdRng::seed_from_u64(self.seed);
-            let mut process = world.open().await;
-            let first = process.edge.metrics().clone();
+            let mut process = scenario.open().await;
+            let first = process.handle.metrics().clone();
             if self.dies_again {
                 let steps = rng.gen_range(1..20);
-                world.send_traffic(&process, steps, &mut rng).await;
-                world.kill(process);
-                process = world.open().await;
+                scenario.send_traffic(&process, steps, &mut rng).await;
+                scenario.kill(process).await;
+                process = scenario.open().await;
             }
-            let metrics = process.edge.metrics().clone();
-            world.send_traffic(&process, 15, &mut rng).await;
-            world.heal_shards();
+            let metrics = process.handle.metrics().clone();
+            scenario.send_traffic(&process, 15, &mut rng).await;
+            scenario.heal_shards();
             for second in 0.. {
                 sleep(Duration::from_secs(1)).await;
                 let unacked = metrics.outbox_messages.get();
-                let mut live = world.core.live();
+                let mut live = scenario.core.live();
                 live.retain(|producer| *producer != process.producer);
                 // A producer is never closed if all records that name it are damaged.
                 let is_closed = live.is_empty() || self.damaged.len() > 1;
@@ -94,8 +96,8 @@ impl Case {
                 records_damaged: first.journal_records_damaged.get(),
                 deltas_dropped: first.journal_deltas_dropped.get(),
                 batches_dropped: first.batches_dropped.get().max(metrics.batches_dropped.get()),
-                acked: world.acked.clone(),
-                held: world.core.held().counted,
+                acked: scenario.acked.clone(),
+                held: scenario.core.held().counted,
             }
         })
     }

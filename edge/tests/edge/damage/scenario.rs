@@ -1,36 +1,27 @@
 //! Runs an edge on paused time, kills it, and starts it again on the files that it left.
 
-use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
-use opentelemetry_proto::tonic::common::v1::any_value::Value;
-use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
-use opentelemetry_proto::tonic::resource::v1::Resource;
-use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
-use prost::Message;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
 use tokio::time::sleep;
-use tributary_edge::{
-    BootIdentity, Edge, EdgeHandle, Options, Sample, SampleDelivery, TraceRequest,
-};
+use tributary_edge::{Options, Sample, SampleDelivery};
 use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_model::{Encoding, Labels, Tenant};
+use tributary_model::{Labels, Tenant};
+use tributary_proto::Clock;
 use tributary_proto::testing::TokioClock;
-use tributary_proto::{BootId, Clock, EdgeId, ProducerId, Shutdown};
 
 use crate::damage::core::{Availability, Core, CoreState, Counted, Link, SHARDS};
 use crate::damage::journal::{DIR, Folder};
+use crate::kit::paused;
+use crate::kit::process::{EdgeProcess, identity};
+use crate::kit::requests::{numbered_span, of_service, request_of};
 
 const SERVICES: [&str; 7] = ["cart", "pay", "mail", "search", "stock", "login", "ads"];
 const WINDOW_MS: i64 = 10_000;
-const EDGE: EdgeId = EdgeId([1; 16]);
 
 /// The counts of one acknowledged request.
 #[derive(Clone, Debug)]
@@ -50,21 +41,15 @@ pub(crate) struct Snapshot {
     segment_bytes: u64,
 }
 
-pub(crate) struct World {
+pub(crate) struct Scenario {
     clock: Arc<TokioClock>,
     pub(crate) core: Arc<Core>,
+    /// The connection of the latest start of the edge.
+    link: Arc<Link>,
     disk: MemoryDisk,
     segment_bytes: u64,
     boots: u64,
     pub(crate) acked: Vec<Acked>,
-}
-
-pub(crate) struct EdgeProcess {
-    pub(crate) edge: EdgeHandle,
-    pub(crate) producer: ProducerId,
-    link: Arc<Link>,
-    task: JoinHandle<()>,
-    _stop: watch::Sender<bool>,
 }
 
 /// Starts and kills an edge `starts` times, while shards fail and recover.
@@ -84,17 +69,17 @@ pub(crate) fn after_crashes(
             segment_bytes,
         };
         let mut rng = StdRng::seed_from_u64(seed);
-        let mut world = World::of(&nothing).await;
+        let mut scenario = Scenario::of(&nothing).await;
         for _ in 0..starts {
-            let process = world.open().await;
-            world.send_traffic(&process, steps, &mut rng).await;
-            world.kill(process);
+            let process = scenario.open().await;
+            scenario.send_traffic(&process, steps, &mut rng).await;
+            scenario.kill(process).await;
         }
-        world.snapshot().await
+        scenario.snapshot().await
     })
 }
 
-impl World {
+impl Scenario {
     pub(crate) async fn of(snapshot: &Snapshot) -> Self {
         let disk = MemoryDisk::new();
         disk.create_dir(DIR).await.expect("the disk works");
@@ -104,9 +89,11 @@ impl World {
             disk.replace(path, bytes.clone()).await.expect("the disk works");
         }
         let clock = Arc::new(TokioClock::starting_at_ns(snapshot.now_ns));
-        World {
+        let core = Core::of(snapshot.held.clone());
+        Scenario {
             clock,
-            core: Core::of(snapshot.held.clone()),
+            link: core.link(),
+            core,
             disk,
             segment_bytes: snapshot.segment_bytes,
             boots: snapshot.boots,
@@ -116,22 +103,11 @@ impl World {
 
     pub(crate) async fn open(&mut self) -> EdgeProcess {
         self.boots += 1;
-        let boot = BootId(self.boots.to_be_bytes());
-        let identity = BootIdentity { edge: EDGE, boot, seed: 7 };
+        self.link = self.core.link();
         let options = Options { segment_bytes: self.segment_bytes, ..Options::default() };
-        let link = self.core.link();
+        let identity = identity(1, self.boots);
         let files = Arc::new(self.disk.clone());
-        let opened = Edge::open(options, identity, files, self.clock.clone(), link.clone()).await;
-        let (edge, handle) = opened.expect("an edge opens on a damaged journal");
-        let (stop, stopped) = Shutdown::channel();
-        let task = tokio::spawn(edge.run(stopped));
-        EdgeProcess {
-            edge: handle,
-            producer: ProducerId { edge: EDGE, boot },
-            link,
-            task,
-            _stop: stop,
-        }
+        EdgeProcess::start(options, identity, files, self.clock.clone(), self.link.clone()).await
     }
 
     /// Sends requests and samples while shards fail and recover.
@@ -181,13 +157,10 @@ impl World {
             let end_ms = (end_ns / 1_000_000) as i64;
             let window = end_ms.div_euclid(WINDOW_MS) * WINDOW_MS + WINDOW_MS;
             *counts.entry((service.to_owned(), window)).or_default() += 1;
-            span(service, number, end_ns)
+            of_service(service, numbered_span("", end_ns, number))
         });
-        let resource_spans = resource_spans.collect();
-        let body = ExportTraceServiceRequest { resource_spans }.encode_to_vec().into();
-        let request =
-            TraceRequest { tenant: Tenant::default(), encoding: Encoding::Protobuf, body };
-        let answer = process.edge.ingest(request).await.expect("a request is acked");
+        let request = request_of(resource_spans);
+        let answer = process.handle.ingest(request).await.expect("a request is acked");
         assert_eq!(answer.accepted, counts.values().sum::<u64>());
         self.acked.push(Acked { at_ns, counts });
     }
@@ -198,16 +171,16 @@ impl World {
         let labels = Labels::from_pairs([("__name__", "up"), ("at", &at_ns.to_string())]);
         let sample = Sample { labels, time_ms, value: 1.0 };
         process
-            .edge
+            .handle
             .ingest_samples(&Tenant::default(), vec![sample], SampleDelivery::WithWindow)
             .await
             .expect("acked");
         self.acked.push(Acked { at_ns, counts: [(("sample".into(), time_ms), 1)].into() });
     }
 
-    pub(crate) fn kill(&mut self, process: EdgeProcess) {
-        process.link.is_up.store(false, Ordering::Relaxed);
-        process.task.abort();
+    pub(crate) async fn kill(&mut self, process: EdgeProcess) {
+        self.link.is_up.store(false, Ordering::Relaxed);
+        process.task.kill().await;
         self.disk.kill(0);
         self.disk = self.disk.reopen();
     }
@@ -231,28 +204,4 @@ impl World {
             segment_bytes: self.segment_bytes,
         }
     }
-}
-
-fn span(service: &str, number: u64, end_ns: u64) -> ResourceSpans {
-    let service = AnyValue { value: Some(Value::StringValue(service.into())) };
-    let attribute =
-        KeyValue { key: "service.name".into(), value: Some(service), ..Default::default() };
-    let span = Span {
-        span_id: number.to_be_bytes().to_vec(),
-        start_time_unix_nano: end_ns - 3_000_000,
-        end_time_unix_nano: end_ns,
-        ..Default::default()
-    };
-    ResourceSpans {
-        resource: Some(Resource { attributes: vec![attribute], ..Default::default() }),
-        scope_spans: vec![ScopeSpans { spans: vec![span], ..Default::default() }],
-        ..Default::default()
-    }
-}
-
-/// Runs on a runtime of one thread whose time passes only while all tasks wait.
-pub(crate) fn paused<T>(work: impl Future<Output = T>) -> T {
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build();
-    runtime.expect("a runtime").block_on(work)
 }

@@ -1,4 +1,4 @@
-//! Where a world's nodes keep what they keep.
+//! The disks of nodes: in memory, or files and RocksDB.
 
 use std::sync::Arc;
 
@@ -6,8 +6,6 @@ use tempfile::TempDir;
 use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_journal::disk::real::{self, RealDisk};
-use tributary_raft::ReplicatedStore;
-use tributary_store::StoreHandle;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Place {
@@ -31,14 +29,6 @@ impl NodeDisk {
                 NodeDisk::Real(RealDisk::open(root, real::Options::default()).expect("opens"))
             }
         }
-    }
-
-    pub(crate) async fn store(&self) -> (ReplicatedStore, StoreHandle) {
-        let opened = match self {
-            NodeDisk::Memory(disk) => ReplicatedStore::open_alone(disk, Default::default()).await,
-            NodeDisk::Real(disk) => ReplicatedStore::open_alone(disk, Default::default()).await,
-        };
-        opened.expect("opens")
     }
 
     /// For another node: in memory a machine of its own, which can crash alone.

@@ -1,13 +1,13 @@
 //! After hours of absence, a core soon gets all that has waited, in batches that are not too large for its log.
 
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use tokio::time::sleep;
 use tributary_edge::Options;
-use tributary_proto::Clock;
+use tributary_proto::{Clock, ProducerMessage};
 
-use crate::kit::world::{FLUSHED, World, request};
+use crate::kit::requests::request;
+use crate::kit::world::{FLUSHED, World};
 
 const HOURS: u64 = 3;
 const BATCH_BYTES: usize = 8 << 10;
@@ -29,7 +29,10 @@ async fn what_waited_for_hours_goes_in_parts() {
     // Some forty parts: more than windows end in that time.
     sleep(2 * FLUSHED).await;
     assert_eq!(world.counted().await, sent);
-    let largest = world.core.largest_bytes.load(Relaxed);
-    assert!(largest < 2 * BATCH_BYTES, "{largest} bytes");
+    for (_, message) in world.core.proposed() {
+        if let ProducerMessage::Batch(batch) = message {
+            assert!(batch.payload.len() < 2 * BATCH_BYTES, "{} bytes", batch.payload.len());
+        }
+    }
     world.end().await;
 }

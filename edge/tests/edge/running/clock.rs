@@ -18,12 +18,12 @@ fn options() -> Options {
 
 /// Sends for five minutes while the clock is behind the watermark.
 async fn goes_on(world: &World, mut sent: u64) {
-    let watermark_ms = world.complete_to_ms();
+    let watermark_ms = world.core.complete_to_ms();
     for number in 0..60 {
         world.send(&format!("late {number}")).await.expect("there is room");
         sent += 1;
         sleep(Duration::from_secs(5)).await;
-        assert_eq!(world.complete_to_ms(), watermark_ms, "the watermark stays");
+        assert_eq!(world.core.complete_to_ms(), watermark_ms, "the watermark stays");
     }
     sleep(FLUSHED).await;
     assert_eq!(world.counted().await, sent);
@@ -61,13 +61,13 @@ async fn the_watermark_advances_when_the_clock_has_reached_it() {
     let world = World::start_ahead(options(), Duration::from_secs(100)).await;
     sleep(Duration::from_secs(15)).await;
     world.clock.set_ahead(Duration::ZERO);
-    let watermark_ms = world.complete_to_ms();
+    let watermark_ms = world.core.complete_to_ms();
     world.send("late").await.expect("there is room");
     sleep(Duration::from_secs(60)).await;
-    assert_eq!((world.complete_to_ms(), world.counted().await), (watermark_ms, 1));
+    assert_eq!((world.core.complete_to_ms(), world.counted().await), (watermark_ms, 1));
     world.send("late as well").await.expect("there is room");
     sleep(Duration::from_secs(60)).await;
-    assert!(world.complete_to_ms() > watermark_ms);
+    assert!(world.core.complete_to_ms() > watermark_ms);
     assert_eq!(world.counted().await, 2);
     world.end().await;
 }

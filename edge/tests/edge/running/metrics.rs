@@ -11,11 +11,11 @@ use tokio::time::sleep;
 use tributary_edge::{Edge, EdgeHandle, Options};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::testing::TokioClock;
-use tributary_proto::{
-    Ack, Clock, Metric, ProducerMessage, ProposeError, ShardId, Shards, Shutdown,
-};
+use tributary_proto::{Ack, Clock, Metric, ProducerMessage, ProposeError, ShardId, Shards};
 
-use crate::kit::world::{BASE_NS, IDENTITY, World, numbered_request, request_of, span};
+use crate::kit::process::{Task, identity};
+use crate::kit::requests::{numbered_request, request_of, resource, span};
+use crate::kit::world::{BASE_NS, World};
 
 /// A core that does not answer until the channel holds `true`.
 struct Silent(watch::Receiver<bool>);
@@ -60,9 +60,8 @@ async fn open_windows_are_measured_once_a_second_at_most() {
 async fn spans_that_end_before_they_begin_are_counted() {
     let world = World::start(Options::default()).await;
     let now = world.clock.now_ns();
-    let starting_at =
-        |start_time_unix_nano| Span { start_time_unix_nano, ..span(String::new(), now) };
-    let request = request_of([now + 1, now, now - 1].map(starting_at).into(), &[]);
+    let starting_at = |start_time_unix_nano| Span { start_time_unix_nano, ..span("", now) };
+    let request = request_of([resource(&[], [now + 1, now, now - 1].map(starting_at).into())]);
     world.edge.ingest(request.clone()).await.expect("is acked");
     // A repeat counts nothing.
     world.edge.ingest(request).await.expect("is acked");
@@ -76,7 +75,7 @@ async fn metrics_follow_a_request_from_the_queue_to_its_shard() {
     let (answering, is_answering) = watch::channel(false);
     let clock = Arc::new(TokioClock::starting_at_ns(BASE_NS));
     let (files, shards) = (Arc::new(MemoryDisk::new()), Arc::new(Silent(is_answering)));
-    let opened = Edge::open(Options::default(), IDENTITY, files, clock.clone(), shards).await;
+    let opened = Edge::open(Options::default(), identity(1, 1), files, clock.clone(), shards).await;
     let (edge, handle) = opened.expect("opens");
 
     // The edge does not run yet, so the request stays in the queue.
@@ -95,8 +94,7 @@ async fn metrics_follow_a_request_from_the_queue_to_its_shard() {
     );
     assert_eq!(waiting["journal_seconds_count"], 0.0);
 
-    let (stop, stopped) = Shutdown::channel();
-    let edge = tokio::spawn(edge.run(stopped));
+    let edge = Task::spawn(|stopped| edge.run(stopped));
     ingest.await.expect("runs").expect("is acked");
     let open = values(&handle);
     assert_eq!((open["queue_bytes"], open["requests_accepted_total"]), (0.0, 1.0));
@@ -123,6 +121,5 @@ async fn metrics_follow_a_request_from_the_queue_to_its_shard() {
     sleep(Duration::from_secs(20)).await;
     let acked = values(&handle);
     assert_eq!((acked["outbox_messages"], acked["unacked_age_seconds"]), (0.0, 0.0));
-    stop.send_replace(true);
-    edge.await.expect("does not panic");
+    edge.stop().await;
 }

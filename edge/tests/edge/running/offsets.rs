@@ -9,7 +9,8 @@ use tributary_model::Signal;
 use tributary_proto::Clock;
 use tributary_receivers::{Consumer, ExportRequest, SourceOffset};
 
-use crate::kit::world::{FLUSHED, World, numbered_request};
+use crate::kit::requests::numbered_request;
+use crate::kit::world::{FLUSHED, World};
 
 #[tokio::test(start_paused = true)]
 async fn offsets_outlive_a_crash_and_the_records_that_had_them() {

@@ -10,8 +10,8 @@ use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_model::{SPAN_WEIGHT, Tenant};
 use tributary_receivers::IngestError;
 
-use crate::kit::world::{BASE_NS, World, numbered_request};
-use crate::running::world::{BASE_NS, FLUSHED, World, numbered_request};
+use crate::kit::requests::numbered_request;
+use crate::kit::world::{BASE_NS, FLUSHED, World};
 
 /// The span name and the number of spans of each group.
 async fn shown(world: &World) -> Vec<(String, u64)> {

@@ -13,7 +13,8 @@ use tributary_journal::disk::{self, File, Files, Lock};
 use tributary_proto::Clock;
 use tributary_proto::testing::TokioClock;
 
-use crate::kit::world::{World, numbered_request};
+use crate::kit::requests::numbered_request;
+use crate::kit::world::World;
 
 const SYNC: Duration = Duration::from_millis(50);
 const WINDOW_MS: i64 = 10_000;
@@ -143,7 +144,7 @@ async fn windows_are_flushed_on_time_while_a_request_always_waits() {
         // Not a multiple of anything else, so that all phases are looked at.
         sleep(Duration::from_millis(237)).await;
         let due_ms = world.clock.now_ms() - WINDOW_MS - grace_ms - BOUND_MS;
-        let complete_to_ms = world.complete_to_ms();
+        let complete_to_ms = world.core.complete_to_ms();
         assert!(
             complete_to_ms >= due_ms,
             "{} ms behind at {:?}",

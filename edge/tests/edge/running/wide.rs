@@ -4,7 +4,8 @@ use tributary_edge::{Options, TraceRequest};
 use tributary_otlp::Config;
 use tributary_proto::Clock;
 
-use crate::kit::world::{World, request};
+use crate::kit::requests::request;
+use crate::kit::world::World;
 
 const LABELS: usize = 60;
 
