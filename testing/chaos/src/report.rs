@@ -38,7 +38,7 @@ pub struct Report {
     pub(crate) more_differences: usize,
     /// What went wrong besides the sums.
     pub(crate) violations: Vec<String>,
-    /// Queries' warnings, which change no verdict.
+    /// The warnings of queries. They change the verdict only in the mode `kill`.
     pub(crate) warnings: Vec<String>,
     /// Where to look at what was left.
     pub(crate) kept: Option<String>,

@@ -1,1 +1,1 @@
-"""Many rounds of kill -9 under load."""
+"""Kills of an edge that forwards spans."""

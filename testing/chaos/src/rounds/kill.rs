@@ -20,3 +20,15 @@ pub(super) async fn round(run: &mut Run) -> anyhow::Result<()> {
     run.crew = Some(load.stop().await?);
     Ok(())
 }
+
+/// Reports refusals and the warnings of queries, which only a fault of the disk can justify.
+pub(super) fn check_undisturbed(run: &mut Run) -> anyhow::Result<()> {
+    let refused = run.crew()?.seen().refused;
+    if refused > 0 {
+        run.violate(format!("{refused} requests were refused, although the disk works"));
+    }
+    if !run.report.warnings.is_empty() {
+        run.violate("queries had warnings, although the disk works".into());
+    }
+    Ok(())
+}

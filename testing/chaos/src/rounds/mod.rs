@@ -105,6 +105,9 @@ impl Run {
             round.await.with_context(|| format!("{} round {number}", options.mode.name()))?;
             let wrong = self.crew()?.take_wrong();
             self.report.violations.extend(wrong);
+            if options.mode == Mode::Kill {
+                kill::check_undisturbed(self)?;
+            }
             if is_check || !self.report.is_sound() {
                 self.progress(number, options)?;
             }
