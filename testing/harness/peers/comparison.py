@@ -1,6 +1,7 @@
 """Compares the spans that exporters have recorded with the answers of nodes, for each group, window and bucket.
 
 An acknowledged span must be counted exactly once. A span that is not acknowledged may be counted once or not at all.
+Outside of outages every batch must be acknowledged.
 """
 
 import operator
@@ -10,11 +11,17 @@ from testing.harness.client import CALLS
 from testing.harness.oracle import COUNT, FIRST_BUCKET, SUM_US, WINDOW_SECONDS
 
 STATUS = {"STATUS_CODE_UNSET": 0, "STATUS_CODE_OK": 1, "STATUS_CODE_ERROR": 2}
+# The share of all its batches that must be acknowledged, for an exporter that retries and for one that does not. The
+# latter loses 20 batches in each second of an outage, and a test may consist mostly of outages.
+SHARE_WITH_RETRIES = 0.75
+SHARE_WITHOUT_RETRIES = 0.2
 
 
 def assert_all_counted(exporters, edges, cores):
     """Ends the load, and checks the answers of each core."""
     exporters.finish()
+    for exporter in exporters.all:
+        assert_acknowledged(exporter, exporters.outages)
     # Windows become complete in order, so one more span at each edge shows when all earlier ones can be queried.
     for edge in edges:
         otlp.send(edge, otlp.spans(1, "probe", "last"))
@@ -24,9 +31,19 @@ def assert_all_counted(exporters, edges, cores):
             compare(core, exporter)
 
 
+def assert_acknowledged(exporter, outages):
+    failed = {number: batch for number, batch in enumerate(exporter.batches, 1) if not batch.is_acked}
+    acked = len(exporter.batches) - len(failed)
+    summary = f"{exporter.service}: {acked} of {len(exporter.batches)} batches were acknowledged"
+    print(summary)
+    unexplained = [number for number, batch in failed.items() if not batch.overlaps(outages)]
+    assert not unexplained, f"{summary}, and these have failed outside of outages: {unexplained}"
+    share = SHARE_WITH_RETRIES if exporter.retries else SHARE_WITHOUT_RETRIES
+    assert acked >= max(1, share * len(exporter.batches)), summary
+
+
 def compare(core, exporter):
     acked = [batch for batch in exporter.batches if batch.is_acked]
-    assert acked, f"nothing of {exporter.service} was acknowledged"
     least, most = tally(acked), tally(exporter.batches)
     windows = [window for _, window in most]
     stored, nothing = stored_deltas(core, exporter.service, min(windows), max(windows)), oracle.empty_delta()
@@ -38,7 +55,6 @@ def compare(core, exporter):
         for batch in exporter.batches:
             sent = tally([batch])
             assert {key: stored[key] for key in sent if key in stored} in ({}, sent), "only a part of a batch counts"
-    print(f"{exporter.service}: {len(acked)} of {len(exporter.batches)} batches were acknowledged")
 
 
 def tally(batches):

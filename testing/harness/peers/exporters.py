@@ -1,11 +1,12 @@
 """Real OTLP exporters with their default settings. Each sends spans continuously, and records what it has sent.
 
 The Collector retries a request for 5 minutes. The SDKs give up after about 10 seconds, and JavaScript's gRPC exporter
-never retries. So a batch of an SDK may stay unacknowledged in an outage, and `comparison` allows for that.
+never retries. So a batch of an SDK may stay unacknowledged in an outage, which a test marks with `Exporters.outage`.
 """
 
 import contextlib
 import json
+import math
 import os
 import random
 import re
@@ -13,7 +14,7 @@ import subprocess
 import sys
 import threading
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from testing.harness import otlp, processes, tools
@@ -41,6 +42,11 @@ class Batch:
 
     spans: list
     is_acked: bool = False
+    began: float = field(default_factory=time.monotonic)
+    ended: float = math.inf
+
+    def overlaps(self, outages):
+        return any(self.began <= ended and began <= self.ended for began, ended in outages)
 
 
 class Exporters(contextlib.ExitStack):
@@ -49,6 +55,7 @@ class Exporters(contextlib.ExitStack):
     def __init__(self, directory):
         super().__init__()
         self.directory, self.all = Path(directory), []
+        self.outages = []
 
     def add_sdk(self, language, protocol, to, *flags, key=None, ca_file=None):
         command = [sys.executable, HERE / "sdk.py"] if language == "python" else ["node", HERE / "sdk.cjs"]
@@ -82,6 +89,14 @@ class Exporters(contextlib.ExitStack):
         self.all.append(CollectorWithLoad(f"collector-{protocol}-{len(self.all)}", client))
         self.callback(self.all[-1].end_load)
 
+    @contextlib.contextmanager
+    def outage(self):
+        """Marks a block in which an edge is down. The outage lasts until all exporters have reached it again."""
+        began = time.monotonic()
+        yield
+        self.await_progress()
+        self.outages.append((began, time.monotonic()))
+
     def await_progress(self):
         """Waits until each exporter has got another acknowledgement, and has no backlog."""
         for exporter, before in [(exporter, exporter.progress()) for exporter in self.all]:
@@ -110,7 +125,9 @@ class Sdk:
             if "spans" in event:
                 self.batches.append(Batch(event["spans"]))
             elif "acked" in event:
-                self.batches[event["batch"] - 1].is_acked = event["acked"]
+                batch = self.batches[event["batch"] - 1]
+                batch.ended = time.monotonic()
+                batch.is_acked = event["acked"]
             else:
                 self.created = event["ended"]
 

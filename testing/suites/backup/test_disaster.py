@@ -40,21 +40,22 @@ def test_every_acknowledged_span_is_there_after_the_loss_of_all_cores(tmp_path, 
             exporters.add_sdk("python", "http", edges[0], key=key, ca_file=ca_file)
             exporters.add_sdk("javascript", "protobuf", edges[1], key=key, ca_file=ca_file)
             eventually(lambda: alerts.named("Tick"))
+            exporters.await_progress()
 
             for number in range(5):
-                exporters.await_progress()
                 time.sleep(draw.uniform(5, 20))  # The moment in the cycle of windows and uploads is random.
-                if number % 2:
-                    draw.choice(edges).kill()
-                lost_at = time.time()
-                cluster.restore("abcab")
-                first = cluster.cores[0]
-                assert first.with_key(key, tls).query(f"sum({CALLS})")
-                answered = time.time() - lost_at
-                cluster.point_edges_at(first)
-                cluster.start(*cluster.cores[1:])
-                cluster.settle()
-                print(f"the first answer after {answered:.1f} s, healthy after {time.time() - lost_at:.1f} s")
+                with exporters.outage():
+                    if number % 2:
+                        draw.choice(edges).kill()
+                    lost_at = time.time()
+                    cluster.restore("abcab")
+                    first = cluster.cores[0]
+                    assert first.with_key(key, tls).query(f"sum({CALLS})")
+                    answered = time.time() - lost_at
+                    cluster.point_edges_at(first)
+                    cluster.start(*cluster.cores[1:])
+                    cluster.settle()
+                    print(f"the first answer after {answered:.1f} s, healthy after {time.time() - lost_at:.1f} s")
                 eventually(lambda since=lost_at: int(alerts.named("Tick")[-1]["labels"]["period"]) * 20 > since)
 
             assert not any(edge.counters("batches_lost_total") for edge in edges)

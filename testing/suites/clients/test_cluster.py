@@ -51,11 +51,12 @@ def test_counts_are_exact_after_faults_of_each_kind(tmp_path, seed, scale):
             (faults.disk_full, lambda: cluster.cores[2]),
         ]
         faults.mount_small_disk(cluster.cores[2], 1024)
-        with under_load(cluster):
+        with under_load(cluster) as exporters:
             for fault, choose in draw.sample(kinds, len(kinds)):
                 node = choose()
                 print(f"{node.name}: {fault.__name__}")
-                with fault(node):
+                # The edges acknowledge everything while a core has a fault.
+                with exporters.outage() if node in cluster.edges else contextlib.nullcontext(), fault(node):
                     time.sleep(FAULT_SECONDS)
                 cluster.settle()
 
@@ -84,7 +85,10 @@ def previous(monkeypatch):
 
 @pytest.mark.needs("injected-bugs")
 def test_counts_are_exact_after_a_rolling_upgrade_with_a_rollback(tmp_path, previous):
-    with Cluster(tmp_path, "abcd", binary=previous, patience=600, store={"shards": 4}) as cluster, under_load(cluster):
+    with (
+        Cluster(tmp_path, "abcd", binary=previous, patience=600, store={"shards": 4}) as cluster,
+        under_load(cluster) as exporters,
+    ):
         *cores, late = cluster.cores
 
         def restart(node, binary):
@@ -99,7 +103,8 @@ def test_counts_are_exact_after_a_rolling_upgrade_with_a_rollback(tmp_path, prev
             restart(core, default_binary())
         assert "edge/eu" in cores[0].ctl_refusal("upgrade", "finish")
         for edge in cluster.edges:
-            restart(edge, default_binary())
+            with exporters.outage():
+                restart(edge, default_binary())
         level = cores[0].ctl("status")["level"]
         assert cores[0].ctl("upgrade", "finish")["level"] == level + 1
         late.spawn()

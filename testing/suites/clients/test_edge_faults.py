@@ -38,19 +38,19 @@ def test_retries_count_once_after_lost_responses_kills_and_restarts(tmp_path, se
 
         for fault in itertools.chain(*scale * [("lose responses", "kill", "stop")]):
             time.sleep(draw.uniform(0, 2))
-            if fault == "lose responses":
+            with exporters.outage():
+                if fault == "lose responses":
+                    for proxy in proxies:
+                        proxy.hold_responses()
+                    eventually(lambda: all(proxy.has_held.is_set() for proxy in proxies))
+                    time.sleep(draw.uniform(0.1, 0.6))  # More exporters begin to wait for a response.
+                server.stop(signal.SIGTERM if fault == "stop" else signal.SIGKILL)
                 for proxy in proxies:
-                    proxy.hold_responses()
-                eventually(lambda: all(proxy.has_held.is_set() for proxy in proxies))
-                time.sleep(draw.uniform(0.1, 0.6))  # More exporters begin to wait for a response.
-            server.stop(signal.SIGTERM if fault == "stop" else signal.SIGKILL)
-            for proxy in proxies:
-                proxy.close()
-            time.sleep(draw.uniform(0, 1.5))
-            server.start()
-            for proxy in proxies:
-                proxy.open()
-            exporters.await_progress()
+                    proxy.close()
+                time.sleep(draw.uniform(0, 1.5))
+                server.start()
+                for proxy in proxies:
+                    proxy.open()
             duplicates += server.counters(DUPLICATES)
 
         assert_all_counted(exporters, [server], [server])

@@ -300,7 +300,8 @@ def test_counts_are_exact_while_machines_are_upgraded_and_replaced(site, archive
         exporters.add_sdk("python", protocol, balancer, key=deployment.key, ca_file=deployment.ca_file)
         exporters.add_collector(protocol, balancer, deployment.ca_file, bearertokenauth={"token": deployment.key})
 
-    assert roll_out(archive=archives.next()) == deployment.names("")
+    with exporters.outage():
+        assert roll_out(archive=archives.next()) == deployment.names("")
     # Only one core tries a bad archive, and only once.
     assert roll_out(fails=True, archive=archives.truncated()) == []
     assert len(roll_out(fails=True, archive=archives.failing())) == 1
