@@ -7,7 +7,7 @@ import pytest
 from testing.harness import processes
 from testing.harness.server import default_binary
 
-pytestmark = [pytest.mark.root("mounts file systems that lose and damage data"), pytest.mark.needs("chaos")]
+pytestmark = pytest.mark.needs("chaos")
 needs_root = pytest.mark.root("mounts file systems that lose and damage data")
 
 
