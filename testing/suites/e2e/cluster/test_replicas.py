@@ -1,9 +1,13 @@
 """Five cores and two edges of `deploy/cluster`: each shard has three replicas, and any core answers for all."""
 
+import json
+import time
+from dataclasses import dataclass
+
 import pytest
 
 from testing.harness import otlp
-from testing.harness.client import CALLS, LATENCY
+from testing.harness.client import CALLS, LATENCY, labels
 from testing.harness.local_cluster import local_cluster
 from testing.harness.server import quick
 from testing.harness.waiting import eventually
@@ -47,10 +51,10 @@ def test_all_cores_give_the_same_answers(nodes):
     send(edges, "shop")
     for core in cores:
         core.await_total(f'{CALLS}{{service_name="shop"}}', 40)
-    first, *others = ([core.query(query) for query in QUERIES] for core in cores)
-    assert all(first)
-    for number, query in enumerate(QUERIES):
-        assert [answers[number] for answers in others] == [first[number]] * 4, query
+    by_core = [[ask(core, query) for query in QUERIES] for core in cores]
+    for query, answers in zip(QUERIES, zip(*by_core)):
+        if not answers[0].points or any(answer.points != answers[0].points for answer in answers):
+            pytest.fail(describe_difference(cores, query, answers), pytrace=False)
 
 
 def test_cluster_works_without_the_core_with_most_leaderships_which_catches_up_later(nodes):
@@ -65,3 +69,49 @@ def test_cluster_works_without_the_core_with_most_leaderships_which_catches_up_l
     send(edges, "outage")
     for core in cores:
         core.await_total(f'{CALLS}{{service_name="outage"}}', 80)
+
+
+@dataclass
+class Answer:
+    points: dict
+    warnings: list
+    asked_at: float
+    seconds: float
+
+
+def ask(core, query, **parameters):
+    asked_at = time.time()
+    response = core.api("query", query=query, **parameters)
+    points = {labels(series["metric"]): float(series["value"][1]) for series in response["data"]["result"]}
+    return Answer(points, response.get("warnings", []), asked_at, time.time() - asked_at)
+
+
+def describe_difference(cores, query, answers):
+    """The answers of all cores to a query, what they answer now, and their status.
+
+    A core that has read a lagging replica answers as of an earlier time: it lacks the newest spans, and agrees with the
+    others later. If it took more than a second, it has probably replaced a core that did not respond. Values that are
+    too high, or that stay different, are a fault in the data or in the query.
+    """
+    usual = max((answer.points for answer in answers), key=[answer.points for answer in answers].count)
+    lines = [f"The answers to {query} differ or are empty. The most common one has {len(usual)} series."]
+
+    def describe(what, answer):
+        lines.append(f"{what} at {answer.asked_at:.3f} in {answer.seconds:.3f} s, with the warnings {answer.warnings}")
+        for series in sorted(usual.keys() | answer.points.keys()):
+            if answer.points.get(series) != usual.get(series):
+                lines.append(f"    {dict(series)}: {answer.points.get(series)} instead of {usual.get(series)}")
+
+    for core, answer in zip(cores, answers):
+        describe(f"{core.name} answered", answer)
+    try:
+        for core in cores:
+            describe(f"{core.name} answered again", ask(core, query))
+            describe(f"{core.name} answered with incomplete data", ask(core, query, latency_offset=0))
+            lines.append(f"{core.name} has complete data up to {core.query(f'max(timestamp({CALLS}))').get(())}")
+        for core in cores:
+            for command in (["status"], ["shard", "list"], ["edge", "list"]):
+                lines.append(f"{core.name}, ctl {' '.join(command)}: {json.dumps(core.ctl(*command))}")
+    except (AssertionError, OSError) as error:
+        lines.append(f"{core.name} has failed: {error}")
+    return "\n".join(lines)
