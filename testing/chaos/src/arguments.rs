@@ -34,9 +34,6 @@ pub(crate) struct RunArguments {
     pub(crate) modes: Vec<Mode>,
     #[arg(long, default_value_t = 200)]
     pub(crate) rounds: u64,
-    /// For a product that counts each try that it acked; one without an answer may count or not
-    #[arg(long)]
-    pub(crate) at_least_once: bool,
     #[command(flatten)]
     pub(crate) common: Common,
 }
@@ -52,9 +49,6 @@ pub(crate) struct InjectedBugsArguments {
     /// Only these
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub(crate) only: Vec<String>,
-    /// As with `run`
-    #[arg(long)]
-    pub(crate) at_least_once: bool,
     #[command(flatten)]
     pub(crate) common: Common,
 }
@@ -155,7 +149,6 @@ pub(crate) struct Common {
 impl InjectedBugsArguments {
     pub(crate) fn options(&self, mode: Mode) -> Options {
         Options {
-            at_least_once: self.at_least_once,
             limit: Some(Duration::from_secs(self.seconds)),
             // If RocksDB could not open its own torn files, that would look like the detection of an injected bug.
             tearing: self.common.tear.unwrap_or(Tear::Journal),
@@ -174,7 +167,6 @@ impl Common {
             seed: self.setup.seed,
             check_every: self.check_every,
             clients: self.clients,
-            at_least_once: false,
             tearing: self.tear.unwrap_or(Tear::All),
             bug: None,
         }

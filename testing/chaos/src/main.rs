@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio::signal::unix::{SignalKind, signal};
 use tributary_chaos::abuse;
 use tributary_chaos::injected_bugs::{self, Injected};
-use tributary_chaos::options::{Mode, Options};
+use tributary_chaos::options::Mode;
 use tributary_chaos::report::{Report, summary};
 use tributary_chaos::rounds;
 
@@ -50,11 +50,7 @@ async fn run(task: &RunArguments) -> anyhow::Result<bool> {
     let mut reports = Vec::new();
     let modes = if task.modes.is_empty() { &Mode::ALL[..] } else { &task.modes };
     for mode in modes {
-        let options = Options {
-            mode: *mode,
-            at_least_once: task.at_least_once,
-            ..common.options(*mode, task.rounds)
-        };
+        let options = common.options(*mode, task.rounds);
         println!("{}: {} rounds, seed {}", mode.name(), options.rounds, options.seed);
         reports.push(
             in_folder(common, mode.name(), async |dir| rounds::run(&options, dir).await).await?,

@@ -64,9 +64,6 @@ pub struct Options {
     /// Rounds between two comparisons.
     pub check_every: u64,
     pub clients: usize,
-    /// For a product that does not recognize a request sent again: each try that was acked counts, one
-    /// without an answer may. Clients do not hang up then, so that few tries have no answer.
-    pub at_least_once: bool,
     pub tearing: Tear,
     pub bug: Option<InjectedBug>,
 }

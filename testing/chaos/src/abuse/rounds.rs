@@ -12,7 +12,7 @@ use super::options::{Kind, Options};
 use super::process::{Memory, Process, Watch, allow_open_files};
 use super::report::{Half, Report};
 use crate::load::Groups;
-use crate::oracle::{Bounds, Oracle};
+use crate::oracle::Oracle;
 use crate::server::Server;
 
 /// Until caches are warm and the first windows are flushed.
@@ -62,12 +62,9 @@ async fn measure(options: &Options, server: &Server) -> anyhow::Result<Report> {
     }
     drop(crowd);
     report.note_peak(edge.memory()?);
-    let seen = stage.healthy.stop().await?;
-    let tally = seen.tally.clone();
-    report.healthy = seen;
+    report.healthy = stage.healthy.stop().await?;
     let oracle = Oracle::new(server.api_port(), groups);
-    let bounds = Bounds { least: tally.clone(), most: tally };
-    report.verdict = oracle.verdict(&bounds).await.context("asking the product")?;
+    report.verdict = oracle.verdict(&report.healthy.tally).await.context("asking the product")?;
     report.peak_with_queries = edge.memory()?.peak;
     Ok(report)
 }

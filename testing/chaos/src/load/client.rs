@@ -65,30 +65,21 @@ pub(super) struct Client {
     run_began_ns: u64,
     waiting: VecDeque<Request>,
     recent: VecDeque<Request>,
-    /// Whether it hangs up now and then.
-    hangs_up: bool,
     /// Every acked request, once.
     pub(super) acked: Tally,
-    /// Every try that was acked, for a product that counts each.
-    pub(super) acked_tries: Tally,
-    /// Every try of every request.
-    pub(super) tried: Tally,
     pub(super) seen: Seen,
     pub(super) wrong: Vec<String>,
 }
 
 impl Client {
-    pub(super) fn new(seed: u64, groups: Groups, run_began_ns: u64, hangs_up: bool) -> Self {
+    pub(super) fn new(seed: u64, groups: Groups, run_began_ns: u64) -> Self {
         Client {
             rng: StdRng::seed_from_u64(seed),
             groups,
             run_began_ns,
             waiting: VecDeque::new(),
             recent: VecDeque::new(),
-            hangs_up,
-            acked_tries: Tally::default(),
             acked: Tally::default(),
-            tried: Tally::default(),
             seen: Seen::default(),
             wrong: Vec::new(),
         }
@@ -112,7 +103,7 @@ impl Client {
                 }
             };
             let went_well = match self.rng.gen_range(0..20) {
-                0..=2 if self.hangs_up => self.hang_up_on(&wires[0], request).await,
+                0..=2 => self.hang_up_on(&wires[0], request).await,
                 3..=5 => self.send_twice(&wires, request).await,
                 6..=7 => {
                     self.send_again(&wires[0]).await;
@@ -231,7 +222,6 @@ impl Client {
             ));
         }
         self.seen.tries += 1;
-        request.add_to(&mut self.tried);
     }
 
     /// Records how a try ended. Returns whether the request was acked.
@@ -260,9 +250,6 @@ impl Client {
     }
 
     fn check(&mut self, request: &Request, outcome: &Outcome) {
-        if matches!(outcome, Outcome::Acked { .. }) {
-            request.add_to(&mut self.acked_tries);
-        }
         match outcome {
             Outcome::Acked { rejected } if *rejected != request.rejected => {
                 let (expected, tries) = (request.rejected, request.unanswered);

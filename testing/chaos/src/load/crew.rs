@@ -21,10 +21,10 @@ pub(crate) struct Load {
 }
 
 impl Crew {
-    pub(crate) fn new(count: usize, seed: u64, groups: &Groups, hang_up: bool) -> Self {
+    pub(crate) fn new(count: usize, seed: u64, groups: &Groups) -> Self {
         let now_ns = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_nanos());
         let began_ns = u64::try_from(now_ns).unwrap_or(u64::MAX);
-        let client = |n| Client::new(seed.wrapping_add(n), groups.clone(), began_ns, hang_up);
+        let client = |n| Client::new(seed.wrapping_add(n), groups.clone(), began_ns);
         Crew { clients: (1..=count as u64).map(client).collect() }
     }
 
@@ -65,15 +65,9 @@ impl Crew {
     }
 
     pub(crate) fn acked(&self) -> Tally {
-        self.sum(|client| &client.acked)
-    }
-
-    pub(crate) fn acked_tries(&self) -> Tally {
-        self.sum(|client| &client.acked_tries)
-    }
-
-    pub(crate) fn tried(&self) -> Tally {
-        self.sum(|client| &client.tried)
+        let mut sum = Tally::default();
+        self.clients.iter().for_each(|client| sum.merge(&client.acked));
+        sum
     }
 
     pub(crate) fn seen(&self) -> Seen {
@@ -85,12 +79,6 @@ impl Crew {
     /// Takes the answers that no fault explains, so that each is reported once.
     pub(crate) fn take_wrong(&mut self) -> Vec<String> {
         self.clients.iter_mut().flat_map(|client| std::mem::take(&mut client.wrong)).collect()
-    }
-
-    fn sum(&self, of: impl Fn(&Client) -> &Tally) -> Tally {
-        let mut sum = Tally::default();
-        self.clients.iter().for_each(|client| sum.merge(of(client)));
-        sum
     }
 
     async fn each<F>(&mut self, work: impl Fn(Client) -> F) -> anyhow::Result<()>

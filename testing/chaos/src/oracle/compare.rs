@@ -17,14 +17,6 @@ pub(crate) enum Field {
     Bucket(usize),
 }
 
-/// What may be there: exactly what was acked, or, for a product that promises no more, at least each try
-/// that was acked and at most every try.
-#[derive(Debug)]
-pub(crate) struct Bounds {
-    pub(crate) least: Tally,
-    pub(crate) most: Tally,
-}
-
 /// The product's answers, by group and window end.
 #[derive(Debug, Default)]
 pub(super) struct Answers {
@@ -37,8 +29,6 @@ pub(crate) struct Difference {
     pub(crate) window: WindowEnd,
     pub(crate) field: Field,
     pub(crate) expected: f64,
-    /// More than expected where a range is allowed.
-    pub(crate) at_most: f64,
     pub(crate) found: Option<f64>,
 }
 
@@ -68,9 +58,6 @@ impl fmt::Display for Difference {
         let (window, field) = (self.window.0 / 1000, self.field);
         write!(f, "{service} {name} {kind} {status}, window ending {window}, {field}: ")?;
         write!(f, "expected {}", self.expected)?;
-        if self.at_most > self.expected {
-            write!(f, " to {}", self.at_most)?;
-        }
         match self.found {
             Some(found) => write!(f, ", found {found}"),
             None => write!(f, ", found nothing"),
@@ -78,17 +65,17 @@ impl fmt::Display for Difference {
     }
 }
 
-pub(super) fn compare(bounds: &Bounds, answers: &Answers, groups: &Groups) -> Verdict {
+pub(super) fn compare(acked: &Tally, answers: &Answers, groups: &Groups) -> Verdict {
     let mut verdict = Verdict::default();
     for group in (0..Groups::COUNT).map(GroupId) {
-        of_group(bounds, answers, group, groups, &mut verdict);
+        of_group(acked, answers, group, groups, &mut verdict);
     }
     verdict.differences.sort_by_key(|difference| difference.window);
     verdict
 }
 
 fn of_group(
-    bounds: &Bounds,
+    acked: &Tally,
     answers: &Answers,
     group: GroupId,
     groups: &Groups,
@@ -98,25 +85,23 @@ fn of_group(
     let of_group = (group, WindowEnd(i64::MIN))..=(group, WindowEnd(i64::MAX));
     let mut ends: Vec<WindowEnd> =
         answers.points.range(of_group).map(|((_, end), _)| *end).collect();
-    ends.extend(
-        bounds.least.windows().into_iter().filter(|end| bounds.least.get(&group, *end).is_some()),
-    );
+    ends.extend(acked.windows().into_iter().filter(|end| acked.get(&group, *end).is_some()));
     ends.sort_unstable();
     ends.dedup();
     let (mut calls, mut off_before) = (0, 0);
     let mut first = Vec::new();
     for end in ends {
-        let (least, most) = (bounds.least.until(&group, end), bounds.most.until(&group, end));
+        let total = acked.until(&group, end);
         let none = BTreeMap::new();
         let found = answers.points.get(&(group, end)).unwrap_or(&none);
         let mut here = Vec::new();
         for field in fields() {
-            let (expected, at_most) = (value(&least, field), value(&most, field));
+            let expected = value(&total, field);
             let found = found.get(&field).copied();
             verdict.values += 1;
-            if !found.is_some_and(|found| expected <= found && found <= at_most) {
+            if found != Some(expected) {
                 let series = groups.series(group);
-                here.push(Difference { series, window: end, field, expected, at_most, found });
+                here.push(Difference { series, window: end, field, expected, found });
             }
         }
         if first.is_empty() {
@@ -124,7 +109,7 @@ fn of_group(
         }
         // A counter without a sample keeps its previous value.
         calls = found.get(&Field::Calls).map_or(calls, |found| *found as i64);
-        let off = (calls - most.count as i64).max(0) + (calls - least.count as i64).min(0);
+        let off = calls - total.count as i64;
         match off - off_before {
             lost @ ..0 => verdict.lost_spans += lost.unsigned_abs(),
             surplus => verdict.surplus_spans += surplus.unsigned_abs(),
@@ -174,8 +159,7 @@ mod tests {
     }
 
     fn verdict(sent: &[(i64, u64)], counted: &[(i64, u64)], times: &[i64]) -> Verdict {
-        let bounds = Bounds { least: tally(sent), most: tally(sent) };
-        compare(&bounds, &answers(&tally(counted), times), &Groups::new("run"))
+        compare(&tally(sent), &answers(&tally(counted), times), &Groups::new("run"))
     }
 
     const SENT: [(i64, u64); 2] = [(10_000, 1_000_000), (20_000, 3_000_000)];
@@ -211,19 +195,5 @@ mod tests {
         let found = verdict(&SENT, &SENT, &[10_000]);
         assert_eq!(found.differences[0].found, None);
         assert_eq!(found.lost_spans, 1);
-    }
-
-    #[test]
-    fn between_once_and_every_try_is_allowed_where_it_is_said_so() {
-        let most = tally(&[SENT[0], SENT[0], SENT[1]]);
-        let bounds = Bounds { least: tally(&SENT), most };
-        let oracle = |counted: &[(i64, u64)]| {
-            let answers = answers(&tally(counted), &[10_000, 20_000]);
-            compare(&bounds, &answers, &Groups::new("run"))
-        };
-        assert!(oracle(&[SENT[0], SENT[0], SENT[1]]).differences.is_empty());
-        assert_eq!(oracle(&[SENT[0], SENT[1], SENT[1]]).surplus_spans, 0, "within the sum");
-        assert_eq!(oracle(&[SENT[0]; 3]).surplus_spans, 1);
-        assert_eq!(oracle(&[SENT[1]]).lost_spans, 1);
     }
 }

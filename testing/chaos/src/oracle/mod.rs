@@ -11,9 +11,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tributary_oracle::{WINDOW_MS, WindowEnd};
 
 use self::api::Api;
+pub(crate) use self::compare::Difference;
 use self::compare::{Answers, compare};
-pub(crate) use self::compare::{Bounds, Difference};
-use crate::load::Groups;
+use crate::load::{Groups, Tally};
 
 /// A window is flushed this long after its end.
 const GRACE: Duration = Duration::from_secs(2);
@@ -46,8 +46,8 @@ impl Oracle {
     }
 
     /// Waits until all that was sent must be visible, then compares. Nothing may be under way.
-    pub(crate) async fn verdict(&self, bounds: &Bounds) -> anyhow::Result<Verdict> {
-        let Some(last) = bounds.least.windows().last().copied() else {
+    pub(crate) async fn verdict(&self, acked: &Tally) -> anyhow::Result<Verdict> {
+        let Some(last) = acked.windows().last().copied() else {
             return Ok(Verdict::default());
         };
         // Late spans of a flushed window go out with the next flush.
@@ -58,7 +58,7 @@ impl Oracle {
         loop {
             // Only queries that begin after the limit can show that the product has missed it.
             let is_last = Instant::now() > until;
-            let found = self.look(bounds, next).await;
+            let found = self.look(acked, next).await;
             match found {
                 Ok(verdict) if verdict.differences.is_empty() => return Ok(verdict),
                 found if is_last => return found,
@@ -67,17 +67,17 @@ impl Oracle {
         }
     }
 
-    async fn look(&self, bounds: &Bounds, newest: WindowEnd) -> anyhow::Result<Verdict> {
+    async fn look(&self, acked: &Tally, newest: WindowEnd) -> anyhow::Result<Verdict> {
         let mut answers = Answers::default();
         let mut warnings = Vec::new();
-        let mut ends = Vec::from_iter(bounds.most.windows());
+        let mut ends = Vec::from_iter(acked.windows());
         ends.push(newest);
         for (from, to) in ranges(&ends) {
             warnings.extend(self.api.read(from, to, &self.groups, &mut answers).await?);
         }
         warnings.sort_unstable();
         warnings.dedup();
-        Ok(Verdict { warnings, ..compare(bounds, &answers, &self.groups) })
+        Ok(Verdict { warnings, ..compare(acked, &answers, &self.groups) })
     }
 }
 

@@ -23,7 +23,7 @@ use rand::{Rng, SeedableRng};
 
 use crate::load::{Crew, Groups};
 use crate::options::{InjectedBug, Mode, Options};
-use crate::oracle::{self, Bounds, Oracle};
+use crate::oracle::{self, Oracle};
 use crate::place::Place;
 use crate::report::Report;
 use crate::server::Server;
@@ -56,7 +56,6 @@ struct Run {
     crew: Option<Crew>,
     oracle: Oracle,
     rng: StdRng,
-    at_least_once: bool,
     /// What this life of the product recognized, when it was asked last.
     duplicates: Option<u64>,
     report: Report,
@@ -75,11 +74,10 @@ impl Run {
         let config = dir.join("config.yaml");
         std::fs::write(&config, CONFIGURATION)?;
         let server = Server::new(binary, place.data(), log, bug)?.with_config(config);
-        let crew = Some(Crew::new(options.clients, rng.r#gen(), &groups, !options.at_least_once));
+        let crew = Some(Crew::new(options.clients, rng.r#gen(), &groups));
         let oracle = Oracle::new(server.api_port(), groups);
         let report = Report { mode: options.mode.name(), seed: options.seed, ..Report::default() };
-        let at_least_once = options.at_least_once;
-        Ok(Run { server, place, crew, oracle, rng, at_least_once, duplicates: None, report })
+        Ok(Run { server, place, crew, oracle, rng, duplicates: None, report })
     }
 
     async fn rounds(&mut self, options: &Options) -> anyhow::Result<()> {
@@ -127,14 +125,10 @@ impl Run {
         self.pause(200, 600).await;
         self.crew = Some(load.stop().await?);
         self.drain().await?;
-        let crew = self.crew()?;
-        let acked = crew.acked();
-        let tries = (crew.acked_tries(), crew.tried());
+        let acked = self.crew()?.acked();
         self.report.spans = acked.total().count;
         self.report.cells = acked.deltas().count();
-        let (least, most) = if self.at_least_once { tries } else { (acked.clone(), acked) };
-        let bounds = Bounds { least, most };
-        let verdict = self.oracle.verdict(&bounds).await.context("asking the product")?;
+        let verdict = self.oracle.verdict(&acked).await.context("asking the product")?;
         self.report.take(verdict);
         self.report.checks += 1;
         self.note_duplicates().await;
