@@ -1,4 +1,4 @@
-//! What one tenant uses of one process.
+//! The resources that one tenant uses in one process.
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -43,7 +43,7 @@ pub struct Account {
     pub tenant: Tenant,
     /// The rate of each [`Volume`].
     rates: [Mutex<Rate>; 2],
-    /// Requests that were refused because of a limit or a share.
+    /// Requests that were rejected because of a limit or a share.
     pub refused: Counter,
     pub running_queries: Gauge,
     /// The memory that the bodies of the tenant's requests hold, in bytes.
@@ -76,14 +76,14 @@ impl Account {
         Err(self.refuse(&format!("sends more than its limit of {limit} {what} a second"), wait_s))
     }
 
-    /// Counts a refusal. `what` continues the sentence "the tenant NAME …".
+    /// Counts a rejection. `what` continues the sentence "the tenant NAME …".
     pub fn refuse(&self, what: &str, retry_after_s: u64) -> OverLimit {
         self.refused.add(1);
         OverLimit { what: format!("the tenant {} {what}", self.tenant), retry_after_s }
     }
 
-    /// Counts samples, data points or log records that are not stored, and logs each reason once a minute. The client is told too, but
-    /// may not show it.
+    /// Counts samples, data points or log records that are not stored, and logs each reason once a
+    /// minute. The client gets the message too, but may not show it.
     pub fn reject(&self, reason: &'static str, count: u64, message: &str) {
         if lock(&self.rejections).add(reason, count, Instant::now()) {
             warn!(tenant = %self.tenant, reason, count, "data was rejected: {message}");

@@ -34,7 +34,8 @@ impl ActiveSeries {
         self.last_minute.len()
     }
 
-    /// Takes note of a sample, and returns whether its series is new. A series that is active already always passes, so that dashboards go on while new ones are refused.
+    /// Records a sample, and returns whether its series is new. A series that is active already
+    /// always passes, so that dashboards keep working while new ones are rejected.
     pub(crate) fn admit(&mut self, id: SeriesId, limit: Limit) -> Result<bool, LimitExceeded> {
         if let Some(last) = self.last_minute.get_mut(&(id.0 as u64)) {
             *last = self.minute;

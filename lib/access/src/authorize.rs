@@ -11,7 +11,7 @@ use crate::key::{Key, Role, Scope};
 use crate::secret::Fingerprint;
 use crate::tenant_registry::TenantRegistry;
 
-/// How a port finds the tenant of a request.
+/// The policy by which a port finds the tenant of a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum KeyPolicy {
     /// Every request is allowed, as on loopback. An API key or a header picks a tenant if the cluster knows it, and all other
@@ -23,7 +23,7 @@ pub enum KeyPolicy {
     Required,
 }
 
-/// What a route demands of a request.
+/// The permission that a route requires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Permission {
     /// Any valid API key.
@@ -41,7 +41,7 @@ pub enum Permission {
 pub struct Caller {
     /// The tenant to whose shares the request counts. With [`Permission::Data`], the request may also use its data.
     pub tenant: Tenant,
-    /// Whether the answer may contain the cluster status and the names of other tenants.
+    /// Whether the response may contain the cluster status and the names of other tenants.
     pub is_operator: bool,
 }
 
@@ -90,7 +90,7 @@ impl Denied {
     }
 }
 
-/// What a node knows when it authorizes a request.
+/// The state that a node needs to authorize a request.
 pub(crate) struct Authorizer<'a> {
     pub(crate) tenant_registry: &'a TenantRegistry,
     /// The API key with which the process checks its own ports.

@@ -1,4 +1,4 @@
-//! Which requests are allowed under each policy.
+//! Tests of which requests each policy allows.
 
 use http::{HeaderMap, HeaderName};
 use tributary_model::Tenant;

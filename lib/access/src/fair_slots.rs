@@ -13,7 +13,7 @@ use crate::share::fits_share;
 #[derive(Clone, Debug)]
 pub struct FairSlots(Arc<Mutex<State>>);
 
-/// How many slots one tenant may hold.
+/// The share of the slots that one tenant may hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Share {
     All,

@@ -1,4 +1,4 @@
-//! What the cluster knows of an API key. The key itself is stored nowhere.
+//! The cluster's record of an API key. The key itself is stored nowhere.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ pub enum Role {
     Operator { is_read_only: bool },
 }
 
-/// What an API key may do with the data of its tenants.
+/// The operations that an API key may perform on the data of its tenants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scope {
     Write,

@@ -9,7 +9,8 @@ use tokio::time::Instant;
 const BURST: Duration = Duration::from_secs(10);
 /// The least time over which the rate is measured.
 const MEASURE_FOR: Duration = Duration::from_secs(5);
-/// The longest pause that a client is told to make. Exporters drop their data rather than wait much longer.
+/// The longest backoff that a client is asked for, in seconds. Exporters drop their data rather
+/// than wait much longer.
 const LONGEST_RETRY_S: u64 = 30;
 
 /// A tenant uses more than it may. The same request can succeed later.

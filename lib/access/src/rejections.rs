@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// How often each reason is logged. Some SDKs do not print what the answer to their request says.
+/// The interval at which each reason is logged. Some SDKs do not print the message in a response.
 const LOG_EVERY: Duration = Duration::from_secs(60);
 /// A reason is reported to the tenant until it has not occurred for this long.
 const RECENT: Duration = Duration::from_secs(600);
@@ -16,7 +16,7 @@ pub(crate) struct Rejections(BTreeMap<&'static str, OfReason>);
 #[derive(Debug)]
 struct OfReason {
     total: u64,
-    /// The part of `total` since the last pause of [`RECENT`].
+    /// The part of `total` since the last gap of [`RECENT`].
     recent: u64,
     last: Instant,
     log_next: Instant,

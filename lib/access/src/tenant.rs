@@ -13,7 +13,7 @@ pub struct TenantSpec {
     pub retention: Retention,
     pub limits: Limits,
     pub metrics: MetricRules,
-    /// Without it, all traces are kept.
+    /// The tail sampling configuration. Without it, all traces are kept.
     pub sampling: Option<TailSampling>,
     pub otlp_metrics: Option<OtlpMetrics>,
     pub ha_pairs: Option<HaLabels>,
@@ -118,7 +118,7 @@ impl SeriesLimits {
     }
 }
 
-/// How the tenant's spans are counted.
+/// The settings for counting the tenant's spans.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MetricRules {
     pub dimensions: Option<Vec<String>>,

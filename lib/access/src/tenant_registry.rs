@@ -44,7 +44,7 @@ pub enum RegistryChange {
     },
 }
 
-/// Why a change of the tenant registry is refused.
+/// Why a change of the tenant registry is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegistryRefusal {
     #[error(
@@ -90,7 +90,7 @@ impl TenantRegistry {
         part
     }
 
-    /// An error is the reason why the change was refused. The tenant registry is then unchanged.
+    /// An error is the reason why the change was rejected. The tenant registry is then unchanged.
     pub fn apply(&mut self, change: RegistryChange) -> Result<(), RegistryRefusal> {
         let has_changed = match change {
             RegistryChange::PutTenant { name, spec } => self.put_tenant(name, *spec)?,
@@ -116,7 +116,7 @@ impl TenantRegistry {
         if spec.revision != revision {
             return Err(RegistryRefusal::StaleRevision { name, revision: spec.revision });
         }
-        // The cores count again soon. Until then, a limit that was raised should not refuse groups.
+        // The cores count again soon. Until then, a limit that was raised should not reject groups.
         if known.is_some_and(|known| known.limits.groups != spec.limits.groups) {
             self.full_tenants.remove(&name);
         }

@@ -23,7 +23,7 @@ pub struct Guard {
     pub access: Arc<Access>,
     pub keys: KeyPolicy,
     pub clock: Arc<dyn Clock>,
-    /// The requests that were refused.
+    /// The requests that were rejected.
     pub denied: Arc<Counter>,
 }
 

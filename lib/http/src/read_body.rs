@@ -12,7 +12,8 @@ pub enum BodyError {
     Broken(#[from] axum::Error),
 }
 
-/// A body that is too large is read up to the limit nevertheless: most clients read no answer while they send.
+/// A body that is too large is read up to the limit nevertheless: most clients read no response
+/// while they send.
 pub async fn read_body(body: Body, limit: Limit) -> Result<Bytes, BodyError> {
     let stated = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
     let (mut chunks, mut all, mut bytes) = (body.into_data_stream(), Vec::new(), 0);

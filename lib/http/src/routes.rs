@@ -21,7 +21,8 @@ pub struct Route {
     pub methods: Methods,
     /// The path, in which `{name}` stands for any one segment.
     pub path: &'static str,
-    /// What the request's API key must allow. `None` means that the route needs no API key.
+    /// The permission that the request's API key must have. `None` means that the route needs no
+    /// API key.
     pub permission: Option<Permission>,
     /// One sentence for the reference.
     pub summary: &'static str,

@@ -35,8 +35,8 @@ use crate::write_timeout::WriteTimeout;
 const MAX_HTTP2_AGE: Duration = Duration::from_secs(300);
 /// The requests that run at the same time on one HTTP/2 connection.
 const MAX_HTTP2_STREAMS: u32 = 16;
-/// A request that follows an answer this soon lets other connections run first. Otherwise a client could send hundreds at once, and keep
-/// a thread until all are answered.
+/// A request that follows a response this soon lets other connections run first. Otherwise a client
+/// could send hundreds at once, and keep a thread until all are served.
 const PIPELINED_WITHIN: Duration = Duration::from_micros(100);
 
 #[derive(Clone, Debug)]
@@ -73,7 +73,7 @@ impl Default for Options {
     }
 }
 
-/// What answers one connection.
+/// The handler of one connection.
 struct Client {
     router: Router,
     activity: Arc<ConnectionActivity>,

@@ -29,7 +29,7 @@ pub enum CredentialsError {
     OtherRole(String),
     #[error("the token is malformed: copy all of it, beginning with trb1")]
     MalformedToken,
-    /// The cluster has refused the node, for this reason.
+    /// The cluster has rejected the node, for this reason.
     #[error("{0}")]
     Refused(String),
 }

@@ -58,7 +58,7 @@ pub async fn bootstrap(
         .await
 }
 
-/// Joins a cluster, and saves the credentials. It waits for as long as no core answers.
+/// Joins a cluster, and saves the credentials. It waits for as long as no core responds.
 pub async fn join(
     files: &dyn Files,
     registrar: &dyn Registrar,

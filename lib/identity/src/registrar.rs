@@ -6,7 +6,8 @@ use async_trait::async_trait;
 use tributary_access::Fingerprint;
 use tributary_admin_proto::{JoinRequest, NodeCredentials, RenewRequest};
 
-/// Asks one core after the other, until one answers. It trusts those with a certificate of the CA whose hash is `ca`.
+/// Asks one core after the other, until one responds. It trusts those with a certificate of the CA
+/// whose hash is `ca`.
 #[async_trait]
 pub trait Registrar: Send + Sync {
     async fn join(
@@ -26,7 +27,7 @@ pub trait Registrar: Send + Sync {
 
 /// Why a call of the registration service has failed.
 pub enum CallError {
-    /// No core has answered.
+    /// No core has responded.
     Unavailable(String),
     Refused(String),
 }

@@ -50,8 +50,8 @@ pub async fn renew_as_core(
 
 /// Asks the cores for new certificates when half of their lifetime is over. Returns when the edge was removed.
 ///
-/// `joined` are the addresses on the command line. `problem` says whether the link is down, in which case `found` gets the
-/// addresses in the answer.
+/// `joined` are the addresses on the command line. `problem` says whether the link is down, in
+/// which case `found` gets the addresses in the response.
 pub async fn renew_as_edge(
     identity: &NodeIdentity,
     registrar: &dyn Registrar,

@@ -1,4 +1,4 @@
-//! What edges and cores both need in order to keep data on a disk. This crate knows nothing of what shards store.
+//! The storage layer that edges and cores share. This crate does not know what shards store.
 //!
 //! - [`disk`]: the disk interface, with an implementation on a real disk and one in memory.
 //! - [`log`]: the segment log, which edges use as their journal. [`log::streams`] keeps many streams in one log: the

@@ -15,15 +15,17 @@ const POOL_BYTES: usize = 256 << 20;
 const EDGE_BYTES: usize = 32 << 20;
 /// QUIC buffers up to about this much of a request that is not read yet.
 const STREAM_WINDOW_BYTES: usize = 5 << 18;
-/// The bytes that QUIC may buffer for an edge's waiting requests. Further requests are refused, and the edge sends them again.
+/// The bytes that QUIC may buffer for an edge's waiting requests. Further requests are rejected,
+/// and the edge sends them again.
 const WAITING_BYTES: usize = 48 << 20;
 /// The bytes that QUIC buffers for one connection of an edge. Waiting requests cannot fill them, so those that run get their data.
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 2 * WAITING_BYTES as u32;
-/// For a further connection of an edge, its oldest one is closed.
+/// The maximum number of connections of one edge. A further one closes the oldest.
 const MAX_CONNECTIONS: usize = 4;
 
 pub(crate) struct Budget {
-    /// What edges propose waits for messages between cores, so it must not hold them up.
+    /// The pools for requests of cores. They are separate because proposals of edges wait for
+    /// messages between cores, and must not block them.
     of_cores: Arc<Pools>,
     of_edges: Arc<Pools>,
     edges: Mutex<BTreeMap<String, Weak<PeerBudget>>>,
@@ -36,7 +38,7 @@ struct Pools {
     bytes: usize,
 }
 
-/// What the connections of one peer share.
+/// The budget that the connections of one peer share.
 pub(crate) struct PeerBudget {
     own: Pools,
     shared: Arc<Pools>,

@@ -1,4 +1,4 @@
-//! The client of the link: it sends requests to cores, and checks their answers.
+//! The client of the link: it sends requests to cores, and checks their responses.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -20,7 +20,7 @@ use crate::tls::{Identity, Validity};
 pub struct Link {
     endpoint: Endpoint,
     identity: Identity,
-    /// The id of the only core that may answer, if there is one.
+    /// The id of the only core that may respond, if there is one.
     to: Option<u64>,
     state: Arc<Mutex<LinkState>>,
     /// Held while a connection is made, so that waiting requests share the attempt.
@@ -71,10 +71,10 @@ pub enum LinkError {
     Broken { address: String, reason: String },
     #[error("the core at {address} violated the protocol: {what}")]
     Protocol { address: String, what: String },
-    /// The core has refused the request, which may succeed later or at another core.
+    /// The core has rejected the request, which may succeed later or at another core.
     #[error("{0}")]
     Unavailable(String),
-    /// The core has refused the request, and sending it again does not help.
+    /// The core has rejected the request, and sending it again does not help.
     #[error("{0}")]
     Rejected(String),
 }
@@ -100,7 +100,7 @@ impl Link {
         }
     }
 
-    /// Returns a link whose requests only the core with this id answers.
+    /// Returns a link whose requests only the core with this id serves.
     #[must_use]
     pub fn only_to(self, core: u64) -> Self {
         Link { to: Some(core), ..self }
@@ -131,8 +131,9 @@ impl Link {
         }
     }
 
-    /// Sends a request and waits for the answer. After an error the request may or may not have been carried out. The next
-    /// request goes to the next core if this core gave no valid answer, or pointed to the others.
+    /// Sends a request and waits for the response. After an error the request may or may not have
+    /// been carried out. The next request goes to the next core if this core gave no valid
+    /// response, or pointed to the others.
     pub async fn ask<R: Request>(&self, request: R, bulk: Bytes) -> Result<R::Answer, LinkError> {
         let open = self.connection().await?;
         let kind: RequestKind = request.clone().into();
@@ -171,7 +172,7 @@ impl Link {
         let exchange = async {
             let (mut send, mut receive) = connection.open_bi().await?;
             frame::write(&mut send, &LinkRequest { to: self.to, kind: Some(kind) }, bulk).await?;
-            // A slow network may take longer for the request, but not the core for its answer.
+            // A slow network may take longer for the request, but not the core for its response.
             send.stopped().await.map_err(std::io::Error::other)?;
             let answer = async {
                 let lengths = frame::read_lengths(&mut receive, MAX_ANSWER_BYTES).await?;

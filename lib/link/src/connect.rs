@@ -1,4 +1,4 @@
-//! Makes a connection to the first of several cores that answers.
+//! Makes a connection to the first of several cores that responds.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,12 +10,13 @@ use tokio::time::{sleep, timeout};
 
 use crate::pki::CORE_DNS_NAME;
 
-/// How long a connection may take to be made.
+/// The timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a core is tried alone before the next one is tried too. A dead core costs only this time.
 const HEAD_START: Duration = Duration::from_millis(200);
 
-/// Returns the position of the address that answered, with the connection. The error is that of the first address.
+/// Returns the position of the address that responded, with the connection. The error is that of
+/// the first address.
 pub(crate) async fn connect_to_any(
     endpoint: &Endpoint,
     client: &quinn::ClientConfig,

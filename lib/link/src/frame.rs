@@ -26,7 +26,7 @@ pub(crate) async fn write(
     stream.finish().map_err(io::Error::other)
 }
 
-/// What a peer says that it will send. Nothing is allocated for it until it is read.
+/// The lengths that a peer announces. No memory is allocated until the data is read.
 #[derive(Clone, Copy, Debug)]
 pub struct Lengths {
     pub message: usize,

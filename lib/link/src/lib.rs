@@ -4,7 +4,7 @@
 //! edge                                     core
 //!  Link ──▶ QUIC connection, mutual TLS ──▶ LinkServer ─▶ LinkService
 //!        one stream for each request: length, message, bulk data ──▶
-//!        ◀── length, answer
+//!        ◀── length, response
 //! ```
 //!
 //! QUIC brings flow control, cancellation and independence of the requests. Both sides show a certificate of the same

@@ -1,7 +1,8 @@
 //! The certificate authority (CA) of a cluster, the private keys of its nodes, and the names in its certificates.
 //!
-//! A node has one private key and two certificates. That for the link says which node it is, and lives for a day. That for clients has
-//! its host names, and lives for months, so that an edge which cannot reach its cores goes on taking spans.
+//! A node has one private key and two certificates. The certificate for the link identifies the
+//! node, and is valid for a day. The one for clients has its host names, and is valid for months,
+//! so that an edge which cannot reach its cores keeps accepting spans.
 
 use std::fmt;
 use std::str::FromStr;
@@ -34,7 +35,7 @@ pub(crate) const LEEWAY: Duration = DAY;
 const CA_LIFETIME: Duration = DAY.saturating_mul(3650);
 const SERVER_LIFETIME: Duration = DAY.saturating_mul(90);
 
-/// What a node is, and its name, as its certificate says.
+/// A node's role and name, as stated in its certificate.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PeerName {
     Core(String),
@@ -51,7 +52,7 @@ pub struct CertificateAuthority {
 /// The private key of a node. It never leaves the node.
 pub struct NodeKey(KeyPair);
 
-/// A point of the curve P-256. Browsers and Python's gRPC refuse certificates with Ed25519.
+/// A point of the curve P-256. Browsers and Python's gRPC reject certificates with Ed25519.
 pub struct PublicKey(Vec<u8>);
 
 #[derive(Debug, Error)]
@@ -191,7 +192,7 @@ fn parameters(common_name: String, now_ms: i64, lifetime: Duration) -> Certifica
     let mut params = CertificateParams::default();
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
-    // The default is a hash of the key, and browsers refuse two certificates with one number.
+    // The default is a hash of the key, and browsers reject two certificates with one number.
     params.serial_number = Some(new_secret().as_bytes()[..20].to_vec().into());
     params.not_before = now - LEEWAY;
     params.not_after = now + lifetime;
@@ -203,7 +204,8 @@ pub fn fingerprint_of(certificate: &str) -> Option<Fingerprint> {
     CertificateDer::from_pem_slice(certificate.as_bytes()).ok().map(Fingerprint::of)
 }
 
-/// Checks a name under which clients reach a node. The cluster's own names are refused, or an edge could pass for a core.
+/// Checks a name under which clients reach a node. The cluster's own names are rejected, or an edge
+/// could pass for a core.
 pub fn check_host(host: &str) -> Result<(), PkiError> {
     let is_own = host.trim_end_matches('.').to_ascii_lowercase().ends_with(".tributary");
     if is_own || ServerName::try_from(host).is_err() {

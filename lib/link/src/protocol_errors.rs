@@ -1,4 +1,5 @@
-//! Answers that the protocol does not allow. Each one is a bug, or comes from a node of another release.
+//! Responses that the protocol does not allow. Each one is a bug, or comes from a node of another
+//! release.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The side that answers.
+//! The server side of the link.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -31,10 +31,10 @@ pub struct PeerIdentity {
     pub key: Fingerprint,
 }
 
-/// Answers the requests of other nodes.
+/// Serves the requests of other nodes.
 #[async_trait]
 pub trait LinkService: Send + Sync + 'static {
-    /// The id of the core. The server refuses requests that are meant for another id.
+    /// The id of the core. The server rejects requests that are meant for another id.
     fn core_id(&self) -> u64;
 
     /// Whether a node was removed from the cluster. The server then reads none of its bulk data.
@@ -56,11 +56,11 @@ pub struct LinkServer {
     shared: Arc<Shared>,
 }
 
-/// What all connections share.
+/// The state that all connections share.
 struct Shared {
     service: Arc<dyn LinkService>,
     budget: Budget,
-    /// When a refused connection was logged last. Peers try again and again.
+    /// When a rejected connection was logged last. Peers try again and again.
     logged: Mutex<Option<Instant>>,
 }
 
@@ -73,7 +73,8 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const SMALL_BYTES: usize = 16 << 10;
 /// How long requests may take to end once the shutdown was requested.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long bulk data may take to arrive while it holds its permits. No sender waits as long for its answer.
+/// How long bulk data may take to arrive while it holds its permits. No sender waits as long for
+/// its response.
 const BULK_TIMEOUT: Duration = Duration::from_secs(120);
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
@@ -86,7 +87,7 @@ impl LinkServer {
         }
     }
 
-    /// Answers requests until the shutdown. Requests under way have a few seconds to end.
+    /// Serves requests until the shutdown. Requests under way have a few seconds to end.
     pub async fn run(self, shutdown: Shutdown) {
         let mut connections = Tasks::default();
         let mut handshakes = Handshakes::default();
@@ -209,7 +210,7 @@ impl Shared {
             }
             Some(kind) => tokio::select! {
                 kind = self.service.answer(peer, kind, bulk) => kind,
-                // The peer no longer waits for the answer.
+                // The peer no longer waits for the response.
                 _ = send.stopped() => return Ok(()),
             },
             None => AnswerKind::Rejected(
@@ -218,7 +219,7 @@ impl Shared {
         };
         drop((received, inflated));
         frame::write(&mut send, &LinkAnswer { kind: Some(kind) }, Bytes::new()).await?;
-        // The stream is open until the peer has the whole answer.
+        // The stream is open until the peer has the whole response.
         let _ = send.stopped().await;
         Ok(())
     }

@@ -20,7 +20,7 @@ use crate::pki::{LEEWAY, NodeKey, PeerName};
 
 /// The protocol's name in the TLS handshake. Other versions get another name.
 const ALPN: &[u8] = b"tributary/1";
-/// A connection without any answer for this long is dead.
+/// A connection without any response for this long is dead.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 const KEEP_ALIVE: Duration = Duration::from_millis(500);
 /// The round trip that QUIC assumes at first. It repeats an unanswered first packet after three times as long.
@@ -28,7 +28,7 @@ const INITIAL_ROUND_TRIP: Duration = Duration::from_millis(100);
 /// The number of requests that a peer may have under way.
 const MAX_REQUESTS: u32 = 1024;
 
-/// What a node needs to be recognised, and to recognise others.
+/// The credentials with which a node authenticates itself and verifies others.
 #[derive(Clone, Debug)]
 pub struct Identity {
     name: PeerName,
@@ -52,14 +52,14 @@ pub struct Validity {
     pub expires_s: i64,
 }
 
-/// What a certificate for the link says.
+/// The name, the public key and the validity period in a certificate for the link.
 pub(crate) struct Certified {
     pub(crate) name: PeerName,
     pub(crate) key: Fingerprint,
     pub(crate) validity: Validity,
 }
 
-/// How a sender finds out how fast it may send.
+/// The congestion control algorithm of QUIC connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CongestionControl {
     /// Slows down after each lost packet. It draws no random numbers, so the simulator uses it.

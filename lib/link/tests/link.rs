@@ -15,7 +15,8 @@ use tributary_link::{
 use tributary_proto::link::{AnswerKind, Identify, ReadFile, RequestKind};
 use tributary_proto::{MetricValue, Shutdown};
 
-/// Answers every request with a file that holds the peer's name, the name of the request and the length of the bulk data.
+/// Responds to every request with a file that holds the peer's name, the name of the request and
+/// the length of the bulk data.
 struct Echo;
 
 #[async_trait]

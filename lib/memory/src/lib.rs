@@ -37,7 +37,7 @@ static ALLOCATED: AtomicI64 = AtomicI64::new(0);
 /// The part of `ALLOCATED` that belongs to running queries.
 static OF_QUERIES: AtomicI64 = AtomicI64::new(0);
 
-/// What a thread has allocated. Freed memory counts as negative.
+/// The bytes that a thread has allocated. Freed memory counts as negative.
 struct ThreadCount {
     /// Bytes that are not added to the total yet.
     pending: Cell<i64>,

@@ -1,10 +1,12 @@
 //! The memory of each query, and how queries share `query.memory`.
 //!
-//! It is counted apart from other memory, so that a large query cannot make the edge reject spans. While a thread polls a part of a
-//! query, its allocations also add to that query, until its answer is sent.
+//! It is counted apart from other memory, so that a large query cannot make the edge reject spans.
+//! While a thread polls a part of a query, its allocations also add to that query, until its
+//! response is sent.
 //!
-//! Large queries share a quarter of `query.memory`. The rest is for the one query that holds the *memory lock*. So when many need much,
-//! they are answered one after the other, instead of all failing half way.
+//! Large queries share a quarter of `query.memory`. The rest is for the one query that holds the
+//! *memory lock*. So when many need much, they run one after the other, instead of all failing half
+//! way.
 
 use std::cell::RefCell;
 use std::pin::Pin;
@@ -19,14 +21,14 @@ use tributary_model::Tenant;
 
 use crate::{OF_QUERIES, THREAD_COUNT, queries_bytes};
 
-/// The memory of one query: of all its tasks, and of its answer until it is sent.
+/// The memory of one query: of all its tasks, and of its response until it is sent.
 #[derive(Debug, Default)]
 struct QueryMemory {
     bytes: AtomicI64,
     /// `None` for a query that cannot wait for the memory lock, as that of a rule. It may use all memory that is free.
     tenant: Option<Tenant>,
     lock: OnceLock<Slot>,
-    /// Whether it was refused memory because another query had the lock.
+    /// Whether the query was denied memory because another query had the lock.
     was_refused: AtomicBool,
 }
 

@@ -14,7 +14,7 @@ pub struct Limit {
     /// The name in errors, in the file of a tenant, and in the label `reason` of metrics.
     pub name: &'static str,
     pub allowed: usize,
-    /// What is counted, as it follows a number in an error.
+    /// The unit of the limit, as it follows a number in an error message.
     unit: &'static str,
 }
 

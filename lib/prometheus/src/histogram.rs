@@ -59,7 +59,7 @@ impl Histogram {
     pub(crate) fn new(time_ms: i64, histogram: &NativeHistogram) -> Self {
         let NativeHistogram { schema, count, sum, zero_threshold, zero_count, .. } = *histogram;
         let counts = || histogram.buckets().map(|bucket| bucket.count);
-        // Receivers refuse integers that do not add up to the count.
+        // Receivers reject integers that do not add up to the count.
         let has_integers = counts()
             .all(|count| (0.0..MAX_EXACT).contains(&count) && count.fract() == 0.0)
             && counts().sum::<f64>() == count;

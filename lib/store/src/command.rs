@@ -28,7 +28,7 @@ pub enum ShardCommand {
     FromEvaluator { epoch: u64, write: RuleWrite },
 }
 
-/// What the evaluator of rules writes. Both kinds can be repeated.
+/// A write of the rule evaluator. Both kinds can be repeated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RuleWrite {
     /// An encoded `DeltaSet` without deltas.

@@ -37,7 +37,7 @@ pub struct DeleteRequest {
 }
 
 impl DeleteRequest {
-    /// For the shards of another node.
+    /// Encodes the request for the shards of another node.
     pub fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
         w.fixed(self.id.0.to_le_bytes());

@@ -53,7 +53,7 @@ pub struct ScrubHandle {
 }
 
 const PATH: &str = "shards/SCRUB";
-/// Length of a pause, as a multiple of the time that the page before it took.
+/// The delay after a page, as a multiple of the time that the page took.
 const PAUSE_FACTOR: u32 = 49;
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// How often the position is saved. After a restart, at most this much work is repeated.
@@ -62,7 +62,7 @@ const SAVE_EVERY: Duration = Duration::from_secs(60);
 const CHECK_EVERY: Duration = Duration::from_secs(600);
 /// Failed attempts after which a shard is skipped until the next round.
 const TRIES: u32 = 10;
-/// Pause after a failed attempt.
+/// The backoff after a failed attempt.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 
 /// The content of the scrubber's file.

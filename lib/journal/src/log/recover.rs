@@ -11,7 +11,7 @@ use super::segment::{self, HEADER_BYTES, Hole, Segment};
 use super::{Index, Result};
 use crate::disk::Files;
 
-/// What was found when a log was opened.
+/// The result of recovering a log when it is opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovered {
     pub first: Index,

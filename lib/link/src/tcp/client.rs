@@ -66,7 +66,7 @@ fn explain(error: io::Error) -> io::Error {
     io::Error::other(format!("{advice} ({fault})"))
 }
 
-/// What a server has presented in a handshake.
+/// The certificates that a server has presented in a handshake.
 pub struct ServerCertificate<'a> {
     pub own: &'a CertificateDer<'a>,
     others: &'a [CertificateDer<'a>],

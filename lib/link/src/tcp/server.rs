@@ -18,11 +18,12 @@ use crate::tls::provider;
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
 const NEEDS_TLS: &str = "this port speaks TLS: use https://, and trust the node's certificate or 'tributary ctl ca show'\n";
-/// How long the rest of a refused request is read. Closing a connection with unread bytes resets it, and the client would lose
-/// the answer.
+/// How long the rest of a rejected request is read. Closing a connection with unread bytes resets
+/// it, and the client would lose the response.
 const DISCARD_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The versions of HTTP that a port speaks. Go's gRPC refuses a server that does not announce HTTP/2.
+/// The versions of HTTP that a port speaks. Go's gRPC rejects a server that does not announce
+/// HTTP/2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Alpn {
     Http1,

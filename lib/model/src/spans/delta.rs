@@ -1,4 +1,4 @@
-//! What happened to a group in one window: a count, a sum and buckets, all of them integers.
+//! A delta: the count, the sum and the buckets of a group in one window, all as integers.
 //!
 //! Merging is addition, field by field, so any order and any grouping of deltas of one layout give the same
 //! sum. There are no floats, whose rounding would depend on the order.
@@ -170,7 +170,7 @@ fn read_buckets(bytes: &[u8], unit: u64, into: &mut Vec<(u16, u64)>) -> Result<u
     Ok(next)
 }
 
-/// For tests. Production code counts spans in smaller integers, and does its own rounding.
+/// Helpers for tests. Production code counts spans in smaller integers, and does its own rounding.
 impl Delta {
     pub fn observe(&mut self, layout: &Layout, duration_ns: u64) {
         self.observe_weighted(layout, duration_ns, SPAN_WEIGHT);

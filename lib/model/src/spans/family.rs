@@ -26,7 +26,7 @@ pub enum Family {
     Otlp,
 }
 
-/// What a metric shows of a group's deltas.
+/// The aspect of a group's deltas that a metric shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Metric {
     Calls,
@@ -142,7 +142,7 @@ impl Family {
         Self::VOLATILE.contains(self)
     }
 
-    /// What the names of its metrics have after the prefix of all families.
+    /// Returns the part of this family's metric names that follows the prefix of all families.
     pub(crate) fn infix(&self) -> &'static str {
         match self {
             Family::Spans | Family::Sum(_) | Family::Otlp => "",

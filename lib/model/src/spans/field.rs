@@ -8,7 +8,7 @@ use crate::spans::group::Group;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Field<'a> {
-    /// Its value is the family's [key](Family::key). It becomes no label.
+    /// The metric family, whose value is its [key](Family::key). This field becomes no label.
     Family,
     Service,
     SpanName,

@@ -23,9 +23,9 @@ pub struct Layout {
     window_ms: u32,
     /// The configured bounds, ascending. They are inclusive.
     bounds_ns: Arc<[u64]>,
-    /// Those of them that are not on the grid.
+    /// The configured bounds that are not on the grid.
     dividing_ns: Vec<u64>,
-    /// They are computed at their first use, since each batch contains a layout.
+    /// The fine buckets. They are computed at their first use, since each batch contains a layout.
     fine: OnceLock<Arc<FineBuckets>>,
 }
 

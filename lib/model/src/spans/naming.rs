@@ -171,7 +171,7 @@ impl Naming {
         prefix.is_some_and(|prefix| prefix.split(EXPORTED_PREFIX).all(str::is_empty))
     }
 
-    /// What the names of all families begin with.
+    /// Returns the prefix of the metric names of all families.
     pub fn prefix(&self) -> &str {
         self.calls.strip_suffix("calls_total").unwrap_or_default()
     }
@@ -228,7 +228,7 @@ impl Naming {
         }
     }
 
-    /// How many units of a delta make one unit of the metric.
+    /// Returns the number of a delta's units in one unit of the metric.
     pub fn units(&self, metric: Metric) -> f64 {
         match metric {
             Metric::Calls | Metric::Count | Metric::Buckets | Metric::Native => SPAN_WEIGHT as f64,

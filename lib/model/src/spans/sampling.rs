@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::spans::delta::SPAN_WEIGHT;
 use crate::spans::threshold::{Threshold, TraceState};
 
-/// What a tenant says about its samplers.
+/// A tenant's description of its samplers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Sampling {
@@ -32,7 +32,7 @@ impl Sampling {
     }
 }
 
-/// The rates are checked with [`Weight::of_rate`], which refuses NaN.
+/// The rates are checked with [`Weight::of_rate`], which rejects NaN.
 impl Eq for Sampling {}
 
 /// The number of calls that a span stands for, in units of 1/1024.

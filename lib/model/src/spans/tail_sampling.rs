@@ -9,7 +9,8 @@ use crate::text::duration::Duration;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TailSampling {
-    /// Of those that match any span of a trace, the one that keeps most counts.
+    /// The sampling policies. Of those that match any span of a trace, the one that keeps the most
+    /// applies.
     pub policies: Vec<SamplingPolicy>,
     /// How long a span waits for a decision to keep its trace, and how long such a decision holds for later spans.
     pub wait: Duration,

@@ -19,7 +19,7 @@ pub struct TraceState<'a>(pub &'a [u8]);
 
 impl Threshold {
     pub const ALWAYS: Threshold = Threshold(0);
-    /// It keeps nothing, and cannot be written into a trace state.
+    /// The threshold that keeps nothing. It cannot be written into a trace state.
     pub const NEVER: Threshold = Threshold(RANGE);
 
     /// The probability is rounded to four significant hexadecimal digits, as the Collector does: 0.1 gives `e666`.

@@ -22,7 +22,7 @@ pub(crate) struct CheckpointRow {
     pub(crate) leader: Leader,
 }
 
-/// What a shard remembers about a producer.
+/// The state that a shard keeps for a producer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ProducerState {
     pub(crate) last: Seq,
@@ -34,7 +34,7 @@ pub(crate) struct ProducerState {
     pub(crate) digests: VecDeque<Digest>,
 }
 
-/// What a shard remembers about the producers that it has removed.
+/// The summary that a shard keeps of the producers that it has removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ExpiredProducers {
     /// Closed producers whose watermark is not above this time have been removed.

@@ -1,5 +1,5 @@
-//! Compaction is nobody's business: what a shard answers is the plain merge of what it was given,
-//! before a compaction, after it, and to a reader that began before it.
+//! Compaction does not change read results. They equal the merge of all batches before a
+//! compaction, after it, and for a reader that was opened before it.
 
 use std::collections::BTreeMap;
 
@@ -19,15 +19,16 @@ use tributary_store::{Options, StoreHandle, View};
 use crate::support::{RunningStore, everything};
 
 const SHARD: ShardId = ShardId(0);
-/// Enough for compactions of compactions.
+/// The minimum number of commits, enough for compacted rows to be compacted again.
 const COMMITS: usize = 65;
-/// Commits between two readers that are kept.
+/// The number of commits between two readers that are kept open.
 const READ_EVERY: usize = 7;
 const PARTITION_MS: i64 = 8 * 3600 * 1000;
 
-/// Layout, group, partition, minute in it, duration.
+/// The layout, group, partition, minute within the partition, and duration of a span.
 type SpanPart = (u8, u8, i64, i64, u64);
-/// Series, partition, second in it, value: two of one time may well disagree.
+/// The series, partition, second within the partition, and value of a sample. Two samples with the
+/// same timestamp may have different values.
 type SamplePart = (u8, i64, i64, i8);
 
 fn layouts() -> [Layout; 2] {
@@ -80,7 +81,7 @@ fn batch(seq: u64, content: &DeltaSet) -> ProducerMessage {
         shard: SHARD,
         seq: Seq(seq),
         digest: Digest(content.digest()),
-        // None of the samples is too far from it.
+        // The watermark is close to all samples.
         watermark_ms: 2 * PARTITION_MS,
         payload: Bytes::from(content.encode()),
     })
@@ -94,7 +95,7 @@ fn view(handle: &StoreHandle) -> View {
     handle.views().remove(0)
 }
 
-/// By group, the spans up to a time and the windows after it, with the layouts told apart.
+/// For each group, the opening count and sum of each layout, and the windows after the opening.
 type Answers = Vec<(Vec<(u128, u128)>, Vec<(i64, Delta)>)>;
 
 async fn answers(view: &View, groups: &[GroupId], from_ms: i64) -> Answers {
@@ -114,13 +115,13 @@ async fn answers(view: &View, groups: &[GroupId], from_ms: i64) -> Answers {
         .collect()
 }
 
-/// By series, the samples after the time.
+/// Reads the samples of each series after `from_ms`.
 async fn points(view: &View, series: &[SeriesId], from_ms: i64) -> Vec<BTreeMap<i64, SampleValue>> {
     let histories = view.samples(&Tenant::default(), series, from_ms, i64::MAX).await;
     histories.expect("the shard can be read").into_iter().map(BTreeMap::from_iter).collect()
 }
 
-/// The same from a merge.
+/// Computes the expected read results from the merged batches.
 fn expected(content: &DeltaSet, groups: &[GroupId], from_ms: i64) -> Answers {
     let of_tenant = &content.tenants[&Tenant::default()];
     let of = |id: &GroupId| {
@@ -130,7 +131,7 @@ fn expected(content: &DeltaSet, groups: &[GroupId], from_ms: i64) -> Answers {
             .values()
             .filter_map(|of_layout| Some((&of_layout.layout, of_layout.groups.get(id)?)));
         for (layout, of_group) in held {
-            // The buckets of an answer are those that the projection asks for.
+            // The result has the buckets that the projection asks for.
             let asked = layout.classic_buckets(Layout::default().fine_bounds_ns());
             let mut opening = (0u128, 0u128);
             for (end, delta) in &of_group.windows {
@@ -162,7 +163,7 @@ async fn check(commits: &[DeltaSet], from_ms: i64) -> Result<(), TestCaseError> 
     let groups: Vec<_> = [0, 1, 2, 9].map(|number| group(number).id(&Tenant::default())).to_vec();
     let ids = [0, 1].map(|number| SeriesId::of(&Tenant::default(), &series(number)));
     let mut merged = DeltaSet::default();
-    // Readers with what they were answered then.
+    // The open readers, each with the results that it returned at first.
     let mut readers = Vec::new();
     for (number, content) in (1..).zip(commits) {
         prop_assert_eq!(handle.propose(SHARD, batch(number, content)).await, Ok(Ack::Applied));

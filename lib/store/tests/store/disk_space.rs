@@ -18,7 +18,7 @@ const SERIES: u32 = 100;
 /// A month and a part of the next.
 const DAYS: u32 = 40;
 
-/// Numbers that nothing makes smaller.
+/// Returns one day of data that does not compress.
 fn day(day: u32) -> DeltaSet {
     let mut content = DeltaSet::default();
     let tenant = Tenant::default();
@@ -39,12 +39,12 @@ fn batch(number: u32) -> ProducerMessage {
     batch_of(SHARD, u64::from(number) + 1, i64::from(number) * DAY_MS, &content)
 }
 
-/// Of its tables, at all depths.
+/// Returns the total size of the SST files in a folder and its subfolders.
 fn table_bytes(folder: &Path) -> u64 {
     let entries = std::fs::read_dir(folder).expect("can be listed").filter_map(Result::ok);
     entries
         .map(|entry| {
-            // A table may go at any moment.
+            // RocksDB may delete an SST file at any moment.
             let Ok(found) = entry.metadata() else { return 0 };
             let is_table = entry.path().extension().is_some_and(|end| end == "sst");
             if found.is_dir() {
@@ -74,7 +74,7 @@ async fn a_month_that_is_gone_gives_its_room_back() {
     let cut = SetRetention { tenant: Tenant::default().as_str().to_owned(), cutoffs: kept };
     assert_eq!(handle.propose(SHARD, cut).await, Ok(Ack::Applied));
     let smaller = async {
-        // The engine removes files when it likes to, and tells nobody.
+        // RocksDB deletes files in the background, without a notification.
         while table_bytes(folder.path()) > before / 2 {
             sleep(Duration::from_millis(50)).await;
         }

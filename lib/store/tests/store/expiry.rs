@@ -15,7 +15,7 @@ use tributary_store::{
 
 use crate::support::{RunningStore, batch_of, everything};
 
-/// In days since 1970: the fifteenth of months.
+/// The 15th of January, March and May, in days since 1970.
 const JANUARY: i64 = 14;
 const MARCH: i64 = 31 + 28 + 14;
 const MAY: i64 = 31 + 28 + 31 + 30 + 14;
@@ -38,7 +38,7 @@ impl Running {
         assert_eq!(self.store.propose(ShardId(0), said).await, Ok(Ack::Applied));
     }
 
-    /// Everything before a day goes.
+    /// Moves all retention cutoffs to `day`, and expires the series that have no data left.
     async fn cut(&self, day: i64) {
         let until_ms = day * DAY_MS;
         let kept = RetentionCutoffs {
@@ -51,7 +51,7 @@ impl Running {
         self.store.expire_series(&Tenant::default()).await.expect("the shard answers");
     }
 
-    /// How many groups and series have a name.
+    /// Returns the numbers of groups and of series whose labels are stored.
     async fn named(&self) -> (usize, usize) {
         let view = self.store.views().remove(0);
         let (groups, series) =
@@ -59,7 +59,7 @@ impl Running {
         (groups.expect("it can be read").len(), series.expect("it can be read").len())
     }
 
-    /// What a group's counter comes to.
+    /// Returns the value of a group's counter.
     async fn total(&self, number: u8) -> u128 {
         let view = self.store.views().remove(0);
         let (tenant, ids) = (Tenant::default(), [group(number).id(&Tenant::default())]);
@@ -74,7 +74,8 @@ fn group(number: u8) -> Group {
     Group { service: format!("s{number}"), ..Group::default() }
 }
 
-/// A span of some groups at noon of a day, and a sample of the series with the same numbers.
+/// Returns a batch with one span for each of `groups` at noon of `day`, and one sample for each
+/// series with the same number.
 fn batch(seq: u64, day: i64, groups: &[u8]) -> ProducerMessage {
     let tenant = Tenant::default();
     let layout = Layout::default();
@@ -102,13 +103,13 @@ async fn a_series_without_retained_data_expires_and_starts_again_at_zero() {
     running.say(batch(1, JANUARY, &[1, 2, 3])).await;
     running.store.checkpoint().await.expect("writes");
     running.say(batch(2, MARCH, &[1])).await;
-    // February is over, and January with it.
+    // The cutoff is the start of March, so January's data has expired.
     running.cut(MARCH - 14).await;
     assert_eq!(running.store.metrics().series_expired.get(), 4);
     assert_eq!([running.total(1).await, running.total(2).await], [2, 0], "before a checkpoint");
     running.store.checkpoint().await.expect("writes");
     assert_eq!(running.named().await, (1, 1));
-    // One comes back.
+    // An expired group gets new data.
     running.say(batch(3, MAY, &[2])).await;
 
     assert_eq!([running.total(1).await, running.total(2).await], [2, 1]);
@@ -116,7 +117,7 @@ async fn a_series_without_retained_data_expires_and_starts_again_at_zero() {
     let running = Running::open(&disk.reopen()).await;
     assert_eq!(running.named().await, (2, 2));
     assert_eq!([running.total(1).await, running.total(2).await], [2, 1], "after a start");
-    // There is nothing more to look through.
+    // No series is left to expire.
     running.store.expire_series(&Tenant::default()).await.expect("the shard answers");
     assert_eq!(running.store.metrics().series_expired.get(), 0);
     running.end().await;
@@ -189,7 +190,7 @@ async fn an_expired_producer_stays_closed() {
     running.say(sealed(2, MARCH * DAY_MS)).await;
     let until_ms = MAY * DAY_MS;
     running.say(ShardCommand::ExpireProducers { until_ms }).await;
-    // No further than a live one has promised.
+    // Producers expire only up to the lowest watermark of the live producers.
     assert_eq!(propose(ShardCommand::ExpireProducers { until_ms }).await, Ok(Ack::Duplicate));
     assert_eq!(propose(batch(1, JANUARY, &[1]).into()).await, Ok(Ack::ProducerClosed));
     running.say(sealed(3, MARCH * DAY_MS + 1)).await;

@@ -1,5 +1,6 @@
-//! A shard that cannot write its checkpoints takes entries all the same, since the log holds them, and writes them when
-//! its disk is well again, without a restart. One whose log cannot be written takes nothing.
+//! A shard that cannot write checkpoints still accepts entries, since the log holds them. It writes
+//! the checkpoint when the disk recovers, without a restart. A shard that cannot write its log
+//! accepts nothing.
 
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ fn group() -> Group {
     Group { service: "cart".into(), ..Group::default() }
 }
 
-/// One sample and one span, at a time of its own.
+/// Returns a batch with one sample and one span, whose time depends on `seq`.
 fn batch(seq: u64) -> ProducerMessage {
     let (tenant, layout) = (Tenant::default(), Layout::default());
     let mut content = DeltaSet::default();
@@ -301,7 +302,8 @@ async fn rows_without_the_log_behind_them_are_refused() {
     assert!(refused.to_string().contains("come from the same data folder"), "{refused}");
 }
 
-/// A table that RocksDB is about to write finds no folder, which it takes as it takes EIO.
+/// Tests on RocksDB. The shard's folder is missing when RocksDB writes an SST file, which RocksDB
+/// handles like EIO.
 #[cfg(feature = "rocksdb")]
 mod real {
     use std::path::PathBuf;

@@ -1,5 +1,5 @@
-//! What is refused when shards are exported, imported and dropped, and that nothing is changed by it. What goes well is
-//! checked by `histories`.
+//! Tests that invalid exports, imports and drops of shards are rejected and change nothing.
+//! `histories` covers the successful ones.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ async fn speak(store: &StoreHandle, boot: u8) -> Result<Ack, ProposeError> {
     store.propose(SHARD, word).await
 }
 
-/// Those who spoke.
+/// Returns the boot numbers of the live producers.
 fn heard(store: &StoreHandle) -> Vec<u8> {
     let live = store.views()[0].completeness().live;
     live.iter().map(|(producer, _)| producer.boot.0[0]).collect()
@@ -119,7 +119,7 @@ async fn a_reader_keeps_what_was_dropped_and_its_folder_is_removed_afterwards() 
     );
 }
 
-/// It replaces a shard's place, and says that it failed.
+/// A disk that replaces a shard's `.place` file, but reports that the replacement failed.
 #[derive(Clone)]
 struct Liar {
     disk: MemoryDisk,
@@ -215,7 +215,7 @@ async fn nothing_is_acked_while_a_start_may_find_the_shard_dropped() {
     assert_eq!(heard(&store), [1, 2]);
 }
 
-/// After this number of yields to the other tasks.
+/// Crashes the disk after `turns` yields to the other tasks.
 async fn crash(disk: &MemoryDisk, turns: u64) {
     for _ in 0..turns {
         yield_now().await;
@@ -223,7 +223,7 @@ async fn crash(disk: &MemoryDisk, turns: u64) {
     disk.crash(turns);
 }
 
-/// Of those that come to their end before the crash.
+/// The test ends after this many runs that finish before the crash.
 const ENOUGH: usize = 10;
 
 #[tokio::test(start_paused = true)]

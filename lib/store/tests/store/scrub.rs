@@ -52,7 +52,7 @@ impl Running {
         self.store.checkpoint().await.expect("writes");
     }
 
-    /// The spans of each group up to a time and after it.
+    /// Returns each group's count up to `from_ms`, and its number of windows after that time.
     async fn counts(&self, from_ms: i64) -> Vec<(u128, usize)> {
         let ids: Vec<_> = (0..GROUPS).map(id).collect();
         let view = self.store.views().remove(0);

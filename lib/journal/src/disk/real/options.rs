@@ -38,7 +38,7 @@ impl Default for Options {
 
 pub type BlockingRead = Box<dyn FnOnce() + Send>;
 
-/// What all reads of rows on one disk share.
+/// The resources that all reads of rows on one disk share.
 #[derive(Clone)]
 pub(super) struct Reads {
     pub(super) wrap: fn(BlockingRead) -> BlockingRead,

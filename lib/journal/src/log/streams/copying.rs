@@ -6,7 +6,7 @@
 //! - *Few*: at most a quarter of it is live. Each byte that is written frees four.
 //! - *Near*: the log has reached three quarters of the limit for appends, and a quarter of the log
 //!   is dead.
-//! - *Full*: appends may be refused, and a sixteenth of the limit is dead. Space is freed although
+//! - *Full*: appends may be rejected, and a sixteenth of the limit is dead. Space is freed although
 //!   it costs more.
 //! - *Reserve*: other operations fill the space that is reserved for them, and two segments are
 //!   dead.

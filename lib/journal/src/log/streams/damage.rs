@@ -5,13 +5,15 @@ use std::fmt;
 use super::{Index, MetadataKey, StreamId};
 use crate::log;
 
-/// What was found when the log was opened.
+/// The result of recovering the log when it is opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Recovered {
-    /// What was found in the files. Its indexes are positions in the log, not indexes in a stream.
+    /// The recovery result of the underlying segment log. Its indexes are positions in the log, not
+    /// indexes in a stream.
     pub log: log::Recovered,
-    /// What the streams lost. It is reported until the stream truncates or purges the lost records,
-    /// or writes the lost metadata again. Lost records that no stream needs any more are left out.
+    /// The losses of the streams. Each is reported until the stream truncates or purges the lost
+    /// records, or writes the lost metadata again. Lost records that no stream needs any more are
+    /// left out.
     pub damaged: Vec<Damage>,
 }
 

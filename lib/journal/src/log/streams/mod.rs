@@ -20,7 +20,7 @@
 //! The index of a record in the segment log is its *position*. Its number within its stream is its
 //! [`Index`].
 //!
-//! **A stream** has the records `[first, next)`. An append states its first index, and is refused
+//! **A stream** has the records `[first, next)`. An append states its first index, and is rejected
 //! if that is not the next one. So a writer may send several appends without waiting, and if one
 //! fails, the later ones fail as well. *Truncate* removes records from the end, *purge* from the
 //! beginning. Metadata are small values with a key, of which only the latest counts. A record is

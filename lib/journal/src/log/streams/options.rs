@@ -54,12 +54,12 @@ impl Options {
         log::Options { segment_bytes: self.segment_bytes }
     }
 
-    /// The size of the log above which appends are refused.
+    /// The size of the log above which appends are rejected.
     pub(super) fn append_limit(&self) -> u64 {
         self.max_bytes - RESERVED_SEGMENTS * self.segment_bytes
     }
 
-    /// The size of the log above which all operations are refused.
+    /// The size of the log above which all operations are rejected.
     pub(super) fn op_limit(&self) -> u64 {
         self.max_bytes - COPYING_SEGMENTS * self.segment_bytes
     }

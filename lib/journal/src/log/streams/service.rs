@@ -18,7 +18,7 @@ const BATCH_OPS: usize = 4096;
 const BATCH_BYTES: usize = 8 << 20;
 /// The number of lazy operations that are worth a sync of their own.
 const LAZY_OPS: usize = 1024;
-/// The pause after a failed copy, while there are no operations.
+/// The backoff after a failed copy, while there are no operations.
 const COPY_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 pub struct StreamsService {
@@ -125,8 +125,8 @@ impl StreamsService {
         std::mem::replace(&mut self.waiting, later)
     }
 
-    /// Writes a batch and answers its callers. Returns the lazy operations that failed, since no
-    /// caller will retry them.
+    /// Writes a batch and responds to its callers. Returns the lazy operations that failed, since
+    /// no caller will retry them.
     async fn write(&mut self, batch: Vec<StreamRequest>) -> Vec<StreamRequest> {
         let (ops, waiters): (Vec<_>, Vec<_>) =
             batch.into_iter().map(|request| (request.op, (request.answer, request._room))).unzip();

@@ -34,7 +34,7 @@ const PACK: usize = 8;
 
 const INVALID: DecodeError = DecodeError::Bad("block: buckets");
 
-/// What the windows of a chunk share.
+/// The header that the windows of a chunk share.
 #[derive(Clone, Copy, Default)]
 struct Header {
     lowest: u16,

@@ -1,7 +1,8 @@
 //! Summaries: a raw block with fewer windows, which gives the same answers to the queries of dashboards.
 //!
-//! A query needs two things of a group: its counters at some times, called **cuts**, and the times at which it has samples. A
-//! summary keeps both. It adds the windows between two cuts to the last of them, and keeps those that begin or end a pause.
+//! A query needs two things of a group: its counters at some times, called **cuts**, and the times
+//! at which it has samples. A summary keeps both. It adds the windows between two cuts to the last
+//! of them, and keeps those that begin or end a gap.
 //!
 //! ```text
 //!                    ┊ a multiple of five minutes                          ┊

@@ -361,7 +361,8 @@ impl StateChange {
             is_home,
             context.active_series,
             |tenant, labels, points| {
-                // Only this series is dropped: a refused batch would hold up the data of other tenants.
+                // Only this series is dropped: a rejected batch would hold up the data of other
+                // tenants.
                 if Limit::SERIES_BYTES.check(labels.len()).is_err() {
                     too_large += points.len() as u64;
                     return &[];

@@ -1,4 +1,4 @@
-//! What the writer gets for a checkpoint, and what it returns.
+//! The writer's input and output for a checkpoint.
 
 use std::sync::Arc;
 

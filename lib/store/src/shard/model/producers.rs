@@ -1,4 +1,4 @@
-//! What a shard knows of its producers, and how it acknowledges their messages.
+//! A shard's state of its producers, and the rules for acknowledging their messages.
 //!
 //! A batch is applied if its number is the next one of its producer. A batch that was applied before is recognised by
 //! its digest. The shard is complete up to the lowest watermark of all live producers: every window before it has
@@ -21,11 +21,11 @@ pub(crate) struct Producers {
     /// Copied for each published view.
     known: BTreeMap<ProducerId, Arc<ProducerState>>,
     pub(crate) expired: ExpiredProducers,
-    /// The epoch of the newest evaluator of rules. The writes of earlier ones are refused.
+    /// The epoch of the newest evaluator of rules. The writes of earlier ones are rejected.
     pub(crate) evaluator_epoch: Option<u64>,
 }
 
-/// What a message does, decided before anything is changed.
+/// The effect of a message, decided before anything is changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
     /// The message is applied, and this is the producer's state afterwards.

@@ -36,7 +36,8 @@ pub struct LayoutHistory {
     pub hidden: DeltaColumns,
 }
 
-/// What is read beside the counts. The parts of a history that it leaves out have undefined values.
+/// The fields that are read besides the counts. The parts of a history that it leaves out have
+/// undefined values.
 #[derive(Clone, Debug, Default)]
 pub struct Projection {
     pub sums: bool,

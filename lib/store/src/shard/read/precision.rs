@@ -6,12 +6,13 @@ use super::delta_columns::DeltaColumns;
 use crate::family::TimePartition;
 use crate::family::blocks::summary::Resolution;
 
-/// What a reader needs to know exactly. Apart from that, it accepts windows that were added to later ones.
+/// The values that a reader needs to know exactly. Apart from that, it accepts windows that were
+/// added to later ones.
 #[derive(Clone, Debug)]
 pub struct Precision {
     /// The times at which the reader needs the counters, in ascending order.
     pub cuts_ms: Vec<i64>,
-    /// The reader needs both ends of each longer pause between two windows.
+    /// The length of a gap between two windows above which the reader needs both of its ends.
     pub pause_ms: i64,
 }
 
@@ -33,7 +34,8 @@ pub(super) struct Thinning<'a> {
 }
 
 impl Thinning<'_> {
-    /// Moves the last row to the window that is added next, if there is no cut between them and no pause is lost.
+    /// Moves the last row to the window that is added next, if there is no cut between them and no
+    /// gap is lost.
     #[inline(always)]
     pub(super) fn before_adding(
         &mut self,

@@ -12,7 +12,7 @@ use crate::shard::task::replica::ReplicaState;
 use crate::shard::task::request::ShardRequest;
 use crate::shard::task::writer_permits::WriterPermits;
 
-/// What an open shard and a closed shard both need.
+/// The state that both an open and a closed shard need.
 pub(crate) struct Context {
     pub(crate) options: ShardOptions,
     pub(crate) requests: mpsc::Receiver<ShardRequest>,

@@ -25,7 +25,7 @@ pub(crate) enum Shard {
     Closed(Box<ClosedShard>),
 }
 
-/// What others use of a shard.
+/// The channels through which other tasks use a shard.
 pub(crate) struct ShardChannels {
     pub(crate) handle: ShardHandle,
     /// For the shard's proposer.

@@ -1,4 +1,4 @@
-//! What a shard publishes for its readers: its latest view, or why it has failed.
+//! The state that a shard publishes for its readers: its latest view, or why it has failed.
 
 use thiserror::Error;
 use tributary_journal::disk::{DiskError, ErrorKind};

@@ -15,13 +15,13 @@ use crate::shard::apply::log_entry::{Answer, EntryContent, LogEntry, push_comman
 use crate::shard::task::published_view::PublishedView;
 use crate::shard::task::request::{ApplyRequest, NOT_HERE, ReplaceShard, ShardRequest, ask};
 
-/// What a replica holds.
+/// The state of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaState {
     /// The stream of its log. It is another one after the shard's data was replaced.
     pub stream: StreamId,
     pub applied: LogPosition,
-    /// What the last checkpoint contains. Earlier entries may be purged.
+    /// The log position of the last checkpoint. Earlier entries may be purged.
     pub checkpoint: LogPosition,
 }
 
@@ -117,8 +117,9 @@ impl Replica {
         self.requests.is_closed()
     }
 
-    /// Applies the entries of the log up to `until`, or the first of them if they are large. Returns the answers to
-    /// the commands of each. The shard refuses if `stream` is not its log any more, or for now if it has no room.
+    /// Applies the entries of the log up to `until`, or the first of them if they are large.
+    /// Returns the responses to the commands of each. The shard rejects the call if `stream` is not
+    /// its log any more, or for now if it has no room.
     pub async fn apply(
         &self,
         stream: StreamId,

@@ -55,13 +55,13 @@ pub(crate) struct ShardService {
     pub(crate) is_log_full: bool,
     pub(crate) state: ShardState,
     pub(crate) writer: WriterSlot,
-    /// What the last checkpoint contains.
+    /// The log position of the last checkpoint.
     pub(crate) checkpoint: LogPosition,
     /// Number of groups of entries that were applied since the last checkpoint began.
     pub(crate) commits: u32,
     /// When to try a checkpoint again after an error. Until then the writer gets no work.
     pub(crate) retry: Option<Instant>,
-    /// The pause after the next failed checkpoint.
+    /// The backoff after the next failed checkpoint.
     pub(crate) pause: Duration,
     /// When the shard counts as idle, unless a command comes before.
     pub(crate) idle_from: Instant,

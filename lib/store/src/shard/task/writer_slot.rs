@@ -35,7 +35,7 @@ pub(crate) enum CheckpointWaiter {
     Export(ExportRequest),
 }
 
-/// Pause after the first failed checkpoint.
+/// The backoff after the first failed checkpoint.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 impl WriterSlot {

@@ -1,7 +1,8 @@
-//! What the shard's task gives its writer to do, and how it handles the result.
+//! The jobs that the shard's task gives its writer, and the handling of their results.
 //!
-//! The writer does one thing at a time: a checkpoint if one is due, otherwise compaction. If a checkpoint fails, the
-//! data stays in the head and in the log, and the checkpoint is tried again after a pause.
+//! The writer does one thing at a time: a checkpoint if one is due, otherwise compaction. If a
+//! checkpoint fails, the data stays in the head and in the log, and the checkpoint is tried again
+//! after a backoff.
 
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
@@ -26,7 +27,8 @@ use crate::shard::writer::job::CompactionEffort;
 /// Number of commits after which a checkpoint is due, however small the head is: four hours of windows. Fewer and
 /// longer rows take less space and less compaction.
 const MAX_HEAD_COMMITS: u32 = 1440;
-/// Longest pause, after repeated failures. Each attempt encodes the whole head before it fails.
+/// The maximum backoff, after repeated failures. Each attempt encodes the whole head before it
+/// fails.
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(16);
 
 impl ShardService {

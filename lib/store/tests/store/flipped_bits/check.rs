@@ -1,11 +1,11 @@
-//! Every answer is the plain truth, or the shard has failed.
+//! Checks that all read results are correct, unless the shard has failed.
 
 use tributary_model::{Naming, Tenant};
 
 use crate::flipped_bits::fixture::{OfGroup, Running, Told};
 use crate::support::everything;
 
-/// Whether the shard answers; an error is an answer that is wrong.
+/// Returns whether the shard can be read, or an error if a result is wrong.
 pub(crate) async fn check(running: &Running, told: &Told, from_ms: i64) -> Result<bool, String> {
     let tenant = Tenant::default();
     let Some(view) = running.handle.views().pop() else { return Ok(false) };

@@ -1,4 +1,5 @@
-//! A flipped bit in a file of any kind: the store does not open, or its shard fails, or all answers are as they were. `FLIPS=1000` has so many of each kind.
+//! Flips a bit in each kind of file. Either the store does not open, or its shard fails, or all
+//! read results are unchanged. `FLIPS=1000` sets the number of flips for each kind.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,7 +18,7 @@ use crate::support::producer;
 
 const GROUPS: u16 = 40;
 const FLIPS: u64 = 2;
-/// Nothing becomes rows of itself.
+/// A head size in bytes that is too large to trigger a checkpoint.
 const LARGE: usize = 64 << 20;
 
 #[derive(Debug, Default)]
@@ -63,7 +64,8 @@ async fn a_flipped_bit_in_any_file_makes_no_answer_wrong() {
     }
 }
 
-/// What a crash leaves: rows, and batches that are in the log alone.
+/// Returns a data folder as a crash leaves it: with rows, and with batches that are only in the
+/// log.
 async fn crashed() -> (TempDir, Told) {
     let (folder, left) = [(); 2].map(|()| tempfile::tempdir().expect("a folder")).into();
     let mut told = Told::fill(folder.path(), GROUPS).await;
@@ -72,7 +74,7 @@ async fn crashed() -> (TempDir, Told) {
     for minute in 13..16 {
         told.more(&running, 2, minute).await;
     }
-    // The last record of a log cannot be told from one that was never whole.
+    // A damaged last record looks like a torn write, so the log must not end with a batch.
     running
         .say(ProducerMessage::Watermark { producer: producer(2), after: Seq(0), watermark_ms: 0 })
         .await;
@@ -81,7 +83,7 @@ async fn crashed() -> (TempDir, Told) {
     (left, told)
 }
 
-/// Files that are not empty, by what they are.
+/// Lists the files that are not empty, grouped by kind.
 fn kinds(folder: &Path) -> BTreeMap<String, Vec<PathBuf>> {
     let mut kinds = BTreeMap::<String, Vec<PathBuf>>::new();
     let within = |path: &Path| path.strip_prefix(folder).expect("it is there").to_owned();

@@ -1,4 +1,5 @@
-//! A shard on a real RocksDB with rows in every family, and the plain sum of what it was told.
+//! A shard on a real RocksDB with rows in every column family, and the sum of the batches sent to
+//! it.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,7 +19,7 @@ use crate::support::{RunningStore, batch_of, producer};
 const SHARD: ShardId = ShardId(0);
 pub(crate) const PARTITION_MS: i64 = 8 * 3600 * 1000;
 const PARTITIONS: i64 = 3;
-/// Of each partition: the last one leaves some recent rows.
+/// The number of commits in each partition. The last one leaves some recent rows.
 const COMMITS: i64 = 12;
 
 pub(crate) struct Running {
@@ -30,7 +31,7 @@ impl Running {
         Self::with_head(folder, 0).await
     }
 
-    /// Until so many bytes are told they are in the log alone.
+    /// Opens a store that writes a checkpoint only when its head reaches `head_bytes`.
     pub(crate) async fn with_head(folder: &Path, head_bytes: usize) -> Result<Self, String> {
         let disk = RealDisk::open(folder.to_owned(), Default::default());
         let disk = disk.map_err(|error| error.to_string())?;
@@ -40,7 +41,7 @@ impl Running {
         Ok(Running { handle })
     }
 
-    /// Until nothing is left to tidy.
+    /// Waits until no more compactions happen.
     pub(crate) async fn rest(&self) {
         let written = || self.handle.metrics().compactions.get();
         let mut before = u64::MAX;
@@ -54,7 +55,7 @@ impl Running {
         self.handle.stop().await;
     }
 
-    /// Until it is answered, as an edge does.
+    /// Proposes a message, and retries until it is acknowledged, as an edge does.
     pub(crate) async fn say(&self, entry: ProducerMessage) {
         for _ in 0..50 {
             match self.handle.propose(SHARD, entry.clone()).await {
@@ -71,7 +72,6 @@ pub(crate) struct Told {
     pub(crate) groups: u16,
     pub(crate) seq: u64,
     pub(crate) content: DeltaSet,
-    /// By group.
     pub(crate) exemplars: BTreeMap<GroupId, Exemplars>,
 }
 
@@ -84,7 +84,7 @@ impl Told {
             told.more(&running, commit / COMMITS, commit % COMMITS).await;
         }
         running.rest().await;
-        // What was tidied is flushed with the next checkpoint.
+        // The next checkpoint flushes the compacted rows.
         told.more(&running, PARTITIONS - 1, COMMITS).await;
         running.end().await;
         told
@@ -160,7 +160,7 @@ fn exemplars(groups: u16, end_ms: i64) -> BTreeMap<GroupId, Exemplars> {
     (0..groups).map(of_group).collect()
 }
 
-/// What a group had up to a time, in spans and microseconds, and the windows after it.
+/// A group's count and sum up to some time, and its windows after that time.
 pub(crate) type OfGroup = ((u128, u128), Vec<(i64, Delta)>);
 
 impl Told {
@@ -188,7 +188,7 @@ impl Told {
     }
 }
 
-/// Tables by the family whose rows they hold: each says so in its properties.
+/// Lists the SST files, each with the column family that its properties name.
 pub(crate) fn tables(folder: &Path) -> Vec<(String, PathBuf)> {
     const NAMES: [&str; 9] = [
         "commit",

@@ -1,4 +1,5 @@
-//! Flipped bits in the files of a store are harmless, or make one shard fail. They never make an answer wrong.
+//! Flipped bits in the files of a store are harmless, or make one shard fail. They never cause a
+//! wrong read result.
 
 #![cfg(feature = "rocksdb")]
 

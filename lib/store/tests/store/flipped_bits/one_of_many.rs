@@ -1,4 +1,5 @@
-//! What one shard depends on is damaged: it is refused at most, and others go on. Then something else takes its place.
+//! Damages a file that one shard depends on. At most that shard fails, and the others continue. The
+//! failed shard is then replaced by an import or an empty shard.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,7 +14,7 @@ use crate::support::{RunningStore, batch_of};
 
 const SHARDS: u16 = 4;
 const HURT: ShardId = ShardId(2);
-/// Of each shard: in rows, and in the log alone.
+/// The numbers of batches of each shard that are in rows, and that are only in the log.
 const ROWS: u64 = 3;
 const LOGGED: u64 = 2;
 
@@ -38,7 +39,7 @@ impl Node {
         self.store.propose(shard, batch_of(shard, seq, time_ms(seq), &content)).await
     }
 
-    /// How many samples each shard has, that is not refused.
+    /// Returns the number of samples in each shard that has not failed.
     async fn told(&self) -> Vec<(ShardId, usize)> {
         let mut told = Vec::new();
         for view in self.store.views() {
@@ -55,7 +56,7 @@ fn time_ms(seq: u64) -> i64 {
     seq as i64 * 10_000
 }
 
-/// One that lives in the shard.
+/// Returns the labels of a series that belongs to `shard`.
 fn series(shard: ShardId) -> Labels {
     let named = |n: u32| Labels::from_pairs([("__name__", format!("m{n}"))]);
     let is_home =
@@ -65,7 +66,7 @@ fn series(shard: ShardId) -> Labels {
 
 async fn filled(folder: &Path) {
     let node = Node::open(folder).await;
-    // So that its place is in a file.
+    // Dropping the shard creates its `.place` file.
     node.store.drop_shard(HURT).await.expect("the disk is well");
     for seq in 1..=ROWS + LOGGED {
         for shard in (0..SHARDS).map(ShardId) {
@@ -90,7 +91,7 @@ fn only(folder: PathBuf, name: &str) -> PathBuf {
     files.into_iter().find(is_it).expect("it is there")
 }
 
-/// A byte of the record in which the shard's last sample is.
+/// Returns an offset within the log record that holds the last sample of the damaged shard.
 fn in_log(bytes: &[u8]) -> usize {
     let name = series(HURT);
     let name = name.get("__name__").expect("it has one").as_bytes().to_vec();
@@ -109,7 +110,7 @@ async fn what_is_damaged_of_one_shard_refuses_no_other() {
         ("CURRENT", only(sound.join(&shard), "CURRENT"), middle, true),
         ("MANIFEST", only(sound.join(&shard), "MANIFEST"), middle, true),
         ("log", only(sound.join("log"), ""), in_log as Place, true),
-        // What these say is found otherwise.
+        // The store can recover the content of these files from elsewhere.
         ("place", only(sound.join("shards"), ".place"), middle, false),
         ("count", only(sound.join("shards"), "COUNT"), middle, false),
     ];
@@ -142,7 +143,8 @@ async fn what_is_damaged_of_one_shard_refuses_no_other() {
         let next = ROWS + LOGGED + 1;
         let told = node.say(HURT, next).await.expect_err("it is refused").to_string();
         assert!(told.contains("docs/guides/backup.md"), "{told}");
-        // The edge goes on where it is, with what was exported or with nothing.
+        // The shard is replaced by the export or by an empty one. The edge continues with its next
+        // batch.
         let (replaced, before) = match what {
             "CURRENT" => (node.store.import(HURT, &node.store, "rows").await, ROWS as usize),
             _ => (node.store.drop_shard(HURT).await, 0),

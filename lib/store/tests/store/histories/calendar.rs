@@ -7,7 +7,7 @@ pub(crate) const MINUTE_MS: i64 = 60 * SECOND_MS;
 pub(crate) const HOUR_MS: i64 = 60 * MINUTE_MS;
 pub(crate) const DAY_MS: i64 = 24 * HOUR_MS;
 
-/// The first millisecond of a month; months beyond 12 are those of later years.
+/// Returns the first millisecond of a month. Months above 12 belong to later years.
 pub(crate) fn month_start(year: i64, month: i64) -> i64 {
     let year = (year + (month - 1).div_euclid(12)) as i32;
     let month = Month::January.nth_next((month - 1).rem_euclid(12) as u8);
@@ -15,13 +15,13 @@ pub(crate) fn month_start(year: i64, month: i64) -> i64 {
     first.midnight().assume_utc().unix_timestamp() * SECOND_MS
 }
 
-/// Year and month that a time is in.
+/// Returns the year and the month that contain a time.
 pub(crate) fn month_of(time_ms: i64) -> (i64, i64) {
     let time = OffsetDateTime::UNIX_EPOCH + Duration::milliseconds(time_ms);
     (time.year().into(), u8::from(time.month()).into())
 }
 
-/// The start of the month that a time is in; the beginning of time is its own.
+/// Returns the start of the month that contains a time. `i64::MIN` is returned unchanged.
 pub(crate) fn start_of_month(time_ms: i64) -> i64 {
     if time_ms == i64::MIN {
         return time_ms;

@@ -1,4 +1,5 @@
-//! Many histories, from one seed on, on all cores; the first that fails is made short and told.
+//! Runs histories with consecutive seeds on all CPUs. The first one that fails is shrunk and
+//! reported.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +15,7 @@ use crate::histories::subject::Ground;
 use crate::histories::tally::Tally;
 use crate::histories::{pair, run};
 
-/// For the gate: on the memory disk, and on RocksDB, which waits for a real disk.
+/// The default numbers of histories on the memory disk and on RocksDB, which is slower.
 const HISTORIES: u64 = 40;
 #[cfg(feature = "rocksdb")]
 const ON_ROCKSDB: u64 = 4;
@@ -23,9 +24,9 @@ const LONGEST_LABELS_EVERY: u64 = 100;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Scenario {
-    /// Checked against the oracle after each step.
+    /// One store, which is checked against the oracle after each step.
     Alone,
-    /// Two stores that are fed alike.
+    /// Two stores that get the same entries.
     Pair,
 }
 
@@ -36,7 +37,8 @@ pub(crate) enum Kind {
     RocksDb,
 }
 
-/// `HISTORIES` of the environment, and a twentieth of them on RocksDB.
+/// Returns the number of histories to run: the variable `HISTORIES`, or a twentieth of it on
+/// RocksDB.
 pub(crate) fn histories(kind: Kind) -> u64 {
     match (kind, number("HISTORIES")) {
         (Kind::Memory, given) => given.unwrap_or(HISTORIES),
@@ -80,7 +82,7 @@ pub(crate) fn check(scenario: Scenario, kind: Kind, histories: u64) -> Tally {
     tally
 }
 
-/// Until none is left, or one failed.
+/// The seeds that are left to run. A failure empties the range.
 struct Seeds {
     next: AtomicU64,
     end: AtomicU64,

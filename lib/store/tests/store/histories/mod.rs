@@ -1,18 +1,22 @@
-//! Random histories against an oracle that keeps plain maps of integers: every answer of a store equals the oracle's, after
-//! each step, for readers during it and for readers that began long before.
+//! Checks a store against an oracle of plain integer maps, with random histories. All read results
+//! must equal the oracle's: after each step, during it, and for readers that were opened much
+//! earlier.
 //!
 //! ```text
-//! seed ─▶ history: steps in plain words ─▶ edges: entries, said again until they are answered
-//!                                             │
-//!                        store ◀── proposals ────┴──── what they say ──▶ oracle
-//!                          └──── answers ────▶ equal? ◀── expected ─────┘
+//! seed ─▶ history of steps ─▶ edges, which resend each entry until it is acknowledged
+//!                               │
+//!        store ◀── proposals ───┴─── their content ──▶ oracle
+//!          └──── results ────▶ equal? ◀── expected ──────┘
 //! ```
 //!
-//! - [`history`]: what may happen, drawn from a seed. [`names`]: tenants, groups, layouts and series it speaks of.
-//! - [`oracle`]: what a shard must hold, in as many versions as its answers leave open.
-//! - [`subject`]: the store; [`questions`]: what it is asked; [`run`]: both together, step by step.
-//! - [`moves`]: exports, and stores and shards that go on from them.
-//! - [`pair`]: two stores that are fed alike. [`many`]: seeds, and the shortest history that fails.
+//! - [`history`]: the steps, drawn from a seed.
+//! - [`names`]: the tenants, groups, layouts and series that histories use.
+//! - [`oracle`]: the states that a shard can be in, given its responses.
+//! - [`subject`]: the store under test. [`questions`]: the reads that are compared.
+//! - [`run`]: runs one history against the store and the oracle.
+//! - [`moves`]: exports, and their import into stores and shards.
+//! - [`pair`]: two stores that get the same entries.
+//! - [`many`]: runs many seeds, and shrinks the first history that fails.
 //!
 //! `.ci/full histories` runs many (the variable `HISTORIES` sets their number), and a twentieth of them on RocksDB, where
 //! a crash is a restart and no disk fails: a process cannot lose what it has told RocksDB, and lives on.

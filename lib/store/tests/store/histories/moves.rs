@@ -1,5 +1,5 @@
-//! Exports under load, and what becomes of them: in a second store, or in a shard that was dropped. Crashes and bad
-//! disks come in between.
+//! Exports shards under load, and imports them into a second store or a dropped shard. Crashes and
+//! disk faults can interrupt both.
 
 use futures::join;
 use rand::rngs::StdRng;
@@ -15,15 +15,15 @@ use crate::histories::run::{Run, Verdict};
 use crate::histories::send::{Answered, Progress, send};
 use crate::histories::subject::Subject;
 
-/// An export that is whole.
+/// A complete export.
 #[derive(Clone)]
 pub(crate) struct Backup {
     name: String,
-    /// What each shard may have held, by the number of entries that the manifest says. Nearly always it is one.
+    /// The states in which each shard may have been exported. Imports narrow them down.
     states: Vec<Vec<State>>,
 }
 
-/// After this number of yields.
+/// A crash, and the number of yields after which it happens.
 pub(crate) type Interruption = (usize, Crash);
 
 impl Run<'_> {
@@ -62,7 +62,7 @@ impl Run<'_> {
             Ok(()) => {
                 let backup = Backup { name, states: ways };
                 if let Some(Backup { name, .. }) = self.backup.replace(backup) {
-                    // By now it may be gone, or not.
+                    // The store may or may not have deleted the previous export already.
                     self.released.insert(name);
                 }
                 self.tally.exports += 1;
@@ -78,7 +78,7 @@ impl Run<'_> {
         }
     }
 
-    /// What was exported last is all there, and what is released is not.
+    /// Releases the obsolete exports, and checks that only the latest export is left.
     pub(crate) async fn look_at_exports(&mut self) -> Verdict {
         for name in self.released.clone() {
             let released = self.subject.release(&name).await;
@@ -130,7 +130,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// A shard is dropped, and perhaps goes on from what was exported last.
+    /// Drops a shard, and imports the latest export into it if `imports` is set.
     pub(crate) async fn exchange(
         &mut self,
         shard: usize,
@@ -192,7 +192,8 @@ async fn interrupt(subject: &Subject, crash: Option<Interruption>) {
     }
 }
 
-/// Those that were cut off are among them.
+/// Returns each state that a shard passes through while it applies the proposals, including the
+/// proposals that a crash interrupted.
 fn states_on_the_way(mut state: State, answered: &[Answered], shard: usize) -> Vec<State> {
     let mut way = vec![state.clone()];
     for (proposal, answer) in answered.iter().filter(|(proposal, _)| proposal.shard == shard) {

@@ -1,12 +1,12 @@
-//! What histories speak of, by small numbers: tenants, layouts, and for each shard groups and series that live there.
+//! The tenants, layouts, groups and series that histories refer to by index.
 
 use tributary_model::{Family, Group, GroupId, Labels, Layout, LayoutId, Limit, SeriesId, Tenant};
 use tributary_proto::{BootId, EdgeId, ProducerId};
 
 pub(crate) const SHARDS: usize = 2;
-/// One name begins with another. Nothing is ever said of the last.
+/// The tenants. One name is a prefix of another, and the last tenant never gets data.
 pub(crate) const TENANTS: [&str; 4] = ["shop", "shop-b", "a", "silent"];
-/// Nothing is ever said of the last group and the last series of a shard.
+/// The numbers of groups and series of a tenant in a shard. The last of each never gets data.
 const GROUPS: usize = 5;
 const SERIES: usize = 3;
 /// The bounds with which histories are read.
@@ -20,7 +20,7 @@ pub(crate) struct Names {
     shards: Vec<Vec<Residents>>,
 }
 
-/// Of one tenant in one shard.
+/// The groups and series of one tenant in one shard.
 struct Residents {
     groups: Vec<(GroupId, Group)>,
     series: Vec<(SeriesId, Labels)>,
@@ -56,7 +56,7 @@ impl Names {
         Names { tenants, layouts, classic_buckets, shards }
     }
 
-    /// How many tenants, groups of one and series of one are spoken of.
+    /// The numbers of tenants, groups per tenant and series per tenant that get data.
     pub(crate) const SPOKEN: (usize, usize, usize) = (TENANTS.len() - 1, GROUPS - 1, SERIES - 1);
 
     pub(crate) fn groups(&self, shard: usize, tenant: usize) -> &[(GroupId, Group)] {
@@ -116,7 +116,7 @@ fn group(tenant: &Tenant, number: u32, more_labels: &[(String, String)]) -> (Gro
     (group.id(tenant), group)
 }
 
-/// Source `edge` in its `boot`-th life.
+/// Returns the producer id of an edge's `boot`-th start.
 pub(crate) fn producer(edge: usize, boot: u64) -> ProducerId {
     ProducerId { edge: EdgeId([edge as u8; 16]), boot: BootId(boot.to_be_bytes()) }
 }

@@ -1,4 +1,5 @@
-//! Two stores that are fed one sequence of entries, in other batches, with other restarts, on other disks perhaps.
+//! Feeds the same entries to two stores, with different batching, restarts and possibly disks, and
+//! compares them.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -14,12 +15,13 @@ use crate::histories::send::{Progress, propose_all};
 use crate::histories::subject::{Ground, Subject};
 use crate::histories::tally::Tally;
 
-/// When a store gets how much, and when it starts again. What is answered does not depend on it.
+/// The batching, checkpoints and restarts of one store. They must not affect its responses or read
+/// results.
 struct Schedule {
     most_at_once: usize,
-    /// Once in so many batches.
+    /// The average number of batches between restarts.
     restart: u32,
-    /// Once in so many batches.
+    /// The average number of batches between checkpoints.
     checkpoint: u32,
     head_bytes: usize,
 }
@@ -29,7 +31,7 @@ const ONE_BY_ONE: Schedule =
 const IN_BULK: Schedule =
     Schedule { most_at_once: 60, restart: 8, checkpoint: 20, head_bytes: 64 << 10 };
 
-/// A proposal, and its answer.
+/// A proposal, and its response.
 type Fed = (Proposal, Expected);
 
 pub(crate) async fn run(history: &History, second: Ground, names: &Names) -> Result<Tally, String> {
@@ -68,7 +70,7 @@ async fn open(ground: Ground, schedule: &Schedule) -> Result<Subject, String> {
     Subject::open(ground, schedule.head_bytes).await
 }
 
-/// What a history comes to where nothing goes wrong.
+/// Returns the proposals of a history with their expected responses, assuming no faults.
 fn entries(history: &History, names: &Names) -> Vec<Fed> {
     let mut edges = Edges::default();
     let mut states = vec![State::default(); SHARDS];

@@ -1,4 +1,4 @@
-//! What is asked of a shard, what it tells, and what a state of the oracle would tell.
+//! The reads of a shard that are compared, and the results that the oracle expects of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,7 +16,7 @@ use crate::histories::oracle::plain::{MinuteKey, Opening, Plain, Slowest, Told};
 use crate::histories::oracle::state::{Completeness, State};
 use crate::histories::wire;
 
-/// Of one shard.
+/// A read of one shard.
 #[derive(Clone, Debug)]
 pub(crate) enum Question {
     Groups {
@@ -37,7 +37,7 @@ pub(crate) enum Question {
         from: i64,
         to: i64,
     },
-    /// Who matches, and has something in a range.
+    /// Finds the groups that match and have windows in a range.
     Find {
         tenant: usize,
         matchers: Vec<(&'static str, MatchOp, &'static str)>,
@@ -45,7 +45,7 @@ pub(crate) enum Question {
         to: i64,
     },
     Completeness,
-    /// Every group and series with what it stands for, and completeness.
+    /// Reads all groups and series with their data, and the completeness time.
     Everything,
 }
 
@@ -57,14 +57,14 @@ pub(crate) enum Answer {
     Found(BTreeSet<usize>),
     Completeness(Completeness),
     Everything(Plain, Completeness),
-    /// What no state would tell.
+    /// A result that is wrong in every state, with the reason.
     Wrong(String),
 }
 
-/// By layout, and the ranges in which it was deleted.
+/// A group's data by layout, and the ranges in which it was deleted.
 type OfGroup = (BTreeMap<usize, Told>, Vec<(i64, i64)>);
 
-/// An error in place of an answer: the shard cannot be read now.
+/// The result of a read, or an error if the shard cannot be read now.
 pub(crate) type Asked = Result<Answer, String>;
 
 impl Question {
@@ -238,7 +238,8 @@ fn matches(matchers: &[Matcher], group: &Group) -> bool {
     Matcher::all_match(matchers, &labels)
 }
 
-/// As a query does: who may match is looked at more closely.
+/// Finds groups as a query does: gets candidates from the index, and then checks their labels and
+/// windows.
 async fn find(
     view: &View,
     known: &[(GroupId, Group)],
@@ -280,7 +281,7 @@ async fn all_exemplars(
     Ok(all)
 }
 
-/// What may be looked at when no more was asked for.
+/// Extracts the values that are defined under the projection `depth`.
 fn of_depth(
     histories: &[GroupHistory],
     depth: &Projection,
@@ -327,7 +328,7 @@ fn of_group(told: GroupHistory, names: &Names) -> Result<OfGroup, String> {
             windows: cells(&of_layout.windows),
             hidden: cells(&of_layout.hidden),
         };
-        // That there are rows of which nothing is to be told is no answer.
+        // A layout whose rows have no data is equivalent to an absent one.
         if told != Told::default() {
             by_layout.insert(layout, told);
         }
@@ -361,7 +362,8 @@ fn range(rng: &mut StdRng, plain: &Plain) -> (i64, i64) {
     (one.min(other), one.max(other))
 }
 
-/// At and around what was said, where partitions, days and months turn, and the ends of time.
+/// Draws a time near existing data, near the boundary of a partition, day or month, or at a limit
+/// of `i64`.
 fn time(rng: &mut StdRng, plain: &Plain) -> i64 {
     let said = plain.cells.keys().map(|key| key.3).chain(plain.points.keys().map(|key| key.2));
     let many = plain.cells.len() + plain.points.len();
@@ -409,7 +411,7 @@ impl fmt::Display for Question {
 }
 
 impl Answer {
-    /// Where two answers differ.
+    /// Describes how two results differ.
     pub(crate) fn against(&self, told: &Answer) -> String {
         match (self, told) {
             (Answer::Everything(expected, _), Answer::Everything(told, _)) if expected != told => {
@@ -423,7 +425,7 @@ impl Answer {
     }
 }
 
-/// The first few.
+/// Describes the first five differences between two maps.
 fn differences<K: Ord + fmt::Debug, V: PartialEq + fmt::Debug>(
     expected: &BTreeMap<K, V>,
     told: &BTreeMap<K, V>,

@@ -20,16 +20,17 @@ use crate::histories::send::{Answered, Glimpse, Progress, propose_all, send, wat
 use crate::histories::subject::{Ground, Subject};
 use crate::histories::tally::Tally;
 
-/// Drawn after each step, for each shard.
+/// The number of random questions for each shard after each step.
 const QUESTIONS: usize = 2;
-/// Everything is asked after every so many steps.
+/// The number of steps between two reads of a shard's whole content.
 const EVERYTHING: usize = 8;
 const READERS: usize = 4;
-/// A shard whose disk is well again answers within so many proposals.
+/// The number of attempts within which a shard must respond after its disk has recovered.
 const TRIES: usize = 3;
-/// What a head may hold: checkpoints after each commit, now and then, and when they are asked for.
+/// The head sizes in bytes. They cause a checkpoint after each commit, occasionally, or only on
+/// request.
 const HEADS: [usize; 3] = [0, 4 << 10, 1 << 20];
-/// Who speaks to find out whether a shard is well.
+/// The number of the edge that probes whether a shard is healthy.
 const PROBE: usize = 99;
 
 pub(crate) type Verdict = Result<(), String>;
@@ -40,20 +41,21 @@ pub(crate) struct Run<'a> {
     pub(crate) worlds: Vec<Worlds>,
     pub(crate) edges: Edges,
     readers: Vec<Reader>,
-    /// Since the disk was last well. One that is over may have left a shard to be opened anew.
+    /// The disk faults since the last healing. A shard may still need to reopen after one that has
+    /// ended.
     pub(crate) troubles: Vec<Trouble>,
     pub(crate) tally: Tally,
-    /// Tried so far.
+    /// The number of exports that were attempted.
     pub(crate) exports: u64,
     pub(crate) backup: Option<Backup>,
-    /// Exports that nobody needs any more, and those that failed.
+    /// The names of the exports that are obsolete or have failed.
     pub(crate) released: BTreeSet<String>,
 }
 
 struct Reader {
     shard: usize,
     view: View,
-    /// What it may have found when it began.
+    /// The states that the shard may have had when the reader was opened.
     states: Vec<State>,
 }
 
@@ -128,7 +130,7 @@ impl Run<'_> {
             Step::Import => self.import_elsewhere(rng).await,
             Step::Exchange { shard, imports, crash } => {
                 self.exchange(*shard, *imports, *crash).await?;
-                // What they were answered is forgotten.
+                // The shard no longer knows which batches it has acknowledged.
                 self.edges.begin_anew(*shard);
                 match crash {
                     Some((_, crash)) => self.crash(*crash).await,
@@ -138,7 +140,8 @@ impl Run<'_> {
         }
     }
 
-    /// Leaves out what is for a shard that owes an answer: as real edges do, these only repeat their proposals to it.
+    /// Omits the messages to shards with an outstanding response. Like real edges, the simulated
+    /// ones only resend to such a shard.
     fn sendable(&self, said: &[Said]) -> Vec<Said> {
         said.iter().filter(|said| !self.worlds[said.shard].has_unanswered).cloned().collect()
     }
@@ -187,7 +190,7 @@ impl Run<'_> {
             let worlds = &mut self.worlds[proposal.shard];
             let before = held(worlds);
             worlds.answered(proposal, answer.clone())?;
-            // Nothing else takes any away but a delete.
+            // Only expiry is counted here, although a delete removes cells too.
             if matches!(proposal.entry, ShardCommand::ExpireSeries(_)) {
                 self.tally.forgotten += before.saturating_sub(held(worlds));
             }
@@ -213,7 +216,8 @@ impl Run<'_> {
         self.tally.readers += 1;
     }
 
-    /// A RocksDB in this process cannot lose what it was told: there it is a restart.
+    /// Crashes the store and starts it again. On RocksDB, which cannot lose writes within one
+    /// process, this is a clean restart.
     pub(crate) async fn crash(&mut self, crash: Crash) -> Verdict {
         if !self.subject.is_in_memory() {
             return self.restart().await;
@@ -274,14 +278,16 @@ impl Run<'_> {
         self.subject.begin().await
     }
 
-    /// Every reader ends, since a shard that failed waits for them; then all shards answer.
+    /// Ends all disk faults, and checks that every shard responds. It first closes all readers,
+    /// since a failed shard waits for them.
     async fn heal(&mut self) -> Verdict {
         self.subject.heal();
         self.troubles.clear();
         for reader in std::mem::take(&mut self.readers) {
             self.ask_reader(reader, &Question::Everything).await?;
         }
-        // A shard that closed its rows to readers opens them again, and one whose head was full has room.
+        // The checkpoint reopens a shard that has closed its rows to readers, and empties a full
+        // head.
         self.checkpoint().await?;
         for shard in 0..SHARDS {
             let word = Word::DeltaBatch { says: Plain::default(), promise_ms: i64::MIN };
@@ -405,8 +411,8 @@ impl Run<'_> {
     }
 }
 
-/// What was told meanwhile is told by a state on the way, none earlier than the one before, and with
-/// everything that had been answered.
+/// Checks the reads that ran concurrently with proposals. Each must match an intermediate state
+/// that includes all acknowledged proposals, and is not older than the state of the previous read.
 fn check_glimpses(
     glimpses: &[Glimpse],
     answered: &[Answered],

@@ -15,13 +15,15 @@ use crate::histories::oracle::state::State;
 use crate::histories::questions::{Asked, Question};
 use crate::histories::subject::Subject;
 
-/// While a disk is ill, more would leave too much in doubt.
+/// The maximum number of messages in a step during a disk fault. More would leave too many possible
+/// states.
 const CAREFUL: usize = 4;
 const GLIMPSES: usize = 4;
 
 pub(crate) type Answered = (Proposal, Result<Ack, ProposeError>);
 
-/// Seen while proposals were on their way, when at least so many of those to the shard were answered.
+/// A read that ran while proposals were in flight, after the shard had responded to `answered` of
+/// them.
 pub(crate) struct Glimpse {
     pub(crate) shard: usize,
     pub(crate) answered: usize,
@@ -35,7 +37,8 @@ pub(crate) struct Progress {
     is_over: Cell<bool>,
 }
 
-/// All that `said` comes to, with the answers, in the order that each shard gets them.
+/// Sends the proposals for `said`. Returns them with their responses, in the order in which each
+/// shard got them.
 pub(crate) async fn send(
     subject: &Subject,
     edges: &mut Edges,
@@ -71,7 +74,7 @@ pub(crate) async fn propose_all(
     progress: &Progress,
 ) -> Vec<Answered> {
     let proposal = |proposal: Proposal| async {
-        // Or the runtime would let others go first now and then.
+        // Without `unconstrained`, tokio's cooperative scheduling could reorder the proposals.
         let answer = unconstrained(subject.propose(&proposal)).await;
         let answered = &progress.answered[proposal.shard];
         answered.set(answered.get() + 1);
@@ -80,7 +83,8 @@ pub(crate) async fn propose_all(
     join_all(proposals.into_iter().map(proposal)).await
 }
 
-/// Asks until all is answered. `states`: what each shard held before, to draw questions from.
+/// Reads the shards until all proposals have responses. Questions are drawn from `states`, the
+/// states before the step.
 pub(crate) async fn watch(
     subject: &Subject,
     names: &Names,

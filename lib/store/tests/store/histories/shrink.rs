@@ -1,8 +1,10 @@
-//! From a history that fails to a shorter one that fails too: steps go, then what is said in them.
+//! Shrinks a failing history: removes steps, and then messages within steps, as long as it still
+//! fails.
 
 use crate::histories::history::{History, Step};
 
-/// `fails` says what is wrong, if something is; it is asked at most `tries` times.
+/// Returns a shorter history that also fails, and its error. `fails` returns a history's error, if
+/// any, and is called at most `tries` times.
 pub(crate) fn shrink(
     history: History,
     wrong: String,

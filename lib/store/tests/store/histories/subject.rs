@@ -1,4 +1,4 @@
-//! The store under test, with the disk under it. Whatever of the store's interface changes, changes here.
+//! The store under test and its disk. This file adapts the store's interface for the histories.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub(crate) struct Subject {
     ground: Ground,
     options: Options,
     life: Option<RunningStore>,
-    /// Of the lives before.
+    /// The totals of the store's metrics from earlier starts.
     pub(crate) counted: Counted,
 }
 
@@ -50,7 +50,7 @@ impl Subject {
         Ok(subject)
     }
 
-    /// Whether the disk can be told to fail, and can crash.
+    /// Whether the disk supports injected faults and crashes.
     pub(crate) fn is_in_memory(&self) -> bool {
         self.memory_disk().is_some()
     }
@@ -76,7 +76,7 @@ impl Subject {
         self.handle().views().remove(shard)
     }
 
-    /// Of all shards.
+    /// Exports all shards.
     pub(crate) async fn export(&self, name: &str) -> Result<(), ExportError> {
         let all: Vec<_> = (0..SHARDS as u16).map(ShardId).collect();
         self.handle().export(name, &all).await.map(drop)
@@ -104,7 +104,7 @@ impl Subject {
         self.handle().drop_shard(ShardId(shard as u16)).await
     }
 
-    /// An empty store on such a disk.
+    /// Opens an empty store on the same kind of disk.
     pub(crate) async fn another(&self) -> Result<Subject, String> {
         let ground = match &self.ground {
             Ground::Memory(_) => Ground::Memory(MemoryDisk::new()),
@@ -114,13 +114,13 @@ impl Subject {
         Subject::open(ground, self.options.head_bytes).await
     }
 
-    /// Nobody may read any more.
+    /// Stops the store and starts it again. All readers must be closed first.
     pub(crate) async fn restart(&mut self) -> Result<(), String> {
         self.end().await;
         self.begin().await
     }
 
-    /// What was begun before goes wrong from here on, until it is [`Subject::restart`]ed.
+    /// Crashes the disk. All operations fail from now on, until [`Subject::restart`].
     pub(crate) fn crash(&self, crash: Crash) {
         match self.memory_disk() {
             Some(disk) if crash.power => disk.crash(crash.seed),
@@ -194,7 +194,7 @@ impl Counted {
 mod rocksdb {
     use tributary_journal::disk::real::{Options, RealDisk};
 
-    /// With so little memory for rows that RocksDB flushes on its own as well.
+    /// Opens a disk whose memtables are so small that RocksDB also flushes by itself.
     pub(super) fn disk(folder: &tempfile::TempDir) -> Result<RealDisk, String> {
         let options = Options { memtable_bytes: 64 << 10, ..Options::default() };
         let disk = RealDisk::open(folder.path().to_owned(), options);

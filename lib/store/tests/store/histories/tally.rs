@@ -1,9 +1,9 @@
-//! What happened in many histories: where nothing does, nothing is proven.
+//! Counts the events in histories, to check that the tests reach the cases they are meant to cover.
 
 use std::fmt;
 use std::ops::AddAssign;
 
-/// Fewer histories may have been spared something.
+/// The minimum number of histories for checking frequencies. Fewer may miss an event by chance.
 const ENOUGH: u64 = 40;
 
 macro_rules! tally {
@@ -32,7 +32,7 @@ tally! {
     steps,
     proposals,
     taken,
-    /// Neither applied nor without an answer.
+    /// Proposals with a response other than `Applied`.
     told_otherwise,
     unanswered,
     commits,
@@ -44,22 +44,22 @@ tally! {
     reopened,
     questions,
     readers,
-    /// Asked of readers that began in an earlier step.
+    /// Reads through readers that were opened in an earlier step.
     held_questions,
-    /// Asked while proposals were on their way.
+    /// Reads while proposals were in flight.
     glimpses,
-    /// Of these, told from a state that neither the step began nor ended with.
+    /// The glimpses that saw a state between the start and the end of their step.
     glimpses_between,
     exports,
     imports,
     drops,
-    /// Of these, with edges that went on where they were.
-    /// Windows of which no counter counts anything any more.
+    /// Windows that the expiry of series removed from their counters.
     forgotten,
 }
 
 impl Tally {
-    /// On the memory disk, for each history on average: about a third of what there is.
+    /// Returns the events that happened too rarely. Each minimum is about a third of the usual
+    /// average per history on the memory disk.
     pub(crate) fn too_rare(&self) -> Vec<&'static str> {
         let wanted = [
             ("taken", self.taken, 25.0),

@@ -1,4 +1,4 @@
-//! Between plain integers and the content that batches carry and shards dump.
+//! Converts between the oracle's plain integers and the `DeltaSet` of batches and shard dumps.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,8 @@ use tributary_model::{
 use crate::histories::names::Names;
 use crate::histories::oracle::plain::{Cell, Plain, Slowest};
 
-/// What `plain` says, of groups and series that live in `shard`. Nothing of it may be there yet.
+/// Adds `plain` to `content`, using the groups and series of `shard`. `content` must not have any
+/// of its cells yet.
 pub(crate) fn add(content: &mut DeltaSet, names: &Names, shard: usize, plain: &Plain) {
     for ((tenant, group, layout, end_ms), cell) in &plain.cells {
         let (id, group) = &names.groups(shard, *tenant)[*group];
@@ -29,7 +30,8 @@ pub(crate) fn add(content: &mut DeltaSet, names: &Names, shard: usize, plain: &P
     }
 }
 
-/// Some bits stand for a histogram, whose sum they are, and whose buckets follow from them.
+/// Converts bits to a sample value. Some patterns stand for a histogram, whose sum and buckets are
+/// derived from the bits.
 fn value_of(bits: u64) -> SampleValue {
     if bits >> 40 & 0xfff != 0xfff {
         return SampleValue::Float(bits);
@@ -74,7 +76,8 @@ pub(crate) fn slowest(exemplars: &Exemplars) -> BTreeMap<i64, Slowest> {
     exemplars.iter().map(|(minute_ms, exemplar)| (minute_ms, slowest(exemplar))).collect()
 }
 
-/// An error names what nobody ever said.
+/// Converts a shard's content to the oracle's representation. Fails if it has data that no history
+/// sends.
 pub(crate) fn read(content: &DeltaSet, names: &Names, shard: usize) -> Result<Plain, String> {
     let mut plain = Plain::default();
     for (tenant, content) in &content.tenants {

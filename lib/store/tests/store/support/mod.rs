@@ -104,7 +104,8 @@ pub(crate) fn batch_of(
     })
 }
 
-/// Reads all that deltas of the default layout have: the classic buckets are then the fine ones.
+/// Returns a projection that reads all fields of deltas. For the default layout, its classic
+/// buckets equal the fine ones.
 pub(crate) fn everything() -> Projection {
     Projection {
         sums: true,

@@ -60,7 +60,7 @@ pub(crate) enum Item {
 pub(crate) const HEAD_BYTES: usize = 21;
 
 impl Item {
-    /// How the end of a batch lists this record.
+    /// Returns the run by which the end of a batch lists this record.
     pub(crate) fn run(&self) -> Run {
         let none = StreamId(0);
         let (stream, index) = match self {

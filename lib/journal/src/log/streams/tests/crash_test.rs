@@ -162,7 +162,7 @@ fn an_operation_without_effect_is_durable_after_a_failed_batch() {
     }
 }
 
-/// What one start returns, the next one must return as well.
+/// The records that one start returns must also be returned by the next one.
 #[test]
 fn a_batch_found_after_a_failed_sync_is_made_durable() {
     for seed in 0..50 {

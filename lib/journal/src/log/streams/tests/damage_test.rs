@@ -122,7 +122,7 @@ impl Log {
     }
 }
 
-/// What can be read after damage, and what is lost.
+/// The records that can be read after damage, and those that are lost.
 #[derive(Debug, Default)]
 struct Seen {
     records: BTreeSet<(u32, u64, Bytes)>,

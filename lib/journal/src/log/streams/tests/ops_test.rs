@@ -86,7 +86,7 @@ async fn an_append_must_begin_at_the_next_index(rig: &mut dyn Rig) {
         assert!(matches!(error, StreamError::NotNext { next: Index(6), .. }), "{error}");
         assert!(!error.is_retryable());
     }
-    // A refused operation does not affect the others.
+    // A rejected operation does not affect the others.
     let ops = [append(1, 7, &["no"]), append(1, 6, &["b"]), append(1, 7, &["c"])];
     let answers = streams.write(&ops).await.unwrap();
     assert_eq!(answers.iter().map(Result::is_ok).collect::<Vec<_>>(), [false, true, true]);

@@ -44,7 +44,7 @@ pub(crate) struct TenantBatch {
     decoded_bytes: usize,
 }
 
-/// Why a shard refuses the content of a batch.
+/// Why a shard rejects the content of a batch.
 #[derive(Debug, Error)]
 pub(crate) enum InvalidBatch {
     #[error(transparent)]

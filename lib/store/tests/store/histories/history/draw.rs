@@ -1,4 +1,4 @@
-//! From a seed to steps.
+//! Generates the steps of a history from a seed.
 
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -24,7 +24,7 @@ struct Draw<'a> {
 
 type Kind = fn(&mut Draw<'_>) -> Step;
 
-/// How often each kind of step comes.
+/// The kinds of steps, each with its relative frequency.
 const KINDS: [(u32, Kind); 14] = [
     (12, |draw| draw.at_once()),
     (6, |draw| draw.one_by_one()),
@@ -86,7 +86,7 @@ impl Draw<'_> {
         Step::Say { said, pace: Pace::AtOnce, is_watched: self.rng.gen_ratio(1, 3) }
     }
 
-    /// Often enough to one shard for it to add rows together.
+    /// Draws enough messages to one shard to make it compact rows.
     fn one_by_one(&mut self) -> Step {
         let shard = self.rng.gen_range(0..SHARDS);
         let said = self.said(4..40, shard..shard + 1);

@@ -1,4 +1,4 @@
-//! Edges as shards see them: what was not answered is said again, in order, before anything new.
+//! Simulated edges. Each resends its unacknowledged batches, in order, before it sends a new one.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,25 +19,26 @@ use crate::histories::names::{Names, SHARDS, producer};
 use crate::histories::oracle::plain::{Deletion, Plain};
 use crate::histories::wire;
 
-/// While a disk is ill an edge says again no more than this at a time: each may count or not.
+/// The maximum number of batches that an edge resends at a time during a disk fault. Each of them
+/// may or may not be applied.
 const CAREFUL: usize = 2;
 
-/// An entry, and what it says in plain integers.
+/// A command for a shard, and its content in the oracle's representation.
 #[derive(Clone, Debug)]
 pub(crate) struct Proposal {
     pub(crate) shard: usize,
     pub(crate) entry: ShardCommand,
     pub(crate) says: Arc<Plain>,
     pub(crate) deletes: Arc<Deletion>,
-    /// By the clock of whom it came through.
+    /// The arrival time, by the clock of the core that proposes the command.
     pub(crate) came_ms: i64,
-    /// Whether a shard takes it when it is next in sequence.
+    /// Whether the command is valid, so that a shard applies it when it is next in sequence.
     pub(crate) is_sound: bool,
 }
 
 #[derive(Default)]
 pub(crate) struct Edges {
-    /// By shard and edge.
+    /// The state of each edge, by shard number and edge number.
     all: BTreeMap<(usize, usize), Edge>,
 }
 
@@ -47,7 +48,7 @@ struct Edge {
     is_closed: bool,
     /// Every batch of this boot.
     made: Vec<Proposal>,
-    /// How many of them were answered, and how many were sent in this step.
+    /// The numbers of batches that were acknowledged, and that were sent in this step.
     answered: usize,
     sent: usize,
 }
@@ -74,7 +75,7 @@ impl Edges {
         proposals
     }
 
-    /// What every edge still has to be answered.
+    /// Returns the unacknowledged batches of all edges.
     pub(crate) fn rest(&mut self, is_careful: bool) -> Vec<Proposal> {
         let most = if is_careful { CAREFUL } else { usize::MAX };
         self.all.values_mut().flat_map(|edge| edge.waiting(most)).collect()
@@ -84,7 +85,7 @@ impl Edges {
         let Some(said_by) = proposal.entry.producer() else { return };
         let number = usize::from(said_by.edge.0[0]);
         let Some(edge) = self.all.get_mut(&(proposal.shard, number)) else { return };
-        // Not what is answered to an earlier life.
+        // Responses to an earlier boot of the edge are ignored.
         if producer(number, edge.boot) == said_by
             && let Ok(answer) = answer
         {
@@ -92,14 +93,14 @@ impl Edges {
         }
     }
 
-    /// A shard does not know any more what it answered: edges go on under other names.
+    /// Starts new producers on all edges, after a shard has lost its record of the old ones.
     pub(crate) fn begin_anew(&mut self, shard: usize) {
         for (_, edge) in self.all.iter_mut().filter(|((of, _), _)| *of == shard) {
             *edge = Edge { boot: edge.boot + 1, ..Edge::default() };
         }
     }
 
-    /// Every answer of a step has come.
+    /// Ends a step, after all its responses have arrived.
     pub(crate) fn settle(&mut self) {
         self.all.values_mut().for_each(|edge| edge.sent = 0);
     }
@@ -120,7 +121,7 @@ impl Edge {
             _ if answer == Ack::ProducerClosed => self.is_closed = true,
             ProducerMessage::Close { .. } => self.is_closed |= is_done,
             ProducerMessage::Batch(batch) if is_done => {
-                // A shard that lost something takes one that is too far ahead.
+                // A shard that has lost data accepts a batch whose number is too high.
                 let answered = self.answered.max(batch.seq.0 as usize);
                 self.answered = answered.min(self.made.len());
             }
@@ -251,7 +252,8 @@ impl Proposal {
             watermark_ms: 0,
             payload: Bytes::from(content.encode()),
         });
-        // Now and then a clock is behind, so that all samples but the first are ahead.
+        // Sometimes the core's clock lags, so that all samples but the first are too far in the
+        // future.
         let first_ms = says.points.keys().map(|(.., time_ms)| *time_ms).min();
         let first_ms = first_ms.filter(|_| content.digest() % 8 == 0);
         let came_ms = first_ms.map_or(i64::MAX, |first_ms| first_ms.saturating_sub(10 * MINUTE_MS));
@@ -264,7 +266,7 @@ impl Proposal {
         }
     }
 
-    /// Nothing of it may ever count.
+    /// Corrupts the batch, so that the shard must reject all of it.
     fn spoiled(mut self, spoil: impl FnOnce(&mut DeltaBatch)) -> Self {
         self.change(spoil);
         Proposal { is_sound: false, says: Arc::default(), ..self }

@@ -1,7 +1,8 @@
-//! A history: steps drawn from a seed, in words that hold whatever the store answers, so that a step can be left out.
+//! A history is a list of steps drawn from a seed. No step depends on the store's responses to
+//! earlier ones, so shrinking can remove any step.
 //!
-//! A further kind of step (a checkpoint, a rollup, retention, a delete, an export) is a variant of [`Step`], a line in
-//! `draw::KINDS`, and what it does in `run`.
+//! To add a kind of step, add a variant of [`Step`], a line in `draw::KINDS`, and its behaviour in
+//! `run`.
 
 mod draw;
 pub(crate) mod edges;
@@ -25,7 +26,7 @@ pub(crate) struct History {
 #[derive(Clone, Debug)]
 pub(crate) struct Drawn {
     pub(crate) step: Step,
-    /// What is asked during it and after it.
+    /// The seed of the questions that are asked during and after the step.
     pub(crate) dice: u64,
 }
 
@@ -36,36 +37,37 @@ pub(crate) enum Step {
         pace: Pace,
         is_watched: bool,
     },
-    /// Every edge, what it waits for an answer to, and nothing new.
+    /// Every edge resends its unacknowledged batches, and sends nothing new.
     SayAgain,
-    /// Somebody begins to read a shard, and goes on reading what stood then.
+    /// Opens a reader on a snapshot of a shard, and keeps it open.
     Hold {
         shard: usize,
     },
-    /// The reader that began first is asked everything, and ends.
+    /// Reads everything through the oldest open reader, and closes it.
     Release,
     Crash(Crash),
-    /// The crash comes while these are on their way.
+    /// The store crashes while these messages are in flight.
     CrashDuring {
         said: Vec<Said>,
         after_yields: usize,
         crash: Crash,
     },
     Restart,
-    /// Every shard writes what it holds in memory as rows.
+    /// Every shard writes its head as rows.
     Checkpoint,
     Trouble(Trouble),
-    /// The disk is well again.
+    /// All disk faults end.
     Heal,
-    /// All shards are exported while these are on their way.
+    /// All shards are exported while these messages are in flight.
     Export {
         said: Vec<Said>,
         after_yields: usize,
         crash: Option<Interruption>,
     },
-    /// A second store takes in what was exported last.
+    /// A second store imports the latest export.
     Import,
-    /// A shard is dropped, and takes in what was exported last if it `imports`. Its edges go on under other names.
+    /// A shard is dropped, and then imports the latest export if `imports` is set. Its edges
+    /// continue as new producers.
     Exchange {
         shard: usize,
         imports: bool,
@@ -76,7 +78,7 @@ pub(crate) enum Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pace {
     AtOnce,
-    /// Each waits for the answer before: a commit each.
+    /// Each proposal waits for the response to the previous one, so each is a commit of its own.
     OneByOne,
 }
 
@@ -87,10 +89,10 @@ pub(crate) struct Said {
     pub(crate) word: Word,
 }
 
-/// What a producer says. Numbers are relative to what it said before.
+/// A message to a shard. Batch numbers are relative to the producer's earlier batches.
 #[derive(Clone, Debug)]
 pub(crate) enum Word {
-    /// Its next batch, after those that were not answered yet.
+    /// The producer's next batch, sent after its unacknowledged ones.
     DeltaBatch {
         says: Plain,
         promise_ms: i64,
@@ -98,12 +100,12 @@ pub(crate) enum Word {
     Promise {
         promise_ms: i64,
     },
-    /// Made before its last batches, and overtaken by them.
+    /// A stale watermark, which the producer's latest batches have overtaken.
     OldPromise {
         back: u64,
         promise_ms: i64,
     },
-    /// It names batches that never came.
+    /// A watermark that refers to batches that were never sent.
     EarlyPromise {
         ahead: u64,
         promise_ms: i64,
@@ -111,7 +113,7 @@ pub(crate) enum Word {
     Repeat {
         back: u64,
     },
-    /// Something else under the number of a batch that counts.
+    /// A batch with different content under the number of an applied batch.
     Fork {
         back: u64,
         says: Plain,
@@ -123,7 +125,7 @@ pub(crate) enum Word {
     WrongDigest {
         says: Plain,
     },
-    /// With something that lives in the other shard.
+    /// A batch that contains groups or series of the other shard.
     Stray {
         says: Plain,
         strays: Plain,
@@ -138,19 +140,21 @@ pub(crate) enum Word {
         says: Plain,
     },
     Close,
-    /// Nobody's: what a tenant keeps, as windows came, of a minute and of an hour, and of exemplars.
+    /// Sets a tenant's retention cutoffs: for full resolution, minute rollups, hour rollups and
+    /// exemplars. This command has no producer.
     Cut {
         tenant: usize,
         cuts_ms: [i64; 4],
     },
-    /// Nobody's: everything of some up to a time of which nothing is kept.
+    /// Expires some groups and series, up to a time before which no data is retained. This command
+    /// has no producer.
     ExpireSeries {
         forgets: Deletion,
     },
     ForgetSources {
         until_ms: i64,
     },
-    /// Nobody's too. Numbers are few, so that some are said again.
+    /// Deletes data. This command has no producer. There are few ids, so that some of them repeat.
     DeleteCommand {
         number: u128,
         deletes: Deletion,
@@ -160,13 +164,13 @@ pub(crate) enum Word {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Crash {
     pub(crate) seed: u64,
-    /// The machine as well, not the process alone.
+    /// Whether the machine loses power. Otherwise only the process is killed.
     pub(crate) power: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Trouble {
-    /// `None`: the whole disk.
+    /// The affected shard, or `None` for the whole disk.
     pub(crate) shard: Option<usize>,
     pub(crate) what: Ill,
 }
@@ -298,7 +302,7 @@ impl fmt::Display for Crash {
     }
 }
 
-/// By tenant, group and layout: how many windows, from when to when.
+/// Prints the number and the time range of the windows of each tenant, group and layout.
 impl fmt::Display for Plain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if *self == Plain::default() {

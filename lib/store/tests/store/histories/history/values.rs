@@ -1,4 +1,4 @@
-//! What batches say: windows and samples around an event time that moves on.
+//! Generates the content of batches: windows and samples around an advancing event time.
 
 use rand::Rng;
 use rand::rngs::StdRng;
@@ -11,7 +11,7 @@ use crate::histories::names::Names;
 use crate::histories::oracle::plain::{Cell, Deletion, Plain};
 
 const LATEST_MS: i64 = 40 * DAY_MS;
-/// What one partition of time is today, and a day: where rows begin and end.
+/// The lengths of a time partition and of a day, at whose multiples rows begin and end.
 const SEAMS_MS: [i64; 2] = [8 * HOUR_MS, DAY_MS];
 
 pub(super) struct Values<'a> {
@@ -19,13 +19,14 @@ pub(super) struct Values<'a> {
     clock_ms: i64,
     /// The layout of each tenant; it changes now and then.
     layouts: Vec<usize>,
-    /// The groups of each tenant that have traffic; others come back later.
+    /// The groups of each tenant that currently have traffic.
     active: Vec<Vec<usize>>,
 }
 
 impl<'a> Values<'a> {
     pub(super) fn new(names: &'a Names, rng: &mut StdRng) -> Self {
-        // Soon a month turns. Some begin where time does, and what is late there is from before.
+        // Histories start near the turn of a month. Some start at the Unix epoch, so that late data
+        // has negative timestamps.
         let turn_ms = match rng.gen_range(0..8) {
             0 => 0,
             1 => month_start(2024, 3),
@@ -38,7 +39,7 @@ impl<'a> Values<'a> {
         values
     }
 
-    /// Between two batches.
+    /// Advances the clock between two batches, and sometimes changes a layout or the active groups.
     pub(super) fn move_on(&mut self, rng: &mut StdRng) {
         self.clock_ms += match rng.gen_range(0..60) {
             0 => rng.gen_range(0..20 * DAY_MS),
@@ -56,17 +57,17 @@ impl<'a> Values<'a> {
         }
     }
 
-    /// Mostly a little behind the clock.
+    /// Draws a watermark, usually a few seconds behind the clock.
     pub(super) fn promise(&self, rng: &mut StdRng) -> i64 {
         let behind_ms = if rng.gen_ratio(1, 8) { HOUR_MS } else { 10 * SECOND_MS };
         self.clock_ms - rng.gen_range(0..behind_ms)
     }
 
-    /// Mostly a while ago, coarser tiers longer ago; some come out of order.
+    /// Draws retention cutoffs. Coarser resolutions usually get earlier cutoffs, but not always.
     pub(super) fn cut(&self, rng: &mut StdRng) -> Word {
         let tenant = rng.gen_range(0..self.layouts.len());
         if rng.gen_ratio(1, 3) {
-            // All of the month before is gone soon, and may be forgotten.
+            // With these cutoffs the previous month soon expires, so that series can expire too.
             return Word::Cut { tenant, cuts_ms: [self.clock_ms - rng.gen_range(0..DAY_MS); 4] };
         }
         let mut at_ms = self.clock_ms - rng.gen_range(0..LATEST_MS);
@@ -78,7 +79,7 @@ impl<'a> Values<'a> {
         Word::Cut { tenant, cuts_ms }
     }
 
-    /// Mostly around what came lately, from a few seconds to days; some of all time, or without an end.
+    /// Draws a delete. Most cover recent data, for seconds to days; some have no start or no end.
     pub(super) fn delete(&self, rng: &mut StdRng) -> Word {
         let length_ms = match rng.gen_range(0..10) {
             0..3 => MINUTE_MS,
@@ -98,7 +99,7 @@ impl<'a> Values<'a> {
         Word::DeleteCommand { number: rng.gen_range(0..20), deletes }
     }
 
-    /// Mostly all that may be.
+    /// Draws an expiry of series, usually up to the current time.
     pub(super) fn forget(&self, rng: &mut StdRng) -> Word {
         let late_ms = if rng.gen_ratio(1, 4) { LATEST_MS } else { 1 };
         let to = self.clock_ms - rng.gen_range(0..late_ms);
@@ -158,7 +159,7 @@ impl<'a> Values<'a> {
         (0..1_000_000).step_by(25_000).map(batch).collect()
     }
 
-    /// Of minutes, some of them late; few durations, so that some are alike.
+    /// Draws exemplars, some of them late. There are few durations, so that ties occur.
     pub(super) fn exemplars(&self, rng: &mut StdRng) -> Plain {
         let mut plain = Plain::default();
         for _ in 0..rng.gen_range(1..6) {
@@ -172,7 +173,7 @@ impl<'a> Values<'a> {
         plain
     }
 
-    /// At least something.
+    /// Draws content that is not empty.
     pub(super) fn some_plain(&self, rng: &mut StdRng) -> Plain {
         let mut plain = self.plain(rng);
         self.windows(rng, 1, &mut plain);
@@ -190,7 +191,8 @@ impl<'a> Values<'a> {
         };
         let width_ms = i64::from(self.names.layouts[layout].window_ms());
         let first_ms = self.time(rng).div_euclid(width_ms) * width_ms;
-        // Together they leave 64 bits, though not in an hour, which may come to be one window.
+        // The total of these counts overflows 64 bits. The total of one hour must not, since a
+        // rollup can merge it into one window.
         let (more, step_ms) =
             if many > 1 && rng.gen_ratio(1, 3) { (1 << 59, HOUR_MS) } else { (0, width_ms) };
         for number in 0..many {
@@ -206,12 +208,12 @@ impl<'a> Values<'a> {
         let tenant = rng.gen_range(0..self.layouts.len());
         let series = rng.gen_range(0..Names::SPOKEN.2);
         let time_ms = self.time(rng);
-        // On a grid, so that some meet.
+        // Half of the timestamps are whole minutes, so that some collide.
         let time_ms = if rng.r#gen() { time_ms - time_ms.rem_euclid(MINUTE_MS) } else { time_ms };
         plain.points.insert((tenant, series, time_ms), bits(rng));
     }
 
-    /// Now or late.
+    /// Draws an event time, which is current or late.
     fn time(&self, rng: &mut StdRng) -> i64 {
         let late_ms = match rng.gen_range(0..20) {
             0..11 => rng.gen_range(0..10 * SECOND_MS),
@@ -236,7 +238,7 @@ fn some_groups(rng: &mut StdRng) -> Vec<usize> {
     groups
 }
 
-/// Of any size, as long as no sum of a history's leaves its integer.
+/// Draws a cell. Its values are as large as they can be without overflowing the sums of a history.
 fn cell(rng: &mut StdRng, buckets: usize) -> Cell {
     let (mut cell, most_bits) = (Cell::default(), if rng.gen_ratio(1, 6) { 40 } else { 4 });
     let mut weight = 1024;
@@ -251,7 +253,8 @@ fn cell(rng: &mut StdRng, buckets: usize) -> Cell {
         }
         (cell.count, cell.spans) = (cell.count + spans * weight, cell.spans + spans);
     }
-    // No edge says so, and yet a shard takes it and its digest covers it.
+    // No edge sends a count that disagrees with the buckets, but a shard accepts it, and the digest
+    // covers it.
     if rng.gen_ratio(1, 15) {
         cell.count = rng.gen_range(0..1 << 20);
     }
@@ -264,7 +267,7 @@ fn cell(rng: &mut StdRng, buckets: usize) -> Cell {
 fn bits(rng: &mut StdRng) -> u64 {
     const STALE: u64 = SampleValue::STALE_BITS;
     match rng.gen_range(0..9) {
-        // A histogram, as `wire` has it.
+        // `wire` turns this bit pattern into a native histogram.
         8 => rng.r#gen::<u64>() | 0xfff << 40,
         0 => STALE,
         1 => f64::NAN.to_bits(),

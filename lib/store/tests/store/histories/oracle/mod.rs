@@ -1,4 +1,4 @@
-//! The oracle: maps of integers, and nothing of the store's own algebra.
+//! The oracle. It uses plain maps of integers, and none of the store's arithmetic.
 
 pub(crate) mod plain;
 pub(crate) mod state;

@@ -1,4 +1,4 @@
-//! Plain maps of integers, and additions that anybody can follow.
+//! The oracle's data: plain maps of integers, with the simplest possible arithmetic.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ pub(crate) type CellKey = (usize, usize, usize, i64);
 pub(crate) type PointKey = (usize, usize, i64);
 /// Tenant, group, end of the minute.
 pub(crate) type MinuteKey = (usize, usize, i64);
-/// Duration, end, and a byte that its ids are made of: the greatest stands.
+/// An exemplar's duration, its end, and the byte that fills its ids. The greatest tuple is kept.
 pub(crate) type Slowest = (u64, i64, u8);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,21 +18,22 @@ pub(crate) struct Cell {
     pub(crate) count: u64,
     pub(crate) spans: u64,
     pub(crate) sum: u128,
-    /// Only those that are not empty.
+    /// The buckets that are not empty.
     pub(crate) buckets: BTreeMap<u16, u64>,
 }
 
-/// What a batch says, and what a shard holds.
+/// The content of a batch or of a shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Plain {
     pub(crate) cells: BTreeMap<CellKey, Cell>,
     pub(crate) points: BTreeMap<PointKey, u64>,
-    /// Cells that were deleted: they count, and are told no more.
+    /// The deleted cells. They still contribute to counters, but are not returned as windows.
     pub(crate) hidden: BTreeMap<CellKey, Cell>,
     pub(crate) exemplars: BTreeMap<MinuteKey, Slowest>,
 }
 
-/// What ended then or before is kept no more: as it came, by the minute, by the hour.
+/// A tenant's retention cutoffs. Data that ended at or before a cutoff is no longer kept in that
+/// resolution.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Cuts {
     pub(crate) raw: i64,
@@ -50,7 +51,8 @@ pub(crate) struct Opening {
     pub(crate) buckets: BTreeMap<u16, u128>,
 }
 
-/// What is told of a group in one layout: the sum up to the start of a range, and the windows after it.
+/// The result of reading a group in one layout: the sum up to the start of a range, and the windows
+/// after it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Told {
     pub(crate) opening: Opening,
@@ -58,7 +60,7 @@ pub(crate) struct Told {
     pub(crate) hidden: BTreeMap<i64, Cell>,
 }
 
-/// Whose windows or samples in a range are gone.
+/// The groups and series whose data in a time range is deleted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Deletion {
     pub(crate) tenant: usize,
@@ -69,7 +71,8 @@ pub(crate) struct Deletion {
 }
 
 impl Plain {
-    /// A cell adds up; of two points at one time the first stands.
+    /// Merges other content into this. Cells are added; of two samples with one timestamp, the
+    /// first is kept.
     pub(crate) fn add(&mut self, other: &Plain) {
         for (key, theirs) in &other.cells {
             self.cells.entry(*key).or_default().add(theirs);
@@ -83,7 +86,8 @@ impl Plain {
         }
     }
 
-    /// What counts of a batch: not the samples of a time that is gone, or is more than ten minutes ahead of when it came.
+    /// Returns the batch without the samples that have expired, or that are more than ten minutes
+    /// ahead of its arrival.
     pub(crate) fn timely(&self, came_ms: i64, cuts: impl Fn(usize) -> Cuts) -> Plain {
         let mut timely = self.clone();
         let latest_ms = came_ms.saturating_add(10 * MINUTE_MS);
@@ -92,7 +96,7 @@ impl Plain {
         timely
     }
 
-    /// By layout; one of which there is nothing to tell is absent.
+    /// Reads a group, by layout. Layouts without data are omitted.
     pub(crate) fn group(
         &self,
         tenant: usize,
@@ -123,8 +127,8 @@ impl Plain {
         told
     }
 
-    /// Windows in the range fall silent. Those that came as they are, and not wider, count from where their hour
-    /// begins, or the range.
+    /// Hides the windows in a range, and removes its samples and exemplars. A hidden window in full
+    /// resolution moves to the start of its hour or of the range, whichever is later.
     pub(crate) fn delete(&mut self, deletion: &Deletion, cuts: &Cuts) {
         let Deletion { tenant, groups, series, from, to } = deletion;
         let is_inside = |time: i64| *from < time && time <= *to;
@@ -146,7 +150,7 @@ impl Plain {
         });
     }
 
-    /// Some never had anything up to a time, as it seems from here on.
+    /// Removes all data of some groups up to `until`, as if it had never existed.
     pub(crate) fn forget(&mut self, forgets: &Deletion, until: i64) {
         let is_gone = |tenant, group, end| {
             tenant == forgets.tenant && forgets.groups.contains(&group) && end <= until
@@ -156,7 +160,7 @@ impl Plain {
         self.exemplars.retain(|(tenant, group, minute), _| !is_gone(*tenant, *group, *minute));
     }
 
-    /// What is left of it, by the cuts of each tenant.
+    /// Returns the content that each tenant's retention cutoffs leave.
     pub(crate) fn kept(&self, cuts: impl Fn(usize) -> Cuts) -> Plain {
         let mut kept = Plain::default();
         for ((tenant, group, layout, end), cell) in &self.cells {
@@ -206,7 +210,7 @@ impl Cell {
         other.buckets.iter().for_each(|(at, units)| *self.buckets.entry(*at).or_default() += units);
     }
 
-    /// The cell with the classic bucket of each fine one.
+    /// Converts the cell's fine buckets into classic buckets.
     fn classic(&self, classic: &[u16]) -> Cell {
         let mut cell = Cell { buckets: BTreeMap::new(), ..*self };
         self.buckets.iter().for_each(|(at, units)| {
@@ -220,7 +224,8 @@ impl Cuts {
     pub(crate) const NONE: Cuts =
         Cuts { raw: i64::MIN, minutes: i64::MIN, hours: i64::MIN, exemplars: i64::MIN };
 
-    /// With the later ones of both. What is finer never goes on longer.
+    /// Returns the later of the old and the new cutoffs. A finer resolution is never kept longer
+    /// than a coarser one.
     pub(crate) fn moved(self, [raw, minutes, hours, exemplars]: [i64; 4]) -> Self {
         let day = |time: i64| time.div_euclid(DAY_MS) * DAY_MS;
         let hours = day(hours).max(self.hours);
@@ -229,7 +234,7 @@ impl Cuts {
         Cuts { raw: day(raw).max(self.raw).max(minutes), minutes, hours, exemplars }
     }
 
-    /// Where the window that ends at `end` is found.
+    /// Returns the end of the window or rollup that contains the window ending at `end`.
     fn window(self, end: i64) -> i64 {
         let up_to = |width: i64| (end + width - 1).div_euclid(width) * width;
         match end {

@@ -1,4 +1,4 @@
-//! What one shard holds and what it answers, as a person with a notebook would say.
+//! A naive model of one shard: its content, and its response to each proposal.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,20 +13,21 @@ use crate::histories::names::TENANTS;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct State {
-    /// All that was ever said.
+    /// The content of all applied proposals.
     pub(crate) plain: Plain,
-    /// By tenant.
+    /// The retention cutoffs of each tenant.
     cuts: BTreeMap<usize, Cuts>,
     deleted: Vec<(DeleteId, Arc<Deletion>)>,
     producers: BTreeMap<ProducerId, Source>,
-    /// Producers that promised no more are forgotten, and what the furthest of them had promised.
+    /// The watermark up to which closed producers have expired, and the highest watermark among
+    /// them.
     forgotten: Option<(i64, Option<i64>)>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Source {
     last: u64,
-    /// Of every batch that counts.
+    /// The digest of each applied batch, by its number.
     digests: BTreeMap<u64, Digest>,
     promised_ms: Option<i64>,
     is_closed: bool,
@@ -34,13 +35,13 @@ struct Source {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Expected {
-    /// It counts, and the answer is `Applied`.
+    /// The shard applies the proposal, and responds with `Applied`.
     Taken,
     Answered(Ack),
     Malformed,
 }
 
-/// What is complete, and each live producer's promise.
+/// The completeness time, and the watermark of each live producer.
 pub(crate) type Completeness = (Option<i64>, Vec<(ProducerId, i64)>);
 
 impl State {
@@ -93,7 +94,7 @@ impl State {
         Expected::Answered(answer)
     }
 
-    /// Only what is expected to be taken.
+    /// Applies a proposal for which `expect` has returned `Taken`.
     pub(crate) fn take(&mut self, proposal: &Proposal) {
         let entry = match &proposal.entry {
             ShardCommand::FromEdge(entry) => entry,
@@ -153,7 +154,7 @@ impl State {
         self.cuts.get(&tenant).copied().unwrap_or(Cuts::NONE)
     }
 
-    /// What can be read of all that was said.
+    /// Returns the content that can still be read under the retention cutoffs.
     pub(crate) fn kept(&self) -> Plain {
         self.plain.kept(|tenant| self.cuts(tenant))
     }
@@ -166,14 +167,15 @@ impl State {
         (tenant, self.cuts(tenant).moved(cuts))
     }
 
-    /// Of what is gone nothing can be deleted.
+    /// Forgets the deletes whose whole range has expired.
     fn let_go_of_gone(&mut self, tenant: usize) {
         let cuts = self.cuts(tenant);
         let gone = cuts.hours.min(cuts.exemplars);
         self.deleted.retain(|(_, of)| of.tenant != tenant || of.to > gone);
     }
 
-    /// Not what a live producer may still bring; `None`: it is known.
+    /// Limits `until_ms` to the lowest watermark of the live producers. Returns `None` if producers
+    /// have already expired up to that time.
     fn forgets_until(&self, until_ms: i64) -> Option<i64> {
         let live = self.producers.values().filter(|producer| !producer.is_closed);
         let live = live.map(|producer| producer.promised_ms.unwrap_or(i64::MIN));
@@ -212,7 +214,7 @@ impl State {
         let live: Vec<_> =
             live.map(|(id, producer)| (*id, producer.promised_ms.unwrap_or(i64::MIN))).collect();
         let slowest = live.iter().map(|(_, promised_ms)| *promised_ms).min();
-        // Before all time nothing is complete.
+        // A watermark of `i64::MIN` makes nothing complete.
         let promised = self.producers.values().filter_map(|producer| producer.promised_ms);
         let promised =
             promised.chain(self.forgotten.and_then(|(_, max_watermark_ms)| max_watermark_ms));

@@ -1,8 +1,8 @@
-//! The states in which a shard may be, as far as its answers tell. Mostly there is one.
+//! The states that a shard can be in, given its responses. Usually there is one.
 //!
-//! Every answered proposal is durable. A proposal without an answer may be applied or not, so it doubles the states. It
-//! may also be applied later, since it can wait in the Raft group for the disk. That ends when the shard answers a later
-//! proposal or starts again.
+//! Every acknowledged proposal is durable. A proposal without a response may or may not be applied,
+//! so it doubles the states. It may also be applied later, since it can wait in the Raft group for
+//! the disk. That ends when the shard responds to a later proposal or restarts.
 
 use tributary_proto::{Ack, ProposeError};
 
@@ -17,7 +17,7 @@ pub(crate) struct Worlds {
     states: Vec<State>,
     /// States on the way through the proposals that a crash has cut off. The shard may start again in any of them.
     before_cut: Vec<State>,
-    /// Whether a proposal without an answer may still be applied.
+    /// Whether a proposal without a response may still be applied.
     pub(crate) has_unanswered: bool,
 }
 
@@ -73,7 +73,8 @@ impl Worlds {
         self.deduplicate()
     }
 
-    /// The shard crashed before it answered. If it has lost this proposal, it has lost all later ones too.
+    /// The shard crashed before it responded. If it has lost this proposal, it has lost all later
+    /// ones too.
     pub(crate) fn cut_off(&mut self, proposal: &Proposal) {
         for state in &mut self.states {
             if state.expect(proposal) == Expected::Taken {
