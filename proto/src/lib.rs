@@ -10,9 +10,10 @@
 //!  │ ◀── Applied │ Duplicate │ OutOfSequence │ DigestMismatch │ ProducerClosed
 //! ```
 //!
-//! Batch numbers (`seq`) are contiguous for each producer and shard. A batch that is answered with `Applied`
-//! or `Duplicate` is durable together with its watermark, so the edge may drop it once it is in the backup, if the cluster has one. The payload is opaque
-//! here: `tributary_model` defines its encoding.
+//! Batch numbers (`seq`) are contiguous for each producer and shard. A batch that gets the response
+//! `Applied` or `Duplicate` is durable together with its watermark, so the edge may drop it once it
+//! is in the backup, if the cluster has one. The payload is opaque here: `tributary_model` defines
+//! its encoding.
 //!
 //! The crate also holds the interfaces that every component shares: [`Clock`], [`Shutdown`], [`Metric`],
 //! [`Shards`], [`DecisionRelay`] and [`OtherNodes`].

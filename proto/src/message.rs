@@ -21,8 +21,8 @@ pub enum ProducerMessage {
         producer: ProducerId,
         payload: Bytes,
     },
-    /// The edge no longer has the batches `from` to `until`, which the shard lacks. The shard goes on without them, if `from`
-    /// is still its next number.
+    /// The edge no longer has the batches `from` to `until`, which the shard lacks. The shard
+    /// continues without them, if `from` is still its next number.
     Gap {
         producer: ProducerId,
         from: Seq,

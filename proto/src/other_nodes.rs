@@ -5,32 +5,35 @@ use bytes::Bytes;
 
 use crate::ShardId;
 
-/// Reads shards through other nodes. Requests and answers are encoded messages of [`query`](crate::query).
+/// Reads shards through other nodes. Requests and responses are encoded messages of
+/// [`query`](crate::query).
 #[async_trait]
 pub trait OtherNodes: Send + Sync {
     /// The shards of which this node has no replica that follows the others.
     fn elsewhere(&self) -> Vec<ShardId>;
 
-    /// Asks few nodes that together have the shards. This returns soon, also if some do not answer.
+    /// Asks few nodes that together have the shards. This returns soon, also if some do not
+    /// respond.
     async fn find(&self, shards: Vec<ShardId>, request: Bytes) -> FoundNodes;
 
-    /// Asks a node that was found. Its answer may take long.
+    /// Asks a node that was found. Its response may take long.
     async fn ask(&self, node: u64, shards: &[ShardId], request: Bytes) -> Result<Bytes, String>;
 
-    /// Reports that a node sent an answer that cannot be decoded or does not fit the request. `what` describes the answer.
+    /// Reports that a node sent a response that cannot be decoded or does not fit the request.
+    /// `what` describes the response.
     fn report_violation(&self, node: u64, what: &str);
 }
 
 #[derive(Debug, Default)]
 pub struct FoundNodes {
     pub parts: Vec<NodeAnswer>,
-    /// The shards for which no node has answered.
+    /// The shards for which no node has responded.
     pub missing: Vec<ShardId>,
     /// Why.
     pub reason: String,
 }
 
-/// The answer of a node about some shards.
+/// The response of a node about some shards.
 #[derive(Debug)]
 pub struct NodeAnswer {
     pub node: u64,

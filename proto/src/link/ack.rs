@@ -20,9 +20,9 @@ impl From<Result<Ack, ProposeError>> for CommandAnswer {
 }
 
 impl CommandAnswer {
-    /// Returns the answer as `shard` gave it.
+    /// Returns the response as `shard` gave it.
     pub fn into_ack(self, shard: ShardId) -> Result<Ack, ProposeError> {
-        // `Request::check` lets no empty answer pass.
+        // `Request::check` lets no empty response pass.
         match self.outcome.unwrap_or_else(|| Outcome::Unavailable("the answer is empty".into())) {
             Outcome::Applied(_) => Ok(Ack::Applied),
             Outcome::Duplicate(_) => Ok(Ack::Duplicate),

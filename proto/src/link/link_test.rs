@@ -9,7 +9,7 @@ const VOTE: Vote = Vote { term: 2, node: 7, committed: true };
 const ENTRY: Option<EntryId> = Some(EntryId { term: 2, node: 7, index: 0 });
 const BYTES: Bytes = Bytes::from_static(&[5; 16]);
 
-/// A request with each form of answer that it may get.
+/// A request with each form of response that it may get.
 struct Exchange {
     request: RequestKind,
     answers: Vec<AnswerKind>,

@@ -1,4 +1,5 @@
-//! The messages between nodes, generated from `tributary/link/v1`. [`Request`] says which answer each request may get.
+//! The messages between nodes, generated from `tributary/link/v1`. [`Request`] says which response
+//! each request may get.
 
 mod ack;
 mod levels;
@@ -19,11 +20,11 @@ pub use crate::generated::link::v1::*;
 pub use levels::UnfitBuild;
 pub use request::{Request, Welcome};
 
-/// The version of these messages. A core refuses edges of another version. A change that cores can make one after
-/// the other gets a new format level instead: see [`Levels`].
+/// The version of these messages. A core rejects edges of another version. A change that cores can
+/// make one after the other gets a new format level instead: see [`Levels`].
 pub const LINK_VERSION: u32 = 13;
 
-/// The size of the largest answer, in bytes.
+/// The size of the largest response, in bytes.
 pub const MAX_ANSWER_BYTES: usize = 256 << 20;
 
 /// The cores of a cluster, by their ids.

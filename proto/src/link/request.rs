@@ -1,4 +1,4 @@
-//! Which answer the protocol allows for each request.
+//! Defines which response the protocol allows for each request.
 
 use bytes::Bytes;
 
@@ -6,11 +6,13 @@ use crate::generated::link::v1::link_answer::Kind as AnswerKind;
 use crate::generated::link::v1::link_request::Kind as RequestKind;
 use crate::generated::link::v1::*;
 
-/// A request of the link. Its type determines the type of the answer, so callers have no unexpected answers to handle.
+/// A request of the link. Its type determines the type of the response, so callers have no
+/// unexpected responses to handle.
 pub trait Request: Clone + Into<RequestKind> {
     type Answer;
 
-    /// Returns the content of an answer, or `None` if the protocol does not allow that answer to this request.
+    /// Returns the content of a response, or `None` if the protocol does not allow that response to
+    /// this request.
     fn check(&self, answer: AnswerKind) -> Option<Self::Answer>;
 }
 
@@ -89,7 +91,7 @@ requests! {
     TransferLeadership(TransferLeadership) -> Empty = |_, answer| Some(answer);
 }
 
-/// What a core tells an edge about the cluster.
+/// The description of the cluster that a core sends to an edge.
 #[derive(Clone, Copy, Debug)]
 pub struct Welcome {
     pub cluster: [u8; 16],
@@ -108,7 +110,8 @@ fn answers_each_shard(request: &Watermarks, answers: &[CommandAnswer]) -> bool {
     answers.len() == request.shards.len() && answers.iter().all(|answer| answer.outcome.is_some())
 }
 
-/// A core that refuses a read must name shards of the request, or it would be asked the same again and again.
+/// A core that rejects a read must name shards of the request, or it would be asked the same again
+/// and again.
 fn names_requested_shards(request: &ReadShards, outcome: &read_answer::Outcome) -> bool {
     let read_answer::Outcome::LagsIn(ShardList { shards }) = outcome else { return true };
     !shards.is_empty() && shards.iter().all(|shard| request.shards.contains(shard))
