@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! proposer ── Consensus::propose ──▶ openraft ──▶ RaftLog: append ▸ sync ──▶ committed ──▶ state machine
-//!           ◀─────────────── answers ────────────────────────────────────────────────────┘
+//!           ◀────────────── responses ───────────────────────────────────────────────────┘
 //! ```
 //!
 //! Each shard is a **Raft group** of its own, and so are the cluster metadata and the states of rules. All Raft groups of a core share

@@ -1,4 +1,4 @@
-//! What tenants use of the whole cluster, and their limits of groups.
+//! The tenants' usage across the whole cluster, and their limits of groups.
 //!
 //! A shard cannot enforce a limit of groups, since what it remembers of active series differs between its replicas. So the leader
 //! of the cluster metadata has the groups of the day counted, and marks the tenants that are full in the tenant registry. Edges then
@@ -32,7 +32,8 @@ metric_specs! {
 }
 
 const COUNT_EVERY: Duration = Duration::from_secs(10);
-/// The pause after a count is at least this many times as long as the count, which reads the index of each tenant.
+/// The delay after a count is at least this many times as long as the count, which reads the index
+/// of each tenant.
 const PAUSE_FACTOR: u32 = 20;
 const USAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -72,7 +73,7 @@ impl UsageService {
         let (mut usage, mut nodes, mut shards) =
             (ClusterUsage::default(), BTreeMap::new(), Vec::new());
         for answer in others.into_iter().flatten().chain(own) {
-            // An edge that has changed its core is in two answers.
+            // An edge that has changed its core is in two responses.
             nodes.extend(answer.nodes.into_iter().map(|node| (node.id, node.tenants)));
             shards.extend(answer.shards);
             for (tenant, groups) in answer.groups {

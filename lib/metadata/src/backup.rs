@@ -1,7 +1,7 @@
 //! How far the backup has come. The crate `backup` uploads, and records here what the bucket has.
 //!
-//! So a new leader goes on where the last one stopped, each replica keeps the entries that the bucket lacks, and any core can tell
-//! an edge which batches it may drop.
+//! So a new leader continues where the last one stopped, each replica keeps the entries that the
+//! bucket lacks, and any core can tell an edge which batches it may drop.
 
 use std::collections::BTreeMap;
 
@@ -51,7 +51,7 @@ pub struct BackupGap {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verification {
     pub round: u64,
-    /// It is zero while the verification is under way.
+    /// The time at which the verification ended. It is zero while the verification is running.
     pub ended_ms: i64,
     pub read_bytes: u64,
     pub total_bytes: u64,
@@ -80,7 +80,8 @@ pub enum BackupChange {
     LogUploaded {
         shards: BTreeMap<u16, UploadedEntries>,
     },
-    /// With `skips_log`, the uploads of the log go on after these tables, since no core has the entries in front of them.
+    /// With `skips_log`, the uploads of the log continue after these tables, since no core has the
+    /// entries in front of them.
     TablesUploaded {
         shard: u16,
         tables: ShardBackup,
@@ -96,12 +97,12 @@ pub enum BackupChange {
 }
 
 impl BackupState {
-    /// How far a shard is backed up in a timeline.
+    /// Returns a shard's backup progress in a timeline.
     pub fn of(&self, shard: u16, timeline: Timeline) -> Option<ShardBackup> {
         self.shards.get(&shard).copied().filter(|backup| backup.timeline == timeline)
     }
 
-    /// How far each shard is backed up in its present timeline.
+    /// Returns each shard's backup progress in its current timeline.
     pub fn of_all<'a>(
         &'a self,
         membership: &'a Membership,
@@ -163,7 +164,7 @@ impl BackupState {
                     same.map_or(known.complete_ms, |gap| gap.from_ms.min(known.complete_ms));
                 self.gap = Some(BackupGap { from_ms, to_ms: tables.tables_ms });
             }
-            // The log goes on without a gap, so that each moment can be restored.
+            // The log continues without a gap, so that each moment can be restored.
             Some(known) => {
                 (tables.entries, tables.complete_ms) = (known.entries, known.complete_ms);
             }

@@ -40,7 +40,7 @@ pub struct Placement {
     pub learners: BTreeSet<u64>,
 }
 
-/// What the cluster knows of an edge.
+/// The cluster's record of an edge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EdgeMember {
     /// The name in its certificate. Each edge id belongs to the name that used it first: another one has a copy of that

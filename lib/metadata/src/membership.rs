@@ -124,7 +124,7 @@ impl Membership {
         cores.filter(|(id, _)| !self.departures.contains_key(id))
     }
 
-    /// Where the cores are that are not leaving.
+    /// Returns the addresses of the cores that are not leaving.
     pub fn addresses(&self) -> Vec<CoreAddress> {
         let address = |core: &CoreMember| CoreAddress {
             link: core.address.clone(),

@@ -95,7 +95,7 @@ pub enum MetadataCommand {
     PutRuleFiles {
         files: DocumentChanges,
     },
-    /// Has all replicas of a shard discard the data of an entry.
+    /// Makes all replicas of a shard discard the data of an entry.
     SkipEntry(SkippedEntry),
     /// Stops all replicas of a shard, and has a core begin this timeline, unless the shard has reached it already.
     BeginRebuild {

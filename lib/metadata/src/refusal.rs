@@ -1,4 +1,4 @@
-//! Why a change of the cluster is refused. Each message says what to do.
+//! Why a change of the cluster is rejected. Each message says what to do.
 
 use thiserror::Error;
 use tributary_access::RegistryRefusal;
@@ -10,7 +10,7 @@ use crate::raft_group_id::RaftGroupId;
 use crate::registrations::JoinRefusal;
 use crate::rollout::LockRefusal;
 
-/// The reason why a change was refused. Nothing has changed then.
+/// The reason why a change was rejected. Nothing has changed then.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Refusal {
     #[error(transparent)]

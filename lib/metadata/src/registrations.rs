@@ -10,7 +10,8 @@ use tributary_proto::DAY_MS;
 
 /// How long the public key of a removed edge is remembered. No certificate for the link lives as long.
 const REMEMBER_ENDED_MS: i64 = 32 * DAY_MS;
-/// How long a token that has expired is remembered, so that an applicant is told why it is refused.
+/// The time for which an expired token is remembered, so that a joining node learns why it is
+/// rejected.
 const REMEMBER_EXPIRED_MS: i64 = 7 * DAY_MS;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,7 +51,7 @@ pub struct Registration {
     pub hosts: Vec<String>,
 }
 
-/// What a new node says about itself.
+/// The details that a joining node provides about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applicant {
     pub token: Fingerprint,

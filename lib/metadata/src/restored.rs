@@ -9,13 +9,14 @@ use crate::cluster_metadata::ClusterMetadata;
 use crate::membership::{Departure, Membership, Rebuild};
 use crate::rule_states::RuleStates;
 
-/// What a backup holds besides the shards. A core that finds it in its data folder bootstraps the old cluster anew, with itself
-/// as the only core, and with all shards still to be rebuilt.
+/// The state that a backup holds besides the shards. A core that finds it in its data folder
+/// bootstraps the old cluster anew, with itself as the only core, and with all shards still to be
+/// rebuilt.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestoredState {
     pub metadata: ClusterMetadata,
     pub rule_states: RuleStates,
-    /// It is higher than that of any earlier start of the cluster.
+    /// The cluster's new generation, which is higher than all earlier ones.
     pub generation: u16,
     pub until_ms: Option<i64>,
     /// Whether the result is a cluster of its own, which knows none of the old nodes.

@@ -24,7 +24,7 @@ pub struct Rollout {
     pub nodes: BTreeMap<PeerName, Installation>,
 }
 
-/// What `install.sh` has reported from one node.
+/// The latest report of `install.sh` from one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Installation {
     pub release: String,

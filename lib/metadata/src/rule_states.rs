@@ -1,4 +1,4 @@
-//! How far the rules are evaluated, and which core evaluates them.
+//! The evaluation progress of the rules, and the core that evaluates them.
 //!
 //! Each evaluation changes a state. So the states have a Raft group of their own, in which they delay no change of the cluster
 //! metadata. This crate keeps the documents without reading them.
@@ -22,7 +22,8 @@ pub struct RuleStates {
     pub states: Documents,
 }
 
-/// The core that evaluates rules. Each new one has a higher epoch, by which writes of earlier ones are refused.
+/// The core that evaluates rules. Each new one has a higher epoch, by which writes of earlier ones
+/// are rejected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Evaluator {
     pub core: u64,

@@ -12,9 +12,10 @@ const BASE_ELECTION_TIMEOUT: Duration = Duration::ms(700);
 pub struct Settings {
     /// The longest round trip between two cores for which the timers allow.
     pub max_round_trip: Duration,
-    /// How long a core may be silent before the others replace it. Zero means for ever.
+    /// The time for which a core may be silent before the others replace it. Zero means that it is
+    /// never replaced.
     pub replace_after: Duration,
-    /// How long the certificates for the link live.
+    /// The lifetime of the certificates for the link.
     pub certificate_lifetime: Duration,
     /// The retention of tenants that set none of their own.
     pub retention: RetentionPolicy,

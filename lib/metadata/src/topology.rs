@@ -1,4 +1,4 @@
-//! Where the replicas should be, according to the membership.
+//! The desired placement of replicas, according to the membership.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

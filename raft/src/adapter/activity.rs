@@ -1,4 +1,4 @@
-//! What has happened in a Raft group lately, as far as this core has seen it.
+//! The recent activity of a Raft group, as seen by this core.
 
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;

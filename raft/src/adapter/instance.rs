@@ -26,7 +26,7 @@ use crate::adapter::types::{Proposal, StoredMembers, TypeConfig, Vote};
 use crate::error::ReplicationError;
 use crate::node::raft_node::RaftNode;
 
-/// How long an entry waits for the leader's lease. Then it is refused, and proposed again.
+/// How long an entry waits for the leader's lease. Then it is rejected, and proposed again.
 const LEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Instance {
@@ -109,7 +109,8 @@ impl Instance {
         let mut metrics = self.raft.metrics();
         let acknowledged = metrics.borrow_watched().last_quorum_acked;
         match self.raft.client_write(Proposal::Inline(content.clone())).await {
-            // The leader has no lease, because it is new or has been idle for a day. It gets one when a majority answers.
+            // The leader has no lease, because it is new or has been idle for a day. It gets one
+            // when a majority responds.
             Err(error) if error.forward_to_leader().is_some_and(|to| to.leader_id.is_none()) => {
                 self.raft.trigger().heartbeat().await?;
                 let renewed = metrics.wait_until(|now| {

@@ -26,7 +26,7 @@ impl LocalReplica {
         }
     }
 
-    /// What the replica holds. It is `None` while the replica is absent or has failed.
+    /// Returns the replica's state, or `None` while the replica is absent or has failed.
     pub(crate) fn state(&self) -> Option<ReplicaState> {
         *self.subscribe().borrow()
     }
@@ -60,7 +60,7 @@ impl LocalReplica {
         }
     }
 
-    /// Has the replica fail, since its log cannot be read.
+    /// Marks the replica as failed, since its log cannot be read.
     pub(crate) async fn log_is_damaged(&self, reason: String) {
         match self {
             LocalReplica::Shard(replica) => replica.log_is_damaged(reason).await,

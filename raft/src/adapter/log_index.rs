@@ -1,4 +1,4 @@
-//! What a Raft group keeps in memory of each entry of its log.
+//! The in-memory index of the entries in a Raft group's log.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -158,7 +158,7 @@ impl LogIndex {
     }
 }
 
-/// What is remembered of a record of the log.
+/// Extracts the index information from a record of the log.
 fn logged(record: &Bytes) -> Result<Logged, StreamError> {
     let entry = LogEntry::decode(record);
     let kind = entry.ok().and_then(|LogEntry { leader, content }| {

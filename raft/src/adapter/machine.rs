@@ -30,11 +30,12 @@ pub(crate) struct Machine {
     pub(crate) log: RaftLog,
     pub(crate) members: StoredMembers,
     pub(crate) activity: Arc<Activity>,
-    /// Ends the work of the state machine, which openraft lets go on after its own end.
+    /// Ends the work of the state machine, which openraft leaves running after its own end.
     pub(crate) shutdown: Shutdown,
 }
 
-/// The pause before `apply` tries again after an open shard has refused entries, as it does when it has no room.
+/// The backoff before `apply` retries after an open shard has rejected entries, as it does when it
+/// has no room.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 impl Machine {
@@ -45,7 +46,7 @@ impl Machine {
         Snapshot { meta, snapshot: () }
     }
 
-    /// Has a shard apply `count` entries, which it reads from the log itself.
+    /// Makes a shard apply `count` entries, which it reads from the log itself.
     async fn apply_to_shard(
         &self,
         shard: &Replica,

@@ -1,4 +1,5 @@
-//! openraft's network: its requests to the other members of a Raft group as messages of the link, and the answers to them.
+//! openraft's network: its requests to the other members of a Raft group as messages of the link,
+//! and the responses to them.
 
 use std::io;
 use std::sync::Arc;
@@ -127,7 +128,7 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         Ok(response)
     }
 
-    /// Only the successor is told, since no lease keeps the other members from voting for it.
+    /// Only the successor is notified, since no lease keeps the other members from voting for it.
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,

@@ -44,7 +44,7 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// The answer of a shard to each command of an entry.
+/// The response of a shard to each command of an entry.
 pub(crate) type Response = Vec<Answer>;
 
 pub(crate) type Entry = <TypeConfig as openraft::RaftTypeConfig>::Entry;

@@ -29,11 +29,12 @@ use crate::node::raft_node::RaftNode;
 use crate::node::restore_file::{RESTORE_FILE, read_restore_file};
 
 const STARTING: &str = "this core is starting";
-/// The pause between two attempts to join, and between two lines about them in the log.
+/// The backoff between two attempts to join, and the interval between two log lines about them.
 const JOIN_PAUSE: Duration = Duration::from_millis(200);
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
-/// Answers other nodes from the moment when the core listens. Until its data is open, it only says who it is.
+/// Serves other nodes as soon as the core listens. Until its data is open, it only identifies
+/// itself.
 pub struct LinkedCore {
     id: u64,
     /// A random number that only this process knows.
@@ -198,7 +199,8 @@ impl LinkedCore {
         }
     }
 
-    /// Returns the membership of the first other core that answers, if it is newer. The core does not wait for one to come up.
+    /// Returns the membership of the first other core that responds, if it is newer. The core does
+    /// not wait for one to come up.
     async fn newer_membership(
         &self,
         links: &CoreLinks,
@@ -275,7 +277,7 @@ impl LinkService for LinkedCore {
                 AnswerKind::Identify(self.identity())
             }
             (_, request, Some(service)) => service.answer(peer, request, bulk).await,
-            // An edge goes on to the next core.
+            // An edge then tries the next core.
             (PeerName::Edge(_), _, None) => AnswerKind::Elsewhere(STARTING.into()),
             (PeerName::Core(_), _, None) => AnswerKind::Unavailable(STARTING.into()),
         }

@@ -1,4 +1,5 @@
-//! Reading shards through other cores: which of them to ask, and what to do when one does not answer.
+//! Reading shards through other cores: which of them to ask, and what to do when one does not
+//! respond.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};
@@ -16,7 +17,7 @@ use crate::cluster::handle::Cluster;
 use crate::error::ReplicationError;
 use crate::node::peer::Traffic;
 
-/// Answers other cores' requests for the data of this one's shards.
+/// Serves other cores' requests for the data of this one's shards.
 #[async_trait]
 pub trait ShardReader: Send + Sync + 'static {
     async fn read(&self, shards: Vec<ShardId>, request: Bytes) -> Result<Bytes, ReplicationError>;
@@ -25,7 +26,8 @@ pub trait ShardReader: Send + Sync + 'static {
 /// The way to the shards that this core cannot read itself.
 pub struct ShardReads {
     cluster: Cluster,
-    /// Until when each core that did not answer is asked only if there is no other one.
+    /// For each core that did not respond, the time until which it is asked only if there is no
+    /// other one.
     avoided: Mutex<HashMap<u64, Instant>>,
 }
 
@@ -103,7 +105,8 @@ impl OtherNodes for ShardReads {
             let ask = |(core, part): (u64, Vec<ShardId>)| {
                 let request = request.clone();
                 async move {
-                    // The first answer to a query needs no search, so a core that takes this long is gone.
+                    // The first response to a query needs no search, so a core that takes this long
+                    // is gone.
                     let answer = timeout(
                         self.cluster.node.election_timeout(),
                         self.read(core, &part, request),
@@ -152,9 +155,9 @@ impl OtherNodes for ShardReads {
     }
 }
 
-/// Why a core did not answer a query.
+/// Why a core did not respond to a query.
 enum Refusal {
-    /// It is lagging in these shards, and could answer for the others.
+    /// The core is lagging in these shards, and could serve the others.
     LagsIn(Vec<ShardId>),
     Failed(String),
 }

@@ -1,4 +1,4 @@
-//! What a core needs to make links to other cores.
+//! The settings with which a core makes links to other cores.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ pub struct CoreLinks {
     pub protocol_errors: ProtocolErrors,
 }
 
-/// How long a core may take for an answer that needs no more than a few writes to its log.
+/// The timeout for a response that needs no more than a few writes to the core's log.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl CoreLinks {

@@ -1,4 +1,4 @@
-//! What the configuration and the build say about a core.
+//! A core's options, from the configuration and the build.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Another core of the cluster: the links to it, and what its answers to heartbeats say about it.
+//! Another core of the cluster: the links to it, and what its responses to heartbeats say about it.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -39,7 +39,7 @@ struct Route {
     links: [Link; 3],
 }
 
-/// The latest answer of a core to a heartbeat.
+/// The latest response of a core to a heartbeat.
 #[derive(Clone, Copy)]
 pub(crate) struct PeerReport {
     pub(crate) at: Instant,
@@ -65,7 +65,8 @@ impl Peer {
         route.links[traffic as usize].ask(request, bulk).await
     }
 
-    /// Sends later requests to this address. A wrong address does no harm, since only this id answers them.
+    /// Sends later requests to this address. A wrong address does no harm, since only this id
+    /// responds to them.
     pub(crate) fn set_address(&self, address: &str) {
         let mut route = lock(&self.route);
         if route.address != address {
@@ -87,7 +88,7 @@ impl Peer {
         *lock(&self.report)
     }
 
-    /// For how long the core has not answered this process.
+    /// Returns the time since the core last responded to this process.
     pub(crate) fn silence(&self) -> Duration {
         self.report().map_or(self.known_since, |report| report.at).elapsed()
     }

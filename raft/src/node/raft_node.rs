@@ -21,7 +21,7 @@ use crate::node::options::CoreOptions;
 use crate::node::peer::{Peer, PeerReport, Traffic};
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// A heartbeat and its answer wait for a processor about this many times.
+/// A heartbeat and its response wait for a processor about this many times.
 const WAITS_PER_HEARTBEAT: u32 = 10;
 /// How long the longest wait for a processor is remembered. The load comes in bursts, once in each window.
 const LAG_MEMORY: Duration = Duration::from_secs(20);
@@ -153,7 +153,7 @@ impl RaftNode {
         self.is_stopping.load(Ordering::Relaxed)
     }
 
-    /// Has the core use a membership soon, if it is a newer one of this cluster.
+    /// Makes the core adopt a membership soon, if it is a newer one of this cluster.
     pub(crate) fn offer_membership(&self, membership: &Membership) {
         self.newest_membership.send_if_modified(|known| {
             let is_newer =
@@ -226,7 +226,7 @@ impl RaftNode {
         Ok(self.peer(core)?.ask(traffic, request, bulk).await?)
     }
 
-    /// What another core has said about itself, if it has answered within the election timeout.
+    /// Returns another core's latest report, if it has responded within the election timeout.
     pub(crate) fn report_of(&self, core: u64) -> Option<PeerReport> {
         let report = self.peer(core).ok()?.report()?;
         (report.at.elapsed() < self.election_timeout()).then_some(report)
@@ -237,7 +237,7 @@ impl RaftNode {
         core == self.id || self.report_of(core).is_some()
     }
 
-    /// Tries another address for a core that does not answer at the known one.
+    /// Tries another address for a core that does not respond at the known one.
     pub(crate) fn suggest_address(&self, core: u64, address: &str) {
         if let Ok(peer) = self.peer(core)
             && !self.is_up(core)
@@ -256,7 +256,7 @@ impl RaftNode {
         clocks.get(membership.cores.len() / 2).map(|agreed_ms| own_ms.min(*agreed_ms))
     }
 
-    /// Reports an error in a part of an answer that the link cannot check.
+    /// Reports an error in a part of a response that the link cannot check.
     pub(crate) fn report_protocol_error(&self, core: u64, what: &str) {
         if let Some(links) = &self.links {
             links.protocol_errors.report(&self.membership().name(core), what);

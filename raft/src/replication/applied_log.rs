@@ -1,4 +1,4 @@
-//! What the backup reads of a running replica.
+//! The read access that the backup has to a running replica.
 
 use std::ops::Range;
 

@@ -6,8 +6,8 @@
 //! leader ── AppendEntries ─────────▶ core: gets the entries after the copy
 //! ```
 //!
-//! openraft could install a snapshot by itself, but the member would answer nothing meanwhile. To openraft, the copy looks like
-//! a restart of the member.
+//! openraft could install a snapshot by itself, but the member would not respond meanwhile. To
+//! openraft, the copy looks like a restart of the member.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +36,8 @@ use crate::node::raft_node::RaftNode;
 use crate::replication::copy_error::CopyError;
 use crate::replication::metrics::ReplicationMetrics;
 
-/// How long a file is asked for again while the other core does not answer. The copies of other shards may wait meanwhile.
+/// How long a file is asked for again while the other core does not respond. The copies of other
+/// shards may wait meanwhile.
 const FILE_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
@@ -70,7 +71,7 @@ impl ReplicaCopy<'_> {
             LocalReplica::Shard(shard) => {
                 let imported = self.import(shard, &export).await;
 
-                // If the other core does not answer, it deletes the export later.
+                // If the other core does not respond, it deletes the export later.
                 let _ = self
                     .from
                     .ask(Traffic::Bulk, ReleaseExport { export: export.name }, Bytes::new())

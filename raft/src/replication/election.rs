@@ -1,8 +1,9 @@
 //! When openraft holds an election or transfers a leadership.
 //!
-//! openraft does not see the heartbeats between cores, so this module tells it when they have stopped. It then asks the other
-//! voters whether they would elect this core (a pre-vote). They refuse while they hear a leader. So a core that comes back after a
-//! pause or a network partition does not depose the leader.
+//! openraft does not see the heartbeats between cores, so this module tells it when they have
+//! stopped. It then asks the other voters whether they would elect this core (a pre-vote). They
+//! reject it while they hear a leader. So a core that comes back after a pause or a network
+//! partition does not depose the leader.
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
@@ -117,14 +118,14 @@ impl RaftGroup {
             return Ok(());
         }
         let mut leaders = self.leaders_vote.subscribe();
-        // The task goes on if the caller stops waiting.
+        // The task continues if the caller stops waiting.
         let transferred = tokio::spawn(async move {
             let _permit = permit;
             let _ = instance.raft.trigger().transfer_leader(successor).await;
             let is_done =
                 timeout(limit, leaders.wait_for(|newest| *newest > Some(vote))).await.is_ok();
             if !is_done && instance.leading_vote() == Some(vote) {
-                // openraft would refuse entries for ever. The runner starts it again as a follower.
+                // openraft would reject entries for ever. The runner starts it again as a follower.
                 let _ = instance.raft.shutdown().await;
             }
             is_done
@@ -135,7 +136,7 @@ impl RaftGroup {
     }
 }
 
-/// The answers to the requests of other cores.
+/// The responses to the requests of other cores.
 impl RaftGroup {
     pub(crate) async fn answer_vote(
         &self,
@@ -145,7 +146,8 @@ impl RaftGroup {
         if request.is_pre_vote {
             // The candidate and this core have got their last heartbeats at slightly different times.
             let hears_leader = self.activity.leader.is_within(self.node.election_timeout() * 3 / 4);
-            // openraft would let a leader refuse for its whole lease, even one that has stalled or has lost its majority.
+            // openraft would let a leader reject votes for its whole lease, even one that has
+            // stalled or has lost its majority.
             if hears_leader || instance.leading_vote().is_some() {
                 let is_granted =
                     !hears_leader && request.last.map(id_from_wire) >= instance.log.last();

@@ -87,7 +87,7 @@ impl ReplicaExports {
     async fn export_shard(&self, shard: ShardId, name: String) -> Result<(u64, Bytes), CopyError> {
         let (store, exports) = (self.store.clone(), self.exports.clone());
         let turn = self.exporting.clone().lock_owned().await;
-        // The task goes on if the member gives up, so that no half of an export is left.
+        // The task continues if the member gives up, so that no partial export is left.
         let exported = tokio::spawn(async move {
             let _turn = turn;
             if lock(&exports).remove(&name).is_some() {
@@ -115,7 +115,7 @@ impl ReplicaExports {
     pub(crate) async fn release(&self, name: &str) {
         if lock(&self.exports).remove(name).is_some() {
             let (store, name) = (self.store.clone(), name.to_owned());
-            // The task goes on if the member gives up.
+            // The task continues if the member gives up.
             let _ = tokio::spawn(async move { release(&store, &name).await }).await;
         }
     }

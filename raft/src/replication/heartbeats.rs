@@ -17,7 +17,8 @@ use crate::error::ReplicationError;
 use crate::node::peer::{Peer, Traffic};
 use crate::replication::raft_groups::RaftGroups;
 
-/// The pause between an answer and the next heartbeat. It is the shorter one if this core has won an election meanwhile.
+/// The delay between a response and the next heartbeat. The shorter one applies if this core has
+/// won an election meanwhile.
 const PAUSE: Duration = Duration::from_millis(200);
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
 /// How long a core may be silent before that is logged.

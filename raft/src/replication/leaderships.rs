@@ -1,4 +1,4 @@
-//! What a heartbeat says about one Raft group, and what the leader learns from the answer.
+//! The part of a heartbeat that concerns one Raft group, and the leader's handling of the response.
 //!
 //! ```text
 //! leader ── Lead: term, applied entries, role of the receiver ──▶ every other core
@@ -38,8 +38,9 @@ impl Leadership {
 
 /// The side of the leader.
 impl RaftGroup {
-    /// Returns `None` unless this core leads. A leader whose disk fails keeps silent, so that the others elect a new one.
-    /// If a majority has answered lately, this also records in `activity` that the Raft group works.
+    /// Returns `None` unless this core leads. A leader whose disk fails keeps silent, so that the
+    /// others elect a new one. If a majority has responded lately, this also records in `activity`
+    /// that the Raft group works.
     pub(crate) fn leadership(&self) -> Option<Leadership> {
         let instance = self.running()?;
         let vote = instance.leading_vote().filter(|_| !self.activity.is_stalled())?;
@@ -82,7 +83,7 @@ impl RaftGroup {
         })
     }
 
-    /// Takes note of how a core has answered `lead`.
+    /// Records a core's response to `lead`.
     pub(super) async fn note_follower(&self, core: u64, lead: &LedGroup, state: FollowerState) {
         if Timeline::of_term(lead.term) < self.node.membership().timeline_of(self.id.number()) {
             return;
@@ -109,7 +110,8 @@ impl RaftGroup {
         }
     }
 
-    /// How a core follows this one. The replica of a core that does not answer is missing.
+    /// Returns a core's follower state. The replica of a core that does not respond counts as
+    /// missing.
     pub(super) fn follower(&self, core: u64) -> FollowerState {
         if core == self.node.id {
             return FollowerState::Current;

@@ -43,8 +43,9 @@ impl ParkedReplica {
         Some((replica.timeline()?, replica.state()?.applied.entries))
     }
 
-    /// Makes the replica the sole member of a timeline. It applies the rest of its log first, since another replica may have
-    /// committed those entries. Queries go on waiting only for the producers of the `awaited` edges.
+    /// Makes the replica the sole member of a timeline. It applies the rest of its log first, since
+    /// another replica may have committed those entries. Queries keep waiting only for the
+    /// producers of the `awaited` edges.
     pub async fn seal(&self, timeline: Timeline, awaited: Vec<EdgeId>) -> Result<(), ExportError> {
         let (term, node, log) = (timeline.first_term(), self.node, &self.replica.log);
         let stream = self.replica.begin_timeline(Leader { term, node }, awaited).await?;

@@ -10,7 +10,7 @@ use tributary_ring::REPLICAS;
 
 use crate::adapter::types::Members;
 
-/// What a leader knows about its Raft group.
+/// A leader's view of its Raft group.
 pub(super) struct Situation<'a> {
     pub(super) leader: u64,
     /// The committed members.

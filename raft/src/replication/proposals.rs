@@ -1,6 +1,7 @@
 //! Brings an entry to the leader of its Raft group. Heartbeats tell every core which core that is.
 //!
-//! An entry whose answer was lost is proposed again, so every command must be safe to apply twice.
+//! An entry whose response was lost is proposed again, so every command must be safe to apply
+//! twice.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::error::ReplicationError;
 use crate::node::peer::Traffic;
 use crate::replication::raft_group::{RaftGroup, Stage};
 
-/// How long an entry may take. openraft itself would wait for ever.
+/// The timeout of a proposal. openraft itself would wait forever.
 pub(crate) const PROPOSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The number of election timeouts without a working leader after which a Raft group counts as unavailable.
 const UNAVAILABLE_AFTER: u32 = 4;
@@ -54,7 +55,8 @@ impl RaftGroup {
         matches!(timeout(limit, applied).await, Ok(Ok(state)) if state.is_some())
     }
 
-    /// Waits for the proposal that is under way, and refuses all later ones. Returns false if the wait exceeded `limit`.
+    /// Waits for the proposal that is under way, and rejects all later ones. Returns false if the
+    /// wait exceeded `limit`.
     pub(crate) async fn finish_proposals(&self, limit: Duration) -> bool {
         let permit = timeout(limit, self.proposing.acquire()).await;
         self.proposing.close();
@@ -86,7 +88,7 @@ impl RaftGroup {
                 sleep(RETRY_PAUSE).await;
                 None
             };
-            // A leader that has died never answers, but the others elect a new one.
+            // A leader that has died never responds, but the others elect a new one.
             tokio::select! {
                 biased;
                 applied = attempt => if let Some(entry) = applied { return Ok(entry) },

@@ -43,7 +43,7 @@ pub(crate) struct RaftGroup {
     pub(super) proposed: Mutex<(Timeline, u64)>,
 }
 
-/// What the replica on this core is doing.
+/// The lifecycle stage of the replica on this core.
 #[derive(Clone)]
 pub(crate) enum Stage {
     /// The replica is absent or has failed.
@@ -62,12 +62,12 @@ pub(super) enum Order {
     Discard,
 }
 
-/// What the latest heartbeats and their answers have said, each with its time.
+/// The information from the latest heartbeats and their responses, each with its time.
 #[derive(Default)]
 pub(super) struct Heard {
     /// The number of entries that the leader had applied.
     pub(super) applied: Option<(u64, Instant)>,
-    /// How each other core follows this one.
+    /// The follower state of each other core.
     pub(super) followers: BTreeMap<u64, (FollowerState, Instant)>,
 }
 
@@ -150,7 +150,8 @@ impl RaftGroup {
         holders
     }
 
-    /// Whether the local replica has all entries but those of the last seconds, so that it may answer queries.
+    /// Whether the local replica has all entries but those of the last seconds, so that it may
+    /// serve queries.
     pub(crate) fn is_current(&self) -> bool {
         self.running().is_some() && (self.node.is_alone() || self.activity.current.is_recent())
     }

@@ -105,7 +105,7 @@ impl RaftGroups {
         }
     }
 
-    /// Whether this core has a replica of a shard that may answer queries.
+    /// Whether this core has a replica of a shard that may serve queries.
     pub fn is_current(&self, shard: ShardId) -> bool {
         self.of(shard).is_current()
     }
@@ -115,7 +115,7 @@ impl RaftGroups {
         self.of(shard).leader()
     }
 
-    /// How far a shard was at the latest proposal of this core.
+    /// Returns a shard's progress as of this core's latest proposal.
     pub(crate) fn progress(&self, shard: ShardId) -> ShardProgress {
         let (timeline, entries) =
             *self.of(shard).proposed.lock().expect("nothing panics while it is held");

@@ -19,7 +19,8 @@ use crate::replication::raft_groups::{ChangeError, RaftGroups};
 
 /// The longest time between two looks at a Raft group.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// The pause after a step that has failed. A leadership transfer that fails holds up proposals, so it must be rare.
+/// The backoff after a step that has failed. A leadership transfer that fails holds up proposals,
+/// so it must be rare.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 impl RaftGroups {
@@ -73,8 +74,8 @@ impl RaftGroups {
             Step::RemoveLearner(core) => ChangeMembers::RemoveNodes([core].into()),
             Step::SetVoters(voters) => ChangeMembers::ReplaceAllVoters(voters),
         };
-        // A former voter does not stay as a learner. It could be the only one with the last entry of the change, and would
-        // then refuse its vote to all candidates without being one itself.
+        // A former voter does not stay as a learner. It could be the only one with the last entry
+        // of the change, and would then deny its vote to all candidates without being one itself.
         let changed = leadership.instance.raft.change_membership(change, false).await;
         if changed.is_err() {
             // The leader's lease may have run out while the Raft group was idle.

@@ -34,10 +34,12 @@ use crate::replication::raft_groups::{COPY_BUDGET_MIB, RaftGroups};
 
 /// How long a stopping core waits for openraft, which waits for the disk.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause before openraft is started again after an error. It doubles with each attempt, up to `LONGEST_PAUSE`.
+/// The backoff before openraft is started again after an error. It doubles with each attempt, up to
+/// `LONGEST_PAUSE`.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
-/// The pause before a copy that has failed is tried again. It doubles with each attempt, up to `LONGEST_COPY_PAUSE`.
+/// The backoff before a copy that has failed is tried again. It doubles with each attempt, up to
+/// `LONGEST_COPY_PAUSE`.
 const FIRST_COPY_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_COPY_PAUSE: Duration = Duration::from_secs(60);
 /// How long to wait for openraft to take a snapshot. If it takes longer, the purge may be put off until the next checkpoint.

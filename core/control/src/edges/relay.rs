@@ -1,7 +1,7 @@
 //! The relay through which edges learn which traces the others keep (decision 0061).
 //!
-//! It is in the memory of the core that leads the cluster metadata. Nothing is replicated: edges have their decisions on disk, and
-//! publish them again when another relay answers.
+//! It is in the memory of the core that leads the cluster metadata. Nothing is replicated: edges
+//! have their decisions on disk, and publish them again when another relay responds.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard};
@@ -25,15 +25,15 @@ metric_specs! {
 
 /// Memory for decisions. Beyond it, the tenant that has most loses its oldest.
 const LIMIT_BYTES: usize = 64 << 20;
-/// What a publication takes in memory besides its decisions.
+/// The memory of a publication besides its decisions, in bytes.
 const OVERHEAD_BYTES: usize = 96;
-/// An answer ends with the publication that reaches this size.
+/// A response ends with the publication that reaches this size.
 const ANSWER_BYTES: usize = 256 << 10;
 /// How long decisions are kept beyond the tenant's `wait`, for an edge that is down.
 const KEEP_LONGER: Duration = Duration::from_secs(600);
 /// How long the rate of a sender counts without a new request.
 const RATE_VALID: Duration = Duration::from_secs(30);
-/// How long the leader may take. An edge that waits too long for an answer leaves its core.
+/// How long the leader may take. An edge that waits too long for a response leaves its core.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Error)]
@@ -67,7 +67,7 @@ struct Relay {
 struct TenantDecisions {
     publications: VecDeque<Publication>,
     bytes: usize,
-    /// The spans per second of each sender, and when it has said so.
+    /// The spans per second of each sender, and when it reported them.
     rates: BTreeMap<String, (f64, Instant)>,
 }
 
@@ -190,7 +190,8 @@ impl Relay {
 }
 
 impl TenantDecisions {
-    /// Returns the decisions from a position on, and the position of those that do not fit into the answer.
+    /// Returns the decisions from a position on, and the position of those that do not fit into the
+    /// response.
     fn read(&self, position: u64) -> (Vec<Bytes>, Option<u64>) {
         let first = self.publications.partition_point(|older| older.position < position);
         let (mut decisions, mut bytes) = (Vec::new(), 0);

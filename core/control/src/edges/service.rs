@@ -1,7 +1,7 @@
-//! Answers the requests of edges.
+//! Serves the requests of edges.
 //!
-//! An edge changes its core after the answer `Elsewhere`. So a core gives that answer only for reasons of its own, and never
-//! because one shard is unavailable.
+//! An edge changes its core after the response `Elsewhere`. So a core gives that response only for
+//! reasons of its own, and never because one shard is unavailable.
 
 use std::time::Duration;
 
@@ -28,13 +28,13 @@ use crate::status::{EdgeReport, EdgeReports};
 const NO_MAJORITY: &str = "this core cannot reach a majority of the cores";
 /// How long a new edge waits for its entry in the cluster metadata. Then it tries another core.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a `Watch` waits for a change.
+/// The time for which a `Watch` waits for a change.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often a `Watch` looks whether the edge was removed, the membership has changed, or this core stops.
 const WATCH_CHECK_EVERY: Duration = Duration::from_millis(250);
 const REMOVED: &str = "this edge was removed from its cluster: switch it off, or start it with an empty data folder and a new token";
 
-/// The result of a step. An error is the refusal that the edge gets.
+/// The result of a step. An error is the rejection that the edge gets.
 type Answered<T> = Result<T, EdgeRefusal>;
 
 pub(crate) enum EdgeRefusal {
@@ -208,7 +208,8 @@ impl EdgeService<'_> {
         .await
     }
 
-    /// Registers an edge in the cluster metadata. A refused edge keeps its data, so the refusal is not permanent.
+    /// Registers an edge in the cluster metadata. A rejected edge keeps its data, so the rejection
+    /// is not permanent.
     async fn join(&self, id: EdgeId, member: EdgeMember) -> Answered<()> {
         let (id, state) = (id.to_string(), self.cluster.metadata());
         state

@@ -23,7 +23,8 @@ use super::edge_reports::EdgeReports;
 use super::readiness::{is_heard, reason_not_ready};
 use super::warnings::warnings;
 
-/// How long another core may take to say how it is. A core that has been silent for this long is not asked.
+/// The timeout for another core's status report. A core that has been silent for this long is not
+/// asked.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The report of each core, or the reason why there is none.
@@ -146,7 +147,7 @@ impl ClusterStatus {
         let (state, rule_states) = (shards.pop(), shards.pop());
         let mut edges: Vec<_> =
             reports.values().flatten().flat_map(|report| report.edges.clone()).collect();
-        // Of each edge, the latest report stays.
+        // Only the latest report of each edge is kept.
         edges.sort_by(|a, b| {
             (&a.id, b.is_connected, b.reported_ms).cmp(&(&b.id, a.is_connected, a.reported_ms))
         });
@@ -297,7 +298,7 @@ fn phase(departure: Option<&Departure>) -> CorePhase {
     }
 }
 
-/// Unites what several cores say of the same Raft groups.
+/// Merges the reports of several cores about the same Raft groups.
 fn merge<'a>(
     ids: impl Iterator<Item = RaftGroupId>,
     reports: impl Iterator<Item = &'a ShardStatus>,

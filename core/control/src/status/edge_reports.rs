@@ -1,4 +1,4 @@
-//! What edges said of themselves since this node started.
+//! The reports that edges have sent since this node started.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -33,7 +33,7 @@ impl EdgeReports {
         EdgeReports { cluster, by_edge: Mutex::default() }
     }
 
-    /// For other cores: an edge reports to one of them.
+    /// Returns all reports. Other cores ask for them, since each edge reports to only one core.
     pub(crate) fn all(&self) -> Vec<EdgeStatus> {
         let reports = self.by_edge.lock().expect("nothing panics while it is held");
         let status = |(id, report): (&EdgeId, &EdgeReport)| EdgeStatus {
@@ -48,7 +48,7 @@ impl EdgeReports {
         reports.iter().map(status).collect()
     }
 
-    /// What tenants use of the edges that are connected.
+    /// Returns the tenants' usage on the connected edges.
     pub(crate) fn usage(&self) -> Vec<NodeUsage> {
         let reports = self.by_edge.lock().expect("nothing panics while it is held");
         let recent = reports.iter().filter(|(_, report)| self.is_recent(report));

@@ -1,4 +1,4 @@
-//! What an operator should attend to. Each warning says what to do.
+//! Warnings for operators. Each one says what to do.
 
 use tributary_admin_proto::{CoreStatus, ShardStatus};
 use tributary_metadata::{Membership, Settings, id_text};
@@ -6,7 +6,8 @@ use tributary_raft::Cluster;
 
 use super::readiness::has_majority;
 
-/// A clock may differ from that of the core that answers by this many milliseconds without a warning.
+/// A clock may differ from that of the core that responds by this many milliseconds without a
+/// warning.
 const MAX_CLOCK_OFFSET_MS: u64 = 30_000;
 
 pub(super) fn warnings(
