@@ -1,4 +1,4 @@
-//! What a core uses of the world around it.
+//! The interfaces through which a core uses its environment.
 
 use std::sync::Arc;
 
@@ -30,7 +30,8 @@ pub struct Environment<D> {
 pub struct LinkPort {
     pub endpoint: Endpoint,
     pub protocol_errors: ProtocolErrors,
-    /// Wraps the service that answers other nodes. The simulator sees all requests and answers in this way.
+    /// Wraps the service that serves other nodes. The simulator sees all requests and responses in
+    /// this way.
     pub middleware: Box<dyn FnOnce(Service) -> Service + Send>,
 }
 

@@ -7,8 +7,9 @@ use tributary_raft::CoreOptions;
 
 #[derive(Default)]
 pub struct Options {
-    /// The core's identity adds its name, its public key, and what its token has said. A core without a link applies the
-    /// settings at each start, and any other only when it bootstraps a cluster.
+    /// The core's identity adds its name, its public key, and the settings from its join token. A
+    /// core without a link applies the settings at each start, and any other only when it
+    /// bootstraps a cluster.
     pub member: CoreOptions,
     pub store: tributary_store::Options,
     /// The time in which the scrubber reads all data once. With zero, it runs only on request.

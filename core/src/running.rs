@@ -42,7 +42,7 @@ pub struct Core {
     rule_executor: Option<Executor>,
 }
 
-/// The parts of a running core that answer requests.
+/// The parts of a running core that serve requests.
 #[derive(Clone)]
 pub struct CoreHandle {
     pub cluster: Cluster,
@@ -226,7 +226,8 @@ impl Core {
         services.spawn("the retention task", |shutdown| RetentionTask::new(cluster).run(shutdown));
     }
 
-    /// Makes the built-in edge refuse spans, waits until the shards have all that it has accepted, and tells the cluster so.
+    /// Makes the built-in edge reject spans, waits until the shards have all that it has accepted,
+    /// and tells the cluster so.
     async fn drain_edge(&mut self) -> Result<(), CoreError> {
         info!(
             "this core is being drained: it accepts no more spans, and sends what its journal holds"

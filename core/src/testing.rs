@@ -1,4 +1,4 @@
-//! What the tests of this crate and the simulator's scripts send to cores.
+//! The test data that this crate's tests and the simulator's scripts send to cores.
 
 use bytes::Bytes;
 use tributary_metadata::{EdgeMember, MetadataCommand};

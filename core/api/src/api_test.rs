@@ -477,7 +477,7 @@ async fn large_forms_and_wrong_methods_are_errors() {
 
 #[tokio::test]
 async fn query_ends_when_its_client_disconnects() {
-    /// Its requests never end by themselves.
+    /// A source whose requests never end by themselves.
     #[derive(Default)]
     struct Waits {
         asked: Notify,

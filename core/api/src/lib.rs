@@ -5,13 +5,16 @@
 //!             └ counts errors, catches panics         any error ──────▶ {"status":"error","errorType":…}
 //! ```
 //!
-//! * [`routes()`] declares each route once, with its permission. A handler gets the tenant of its request only through `TenantApi`.
+//! * [`routes()`] declares each route once, with its permission. A handler gets the tenant of its
+//!   request only through `TenantApi`.
 //! * All errors have a JSON body, even for unknown paths. A metric counts them by reason.
-//! * A handler that parses or reads anything runs on the workers, and only after `admission` has let its request in.
-//! * Without `start` and `end`, `labels`, `label/…/values` and `series` search all stored data, as in Prometheus.
+//! * A handler that parses or reads anything runs on the workers, and only after `admission` has
+//!   let its request in.
+//! * Without `start` and `end`, `labels`, `label/…/values` and `series` search all stored data, as
+//!   in Prometheus.
 //! * `latency_offset=0` returns the latest data, which may not be complete yet.
 //! * `status/tsdb` returns the number of series, and how much memory and disk space the store uses.
-//! * `services` and `causes` say what has changed, and why. Browser tabs share their answers.
+//! * `services` and `causes` say what has changed, and why. Browser tabs share their responses.
 //! * `admin/…` has operations on the store. Browsers can only use them from this port's own web UI.
 //!
 //! `tributary_query` evaluates the queries. The web UI at `/` is served by the crate `node`.

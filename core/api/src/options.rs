@@ -1,4 +1,5 @@
-//! The API's limits, with their defaults, and what it tells of the server. Those on one request are in the table of `Limit`.
+//! The API's limits with their defaults, and the server details that it reports. The limits on a
+//! single request are in the table of `Limit`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +20,8 @@ pub struct Options {
     pub form_timeout: Duration,
     /// The server's configuration as YAML, for `status/config`.
     pub configuration: String,
-    /// The URL of each Alertmanager, with the tenants whose alerts it gets. No tenant stands for all.
+    /// The URL of each Alertmanager, with the tenants whose alerts it gets. An empty list means all
+    /// tenants.
     pub alertmanagers: Vec<(String, Vec<String>)>,
     /// How long data is kept, for `status/flags` and `status/runtimeinfo`.
     pub retention: Arc<dyn Fn() -> String + Send + Sync>,
@@ -28,7 +30,7 @@ pub struct Options {
     pub web_ui: WebUiSettings,
 }
 
-/// For `status/page`.
+/// The settings that `status/page` returns to the web UI.
 #[derive(Clone, Default)]
 pub struct WebUiSettings {
     pub otlp_http_port: u16,

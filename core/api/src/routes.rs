@@ -39,7 +39,7 @@ pub fn routes(api: Api) -> Routes {
             router
                 .method_not_allowed_fallback(wrong_method)
                 .layer(from_fn_with_state(api.clone(), guard))
-                // Answers are very repetitive, so a higher level would hardly save more.
+                // Responses are very repetitive, so a higher level would hardly save more.
                 .layer(CompressionLayer::new().quality(CompressionLevel::Fastest))
         })
     };
@@ -115,7 +115,7 @@ fn operations() -> Routes<Api> {
         .route(Post, "/api/v1/admin/tsdb/scrub", Operate, admin::scrub, "Checks all stored data for damage.")
 }
 
-/// Counts errors. If a handler panics, answers with an internal error.
+/// Counts errors. If a handler panics, responds with an internal error.
 async fn guard(State(api): State<Api>, request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
     // Unwind safe: handlers share only counters, and permits that are released when a handler unwinds.

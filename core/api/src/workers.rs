@@ -1,7 +1,7 @@
 //! Threads for work that may compute for long: queries and rules.
 //!
-//! The kernel gives each thread its share of the processors. So the main runtime, which answers `/health`, takes spans and runs Raft,
-//! never waits for such work to yield.
+//! The kernel gives each thread its share of the processors. So the main runtime, which serves
+//! `/health`, takes spans and runs Raft, never waits for such work to yield.
 
 use std::io;
 use std::panic::resume_unwind;
@@ -43,7 +43,7 @@ impl Workers {
     }
 }
 
-/// Only Linux has a priority for each thread. If the call is refused, the thread keeps its priority.
+/// Only Linux has a priority for each thread. If the call fails, the thread keeps its priority.
 fn lower_priority(nice: i32) {
     if cfg!(target_os = "linux") && nice > 0 {
         let _ = rustix::process::setpriority_process(None, nice);

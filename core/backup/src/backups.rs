@@ -24,16 +24,18 @@ use crate::upload::tables;
 use crate::upload::uploader::Uploader;
 use crate::upload::verify::Upkeep;
 
-/// The pause after a round that has failed. It doubles with each further one, up to a limit for each task.
+/// The backoff after a failed round. It doubles with each further failure, up to a limit for each
+/// task.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 
-/// The longest pause of the tasks whose rounds are expensive.
+/// The maximum backoff of the tasks whose rounds are expensive.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 const LOG_EVERY: Duration = Duration::from_secs(300);
 
-/// The longest text of an error in the cluster status, in characters. A proxy may answer with a whole web page.
+/// The longest text of an error in the cluster status, in characters. A proxy may respond with a
+/// whole web page.
 const MAX_PROBLEM_CHARACTERS: usize = 600;
 
 metric_specs! {
@@ -49,7 +51,8 @@ metric_specs! {
 
 pub struct Backups {
     cluster: Cluster,
-    /// It is `None` without a bucket. Shards can still be rebuilt from a replica that has survived.
+    /// The uploader, or `None` without a bucket. Shards can still be rebuilt from a replica that
+    /// has survived.
     uploader: Option<Uploader>,
     started_ms: i64,
     failures: Counter,
@@ -164,16 +167,16 @@ impl Backups {
     }
 }
 
-/// What an operator asks.
+/// The operations that an operator can request.
 impl Backups {
-    /// Has the cores upload the tables of all shards. Returns the number of this round.
+    /// Asks the cores to upload the tables of all shards. Returns the number of this round.
     pub async fn create(&self) -> Result<u64> {
         let (uploader, id) = self.connect().await?;
         let round = self.cluster.latest_metadata().await?.backup.tables_round + 1;
         uploader.record(id, BackupChange::RequestTables { round }).await.map(|()| round)
     }
 
-    /// Has a core read the whole backup. Returns the number of this round.
+    /// Asks a core to read the whole backup. Returns the number of this round.
     pub async fn verify(&self) -> Result<u64> {
         let (uploader, id) = self.connect().await?;
         let round = self.cluster.latest_metadata().await?.backup.verification.round + 1;
@@ -241,7 +244,7 @@ impl Backups {
 /// Paces the rounds of one task, and reports those that fail.
 struct Task<'a> {
     backups: &'a Backups,
-    /// It continues the sentence "This core cannot …".
+    /// The task's name in errors. It continues the sentence "This core cannot …".
     name: &'static str,
     pause: Duration,
     longest_pause: Duration,

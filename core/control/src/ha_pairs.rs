@@ -57,7 +57,7 @@ impl HaPairs {
         match known.states.get(&key).and_then(elected) {
             Some((seen_ms, elected)) if elected == replica => {
                 if seen_ms.abs_diff(now_ms) >= RENEW_AFTER_MS as u64 {
-                    // Its samples count in any case.
+                    // The replica's samples are accepted even if the renewal fails.
                     let _ = timeout(CHANGE_TIMEOUT, put(states)).await;
                 }
                 return Ok(true);

@@ -26,7 +26,7 @@ use crate::tokens::check_location_and_hosts;
 const MAX_WANTED_NAME_BYTES: usize = 54;
 /// The least time between two entries that callers without a known token or key cause.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
-/// How long the token of a node lives for which its platform has vouched.
+/// The lifetime of the token for a node that its platform has vouched for.
 const VOUCHED_TOKEN_MS: i64 = 60_000;
 const REMOVED: ControlError = ControlError::Refused(Refusal::Join(JoinRefusal::Removed));
 
@@ -220,8 +220,8 @@ impl Registrations {
         }
     }
 
-    /// Waits until this core has the latest state, since a refusal ends the applicant. Strangers can ask for this, so all
-    /// requests that wait share one entry.
+    /// Waits until this core has the latest state, since a rejection stops the joining node.
+    /// Unauthenticated clients can ask for this, so all requests that wait share one entry.
     async fn catch_up(&self) -> Result<(), ControlError> {
         let asked = Instant::now();
         let mut caught_up = self.caught_up.lock().await;

@@ -13,7 +13,7 @@ use crate::edges::EdgeRegistry;
 use crate::error::ControlError;
 use crate::status::ClusterStatus;
 
-/// How long the answer to a change of the tenant registry waits for the running nodes.
+/// How long the response to a change of the tenant registry waits for the running nodes.
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(2);
 const SPREAD_PAUSE: Duration = Duration::from_millis(20);
 

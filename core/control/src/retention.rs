@@ -3,7 +3,7 @@
 //! ```text
 //! policies ─┐
 //! clock ────┼─▶ RetentionTask ─ SetRetention{tenant, cutoffs by resolution} ─▶ every shard
-//! tenants ──┘      │              every hour; a minute after a shard did not answer
+//! tenants ──┘      │              every hour; a minute after a shard did not respond
 //!                  └───────────── then removes series without data, and producers closed for more than a year
 //! ```
 //!
@@ -27,14 +27,14 @@ use tributary_raft::Cluster;
 use tributary_store::{RetentionCutoffs, SetRetention, ShardCommand, View};
 
 const ROUND_EVERY: Duration = Duration::from_secs(3600);
-/// The pause before the next round if a shard did not answer.
+/// The backoff before the next round if a shard did not respond.
 const RETRY_PAUSE: Duration = Duration::from_secs(60);
 /// If the clock is further ahead of the latest data than this, it may be wrong. A node may have been stopped for a
 /// week.
 const MAX_CLOCK_LEAD_MS: i64 = 7 * DAY_MS;
 /// If the clock gains more than this between two rounds, it may be wrong.
 const MAX_CLOCK_JUMP_MS: i64 = DAY_MS;
-/// The pause before the other cores are asked again.
+/// The delay before the other cores are asked again.
 const AGREEMENT_PAUSE: Duration = Duration::from_secs(5);
 /// How long closed producers are remembered. An edge may be offline for this long and then deliver data of its earlier
 /// processes.
@@ -135,7 +135,7 @@ impl RetentionTask {
         latest.is_some_and(|latest_ms| now_ms - latest_ms > MAX_CLOCK_LEAD_MS)
     }
 
-    /// Sends the cutoffs of all tenants. Returns whether all shards answered.
+    /// Sends the cutoffs of all tenants. Returns whether all shards responded.
     async fn run_round(&self, policies: &Policies, now_ms: i64) -> bool {
         let views = self.cluster.store().views();
         let tenants: BTreeSet<_> = views.iter().flat_map(View::tenants).collect();
@@ -160,7 +160,7 @@ impl RetentionTask {
         all_answered && results.iter().all(Result::is_ok)
     }
 
-    /// Returns whether all shards answered.
+    /// Returns whether all shards responded.
     async fn set_retention(
         &self,
         shards: &[ShardId],

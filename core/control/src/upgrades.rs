@@ -111,7 +111,8 @@ impl Upgrades {
 
     /// Returns `None` if the report is recorded, which releases the upgrade lock.
     ///
-    /// Timers repeat their report every minute, so one that says nothing new causes no entry.
+    /// Records a node's report. Timers repeat it every minute, so an unchanged report causes no
+    /// Raft entry.
     pub async fn report(
         &self,
         node: PeerName,

@@ -16,7 +16,8 @@ use crate::scan::{self, Found, Label, Row};
 use crate::statistics::Share;
 use crate::text;
 
-/// The most frequent outcomes of failures are told apart. All others count as one without labels.
+/// The number of outcomes of failures that are distinguished. All less frequent ones count as one
+/// without labels.
 const MAX_OUTCOMES: usize = 8;
 /// Instances are named if the share of their requests that are affected is this many times as high as with the best labels of spans.
 const CLEARER: f64 = 1.3;
@@ -61,7 +62,7 @@ pub struct Cause {
     pub text: String,
 }
 
-/// What is to be explained.
+/// The change to explain, and the two periods that are compared.
 #[derive(Clone, Copy)]
 pub(crate) struct Question {
     pub(crate) kind: ChangeKind,
@@ -78,7 +79,7 @@ type Table = BTreeMap<Labels, Requests>;
 #[derive(Default)]
 struct Requests {
     all: f64,
-    /// Their durations together. They are read only for changes of latency.
+    /// The sum of the requests' durations. It is read only for changes of latency.
     sum_ms: f64,
     /// The failed or the slow ones, by the labels of their outcome.
     counted: BTreeMap<Labels, f64>,

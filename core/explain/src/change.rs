@@ -21,9 +21,9 @@ const LEAST_SCORE: f64 = 12.0;
 const SLOWER: f64 = 1.4;
 /// Slow requests are not reported while they raise the mean by less than this factor.
 const MEAN_DRIFT: f64 = 1.2;
-/// How long a change of latency has to last.
+/// The minimum duration of a change of latency.
 const STEADY_LATENCY_MS: i64 = 30_000;
-/// How many changes of one kind are looked for.
+/// The maximum number of changes of one kind that are searched for.
 const MAX_SEARCHES: usize = 4;
 /// A change has ended, or a service has stopped, once so many failures or requests did not come.
 pub(crate) const MISSED_COUNT: f64 = 20.0;
@@ -78,7 +78,7 @@ pub(crate) struct Detector<'a> {
 type Counted<'a> = (&'a [f64], Option<&'a [f64]>);
 
 impl Detector<'_> {
-    /// The changes that go on come first, and among those the clearest.
+    /// Returns the changes: ongoing ones first, and among those the clearest first.
     pub(crate) fn changes(&self) -> Vec<Change> {
         let traffic = self
             .stopped()

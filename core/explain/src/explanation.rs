@@ -1,4 +1,5 @@
-//! What has changed in one service: the incidents that affect it, and the labels that account for each change of its requests.
+//! Explains the changes in one service: the incidents that affect it, and the labels that account
+//! for each change of its requests.
 
 use serde::Serialize;
 use tributary_query::source::SourceError;

@@ -16,18 +16,18 @@ use crate::change::{Change, ChangeKind, Detector};
 use crate::history::{HOUR_MS, History, Timeline, Totals};
 use crate::reader::{Period, Reader, Scope, by};
 
-/// How far back the earlier period is, by preference.
+/// The candidate offsets of the earlier period, in order of preference.
 const OFFSETS_MS: [i64; 3] = [7 * DAY_MS, DAY_MS, HOUR_MS];
 
 pub(crate) struct Graph {
     pub(crate) timeline: Timeline,
     /// How far back the earlier period is. `None` if there is no older data.
     pub(crate) offset_ms: Option<i64>,
-    /// Those that have requests.
+    /// The services that have requests.
     pub(crate) services: BTreeMap<String, Observed>,
-    /// Those that had requests only in the earlier period.
+    /// The services that had requests only in the earlier period.
     pub(crate) former_services: BTreeSet<String>,
-    /// In the order of their callers' names.
+    /// The calls between services, sorted by the caller's name.
     pub(crate) calls: Vec<Call>,
 }
 

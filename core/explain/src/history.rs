@@ -34,7 +34,7 @@ pub(crate) struct History {
     pub(crate) sums_ms: Vec<f64>,
     /// The requests by the lowest level that they do not exceed.
     pub(crate) by_level: BTreeMap<usize, Vec<f64>>,
-    /// Of the whole period.
+    /// The 95th percentile of latency over the whole period.
     pub(crate) p95_ms: Option<f64>,
     /// The shares of the requests, and of the failures, that a sampler has dropped.
     pub(crate) unseen: f64,
@@ -60,7 +60,7 @@ pub(crate) struct Timeline {
 }
 
 impl Timeline {
-    /// Steps are round and aligned, so that the shards can answer from their summaries.
+    /// Steps are round and aligned, so that the shards can serve them from their summaries.
     pub(crate) fn covering(period: Period, complete_to_ms: i64) -> Self {
         let least_ms = period.length_ms() / MAX_STEPS;
         let round =
@@ -173,7 +173,7 @@ impl History {
         }
     }
 
-    /// From the first step with requests to the last one.
+    /// Returns the range from the first step with requests to the last one.
     pub(crate) fn active(&self) -> Range<usize> {
         let has_some = |requests: &f64| *requests > 0.0;
         let end = self.requests.iter().rposition(has_some).map_or(0, |last| last + 1);
@@ -216,7 +216,7 @@ impl History {
         })
     }
 
-    /// How much the mean duration of some steps varies by chance, as its variance.
+    /// Returns the variance of the mean duration over some steps.
     pub(crate) fn variance_of_mean(&self, steps: Range<usize>) -> f64 {
         let totals = self.totals(steps.clone());
         let squares = self.by_level.iter().map(|(level, counts)| {

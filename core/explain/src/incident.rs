@@ -17,12 +17,13 @@ use crate::tracer::{Finding, Root, Tracer};
 
 /// The number of incidents whose labels are searched. Each takes about ten reads.
 const MAX_SEARCHED: usize = 8;
-/// The number of changes that are followed to their roots: those that go on, and among them the clearest.
+/// The number of changes that are followed to their roots: ongoing ones first, and among them the
+/// clearest.
 const MAX_TRACED: usize = 500;
 /// Slow calls are not reported while they add less than this share to the latency of their caller.
 const LEAST_ADDED_LATENCY: f64 = 0.2;
-/// They are reported all the same if they take this many times as long as usual, and at least `NOTICED_MS`. The caller's mean may be
-/// that of other routes, which wait for a model.
+/// Calls are reported anyway if they take this many times as long as usual, and at least
+/// `NOTICED_MS`. The caller's mean may be that of other routes, which wait for a model.
 const FAR_SLOWER: f64 = 10.0;
 const NOTICED_MS: f64 = 100.0;
 
@@ -44,7 +45,7 @@ pub struct Incident {
     pub text: String,
 }
 
-/// What has changed.
+/// The service or the calls that have changed.
 #[derive(Clone, Copy)]
 enum Subject<'a> {
     Service(&'a str),
@@ -60,7 +61,8 @@ struct Symptom<'a> {
     finding: Finding<'a>,
 }
 
-/// The incidents that `is_wanted` accepts before their text is written. Those that go on come first.
+/// The incidents that `is_wanted` accepts before their text is written. Ongoing incidents come
+/// first.
 pub(crate) async fn incidents(
     reader: &Reader<'_>,
     graph: &Graph,
@@ -81,7 +83,7 @@ pub(crate) async fn incidents(
     Ok(incidents)
 }
 
-/// The symptoms of each incident, beginning with the one whose root says most.
+/// The symptoms of each incident, beginning with the one whose root is most informative.
 fn joined(graph: &Graph) -> Vec<Vec<Symptom<'_>>> {
     let mut all = symptoms(graph);
     all.sort_by_key(|symptom| (symptom.finding.root.node(), symptom.change.since_ms));
@@ -155,7 +157,7 @@ fn matters(graph: &Graph, call: &Call, change: &Change, window: &Window) -> bool
         || calls.now.mean_ms() >= FAR_SLOWER * calls.usual.mean_ms().max(NOTICED_MS / FAR_SLOWER)
 }
 
-/// What a node's own spans show says more than what its callers see.
+/// Ranks a root cause. A node's own spans are more informative than what its callers see.
 fn rank(root: Root<'_>) -> (u8, ChangeKind) {
     match root {
         Root::Call(_, ChangeKind::Traffic) => (0, root.kind()),

@@ -11,9 +11,9 @@ use tributary_model::Labels;
 use crate::statistics::{Share, surprise};
 
 const MAX_LABELS: usize = 3;
-/// What each label of a set has to add to its score.
+/// The minimum by which each label of a set has to raise the set's score.
 const PENALTY: f64 = 3.0;
-/// How many sets are extended by a further label.
+/// The beam width: the number of label sets that are extended by a further label.
 const BEAM: usize = 12;
 /// An increase by up to this factor is never reported.
 const DRIFT: f64 = 1.4;

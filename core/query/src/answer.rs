@@ -20,9 +20,10 @@ pub struct QueryAnswer {
 /// The numbers of samples that a query needed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SampleCounts {
-    /// Those that the source returned. Where the store computes rates and sums by itself, it returns only results.
+    /// The samples that the source returned. Where the store computes rates and sums by itself, it
+    /// returns only results.
     pub read: usize,
-    /// Those that were read or computed, to which the limit applies.
+    /// The samples that were read or computed. The limit applies to these.
     pub all: usize,
 }
 
@@ -41,7 +42,7 @@ pub struct Sample {
     pub labels: Labels,
     /// In the result of a query, the evaluation time, even if the value is that of an earlier sample.
     pub time: TimeMs,
-    /// It is NaN if there is a histogram.
+    /// The value, which is NaN if there is a histogram.
     pub value: f64,
     pub histogram: Option<Arc<NativeHistogram>>,
 }

@@ -191,7 +191,8 @@ impl<'a> Work<'a> {
         steps: Steps,
     ) -> BoxFuture<'_, Result<(Outcome, Annotations), Error>> {
         Box::pin(async move {
-            // The values of one series are computed without a pause, and a subquery may have very many steps.
+            // The values of one series are computed without yielding, and a subquery may have very
+            // many steps.
             let mut cells = steps.count();
             if cells > LARGE_CELLS {
                 self.wait_as_large().await;

@@ -7,8 +7,9 @@
 //!                                                                   shards     the cluster metadata ─▶ API of each core
 //! ```
 //!
-//! The state of a rule group is saved after its samples, and notifications follow the state. So a new evaluator goes on from the saved
-//! state: it may write some samples again, which changes nothing, and it leaves none out.
+//! The state of a rule group is saved after its samples, and notifications follow the state. So a
+//! new evaluator continues from the saved state: it may write some samples again, which changes
+//! nothing, and it skips none.
 //!
 //! The modules are layers, and each imports only from those below it:
 //!

@@ -1,4 +1,4 @@
-//! Where the table is, and how often it is updated.
+//! The location of the Parquet export, and its update interval.
 
 use std::sync::Arc;
 use std::time::Duration;

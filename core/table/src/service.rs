@@ -13,7 +13,8 @@ use crate::metrics::TableMetrics;
 use crate::options::Options;
 use crate::shard_table::ShardTable;
 
-/// The longest pause before the service repeats a failed update, or notices that the core leads another shard.
+/// The longest delay before the service retries a failed update, or notices that the core leads
+/// another shard.
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 
 pub struct TableService {

@@ -43,7 +43,7 @@ pub(crate) async fn scrub(State(api): State<Api>) -> Result<Response, ApiError> 
     success(ScrubResponse { is_done, shard, shards, rows, failed_shards }, &[], &[])
 }
 
-/// Writes all data in memory as rows, and then answers. Continues if the client disconnects.
+/// Writes all data in memory as rows, and then responds. Continues if the client disconnects.
 pub(crate) async fn checkpoint(State(api): State<Api>) -> Result<StatusCode, ApiError> {
     let written = api.storage().cluster.store().checkpoint().await;
     written.map_err(|error| ApiError::new(ApiErrorKind::Unavailable, error.to_string()))?;

@@ -54,7 +54,7 @@ pub(crate) async fn heatmap(api: TenantApi, parameters: Parameters) -> Result<Re
 }
 
 impl Api {
-    /// Answers `tributary ctl explain`, whose parameters are those of `causes`.
+    /// Serves `tributary ctl explain`, whose parameters are those of `causes`.
     pub async fn explain(
         &self,
         tenant: Tenant,

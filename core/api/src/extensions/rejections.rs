@@ -8,7 +8,8 @@ use crate::request::envelope::success;
 use crate::request::error::ApiError;
 use crate::request::tenant_api::TenantApi;
 
-/// Answers with the number of samples, data points or log records by reason. Unreadable rule files are warnings.
+/// Responds with the number of samples, data points or log records by reason. Unreadable rule files
+/// are warnings.
 pub(crate) async fn rejections(api: TenantApi) -> Result<Response, ApiError> {
     let mut usage = api.storage().control.usage.get(Vec::new()).await;
     let by_node = usage.tenants.remove(api.tenant().as_str()).unwrap_or_default();

@@ -76,14 +76,14 @@ struct Data<'a> {
     stats: Option<Stats>,
 }
 
-/// What the parameter `stats` adds to an answer.
+/// The statistics that the parameter `stats` adds to a response.
 #[derive(Serialize)]
 struct Stats {
     timings: Timings,
     samples: Samples,
 }
 
-/// In seconds.
+/// The durations of a query's phases, in seconds.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Timings {
@@ -96,11 +96,12 @@ struct Timings {
 #[serde(rename_all = "camelCase")]
 struct Samples {
     total_queryable_samples: usize,
-    /// Those that the limit applies to, whether or not they were in memory at the same time.
+    /// The number of samples that the limit applies to, whether or not they were in memory at the
+    /// same time.
     peak_samples: usize,
 }
 
-/// How the metrics of each value of `names` in the configuration begin.
+/// The prefix of the metric names for each value of `names` in the configuration.
 const PREFIXES: [(&str, &str); 3] = [
     ("llm_traces_span_metrics_", "tributary"),
     ("traces_span_metrics_", "otel"),
@@ -148,7 +149,7 @@ impl QueryRequest {
         })
     }
 
-    /// Runs the query and writes its answer.
+    /// Runs the query and writes its result.
     async fn respond(
         &self,
         api: &TenantApi,

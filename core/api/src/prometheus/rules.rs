@@ -17,7 +17,7 @@ use crate::request::error::ApiError;
 use crate::request::params::Parameters;
 use crate::request::tenant_api::TenantApi;
 
-/// What Go writes for a time that was never set.
+/// Go's zero time, which Prometheus returns for a time that was never set.
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
 pub(crate) async fn rules(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {

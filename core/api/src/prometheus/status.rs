@@ -84,7 +84,8 @@ pub(crate) async fn config(State(api): State<Api>) -> Result<Response, ApiError>
     success(Configuration { yaml: &api.options().configuration }, &[], &[])
 }
 
-/// Those settings that are flags of Prometheus. Clients adapt their queries to them.
+/// Returns the settings that correspond to flags of Prometheus. Clients adapt their queries to
+/// them.
 pub(crate) async fn flags(State(api): State<Api>) -> Result<Response, ApiError> {
     let query = api.engine().options();
     let seconds = |duration: Duration| format!("{}s", duration.as_secs());
@@ -100,7 +101,7 @@ pub(crate) async fn flags(State(api): State<Api>) -> Result<Response, ApiError> 
     success(data, &[], &[])
 }
 
-/// Without Prometheus's fields about its Go runtime.
+/// Returns runtime information, without Prometheus's fields about the Go runtime.
 pub(crate) async fn runtime_info(State(api): State<Api>) -> Result<Response, ApiError> {
     let started = rfc3339::format(api.started_ms());
     let folder = std::env::current_dir().unwrap_or_default();
@@ -116,7 +117,7 @@ pub(crate) async fn runtime_info(State(api): State<Api>) -> Result<Response, Api
     success(data, &[], &[])
 }
 
-/// What the web UI has to know about the server.
+/// Returns the server's settings that the web UI needs.
 pub(crate) async fn page(State(api): State<Api>) -> Result<Response, ApiError> {
     let Naming { calls, latency, unit_ns, service, span_name, kind, status } =
         &api.storage().naming;
@@ -140,7 +141,7 @@ pub(crate) async fn page(State(api): State<Api>) -> Result<Response, ApiError> {
     success(data, &[], &[])
 }
 
-/// Nothing is left to replay once the API answers.
+/// Reports a finished replay, since the API only starts after it.
 pub(crate) async fn wal_replay() -> Result<Response, ApiError> {
     success(WalReplay { min: 0, max: 0, current: 0 }, &[], &[])
 }

@@ -41,7 +41,7 @@ struct HeadStats {
 #[derive(Serialize)]
 struct StoreStatus {
     tenants: BTreeMap<String, TenantStatus>,
-    /// Only operators get it.
+    /// The size of the store, which only operators get.
     #[serde(skip_serializing_if = "Option::is_none")]
     bytes: Option<StoreBytes>,
 }

@@ -1,13 +1,14 @@
 //! The one way by which a request reaches the parser, the index or the store.
 //!
 //! ```text
-//! request ─▶ queue slot ─▶ form ─▶ running slot ─▶ handler, on the workers ─▶ answer, sent within a deadline
+//! request ─▶ queue slot ─▶ form ─▶ running slot ─▶ handler, on the workers ─▶ response, sent within a deadline
 //!                │                       ▲                  │
 //!                └ none: 429 or 503      └─ memory lock ◀───┘ if it needs more memory than the shared part has
 //! ```
 //!
-//! Both kinds of slots and the memory lock are shared fairly among tenants. A request keeps its queue slot until its answer is sent, so
-//! these slots also bound the memory of forms and of answers that clients do not read.
+//! Both kinds of slots and the memory lock are shared fairly among tenants. A request keeps its
+//! queue slot until its response is sent, so these slots also bound the memory of forms and of
+//! responses that clients do not read.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -30,8 +31,8 @@ use super::error::{ApiError, ApiErrorKind, RETRY_AFTER_S};
 use crate::options::Options;
 
 pub(crate) struct Admission {
-    /// For running and waiting requests together. Without a free one, a request is rejected at once: it would probably time out while
-    /// it waits.
+    /// The slots for running and waiting requests together. Without a free slot, a request is
+    /// rejected at once, since it would probably time out while it waits.
     queue: FairSlots,
     running: FairSlots,
     /// Counts the requests of each tenant for its limit `running_queries`, which includes large ones.
@@ -39,14 +40,14 @@ pub(crate) struct Admission {
     access: Arc<Access>,
 }
 
-/// What a request holds until its answer is sent.
+/// The resources that a request holds until its response is sent.
 pub(crate) struct QueueSlot {
     tenant: Tenant,
     pub(super) memory: CountedQuery<()>,
     _held: Slot,
 }
 
-/// What a handler knows of its admission.
+/// A handler's view of its admission: the time in the queue, and the running slot.
 #[derive(Clone)]
 pub(crate) struct Admitted {
     /// How long the request has waited.

@@ -16,8 +16,8 @@ use crate::request::admission::{Admitted, QueueSlot, send_holding};
 use crate::state::Api;
 
 impl Api {
-    /// Runs a request on the workers once it has a running slot. If it was refused memory, it runs once more when it may have all of it. The
-    /// timeout includes all waiting.
+    /// Runs a request on the workers once it has a running slot. If it could not get memory, it
+    /// runs once more when it may have all of it. The timeout includes all waiting.
     pub(crate) async fn run_admitted<F>(
         &self,
         slot: &QueueSlot,

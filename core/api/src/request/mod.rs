@@ -1,4 +1,5 @@
-//! What all handlers share: admission, parameters, and the forms of answers and errors.
+//! The parts that all handlers share: admission, parameters, and the formats of responses and
+//! errors.
 
 pub(crate) mod admission;
 pub(crate) mod admit;

@@ -1,7 +1,9 @@
-//! Lets the viewers of a tenant share answers, so that many open browser tabs cost little more than one.
+//! Lets the viewers of a tenant share responses, so that many open browser tabs cost little more
+//! than one.
 //!
-//! A GET request with the header `Cache-Control: max-age=N` gets the answer that an equal one got within N seconds, or waits for the one
-//! that is being computed. Other requests are never answered from here.
+//! A GET request with the header `Cache-Control: max-age=N` gets the response that an equal one got
+//! within N seconds, or waits for the one that is being computed. Other requests are never served
+//! from here.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -19,16 +21,17 @@ use tributary_access::Caller;
 use tributary_model::Tenant;
 
 const MAX_AGE: Duration = Duration::from_secs(60);
-/// The size of one answer after compression, and of all of them with their URLs, in bytes.
+/// The size of one response after compression, and of all of them with their URLs, in bytes.
 const MAX_ANSWER_BYTES: usize = 1 << 20;
 const MAX_BYTES: usize = 64 << 20;
-/// What each answer counts besides, which limits their number. A tenant gets a quarter of all bytes.
+/// The overhead in bytes that each response is charged, which limits their number. A tenant gets a
+/// quarter of all bytes.
 const PLACE_BYTES: usize = 8 << 10;
 
 #[derive(Clone, Default)]
 pub(crate) struct SharedAnswers(Arc<Mutex<HashMap<Question, Arc<OnceCell<Answer>>>>>);
 
-/// All that an answer depends on.
+/// All that a response depends on.
 #[derive(PartialEq, Eq, Hash)]
 struct Question {
     tenant: Tenant,
@@ -155,7 +158,7 @@ mod tests {
         };
         let router = Router::new().route("/api/v1/query", get(handler));
         let router = router.layer(from_fn_with_state(SharedAnswers::default(), share));
-        // The number of the computation, and the length of the answer.
+        // The number of the computation, and the length of the response.
         let ask = async |tenant: &str, query: &str, max_age: u32| {
             let request = Request::get(format!("/api/v1/query?{query}"))
                 .header(header::CACHE_CONTROL, format!("max-age={max_age}"))

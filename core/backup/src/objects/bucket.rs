@@ -36,12 +36,12 @@ pub struct Bucket {
     usage: Arc<Usage>,
 }
 
-/// The object that says whose backup a bucket holds.
+/// The object that identifies the cluster whose backup a bucket holds.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Marker {
     format: u32,
     pub(crate) cluster: String,
-    /// It is random, so the cores notice if the bucket was emptied.
+    /// A random id, by which the cores notice if the bucket was emptied.
     pub(crate) id: u64,
     key_fingerprint: String,
 }

@@ -13,7 +13,7 @@ const LEAST_CHARACTERS: usize = 32;
 #[derive(Clone)]
 pub struct EncryptionKey {
     key: LessSafeKey,
-    /// It tells keys apart, and does not reveal them.
+    /// A fingerprint that distinguishes encryption keys without revealing them.
     pub(crate) fingerprint: String,
 }
 

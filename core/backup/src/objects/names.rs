@@ -30,7 +30,8 @@ pub(crate) struct LogName {
 pub(crate) struct ManifestName {
     pub(crate) shard: ShardId,
     pub(crate) timeline: Timeline,
-    /// It orders the manifests of one timeline, whatever the clocks did.
+    /// The number of log entries that the tables contain. It orders the manifests of one timeline
+    /// independently of clocks.
     pub(crate) entries: u64,
     /// All entries in the tables were committed at this time.
     pub(crate) time_ms: i64,

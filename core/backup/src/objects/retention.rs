@@ -1,4 +1,4 @@
-//! Which objects have expired, and which times can be restored. No IO.
+//! Decides which objects have expired and which times can be restored, without IO.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

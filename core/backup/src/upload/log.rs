@@ -1,7 +1,8 @@
 //! Uploads the committed entries of the shards that this core leads, as one object in each round.
 //!
-//! A follower steps in if a shard's backup stands still. The leader may lack the entries, because it has just copied the shard, or
-//! may not reach the bucket. If no replica has the entries, the shard is **stranded**, and its leader uploads new tables.
+//! A follower uploads the log if a shard's backup stalls. The leader may lack the entries, because
+//! it has just copied the shard, or may not reach the bucket. If no replica has the entries, the
+//! shard is **stranded**, and its leader uploads new tables.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +19,8 @@ use crate::objects::names::LogName;
 /// The size of the entries in one object, in bytes. Each shard gets an equal share, and at least one entry.
 const OBJECT_BYTES: usize = 16 << 20;
 
-/// The number of rounds for which a shard's backup has to stand still before a follower uploads, and before the shard is stranded.
+/// The number of rounds for which a shard's backup has to stall before a follower uploads, and
+/// before the shard is stranded.
 const ROUNDS_BEFORE_HELP: u32 = 2;
 const ROUNDS_BEFORE_STRANDED: u32 = 4;
 
@@ -39,7 +41,7 @@ struct Backlog {
 }
 
 impl LogUploads {
-    /// Returns the pause before the next round.
+    /// Runs one round of uploads, and returns the delay until the next one.
     pub(crate) async fn round(&mut self, uploader: &Uploader) -> Result<Duration> {
         let id = match self.id.take() {
             Some(id) => id,

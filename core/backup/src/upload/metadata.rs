@@ -27,7 +27,7 @@ pub(crate) struct MetadataUploads {
 }
 
 impl MetadataUploads {
-    /// Returns the pause before the next round.
+    /// Runs one round of uploads, and returns the delay until the next one.
     pub(crate) async fn round(&mut self, uploader: &Uploader) -> Result<Duration> {
         if uploader.cluster.leads_metadata() {
             self.upload_metadata(uploader).await?;

@@ -25,13 +25,14 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The number of files that are uploaded at the same time. Each is in memory meanwhile.
 const UPLOADS: usize = 4;
 
-/// What the bucket had of a shard before an upload.
+/// The objects that the bucket had for a shard before an upload.
 struct Stored {
     manifests: Vec<(ManifestName, ObjectMeta)>,
     tables: BTreeMap<TableName, ObjectMeta>,
 }
 
-/// Uploads the tables of all shards that are due on this core. Returns the pause before the next round.
+/// Uploads the tables of all shards that are due on this core. Returns the delay until the next
+/// round.
 pub(crate) async fn round(uploader: &Uploader) -> Result<Duration> {
     let mut outcome = Ok(LOOK_EVERY);
     for shard in uploader.shards().filter(|shard| due(uploader, *shard).is_some()) {

@@ -1,4 +1,4 @@
-//! What the uploading tasks of a core share.
+//! The state that the upload tasks of a core share.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -78,7 +78,7 @@ impl Uploader {
         Ok(Box::pin(self.cluster.change(MetadataCommand::ChangeBackup { id, change })).await?)
     }
 
-    /// Returns `None` unless most cores answer. So one clock that is ahead lets no backup expire.
+    /// Returns `None` unless most cores respond. So one clock that is ahead lets no backup expire.
     pub(crate) fn retention(&self) -> Option<Retention> {
         Some(Retention::new(&self.options, self.cluster.agreed_now_ms()?))
     }

@@ -32,7 +32,7 @@ pub(crate) struct Upkeep {
 }
 
 impl Upkeep {
-    /// Returns the pause before the next round.
+    /// Runs one round of upkeep, and returns the delay until the next one.
     pub(crate) async fn round(&mut self, uploader: &Uploader) -> Result<Duration> {
         let (cluster, now_ms) = (&uploader.cluster, uploader.cluster.now_ms());
         let state = cluster.metadata();

@@ -1,4 +1,4 @@
-//! What a core knows of the edges of its cluster, including those that are unreachable.
+//! The registry of a cluster's edges, including the unreachable ones.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -42,7 +42,7 @@ pub(crate) struct Evaluation {
     steps: Steps,
     lookback: i64,
     selectors: Vec<Selector>,
-    /// What the source returned for each selector.
+    /// The data that the source returned for each selector.
     data: Vec<Selected>,
     root: RootState,
     meter: Meter,
@@ -55,7 +55,7 @@ enum RootState {
     Text(String),
 }
 
-/// What a source returned for a selector.
+/// The data that a source returned for a selector.
 pub(crate) enum Selected {
     /// The samples, to which the selector's function and its aggregation must be applied.
     Samples(Arc<[Samples]>),

@@ -5,7 +5,7 @@ use super::operator::{Operand, Operator};
 use crate::annotations::Annotations;
 use crate::error::Error;
 
-/// What is computed, with a number for each evaluation time where the function takes one.
+/// The function to compute, with a number for each evaluation time where the function takes one.
 pub(crate) enum Mapping {
     Value(fn(f64) -> f64),
     WithScalar(fn(f64, f64) -> f64, Vec<f64>),

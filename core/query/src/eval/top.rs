@@ -62,7 +62,7 @@ impl Operator for Top {
         self.present.extend(present);
         let kept = self.counts[step];
         if kept < self.present.len() {
-            // Of equal values, the first labels are kept.
+            // Among equal values, the series whose labels sort first are kept.
             let order = |a: &(f64, usize, usize), b: &(f64, usize, usize)| {
                 order(self.kept_first, a.0, b.0).then(a.1.cmp(&b.1))
             };

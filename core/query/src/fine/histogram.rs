@@ -13,7 +13,7 @@ pub struct FineHistogram<'a> {
     pub(super) units: &'a [u64],
 }
 
-/// What `histogram_quantile` or `histogram_fraction` computes.
+/// The statistic that `histogram_quantile` or `histogram_fraction` computes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Statistic {
     /// The number is from 0 to 1.

@@ -19,7 +19,7 @@ const NARROW_RANGE: u32 = 256;
 /// The size of the two states that a capture group adds.
 const GROUP_BYTES: usize = 64;
 
-/// What the regular expressions of one request have used so far.
+/// The budget that the regular expressions of one request have used so far.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RegexBudget {
     regexes: usize,
@@ -62,7 +62,7 @@ impl RegexBudget {
 #[derive(Default)]
 struct ClassCounter {
     classes: usize,
-    /// Those of `classes` whose cases are looked up if case is ignored.
+    /// The number of `classes` whose cases are looked up if case is ignored.
     foldable: usize,
     /// Whether any part of the pattern ignores case.
     ignores_case: bool,

@@ -34,7 +34,7 @@ impl TrimOperators {
     }
 }
 
-/// It recurses as deep as the parser has.
+/// This function recurses as deeply as the parser did.
 fn restore(tree: &mut Expr, is_trim: &mut impl Iterator<Item = bool>) -> Result<(), Error> {
     match tree {
         Expr::Binary(binary) => {

@@ -26,7 +26,7 @@ pub(super) struct ReadRequest {
     pub(super) reading: Reading,
 }
 
-/// What a node is asked for in an aggregation: the groups of all its shards.
+/// The request to a node in an aggregation: the groups of all its shards.
 #[derive(Clone, Debug)]
 pub(super) struct NodeRequest {
     pub(super) aggregate: AggregateRequest,

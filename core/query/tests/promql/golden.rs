@@ -1,7 +1,7 @@
-//! The golden set: range queries that the Prometheus engine has answered over the same data.
+//! The golden set: range queries that the Prometheus engine has evaluated over the same data.
 //!
-//! `PROMQL_GOLDEN_DIR` names the set's folder; by default it lies beside the project. With `--nocapture`, each query with
-//! another answer is printed.
+//! `PROMQL_GOLDEN_DIR` names the set's folder; by default it lies beside the project. With
+//! `--nocapture`, each query with another result is printed.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -15,7 +15,8 @@ use tributary_query::{Engine, Params, Steps, Value};
 
 const TOLERANCE: f64 = 1e-5;
 
-/// How many queries had the right answer when this was last changed. Fewer are a mistake.
+/// The number of queries that had the right result when this was last changed. Fewer are a
+/// regression.
 const PASSED: usize = 262;
 
 #[tokio::test]

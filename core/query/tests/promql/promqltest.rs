@@ -248,7 +248,7 @@ fn fixed(mut tree: Expr, time: i64) -> Option<String> {
             Expr::Unary(unary) => fix(&mut unary.expr, at),
             Expr::Binary(binary) => fix(&mut binary.lhs, at) && fix(&mut binary.rhs, at),
             Expr::Paren(paren) => fix(&mut paren.expr, at),
-            // What is inside is evaluated at the subquery's own times.
+            // The inner expression is evaluated at the subquery's own times.
             Expr::Subquery(subquery) => {
                 subquery.at.get_or_insert_with(|| at.clone());
                 !DEPENDENT.iter().any(|name| subquery.expr.to_string().contains(name))
@@ -270,13 +270,14 @@ fn fixed(mut tree: Expr, time: i64) -> Option<String> {
     fix(&mut tree, &at).then(|| tree.to_string())
 }
 
-/// What a block says of the result.
+/// The result that a test block expects.
 struct Expected {
     steps: Steps,
     /// Whether the result has ranges of samples, at `steps`.
     has_ranges: bool,
     series: BTreeMap<Labels, Points>,
-    /// Whether it says of histograms if they are gauges. Other reset hints are not kept, so they are not compared.
+    /// Whether the block states which histograms are gauges. Other reset hints are not kept, so
+    /// they are not compared.
     states_gauges: bool,
     text: Option<String>,
     scalar: Option<f64>,
@@ -288,7 +289,7 @@ struct Expected {
     infos: Notes,
 }
 
-/// What a block says of the warnings, or of the infos.
+/// The warnings or the infos that a test block expects.
 #[derive(Default)]
 struct Notes {
     is_any: Option<bool>,

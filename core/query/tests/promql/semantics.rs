@@ -1,4 +1,4 @@
-//! What queries mean: times, staleness, completeness, extrapolation, matching, limits.
+//! Tests of query semantics: times, staleness, completeness, extrapolation, matching and limits.
 
 use std::time::Duration;
 
@@ -124,7 +124,7 @@ async fn a_series_is_taken_as_of_its_completeness() {
     assert_eq!(value(&incomplete, query, 130).await, at_completeness);
     // An offset is taken first.
     assert_eq!(value(&incomplete, "a offset 20s", 110).await, Some(9.0));
-    // The answer's time stays the evaluation time.
+    // The result's time stays the evaluation time.
     let answer = instant(&incomplete, "a", 120).await.expect("answers");
     let Value::Vector(vector) = answer.value else { panic!("not a vector") };
     assert_eq!(vector[0].time, 120 * SECOND);
@@ -179,7 +179,8 @@ async fn counters_that_begin_anew_lose_nothing() {
 
 #[tokio::test]
 async fn a_counter_is_not_stretched_to_before_zero() {
-    // It would have been zero 5 s before its first sample, which lies 10 s into the window.
+    // The counter would have been zero 5 s before its first sample, which lies 10 s into the
+    // window.
     let source = source_of(&[("a_total", &[(10, 5.0), (20, 15.0), (30, 25.0)])]);
     assert_eq!(value(&source, "increase(a_total[30s])", 30).await, Some(25.0));
 }

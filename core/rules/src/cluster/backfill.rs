@@ -21,7 +21,7 @@ pub struct Backfill {
     pub from_ms: i64,
     pub to_ms: i64,
     pub ordered_ms: i64,
-    /// How much is done, in thousandths.
+    /// The progress, in thousandths.
     pub permille: u32,
     pub is_finished: bool,
     /// Why rules were left out.

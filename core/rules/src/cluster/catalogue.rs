@@ -29,9 +29,9 @@ pub(crate) struct CatalogueFile {
 
 #[derive(Default)]
 pub(crate) struct Catalogue {
-    /// In the order of their tenants and names.
+    /// The rule files, sorted by tenant and name.
     pub(crate) files: Vec<Arc<CatalogueFile>>,
-    /// In the order of the files.
+    /// The rule groups, in the order of their files.
     pub(crate) groups: Vec<Arc<ScheduledGroup>>,
     by_key: BTreeMap<Key, usize>,
 }

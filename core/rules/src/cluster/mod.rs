@@ -1,4 +1,5 @@
-//! The rules of a cluster as any of its cores knows and changes them. Raft replicates all of it to every core, so all cores answer alike.
+//! The rules of a cluster as any of its cores knows and changes them. Raft replicates all of it to
+//! every core, so all cores respond alike.
 
 pub(crate) mod alertmanager_target;
 pub(crate) mod backfill;
@@ -114,7 +115,7 @@ pub struct Rules {
     catalogue: Mutex<(CatalogueInputs, Arc<Catalogue>)>,
 }
 
-/// What the catalogue is made of.
+/// The inputs from which the catalogue is built.
 #[derive(Default, PartialEq, Eq)]
 struct CatalogueInputs {
     files: Arc<Documents>,

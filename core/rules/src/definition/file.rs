@@ -76,7 +76,7 @@ impl Checker {
         for (number, fields) in (1..).zip(fields.rules.into_iter().flatten()) {
             self.place = format!("{place}, rule {number}");
             let mut rule = self.rule(fields, labels.clone());
-            // Rules with the same name and labels are told apart by their order.
+            // Rules with the same name and labels are distinguished by their order.
             while !ids.insert(rule.id) {
                 rule.id = rule.id.wrapping_add(1);
             }

@@ -35,7 +35,7 @@ pub struct Rule {
     /// The name of the recorded metric, or of the alert.
     pub name: String,
     pub query: String,
-    /// With those of the rule group. An empty value removes a label.
+    /// The rule's labels, merged with those of its rule group. An empty value removes a label.
     pub labels: BTreeMap<String, String>,
     /// `None` for a recording rule.
     pub alerting: Option<Alerting>,

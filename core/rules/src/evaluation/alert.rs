@@ -1,4 +1,4 @@
-//! The life of an alert.
+//! The lifecycle of an alert.
 //!
 //! ```text
 //!         found           found for `for`           not found for `keep_firing_for`            15 minutes
@@ -27,7 +27,7 @@ pub struct Alert {
     pub phase: AlertPhase,
     /// When the alert became pending.
     pub active_ms: i64,
-    /// Since when it fires only because of `keep_firing_for`.
+    /// The time since which the alert fires only because of `keep_firing_for`.
     pub keep_firing_since_ms: Option<i64>,
     /// When this evaluator sent the alert last. `None` if it has changed since.
     pub(crate) sent_ms: Option<i64>,
@@ -72,7 +72,7 @@ impl Alert {
         }
     }
 
-    /// Its samples of `ALERTS` and `ALERTS_FOR_STATE`.
+    /// Returns the alert's samples of `ALERTS` and `ALERTS_FOR_STATE`.
     pub(super) fn samples(&self) -> Vec<(Labels, f64)> {
         let Some(state) = self.state() else { return Vec::new() };
         let (mut alerts, mut for_state) = (self.labels.clone(), self.labels.clone());

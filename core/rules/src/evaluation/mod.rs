@@ -1,4 +1,4 @@
-//! What one timestamp does to a rule group: its samples, and the changes of its alerts.
+//! Evaluates a rule group at one timestamp, which yields its samples and the changes of its alerts.
 
 mod alert;
 mod error;
@@ -40,7 +40,8 @@ pub(crate) struct Inputs<'a> {
     pub(crate) time_ms: i64,
     pub(crate) querier: &'a Querier,
     pub(crate) external: &'a External,
-    /// What each rule lacks, by its index. Rules that are not listed have all their data.
+    /// The data that each rule lacks, by the rule's index. Rules that are not listed have all their
+    /// data.
     pub(crate) missing: &'a BTreeMap<usize, MissingData>,
 }
 

@@ -65,7 +65,7 @@ pub(crate) struct Querier {
     pub(crate) recent: Vec<Arc<Results>>,
     pub(crate) permits: Arc<Permits>,
     pub(crate) wrap: WrapQuery,
-    /// Until when a query is repeated that fails because a shard cannot be read.
+    /// The deadline for retrying a query that fails because a shard cannot be read.
     pub(crate) retry_until: Instant,
 }
 

@@ -1,4 +1,4 @@
-//! What the cluster keeps of a rule group between two timestamps.
+//! The state of a rule group that the cluster keeps between two evaluations.
 
 use std::collections::BTreeMap;
 
@@ -12,11 +12,11 @@ const MAX_GAPS: usize = 16;
 pub struct GroupState {
     /// The last timestamp that was evaluated.
     pub evaluated_ms: Option<i64>,
-    /// How long that took.
+    /// The duration of the last evaluation.
     pub seconds: f32,
     pub gaps: Vec<Gap>,
     pub(crate) rules: BTreeMap<u64, RuleState>,
-    /// Since when some shards could not be read.
+    /// The time since which some shards could not be read.
     pub(crate) lacks_shards_since_ms: Option<i64>,
 }
 
@@ -34,7 +34,7 @@ pub struct RuleState {
 pub struct Gap {
     pub from_ms: i64,
     pub to_ms: i64,
-    /// It continues the sentence "… because".
+    /// The reason for the gap. It continues the sentence "… because".
     pub reason: String,
 }
 

@@ -1,7 +1,8 @@
 //! Carries out backfills: one rule after the other, each in chunks of many timestamps, which one range query computes.
 //!
-//! A chunk is compared with what is stored. Only series with other values are deleted in its range, and only missing samples are written.
-//! So a chunk can be repeated, and a new evaluator goes on with the one that was saved last.
+//! A chunk is compared with what is stored. Only series with other values are deleted in its range,
+//! and only missing samples are written. So a chunk can be repeated, and a new evaluator continues
+//! with the one that was saved last.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

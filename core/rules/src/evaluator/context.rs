@@ -1,4 +1,4 @@
-//! What the tasks of one evaluator share.
+//! The state that the tasks of one evaluator share.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ const RUNNING_QUERIES: usize = 4;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the queries of one timestamp are repeated while a shard cannot be read. An election takes less.
 const RETRY_TIME: Duration = Duration::from_secs(20);
-/// How often a task looks whether its data has arrived.
+/// The interval at which a task checks whether its data has arrived.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) struct Context {
@@ -42,11 +42,11 @@ pub(super) struct Context {
     freshness: Mutex<Option<(Instant, Arc<Freshness>)>>,
 }
 
-/// How far a rule group is.
+/// The progress of a rule group.
 pub(super) struct Position {
     /// Up to which time it has stored all its results.
     pub(super) until_ms: i64,
-    /// What it lacked at its last timestamp.
+    /// The data that the rule group lacked at its last timestamp.
     pub(super) absent: Absent,
     /// False while it catches up.
     pub(super) is_current: bool,

@@ -1,7 +1,8 @@
 //! Evaluates one rule group, timestamp after timestamp.
 //!
-//! It works in **runs**. A run evaluates all timestamps that are ready, mostly one. Then it stores their samples, saves the state, and
-//! notifies. So after a pause only the state at the end is notified.
+//! The task works in **runs**. A run evaluates all timestamps that are ready, mostly one. Then it
+//! stores their samples, saves the state, and notifies. So after an outage only the state at the
+//! end is notified.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,7 +36,8 @@ const CATCH_UP_MS: i64 = 3_600_000;
 const SLOW_EVALUATIONS: u32 = 3;
 /// The size of a rule group's state after compression, in bytes.
 const MAX_STATE_BYTES: usize = 2 << 20;
-/// For how long stored results are still read from memory. After it, a replica has them, or knows that it lags and answers no queries.
+/// The time for which stored results are still read from memory. After it, a replica either has
+/// them, or knows that it lags and serves no queries.
 const REPLICATION_TIME: Duration = Duration::from_secs(6);
 /// The longest sleep. After it the clock is read again, which may have been set.
 const MAX_SLEEP: Duration = Duration::from_secs(10);
@@ -46,7 +48,7 @@ pub(super) struct GroupTask {
     evaluation: GroupEvaluation,
     /// The samples of this run.
     results: Results,
-    /// Those of the runs before, with the time at which they were stored.
+    /// The samples of earlier runs, with the time at which they were stored.
     recent: Vec<(Instant, Arc<Results>)>,
     absent: Absent,
     slow_evaluations: u32,
@@ -288,7 +290,7 @@ impl GroupTask {
             .collect()
     }
 
-    /// Stores the samples of a run. If the shards do not take them, alerts go on all the same.
+    /// Stores the samples of a run. If the shards do not accept them, alerting continues anyway.
     async fn store(&mut self, first_ms: i64, last_ms: i64) -> Result<(), Deposed> {
         let ScheduledGroup { tenant, file, group, .. } = &*self.scheduled.clone();
         if let Err(error) =
@@ -407,7 +409,7 @@ impl GroupTask {
         lock(&self.context.metrics.groups).remove(&key);
         self.context.positions.send_modify(|positions| drop(positions.remove(&key)));
         self.evaluation.remove_rules(|_| true, time_ms, &mut self.results);
-        // A rule group that was renamed or moved goes on with the same series.
+        // A rule group that was renamed or moved continues with the same series.
         let catalogue = self.context.rules.catalogue();
         let groups = catalogue.groups.iter().filter(|other| other.tenant == self.scheduled.tenant);
         let rules = Vec::from_iter(groups.flat_map(|other| &other.group.rules));

@@ -31,7 +31,7 @@ use self::role::{Deposed, Role, RoleCheck, lock};
 use crate::cluster::Rules;
 use crate::cluster::document::{Key, Kind};
 
-/// How often a core looks whether it leads, and whether the rules have changed.
+/// The interval at which a core checks whether it leads, and whether the rules have changed.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 pub struct EvaluatorService {

@@ -1,4 +1,4 @@
-//! What Alertmanagers are told, and when.
+//! Notifications to Alertmanagers, and when they are sent.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use tributary_model::{Labels, Tenant};
 use crate::cluster::catalogue::ScheduledGroup;
 use crate::evaluation::{AlertPhase, GroupState};
 
-/// How often an alert is sent that has not changed.
+/// The interval at which an unchanged alert is resent.
 const RESEND_MS: i64 = 60_000;
 /// An Alertmanager resolves a firing alert by itself after it has missed so many repetitions.
 const VALID_REPETITIONS: i64 = 4;

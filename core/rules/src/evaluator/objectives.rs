@@ -1,4 +1,5 @@
-//! What the evaluator does for SLOs beside their rules: it derives their default thresholds, and names incidents in their notifications.
+//! The evaluator's work for SLOs besides their rules: it derives their default thresholds, and
+//! names incidents in their notifications.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -63,7 +64,8 @@ async fn update_thresholds(context: &Context, tenant: &Tenant) -> Result<(), Thr
     Ok(())
 }
 
-/// Gives each firing alert the annotation `incident`, if its service is part of one that goes on. `time_ms` is that of the evaluation.
+/// Gives each firing alert the annotation `incident`, if its service is part of an ongoing one.
+/// `time_ms` is that of the evaluation.
 pub(super) async fn name_incidents(
     context: &Context,
     notifications: &mut [Notification],
@@ -81,7 +83,7 @@ pub(super) async fn name_incidents(
     let reader =
         Reader { source, tenant: &tenant, naming, matchers, complete_to_ms: time_ms, warnings };
     let period = Period { start_ms: time_ms - INCIDENT_RANGE_MS, end_ms: time_ms };
-    // Whatever goes wrong here, the notifications have to be sent.
+    // The notifications must be sent even if the search fails or panics.
     let search = AssertUnwindSafe(Box::pin(explain(&reader, None, period, None))).catch_unwind();
     let Ok(Ok(Ok(found))) = timeout(INCIDENT_TIMEOUT, search).await else {
         return;

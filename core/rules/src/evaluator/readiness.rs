@@ -16,7 +16,7 @@ const PATIENCE_WITH_CORES_MS: i64 = 20_000;
 /// How long missing data keeps alerts from being resolved.
 const HOLD_MS: i64 = 15 * 60_000;
 
-/// What an evaluation has to do without.
+/// The data that is missing from an evaluation.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Absent {
     pub(super) edges: BTreeMap<EdgeId, EdgeWatermark>,
@@ -66,7 +66,7 @@ impl Absent {
         }
     }
 
-    /// What each rule of a rule group lacks, by its index.
+    /// Returns the data that each rule of a rule group lacks, by the rule's index.
     pub(super) fn by_rule(
         &self,
         group: &ScheduledGroup,

@@ -1,4 +1,5 @@
-//! The role of the evaluator. Everything that it changes carries its epoch, and is refused once another core has a higher one.
+//! The role of the evaluator. Everything that it changes carries its epoch, and is rejected once
+//! another core has a higher one.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -104,7 +105,8 @@ impl Role {
         if self.has_ended() { Err(Deposed) } else { Ok(()) }
     }
 
-    /// Makes the shards refuse the writes of earlier evaluators. A shard that misses this does so from this one's first write on.
+    /// Makes the shards reject the writes of earlier evaluators. A shard that misses this does so
+    /// from this one's first write on.
     pub(super) async fn fence_shards(&self) {
         let nothing = RuleWrite::Samples(tributary_model::DeltaSet::default().encode().into());
         let _ = self

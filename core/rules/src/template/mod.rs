@@ -1,7 +1,8 @@
 //! Go templates with the data and the functions that Prometheus gives them.
 //!
-//! The crate `gotmpl` calls functions synchronously, but `query` has to wait for the engine. So an expansion ends at the first query
-//! whose answer it lacks, and the caller repeats it with that answer.
+//! The crate `gotmpl` calls functions synchronously, but `query` has to wait for the engine. So an
+//! expansion ends at the first query whose result it lacks, and the caller repeats it with that
+//! result.
 
 mod error;
 mod fields;
@@ -42,7 +43,7 @@ pub struct Template {
     parsed: Option<gotmpl::Template>,
 }
 
-/// How others know the cluster.
+/// The cluster's external URL and external labels.
 #[derive(Clone, Debug, Default)]
 pub struct External {
     /// The address of the web UI, without a slash at its end.
@@ -50,14 +51,15 @@ pub struct External {
     pub labels: Labels,
 }
 
-/// What the templates of one alert see.
+/// The data that the templates of one alert can read.
 pub(crate) struct Scope<'a> {
     pub(crate) sample: &'a Sample,
     pub(crate) external: &'a External,
     pub(crate) now_ms: i64,
 }
 
-/// What the templates of all alerts of a rule share at one timestamp.
+/// The query results and the work counter that the templates of all alerts of a rule share at one
+/// timestamp.
 #[derive(Clone, Default)]
 pub(crate) struct Answers {
     /// The answers to their queries, by the text.
@@ -163,7 +165,8 @@ pub(crate) fn query_link(query: &str, is_table: bool) -> String {
     format!("/graph?g0.expr={}&g0.tab={}", gotmpl::url_encode(query), u8::from(is_table))
 }
 
-/// Adds the functions that depend on the alert. `needed` receives the query whose answer is missing.
+/// Adds the functions that depend on the alert. `needed` receives the query whose result is
+/// missing.
 fn bind(
     template: gotmpl::Template,
     scope: &Scope<'_>,

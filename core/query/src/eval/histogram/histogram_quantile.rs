@@ -30,7 +30,7 @@ pub(crate) struct HistogramQuantile {
 /// The function to compute, with its parameters at each evaluation time.
 pub(crate) enum HistogramFunction {
     Quantile(Vec<f64>),
-    /// Of the observations between two values.
+    /// The fraction of the observations that lie between two values.
     Fraction(Vec<f64>, Vec<f64>),
 }
 

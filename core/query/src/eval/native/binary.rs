@@ -11,7 +11,7 @@ use crate::eval::meter::Meter;
 use crate::plan::{Arithmetic, BinaryOp, Comparison};
 
 pub(crate) struct CellOperation {
-    /// What it does with two floats.
+    /// The operation on two floats.
     pub(crate) of_floats: Elementwise,
     op: BinaryOp,
     meter: Meter,

@@ -1,4 +1,4 @@
-//! What the operators and functions do with native histograms. Vectors that have only floats do not get here.
+//! The operators and functions on native histograms. Vectors that have only floats do not get here.
 
 pub(super) mod binary;
 pub(super) mod estimates;

@@ -73,7 +73,8 @@ fn histories() -> impl Strategy<Value = History> {
         |(first, spans)| {
             let mut window = first;
             let next = |(pause, ms): (i64, u64)| {
-                // Mostly the same window or the next one, and now and then a pause near the idle time.
+                // Mostly the same window or the next one, and now and then a gap near the idle
+                // time.
                 window += if pause < 8 { pause / 4 } else { pause - 4 };
                 (window, ms * ms * ms)
             };

@@ -30,7 +30,7 @@ pub(super) struct DeltaAdder {
     pub(super) scratch: Scratch,
 }
 
-/// What a group has in the time range of a request.
+/// The kind of data that a group has in the time range of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Found {
     NoSample,

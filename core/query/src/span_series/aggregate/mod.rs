@@ -68,7 +68,7 @@ impl SpanSeries {
         }
     }
 
-    /// Of a native histogram, this reads the count.
+    /// Reads an aggregate as floats. For a native histogram, this is its count.
     async fn read_floats(
         &self,
         request: &AggregateRequest,

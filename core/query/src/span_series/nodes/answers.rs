@@ -24,7 +24,7 @@ type Result<T> = std::result::Result<T, DecodeError>;
 
 const WRONG_KIND: DecodeError = Bad("kind of answer for this request");
 
-/// What a query has to know of a shard before it reads any.
+/// The state of a shard that a query needs before it reads any data.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct ShardState {
     pub(super) completeness: Completeness,

@@ -6,7 +6,7 @@
 //! wait until the data is complete ─▶ read a chunk of time ─▶ for each round of requests: send ─▶ save the position
 //! ```
 //!
-//! The next evaluator goes on from the saved position, so it repeats at most one round.
+//! The next evaluator continues from the saved position, so it repeats at most one round.
 
 pub(crate) mod metrics;
 mod sender;
