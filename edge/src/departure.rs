@@ -1,4 +1,4 @@
-//! How an edge leaves its cluster, after it has stopped accepting requests.
+//! The departure of an edge from its cluster, after it has stopped accepting requests.
 //!
 //! ```text
 //! flush all windows ─▶ send the outbox ─▶ close the producers ─▶ wait for the backup ─▶ finish forwarding ─▶ sign off

@@ -54,7 +54,7 @@ pub struct Edge {
     senders: Senders,
 }
 
-/// What the shard senders need, which start once the number of shards is known.
+/// The inputs of the shard senders, which start once the number of shards is known.
 struct Senders {
     shards: Arc<dyn Shards>,
     outbox: Outbox,
@@ -63,7 +63,8 @@ struct Senders {
     current: Option<ProducerId>,
     damaged: Arc<BTreeSet<ProducerId>>,
     closed: Arc<Notify>,
-    /// If the edge leaves, this is told when the shards have all messages. The senders then wait for the backup.
+    /// If the edge leaves, this channel signals that the shards have all messages. The senders then
+    /// wait for the backup.
     all_sent: Option<oneshot::Sender<()>>,
 }
 

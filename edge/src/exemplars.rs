@@ -19,7 +19,7 @@ pub(crate) type KeepTraces = Box<dyn Fn(ExemplarTraces) -> BoxFuture<'static, ()
 
 #[derive(Debug, Default)]
 pub(crate) struct OpenExemplars {
-    /// By the end of the minute, in milliseconds.
+    /// The exemplars of each minute, by the minute's end in milliseconds.
     by_minute: BTreeMap<i64, HashMap<GroupId, OpenExemplar>>,
     /// Number of exemplars in `by_minute`.
     held: usize,
@@ -31,7 +31,8 @@ struct OpenExemplar {
     /// Index of the group's tenant in the group table.
     tenant_at: u32,
     is_proposed: bool,
-    /// Whether users get to see it. The exemplars of calls only tell which service has an address.
+    /// Whether users see the exemplar. The exemplars of calls only tell which service has an
+    /// address.
     is_shown: bool,
 }
 

@@ -109,7 +109,7 @@ impl TotalsHandle {
 }
 
 impl TotalsRequest {
-    /// Answers the request from the current state.
+    /// Responds to the request from the current state.
     pub(crate) fn answer(
         self,
         state: &JournalState,

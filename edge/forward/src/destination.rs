@@ -66,10 +66,10 @@ pub enum Outcome {
     Unavailable { cause: Cause, reason: String, detail: String, retry_after: Option<Duration> },
 }
 
-/// What keeps a destination from taking a request.
+/// The reason why a destination does not accept a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// It cannot be reached, or does not answer.
+    /// The destination is unreachable, or does not respond.
     Connection,
     Busy,
     Credential,

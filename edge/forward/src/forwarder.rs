@@ -36,7 +36,8 @@ metric_specs! {
 const STORE_EVERY: Duration = Duration::from_millis(500);
 /// How long the backlog of a removed destination is kept, in case that was a mistake.
 const KEEP_REMOVED: Duration = Duration::from_secs(600);
-/// How long a forwarder that stops waits for destinations that fail. A single refusal must not leave data behind.
+/// How long a forwarder that stops waits for destinations that fail. A single rejection must not
+/// leave data behind.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
 /// How many large bodies are counted or sampled at once after their sync. The receivers have given up their own permit by then.
 const LARGE_BODIES: usize = 2;
@@ -49,7 +50,7 @@ pub struct Options {
     pub dir: String,
     /// The size of the queue on disk. Beyond it the oldest requests are dropped, unless `clients_wait` is set.
     pub limit_bytes: u64,
-    /// Whether a full queue refuses new requests with a retryable error.
+    /// Whether a full queue rejects new requests with a retryable error.
     pub clients_wait: bool,
     /// How long the senders may go on after a shutdown was requested.
     pub shutdown_timeout: Duration,
@@ -421,7 +422,7 @@ impl ForwarderHandle {
         self.senders.borrow().iter().filter_map(problem).collect()
     }
 
-    /// It is empty without destinations.
+    /// Returns the forwarder's metrics. There are none without destinations.
     pub fn collect(&self, now_ms: i64) -> Vec<Metric> {
         let mut metrics = Vec::from_iter(
             self.senders.borrow().iter().flat_map(|sender| sender.progress.collect(now_ms)),

@@ -10,7 +10,7 @@ use super::*;
 use crate::message::count_items;
 use crate::{Cause, Export, Exporter, Outcome};
 
-/// It rejects requests that contain the word "poison".
+/// A test server, which rejects requests that contain the word "poison".
 #[derive(Default)]
 struct Server {
     is_down: Mutex<bool>,

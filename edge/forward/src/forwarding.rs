@@ -20,7 +20,8 @@ use crate::sampling::SamplerHandle;
 pub struct Forwarding {
     pub forwarder: ForwarderHandle,
     pub sampler: SamplerHandle,
-    /// It gets all traces and metrics, and the other requests if no destination takes them.
+    /// The next consumer, which gets all traces and metrics, and the other requests if no
+    /// destination takes them.
     pub next: Arc<dyn Consumer>,
     pub context: Context,
 }
@@ -86,7 +87,8 @@ impl Forwarding {
         }
         if self.forwarder.takes(*signal, tenant, entry.audience) {
             let is_shared = self.context.access.is_shared(tenant);
-            // A full queue may refuse a request many times, and the sampler must not get each of them.
+            // A full queue may reject a request many times, and the sampler must not get each of
+            // them.
             writes.insert(0, self.forwarder.append(entry, body.clone(), is_shared).boxed());
         }
         Ok(writes)

@@ -76,7 +76,7 @@ struct State {
 pub(crate) struct InFlight {
     pub(crate) end: Index,
     pub(crate) items: u64,
-    /// That of its first entry, if it has one.
+    /// The arrival time of the request's first entry, if it has one.
     pub(crate) arrival_ms: Option<i64>,
 }
 

@@ -14,7 +14,7 @@ use crate::entry::Entry;
 
 /// Waiting requests share one sync up to this size.
 pub(crate) const APPEND_BYTES: usize = 4 << 20;
-/// What a record in memory takes besides its bytes.
+/// The memory overhead of a record, in bytes.
 const RECORD_OVERHEAD_BYTES: usize = 64;
 
 pub(crate) struct Queue {

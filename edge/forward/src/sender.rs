@@ -20,7 +20,7 @@ use crate::queue::{Queue, QueueReader};
 
 /// How long a sender that has caught up waits for more entries to join.
 const LINGER: Duration = Duration::from_millis(100);
-/// Entries are joined up to this size. Proxies often refuse more than 1 MiB.
+/// Entries are joined up to this size. Proxies often reject more than 1 MiB.
 const JOINED_BYTES: usize = 1000 << 10;
 /// A batch ends after this many entries, including those for other destinations.
 const BATCH_ENTRIES: usize = 4096;
@@ -28,7 +28,7 @@ const BATCH_ENTRIES: usize = 4096;
 const IN_FLIGHT_BYTES: u32 = 16 << 20;
 const FIRST_RETRY: Duration = Duration::from_millis(500);
 const LAST_RETRY: Duration = Duration::from_secs(10);
-/// The longest pause that a destination can ask for.
+/// The longest backoff that a destination can ask for.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(300);
 
 /// A destination with its progress.

@@ -80,7 +80,7 @@ const USUAL_GROUP_BYTES: usize = 512;
 /// Each volatile family gets at most this fraction of the table. A tenant may have the same fraction of its limit in addition to it.
 const VOLATILE_FRACTION: usize = 4;
 
-/// How many groups single tenants may have in the table.
+/// The maximum number of groups that each tenant may have in the table.
 #[derive(Clone, Debug, Default)]
 pub struct TenantLimits {
     pub by_tenant: BTreeMap<Tenant, usize>,
@@ -105,7 +105,7 @@ struct Table {
     by_id: HashTable<u32>,
     entries: Vec<GroupEntry>,
     tenants: Vec<Tenant>,
-    /// What each of `tenants` has of the table.
+    /// The share of the table that each of `tenants` uses.
     usage: Vec<TenantUsage>,
     tenant_limits: TenantLimits,
     free: Vec<u32>,
@@ -119,7 +119,7 @@ struct Table {
 struct TenantUsage {
     groups: usize,
     overflow_groups: usize,
-    /// Those of `groups` that belong to each volatile family.
+    /// The number of the tenant's groups in each volatile family.
     volatile_groups: [usize; Family::VOLATILE.len()],
     /// The part of `encoded_bytes` that each of these families has.
     volatile_bytes: [usize; Family::VOLATILE.len()],

@@ -17,7 +17,7 @@ pub struct Pod {
     pub attributes: Vec<(&'static str, String)>,
 }
 
-/// What a pod is looked up by.
+/// The key by which a pod is looked up.
 #[derive(Clone, Copy, Debug)]
 pub enum PodKey<'a> {
     Uid(&'a str),

@@ -27,7 +27,7 @@ pub struct RequestDeltas {
     pub generation: Option<Generation>,
 }
 
-/// What one group got in one window.
+/// The counts of one group in one window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cell {
     pub slot: GroupIndex,
@@ -43,13 +43,13 @@ pub struct Cell {
     pub sum: u64,
 }
 
-/// What one span adds to a cell.
+/// The contribution of one span to a cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Observation {
     pub weight: Weight,
     /// `None` if the group has no histogram.
     pub bucket: Option<u16>,
-    /// In millionths: for a duration, microseconds.
+    /// The observed value, in millionths. For a duration, these are microseconds.
     pub value: u64,
 }
 

@@ -31,7 +31,7 @@ pub trait Consumer: Send + Sync + 'static {
         false
     }
 
-    /// Whether the consumer has accepted this request before, and would now answer it as a retry.
+    /// Whether the consumer has accepted this request before, and would now treat it as a retry.
     fn has_accepted(&self, _request: &ExportRequest) -> bool {
         false
     }
@@ -42,7 +42,7 @@ pub trait Consumer: Send + Sync + 'static {
     fn consume(&self, request: ExportRequest) -> Consumed<'_>;
 }
 
-/// The answer of a consumer. It has no partial success if all items of the request were accepted.
+/// The response of a consumer. It has no partial success if all items of the request were accepted.
 pub type Consumed<'a> = BoxFuture<'a, Result<Option<PartialSuccess>, IngestError>>;
 
 /// An OTLP export request.
@@ -74,7 +74,7 @@ pub struct PartialSuccess {
     pub message: String,
 }
 
-/// What the receivers share with their consumer.
+/// The state that the receivers share with their consumer.
 #[derive(Clone)]
 pub struct Context {
     pub access: Arc<Access>,

@@ -25,7 +25,7 @@ pub enum IngestError {
     Unfinished,
     #[error("the edge is stopping; try again")]
     Stopping,
-    /// Only a source gets it, since receivers check the tenant themselves.
+    /// Only a source gets this error, since receivers check the tenant themselves.
     #[error(
         "the node does not know the source's tenant: create it, or wait until the node reaches a core"
     )]

@@ -1,4 +1,4 @@
-//! How far an edge has counted the partitions of Kafka (decision 0062).
+//! The offsets up to which an edge has counted the partitions of Kafka (decision 0062).
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub struct SourceOffset {
 pub struct SourceOffsets(BTreeMap<u64, SourceOffset>);
 
 impl SourceOffset {
-    /// The end of a run that goes on to `next`.
+    /// The end of a run that continues to `next`.
     #[must_use]
     pub fn followed_by(self, next: SourceOffset) -> Self {
         SourceOffset { time_ms: self.time_ms.max(next.time_ms), ..next }

@@ -1,4 +1,4 @@
-//! The fingerprint of a request, and what is kept of an answered one.
+//! The fingerprint of a request, and what is kept of a completed one.
 
 use super::Uptime;
 use crate::input::answer::TraceAnswer;
@@ -7,7 +7,7 @@ use crate::input::answer::TraceAnswer;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Fingerprint(pub(crate) u128);
 
-/// A request that was counted, and its answer.
+/// A request that was counted, and its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AnsweredRequest {
     pub(crate) fingerprint: Fingerprint,

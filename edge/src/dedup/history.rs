@@ -1,4 +1,4 @@
-//! The answers of earlier requests, oldest first, with a hash index.
+//! The responses of earlier requests, oldest first, with a hash index.
 //!
 //! The index is a hash table with chaining: each bucket has a link to its newest entry, and each entry has a link to
 //! the next older one in its bucket. So the oldest entry is always the last one of its chain, and can be removed
@@ -6,7 +6,8 @@
 //! chain for each ("Linear Hashing", Litwin, 1980). So no insertion waits until a whole table is rebuilt, and memory
 //! grows page by page.
 //!
-//! An entry takes 36 bytes and its bucket 4. An answer that is too large to be packed takes another 24.
+//! An entry takes 36 bytes and its bucket 4. A response that is too large to be packed takes
+//! another 24.
 //!
 //! [`DedupTable`](super::table::DedupTable) decides when entries expire, and enforces the memory limit.
 
@@ -42,7 +43,7 @@ struct HistoryEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Link(u32);
 
-/// An answer: three counts of 21 bits each, or, if the highest bit is set, its number in `large`.
+/// A response: three counts of 21 bits each, or, if the highest bit is set, its number in `large`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct PackedAnswer(u64);
 
@@ -117,7 +118,7 @@ impl History {
         self.entries.bytes() + self.heads.bytes() + self.large.bytes()
     }
 
-    /// By how many bytes a `push` with this answer will grow the memory.
+    /// Returns the number of bytes that a `push` with this response will allocate.
     pub(super) fn bytes_to_push(&self, answer: TraceAnswer) -> usize {
         let large =
             if PackedAnswer::counts(answer).is_none() { self.large.bytes_to_push() } else { 0 };
@@ -129,7 +130,7 @@ impl History {
         self.heads.len()
     }
 
-    /// By how many bytes `add_bucket` will grow the memory.
+    /// Returns the number of bytes that `add_bucket` will allocate.
     pub(super) fn bytes_to_add_bucket(&self) -> usize {
         self.heads.bytes_to_push()
     }

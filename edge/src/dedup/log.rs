@@ -51,7 +51,7 @@ pub(crate) enum FingerprintLogError {
     UnknownVersion { dir: String, at: Index, found: u8 },
 }
 
-/// What was loaded at a start.
+/// A summary of the entries that were loaded at startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LoadSummary {
     pub(crate) entries: u64,

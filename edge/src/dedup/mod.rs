@@ -10,12 +10,14 @@
 //!   start: FingerprintLog, then the journal ──▶ remember      trim: FingerprintLog, then the journal
 //! ```
 //!
-//! - A fingerprint is looked up and registered in one step, so only one of several identical requests is [`New`].
-//! - An answer is kept for a window of [`Uptime`], starting at the uptime that was recorded with its request. Clock
-//!   steps and downtime of the edge have no effect.
-//! - Memory is limited in bytes. Beyond the limit the oldest answers are evicted early, and counted (invariants 5 and 9).
-//! - The journal contains the fingerprints of its requests. Before it is trimmed, they are copied to the
-//!   [`FingerprintLog`].
+//! - A fingerprint is looked up and registered in one step, so only one of several identical
+//!   requests is [`New`].
+//! - A response is kept for a window of [`Uptime`], starting at the uptime that was recorded with
+//!   its request. Clock steps and downtime of the edge have no effect.
+//! - Memory is limited in bytes. Beyond the limit the oldest responses are evicted early, and
+//!   counted (invariants 5 and 9).
+//! - The journal contains the fingerprints of its requests. Before it is trimmed, they are copied
+//!   to the [`FingerprintLog`].
 //!
 //! [`New`]: Registration::New
 

@@ -75,7 +75,7 @@ impl<T: Copy> PagedQueue<T> {
         self.pages.len() * Self::page_bytes() + self.pages.capacity() * size_of::<Vec<T>>()
     }
 
-    /// By how many bytes the next `push` will grow the memory.
+    /// Returns the number of bytes that the next `push` will allocate.
     pub(super) fn bytes_to_push(&self) -> usize {
         if self.is_page_due() {
             Self::page_bytes() + self.list_due() * size_of::<Vec<T>>()

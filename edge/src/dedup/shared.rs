@@ -1,9 +1,9 @@
 //! The dedup table that all connections share, and the repeated requests that wait for the first one's sync.
 //!
-//! A request that registered a fingerprint holds a guard. The guard is completed after the sync, or dismissed if
-//! there is nothing to sync. If it is dropped in any other way (the request was rejected, or its task panicked), the
-//! registration is removed, and the waiting requests are told to try again. So no fingerprint stays in flight without
-//! a request.
+//! A request that registered a fingerprint holds a guard. The guard is completed after the sync, or
+//! dismissed if there is nothing to sync. If it is dropped in any other way (the request was
+//! rejected, or its task panicked), the registration is removed, and the waiting requests try
+//! again. So no fingerprint stays in flight without a request.
 //!
 //! The lock is held for a look-up or an insertion, but never across an await, and no task is woken while it is held.
 
@@ -116,7 +116,8 @@ impl Dedup {
         self.lock().table.entries(range).collect()
     }
 
-    /// This lets entries expire too, so that requests which are refused for lack of room make room.
+    /// This lets entries expire too, so that requests which are rejected for lack of room make
+    /// room.
     pub(crate) fn occupancy(&self, now: Uptime) -> Occupancy {
         self.lock().table.occupancy(now)
     }
@@ -134,7 +135,7 @@ impl Dedup {
         self.lock().table.bytes()
     }
 
-    /// Number of answers that were evicted before they expired.
+    /// Number of responses that were evicted before they expired.
     pub(crate) fn evicted(&self) -> u64 {
         self.lock().table.evicted()
     }
@@ -160,7 +161,7 @@ impl Dedup {
 }
 
 impl RegistrationGuard {
-    /// Notes that the request is on disk, with this uptime and this answer.
+    /// Notes that the request is on disk, with this uptime and this response.
     pub(crate) fn complete(mut self, uptime: Uptime, answer: TraceAnswer) {
         self.is_open = false;
         let fingerprint = self.fingerprint;
@@ -170,13 +171,13 @@ impl RegistrationGuard {
         });
     }
 
-    /// Ends the registration of a request that needs no record. Waiting requests get its answer.
+    /// Ends the registration of a request that needs no record. Waiting requests get its response.
     pub(crate) fn dismiss(mut self, answer: TraceAnswer) {
         self.unregister(Ok(answer));
     }
 
-    /// Ends the registration of a rejected request. Waiting requests get the same error if it is retryable. Otherwise
-    /// they are told to try again, and get an error of their own.
+    /// Ends the registration of a rejected request. Waiting requests get the same error if it is
+    /// retryable. Otherwise they try again, and get an error of their own.
     pub(crate) fn refuse(mut self, error: IngestError) {
         self.unregister(Err(if error.is_retryable() { error } else { IngestError::Unfinished }));
     }

@@ -1,16 +1,16 @@
 //! The table by which repeated requests are recognized. It has no lock and no clock: callers pass the time.
 //!
-//! The fingerprint of a request is **in flight** from its registration until the request has been counted or has
-//! failed. If it was counted, its answer is kept for the dedup window. A look-up compares the uptime at which the
-//! request arrived with the current one, so it never returns an expired entry. Expired entries are removed from memory
-//! a few at a time, with each call.
+//! The fingerprint of a request is **in flight** from its registration until the request has been
+//! counted or has failed. If it was counted, its response is kept for the dedup window. A look-up
+//! compares the uptime at which the request arrived with the current one, so it never returns an
+//! expired entry. Expired entries are removed from memory a few at a time, with each call.
 //!
 //! **Memory limit**: if `bytes()` would exceed the limit, the oldest entries are removed, and counted as evicted if
 //! they had not expired. Fingerprints in flight are never evicted, since a repeat would then count twice. The queue
 //! of requests limits their number. They count against the limit too, so they leave less memory for the entries.
 //!
-//! Memory is allocated in pages of 16 KiB. It may exceed the limit by one page each for entries, hash buckets and large
-//! answers, and by the fingerprints in flight.
+//! Memory is allocated in pages of 16 KiB. It may exceed the limit by one page each for entries,
+//! hash buckets and large responses, and by the fingerprints in flight.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -26,9 +26,9 @@ const EXPIRED_PER_CALL: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Options {
-    /// The dedup window: how long an answer is kept, measured by the edge's uptime.
+    /// The dedup window: how long a response is kept, measured by the edge's uptime.
     pub(crate) window: Duration,
-    /// Maximum memory of the answers, in bytes. Beyond it the oldest are evicted.
+    /// Maximum memory of the responses, in bytes. Beyond it the oldest are evicted.
     pub(crate) limit_bytes: usize,
 }
 
@@ -44,11 +44,11 @@ pub(crate) enum LookupResult {
     New,
     /// The same request was registered before, and is not finished yet.
     InFlight,
-    /// The same request was counted before, with this answer.
+    /// The same request was counted before, with this response.
     Known(TraceAnswer),
 }
 
-/// How full the table is, in entries.
+/// The occupancy of the table, in entries.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Occupancy {
     /// The number of entries that were ever added.
@@ -108,13 +108,13 @@ impl DedupTable {
         LookupResult::New
     }
 
-    /// Ends the registration of a request that was counted, and keeps its answer.
+    /// Ends the registration of a request that was counted, and keeps its response.
     pub(crate) fn complete(&mut self, request: AnsweredRequest) {
         self.unregister(request.fingerprint);
         self.remember(request);
     }
 
-    /// Ends a registration without keeping an answer, so that the request can be tried again.
+    /// Ends a registration without keeping a response, so that the request can be tried again.
     pub(crate) fn unregister(&mut self, fingerprint: Fingerprint) {
         let hash = fingerprint.hash_with(self.key);
         if let Ok(registered) = self.in_flight.find_entry(hash, |other| *other == fingerprint) {

@@ -1,11 +1,13 @@
-//! What the shards have not acknowledged, or have not backed up yet: a log on disk with one stream of messages for each shard.
+//! The outbox: a log on disk with one stream of messages for each shard. It holds the messages that
+//! the shards have not acknowledged or backed up yet.
 //!
 //! ```text
 //!   purged │ kept: acknowledged, but not in the backup │ waiting: not acknowledged │ ◀── the sequencer appends
 //!          ▲ the backup has these                      ▲ the cursor of the shard's sender
 //! ```
 //!
-//! A message leaves the journal once it is here. So a shard that does not answer holds up its own stream alone.
+//! A message leaves the journal once it is here. So a shard that does not respond holds up its own
+//! stream alone.
 //!
 //! A crash between the two logs leads to a message that is here twice. A shard counts the first copy, and recognizes
 //! the second by its number as long as it is one of the last 128 of its producer. So the cursor must be durable at

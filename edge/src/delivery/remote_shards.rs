@@ -42,12 +42,12 @@ pub struct RemoteShards {
     files: Arc<dyn Files>,
     /// `None` until the edge has reached a core for the first time.
     joined_cluster: watch::Sender<Option<JoinedCluster>>,
-    /// Why no core answers, if none does.
+    /// Why no core responds, if none does.
     problem: watch::Sender<Option<String>>,
     access: Arc<Access>,
-    /// It is empty until a core has named them.
+    /// The addresses of the cores. The list is empty until a core has sent them.
     cores: watch::Sender<Vec<CoreAddress>>,
-    /// What the latest answer of each shard has said.
+    /// The progress that each shard reported in its latest response.
     progress: Mutex<BTreeMap<ShardId, ShardProgress>>,
     is_signed_off: watch::Sender<bool>,
 }
@@ -233,7 +233,7 @@ impl RemoteShards {
         known.expect("the sender is in `self`").expect("waited for it")
     }
 
-    /// Why no core answers, if none does.
+    /// Why no core responds, if none does.
     pub fn problem(&self) -> watch::Receiver<Option<String>> {
         self.problem.subscribe()
     }
@@ -298,7 +298,7 @@ impl Shards for RemoteShards {
     }
 
     fn progress(&self, shard: ShardId) -> ShardProgress {
-        // Without an answer, nothing counts as backed up.
+        // Without a response, nothing counts as backed up.
         let unknown = ShardProgress { timeline: 0, entries: u64::MAX, backed_up: Some(0) };
         self.progress
             .lock()
@@ -318,7 +318,7 @@ impl DecisionRelay for RemoteShards {
 
 /// The time between two reports.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
-/// The pause between two attempts to reach a core.
+/// The backoff between two attempts to reach a core.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The same for a `Watch`, which has to reach the next core well within two seconds.
 const WATCH_PAUSE: Duration = Duration::from_millis(250);

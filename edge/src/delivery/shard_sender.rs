@@ -6,8 +6,9 @@
 //! Batches of earlier processes that the shard rejects are dropped and counted: the end of the journal may have been
 //! lost, or a record damaged (decision 0009).
 //!
-//! Acknowledged messages stay in the outbox until they are in the cluster's backup. If the shard answers from another timeline, it
-//! was restored, and the sender sends them all again (decision 0054).
+//! Acknowledged messages stay in the outbox until they are in the cluster's backup. If the shard
+//! responds from another timeline, it was restored, and the sender sends them all again (decision
+//! 0054).
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -30,7 +31,8 @@ use crate::delivery::backup_marks::BackupMarks;
 use crate::delivery::outbox::Outbox;
 use crate::metrics::EdgeMetrics;
 
-/// What a shard gets besides the messages in the outbox. A newer value replaces one that was not sent yet.
+/// The messages for a shard that bypass the outbox. A newer value replaces one that was not sent
+/// yet.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Latest {
     pub(crate) watermark: Option<Watermark>,
@@ -58,16 +60,18 @@ pub(crate) struct ShardSender {
     pub(crate) damaged: Arc<BTreeSet<ProducerId>>,
     /// Notified when a shard has closed the producer of this process.
     pub(crate) closed: Arc<Notify>,
-    /// Also wakes the sender when there are new messages in the outbox.
+    /// The latest watermark and exemplars. This channel also wakes the sender when the outbox has
+    /// new messages.
     pub(crate) latest: watch::Receiver<Latest>,
-    /// The timeline of the shard's latest answer.
+    /// The timeline of the shard's latest response.
     pub(crate) timeline: Timeline,
     /// The producer of the last new batch that the shard has applied, and the shard's timeline then.
     pub(crate) in_step: Option<(ProducerId, Timeline)>,
     pub(crate) marks: BackupMarks,
 }
 
-/// The shard has answered from another timeline than before, so it may lack messages that it had acknowledged.
+/// The shard has responded from another timeline than before, so it may lack messages that it had
+/// acknowledged.
 struct TimelineChanged;
 
 /// Why a message is sent.
@@ -78,14 +82,15 @@ enum Delivery {
     Repeated,
 }
 
-/// Pause before a message is sent again. It doubles with each attempt, up to `LONGEST_PAUSE`.
+/// The backoff before a message is resent. It doubles with each attempt, up to `LONGEST_PAUSE`.
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// How long a shard may be unavailable before it is logged. A new leader is elected within this time.
 const UNLOGGED: Duration = Duration::from_secs(5);
 const ASK_FOR_BACKUP_EVERY: Duration = Duration::from_secs(1);
-/// After this time without a message, the watermark is repeated. Only an answer tells that the shard was restored and needs the kept
-/// messages, and after its clock was set back, an edge may have nothing new to say for minutes.
+/// After this time without a message, the watermark is repeated. Only a response reveals that the
+/// shard was restored and needs the kept messages, and after its clock was set back, an edge may
+/// have nothing new to send for minutes.
 const LONGEST_SILENCE: Duration = Duration::from_secs(20);
 /// How often to log that the shard has not acknowledged a message.
 const LOG_EVERY: Duration = Duration::from_secs(60);
@@ -100,7 +105,8 @@ impl ShardSender {
         }
     }
 
-    /// Waits until the backup has all kept messages. Only the shard's answers tell, so the last message is sent again and again.
+    /// Waits until the backup has all kept messages. Only the shard's responses report that, so the
+    /// last message is resent repeatedly.
     pub(crate) async fn await_backup(mut self) {
         while let Range { start, end } = self.outbox.kept(self.shard)
             && start < end
@@ -206,7 +212,8 @@ impl ShardSender {
                 {
                     warn!(shard = self.shard.0, %error, "the outbox could not be written");
                 }
-                // The shard's progress says nothing about earlier messages until it has answered this process.
+                // The shard's progress says nothing about earlier messages until it has responded
+                // to this process.
                 if message.is_some() {
                     self.purge_backed_up().await;
                 }
@@ -410,7 +417,7 @@ impl ShardSender {
             || matches!(message, ProducerMessage::Close { .. })
     }
 
-    /// Tells the shard to go on without some batches. Returns whether it has answered.
+    /// Tells the shard to continue without some batches. Returns whether it has responded.
     async fn declare_gap(&self, producer: ProducerId, from: Seq, until: Seq) -> bool {
         let answer =
             self.shards.propose(self.shard, ProducerMessage::Gap { producer, from, until }).await;

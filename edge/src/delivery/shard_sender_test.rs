@@ -1,4 +1,4 @@
-//! Tests of a sender against a shard with scripted answers, on paused time.
+//! Tests of a sender against a shard with scripted responses, on paused time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Mutex;
@@ -16,7 +16,8 @@ const SHARD: ShardId = ShardId(3);
 
 type Answer = Result<Ack, ProposeError>;
 
-/// A shard that returns the given answers in order, and then `Applied`. It records each proposal with its time.
+/// A shard that returns the given responses in order, and then `Applied`. It records each proposal
+/// with its time.
 struct ScriptedShard {
     began: Instant,
     answers: Mutex<VecDeque<Answer>>,

@@ -13,16 +13,16 @@ use tributary_link::Link;
 use tributary_proto::link::{CommandAnswer, Watermarks};
 use tributary_proto::{ProducerId, Seq, ShardId};
 
-/// How long a bundle stays open.
+/// The time for which a bundle stays open.
 const GATHER_TIME: Duration = Duration::from_millis(20);
 
 pub(crate) struct WatermarkBundles {
     link: Arc<Link>,
-    /// The open bundles. Each shard is in one at most, since its sender waits for the answer.
+    /// The open bundles. Each shard is in one at most, since its sender waits for the response.
     open: Mutex<BTreeMap<BundleKey, Vec<BundledShard>>>,
 }
 
-/// What all shards of a bundle have in common.
+/// The fields that all watermarks of a bundle have in common.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct BundleKey {
     pub(crate) cluster: Bytes,
@@ -41,7 +41,7 @@ impl WatermarkBundles {
         Arc::new(WatermarkBundles { link, open: Mutex::default() })
     }
 
-    /// Sends a watermark with the next bundle, and returns the shard's answer.
+    /// Sends a watermark with the next bundle, and returns the shard's response.
     pub(crate) async fn send(
         self: &Arc<Self>,
         key: BundleKey,

@@ -1,8 +1,8 @@
-//! How an edge answers a request: with the number of spans that it counted.
+//! An edge's response to a request: the number of spans that it counted.
 
 use tributary_otlp::Walked;
 
-/// What became of the spans of an accepted request.
+/// The outcome of the spans of an accepted request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TraceAnswer {
     pub accepted: u64,

@@ -66,7 +66,7 @@ impl Consumer for EdgeHandle {
 }
 
 impl EdgeHandle {
-    /// What receivers need in order to serve this edge.
+    /// Returns the context that receivers need in order to serve this edge.
     pub fn receiver_context(&self) -> Context {
         Context {
             access: self.tenants.access.clone(),

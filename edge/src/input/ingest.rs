@@ -94,7 +94,7 @@ pub(crate) enum CommandPayload {
 pub enum SampleDelivery {
     /// About a second later, together with others that arrive meanwhile.
     Soon,
-    /// With the next window of spans, which saves a message to each shard.
+    /// The samples are sent with the next window of spans, which saves a message to each shard.
     WithWindow,
 }
 
@@ -116,7 +116,7 @@ impl PendingRequest {
     }
 }
 
-/// How far a request has come once its body is no longer needed.
+/// The stage that a request has reached once its body is no longer needed.
 #[must_use = "the request has no response yet"]
 pub(crate) enum IngestStage {
     Rejected(IngestError),
@@ -154,7 +154,7 @@ impl EdgeHandle {
         &self.totals
     }
 
-    /// How far earlier processes have counted the partitions of Kafka.
+    /// Returns the offsets up to which earlier processes have counted the partitions of Kafka.
     pub fn recovered_offsets(&self) -> &SourceOffsets {
         &self.recovered_offsets
     }

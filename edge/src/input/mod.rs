@@ -1,4 +1,4 @@
-//! The way of a request into the edge: limits, counting, and the answer.
+//! The way of a request into the edge: limits, counting, and the response.
 
 pub(crate) mod answer;
 pub(crate) mod counting;

@@ -16,7 +16,7 @@ use tributary_otlp::pod::{Pod, PodKey};
 const WAIT_FOR_POD: Duration = Duration::from_secs(5);
 /// How long an address that has turned out to be no pod's does not wait again, after its last connection.
 const REMEMBER_STRANGER: Duration = Duration::from_secs(3600);
-/// With this many such addresses, no connection waits.
+/// The maximum number of unknown addresses. Once it is reached, no connection waits.
 const MAX_STRANGERS: usize = 4096;
 const REMEMBER_ENDED: Duration = Duration::from_secs(300);
 

@@ -1,4 +1,5 @@
-//! What an edge keeps for each tenant: the walkers with its span processing, and its shares of what all tenants use.
+//! An edge's state for each tenant: the walkers with its span processing, and its shares of the
+//! resources that all tenants use.
 //!
 //! The first request after a change of the tenant registry applies that change, so no task has to watch the registry.
 

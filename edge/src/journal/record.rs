@@ -61,7 +61,7 @@ pub(crate) struct GroupDefinition {
     pub(crate) group: Group,
 }
 
-/// What a request counted, and how it was answered.
+/// The journal record of a request: its counts and its response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RequestRecord {
     pub(crate) header: RequestHeader,
@@ -101,7 +101,7 @@ pub(crate) struct JournalCheckpoint {
     pub(crate) producers: Vec<ProducerCheckpoint>,
     /// The flushes whose batches are not in the outbox yet, by their index in the journal, in order.
     pub(crate) unstored: Vec<Index>,
-    /// How far the partitions of Kafka are counted.
+    /// The offsets up to which the partitions of Kafka are counted.
     pub(crate) offsets: Vec<SourceOffset>,
 }
 
@@ -114,7 +114,7 @@ pub(crate) struct ProducerCheckpoint {
     pub(crate) last_seqs: LastSeqs,
 }
 
-/// Which of a producer's open windows a flush contains.
+/// The subset of a producer's open windows that a flush contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FlushScope {
     /// Windows that end at or before the watermark, and those that end more than `ahead_ms` after it: otherwise a span

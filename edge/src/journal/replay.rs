@@ -10,7 +10,7 @@ use crate::error::EdgeError;
 use crate::journal::journal_state::{FlushedBatches, JournalState};
 use crate::journal::record::{Record, RequestHeader};
 
-/// What a replay found besides the journal's state.
+/// The findings of a replay, besides the journal's state.
 #[derive(Debug, Default)]
 pub(crate) struct Replayed {
     /// The flushes whose batches are not in the outbox yet, with these batches.

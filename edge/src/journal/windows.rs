@@ -13,7 +13,7 @@ use crate::journal::record::FlushScope;
 #[derive(Debug, Default)]
 pub(crate) struct OpenWindows {
     deltas: WindowDeltas,
-    /// In the order of the journal.
+    /// The samples of requests, in the order of the journal.
     samples: Vec<RequestSamples>,
     /// The first record that added to each window.
     first: BTreeMap<WindowEnd, Index>,

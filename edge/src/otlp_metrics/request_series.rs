@@ -99,7 +99,8 @@ impl SeriesSink for Collector<'_> {
         let (start_ms, mut has_all) = ((start_ns / 1_000_000) as i64, true);
         for PointSeries { mut labels, value, is_counter, exemplars } in series {
             let zero = match value {
-                // It must be the same for all points, and no later one may have a finer schema.
+                // The zero histogram must be the same for all points, and no later one may have a
+                // finer schema.
                 Some(Measure::Histogram(histogram)) => {
                     (&NativeHistogram { schema: 8, ..histogram.emptied() }).into()
                 }

@@ -1,4 +1,5 @@
-//! What a series and its samples have to meet. Those that fail are rejected, and the rest of their request is stored, as in Mimir.
+//! The checks on a series and its samples. Samples that fail are rejected, and the rest of their
+//! request is stored, as in Mimir.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -153,7 +154,7 @@ impl Rejected {
         self.0.iter().map(|(reason, (count, problem))| (*reason, *count, &problem[..]))
     }
 
-    /// What the sender is told. `None` if nothing was rejected.
+    /// Returns the error message for the sender, or `None` if nothing was rejected.
     pub fn message(&self) -> Option<String> {
         let mut message = String::new();
         for (_, count, problem) in self.iter() {

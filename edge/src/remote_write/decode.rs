@@ -18,7 +18,7 @@ use super::checks::{Rejected, SeriesChecks};
 /// The memory of a series without its labels and points.
 const SERIES_OVERHEAD_BYTES: usize = 48;
 
-/// Why the message in a body is refused.
+/// Why the message in a body is rejected.
 #[derive(Debug, thiserror::Error)]
 enum BadMessage {
     #[error("the body is no valid protobuf message of remote write: {0}")]
@@ -89,7 +89,7 @@ impl Format {
     }
 }
 
-/// What is stored of a request.
+/// A decoded request: the samples to store, and the rejected ones.
 pub struct Decoded {
     pub samples: RequestSamples,
     pub rejected: Rejected,

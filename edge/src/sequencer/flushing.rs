@@ -88,7 +88,7 @@ impl Sequencer {
         scope: FlushScope,
         watermark_ms: i64,
     ) -> Result<(), EdgeError> {
-        // Those of an earlier flush come first, since batches are numbered.
+        // The batches of an earlier flush are stored first, since batches are numbered.
         self.store_batches().await?;
         let shards = self.senders.len() as u16;
         let bytes = self.journal_state.open_bytes(producer);

@@ -44,7 +44,7 @@ pub(crate) const BATCH_REQUESTS: usize = 1024;
 const BATCH_DEFINITION_BYTES: usize = 8 << 20;
 /// How often the size of the open windows is measured, for the metrics.
 const OBSERVE_EVERY: Duration = Duration::from_secs(1);
-/// How often idle groups are removed.
+/// The interval at which idle groups are removed.
 const RETIRE_EVERY: Duration = Duration::from_secs(60);
 
 pub(crate) struct Sequencer {
@@ -265,7 +265,7 @@ impl Sequencer {
         self.publish_latest().await;
     }
 
-    /// Writes the waiting commands to the journal, and answers each of them.
+    /// Writes the waiting commands to the journal, and responds to each of them.
     async fn commit(&mut self, waiting: &mut Vec<Command>) {
         if waiting.is_empty() {
             return;

@@ -1,14 +1,15 @@
 //! Decides whether a request waits for others, so that they share a sync of the journal.
 //!
-//! A sync and the threads that it wakes cost more CPU than counting 512 spans does. At a steady pace, requests arrive one by one,
-//! and each would pay for a sync of its own. But clients that send only after they have an answer would just be slowed down by a
-//! delay. All their requests arrive at its beginning, which tells them apart.
+//! A sync and the threads that it wakes cost more CPU than counting 512 spans does. At a steady
+//! pace, requests arrive one by one, and each would pay for a sync of its own. But clients that
+//! send only after they have a response would just be slowed down by a delay. All their requests
+//! arrive at its beginning, which tells them apart.
 
 use std::time::Duration;
 
-/// How long a request waits for others.
+/// The time for which a request waits for others to share its sync.
 pub(super) const DELAY: Duration = Duration::from_millis(10);
-/// With so many requests in a sync, its cost no longer matters.
+/// The number of requests in a sync from which its cost no longer matters.
 const ENOUGH_REQUESTS: usize = 8;
 /// The greatest number of syncs between two attempts, while delays gain nothing.
 const MAX_SKIPPED: u32 = 256;

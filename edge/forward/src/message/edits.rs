@@ -1,4 +1,5 @@
-//! What a destination's settings change in a request: items are left out, and attributes are removed, hashed, renamed and added.
+//! The edits that a destination's settings make to a request: items are dropped, and attributes are
+//! removed, hashed, renamed and added.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +26,8 @@ pub struct Edits {
     pub attributes: AttributeEdits,
 }
 
-/// They apply to the attributes of resources, scopes, items, events, links and exemplars, and not to maps inside a value.
+/// The edits of attributes. They apply to the attributes of resources, scopes, items, events, links
+/// and exemplars, and not to maps inside a value.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AttributeEdits {

@@ -1,4 +1,4 @@
-//! What the samplers of all tenants share.
+//! The environment that the samplers of all tenants share.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ pub struct SamplerOptions {
     pub memory_bytes: u64,
     pub files: Arc<dyn Files>,
     pub clock: Arc<dyn Clock>,
-    /// It has the policies.
+    /// The tenant registry, which has the sampling policies.
     pub access: Arc<Access>,
     pub relay: Arc<dyn DecisionRelay>,
     pub forwarder: ForwarderHandle,

@@ -12,7 +12,7 @@ use super::tenant::TenantSampler;
 use super::waiting::Waiting;
 
 const SHARE_EVERY: Duration = Duration::from_secs(1);
-/// The pause while either side has more than fits into one message.
+/// The delay between exchanges while either side has more than fits into one message.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
 
 pub(super) const ALONE: &str =

@@ -11,7 +11,7 @@ use crate::message::span::each_span;
 
 pub(crate) struct Policies {
     pub(crate) config: TailSampling,
-    /// Those that have conditions, by ascending threshold.
+    /// The policies that have conditions, by ascending threshold.
     conditional: Vec<Policy>,
     baseline: Threshold,
     spans_per_second: u64,

@@ -20,9 +20,10 @@ use crate::message::span::select_spans;
 use crate::message::{count_items, split};
 use crate::queue::{APPEND_BYTES, Queue, QueueReader};
 
-/// The pause between two rounds. A request is read once for all decisions of a round.
+/// The interval between two rounds. A request is read once for all decisions of a round.
 const ROUND_EVERY: Duration = Duration::from_secs(2);
-/// With long traces, each round may read much of the log again. The pause is then longer, so that this takes a tenth of the time.
+/// With long traces, each round may read much of the log again. The interval is then longer, so
+/// that this takes a tenth of the time.
 const PAUSE_FACTOR: u32 = 10;
 const LONGEST_PAUSE: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

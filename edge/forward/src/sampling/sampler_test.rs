@@ -25,7 +25,8 @@ use crate::*;
 
 const DISK_BYTES: u64 = 4 << 20;
 
-/// What outlives the edge: its disk, the time, the relay, and a destination with sampling and one without.
+/// The parts that outlive the edge: its disk, the time, the relay, and a destination with sampling
+/// and one without.
 struct World {
     disk: MemoryDisk,
     began: Instant,

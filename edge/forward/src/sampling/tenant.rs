@@ -45,7 +45,7 @@ pub(crate) struct TenantSampler {
     pub(super) tenant: Tenant,
     pub(super) environment: Arc<Environment>,
     pub(super) metrics: SamplerMetrics,
-    /// It ends the pause before the next round of the release.
+    /// Ends the wait for the next round of the release.
     pub(super) hurry: Notify,
     log: OnceCell<Arc<Queue>>,
     /// The receivers' memory for bodies limits this channel.

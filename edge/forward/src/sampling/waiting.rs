@@ -1,4 +1,5 @@
-//! What is in memory of a waiting log: which traces are kept, and which requests have spans of a trace.
+//! The in-memory index of a waiting log: which traces are kept, and which requests have spans of a
+//! trace.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -12,7 +13,8 @@ use crate::message::span::{Span, TraceId};
 
 /// Records stay this much longer than the tenant's `wait`. So a decision need not be repeated within this time, and it has time to travel.
 pub(super) const MARGIN_MS: i64 = 15_000;
-/// What a record takes in memory besides its lists, and what a decision takes in its record and in the table.
+/// The memory of a record besides its lists, and of a decision in its record and in the table, in
+/// bytes.
 const RECORD_BYTES: usize = 160;
 const DECISION_BYTES: usize = 100;
 

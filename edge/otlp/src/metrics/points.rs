@@ -20,7 +20,7 @@ const EXEMPLAR_BYTES: usize = 128;
 
 /// A series of a data point, as a sink gets it.
 pub struct PointSeries<'a> {
-    /// They are sorted, and include the name.
+    /// The labels, which are sorted and include the metric name.
     pub labels: Vec<(&'a str, &'a str)>,
     /// `None` marks the end of the series.
     pub value: Option<&'a Measure>,

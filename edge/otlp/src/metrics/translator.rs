@@ -24,7 +24,8 @@ const IDENTIFYING: [&str; 3] = ["service.namespace", "service.name", "service.in
 const TARGET_INFO_EVERY_NS: u64 = 150_000_000_000;
 /// The memory of a series without its labels.
 const SERIES_BYTES: usize = 80;
-/// What an attribute counts besides its size. Those that give no label take time too.
+/// The overhead in bytes that each attribute is charged. Attributes that yield no label take time
+/// too.
 const ATTRIBUTE_BYTES: usize = 32;
 /// The series of a request may take this many times its size. A bucket of 16 bytes becomes a series with all labels.
 const MAX_GROWTH: usize = 64;
@@ -61,7 +62,8 @@ struct Translation<'a, S> {
     limit: Limit,
     decoded_bytes: usize,
     rejected_points: u64,
-    /// Of the current resource: `job` and `instance`, the promoted attributes, and the times of its stored points.
+    /// The current resource's `job` and `instance`, its promoted attributes, and the times of its
+    /// stored points.
     identity: LabelMap,
     promoted: LabelMap,
     times_ns: BTreeSet<u64>,
@@ -256,7 +258,8 @@ impl<S: SeriesSink> Translation<'_, S> {
         Ok(self.sink.add(point.time_ns, temporality, series.collect()))
     }
 
-    /// It gets samples at the times of the resource's first and last points, and often enough between them.
+    /// Adds `target_info`, with samples at the times of the resource's first and last points, and
+    /// often enough between them.
     fn add_target_info(&mut self, attributes: Vec<KeyValue>) -> Result<(), InvalidMetrics> {
         let times_ns = std::mem::take(&mut self.times_ns);
         if times_ns.is_empty()

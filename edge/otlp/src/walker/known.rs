@@ -30,7 +30,7 @@ pub(super) struct KnownGroup {
     pub(super) weight: Weight,
     /// Whether its spans have numeric attributes that are read. They are not part of the signature.
     pub(super) has_numbers: bool,
-    /// Its part of [`KnownGroups::derived`].
+    /// The start and the length of the group's range in [`KnownGroups::derived`].
     derived_at: u32,
     derived_len: u8,
 }
@@ -42,15 +42,15 @@ pub(super) struct Derived {
     pub(super) contribution: Contribution,
 }
 
-/// What a span adds to a derived group.
+/// The value that a span contributes to a derived group.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Contribution {
     Duration,
     /// The value of the key with this index.
     Attribute(usize),
-    /// Its duration, and its id as an exemplar.
+    /// The span's duration, and its id as an exemplar.
     OutboundCall,
-    /// Only its count, and its parent's id as an exemplar.
+    /// Only the span's count, and its parent's id as an exemplar.
     InboundCall,
 }
 

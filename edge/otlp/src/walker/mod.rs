@@ -90,7 +90,7 @@ impl Walker {
         self.walk_with_pods(bytes, encoding, tenant, arrival_ns, None)
     }
 
-    /// Also completes each resource with the attributes of its pod.
+    /// Walks a request, and also adds the attributes of its pod to each resource.
     pub fn walk_with_pods(
         &mut self,
         bytes: &[u8],

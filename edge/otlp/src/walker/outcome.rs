@@ -1,4 +1,4 @@
-//! What the walk of a request returns, and the limits at which it gives up.
+//! The result of walking a request, and the limits at which the walk is aborted.
 
 use prost::DecodeError;
 use thiserror::Error;

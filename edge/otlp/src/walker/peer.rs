@@ -10,7 +10,7 @@ use tributary_model::{PeerKind, SpanKind};
 use super::attributes::KeyList;
 use crate::text::text;
 
-/// The indexes of the keys that say each thing, by preference.
+/// The indexes of the attribute keys for each property of a peer, in order of preference.
 #[derive(Debug)]
 pub(super) struct PeerKeys {
     service: Vec<usize>,
@@ -75,7 +75,7 @@ impl PeerKeys {
             (PeerKind::Model, Some(model))
         } else if let Some(system) = first(&self.database_system) {
             let name = first(&self.database).filter(|name| name.parse::<u32>().is_err());
-            // Redis numbers its databases, so its host says more.
+            // Redis numbers its databases, so its host is the better name.
             let name = name.or_else(|| first(&self.host).filter(|host| !is_ip(host)));
             (PeerKind::Database, Some(within(system, name)))
         } else if let Some(system) = first(&self.queue_system) {

@@ -28,12 +28,12 @@ pub(super) struct PendingSpan {
     pub(super) ends_with_ids: bool,
 }
 
-/// What is counted of a span, beside its numeric attributes.
+/// The fields of a span that are counted, besides its numeric attributes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Measured {
     pub(super) start_ns: u64,
     pub(super) end_ns: u64,
-    /// Its parent's id, or zeros.
+    /// The id of the span's parent, or zeros.
     pub(super) parent: [u8; 8],
     /// The weight that its trace state gives it.
     pub(super) weight: Option<Result<Weight, InvalidWeight>>,

@@ -25,7 +25,7 @@ pub(crate) struct CompiledProcessing {
 #[derive(Debug)]
 pub(crate) struct CompiledFilter(Vec<(Subject, Regex)>);
 
-/// What a condition of a filter looks at.
+/// The part of a span that a filter's condition tests.
 #[derive(Debug)]
 enum Subject {
     Service,

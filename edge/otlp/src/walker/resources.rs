@@ -12,7 +12,7 @@ use crate::text::text;
 /// The attributes that the groups of a resource's spans take from it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Resource {
-    /// Those that it has.
+    /// The attributes that are present on the resource.
     attributes: Vec<ResourceAttribute>,
 }
 

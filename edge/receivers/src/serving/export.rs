@@ -30,7 +30,7 @@ pub(crate) struct ExportHandler {
     pub(crate) budget: BodyBudget,
 }
 
-/// Whose request it is.
+/// The tenant and the sender of a request.
 pub(crate) struct Origin {
     tenant: Tenant,
     sender: Option<IpAddr>,

@@ -24,7 +24,7 @@ pub(crate) struct Service {
     pub(crate) shutdown: Shutdown,
 }
 
-/// How a call ended.
+/// The outcome of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallOutcome {
     Answered,

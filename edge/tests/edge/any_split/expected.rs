@@ -78,7 +78,7 @@ impl Sums {
         sums
     }
 
-    /// The first thing that differs.
+    /// Describes the first difference from `other`, if there is one.
     pub(crate) fn differs_from(&self, other: &Sums) -> Option<String> {
         let (left, right) = (&self.samples, &other.samples);
         self.spans.differs_from(&other.spans).or_else(|| {

@@ -1,5 +1,6 @@
-//! Invariant 1, through all real components: any split of a set of spans into requests, order, edges,
-//! flushes and lives gives the same content in every shard, and that content is the naive sum.
+//! Invariant 1, through all real components: any split of a set of spans into requests, order,
+//! edges, flushes and restarts gives the same content in every shard, and that content is the naive
+//! sum.
 //!
 //! ```text
 //! spans ─┬─ split A ─▶ edges: journal, flush, batches ─▶ store ─▶ dump, digests ─┐
@@ -7,8 +8,8 @@
 //!        └─ naive sum, which shares no code with the above ──────────────────────┘
 //! ```
 //!
-//! On the memory disk with crashes, and on files and RocksDB. What would not notice a bug is worth
-//! nothing, so two are put in: see `mutations`.
+//! The test runs on the memory disk with crashes, and on files and RocksDB. `mutations` injects two
+//! bugs to check that it can fail.
 
 mod expected;
 mod mutations;
@@ -25,7 +26,7 @@ use split::Split;
 
 use crate::kit::place::Place;
 
-/// Runs both splits and answers the first thing that differs.
+/// Runs both splits, and returns the first difference.
 fn compare(place: &Place, sent: &Sent, splits: [u64; 2]) -> Result<(), String> {
     let [one, other] = splits.map(|seed| scenario::run(place, sent, &Split::new(seed, sent)));
     let naive = naive(sent);

@@ -1,4 +1,4 @@
-//! The test's own test: two bugs that are put in on purpose, and must be noticed.
+//! Checks that the test detects two injected bugs.
 
 use tributary_oracle::WindowEnd;
 
@@ -22,7 +22,8 @@ fn span(ago_ns: u64, duration_ns: u64) -> SentSpan {
     }
 }
 
-/// One edge, one request a span, in this order, with a pause before each.
+/// Returns a split that sends each span in a request of its own to one edge, in this order, with a
+/// delay before each.
 fn one_by_one(order: &[usize], pause_ms: u64) -> Split {
     let step =
         |at: &usize| [Step::Pause { ms: pause_ms }, Step::Spans { edge: 0, spans: vec![*at] }];
@@ -48,7 +49,7 @@ fn arrival_time_for_event_time_is_noticed() {
     assert_ne!(bent[0].digests, bent[1].digests, "a pause between two requests shows");
 }
 
-/// What stood there if durations were added up as floats, in the order in which they came.
+/// Returns the sums that would result from adding durations as floats, in their order of arrival.
 fn as_floats(sent: &Sent, order: &[usize]) -> Sums {
     let mut sums = naive(sent);
     let mut floats = std::collections::BTreeMap::<_, f64>::new();
@@ -64,7 +65,8 @@ fn as_floats(sent: &Sent, order: &[usize]) -> Sums {
 
 #[test]
 fn float_sums_are_noticed() {
-    // Beside a span since the epoch a hundred nanoseconds vanish in a float; before it they add up.
+    // In a float, adding 100 ns to a duration of decades changes nothing. Added before it, such
+    // durations accumulate.
     let mut spans = vec![span(0, BASE_NS)];
     spans.extend(std::iter::repeat_n(span(0, 100), 40));
     spans.extend([span(0, 500), span(0, 500)]);

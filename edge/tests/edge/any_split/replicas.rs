@@ -15,7 +15,7 @@ use crate::kit::core::{Core, Proposal};
 use crate::kit::paused;
 use crate::kit::place::{NodeDisk, Place};
 
-/// What edges proposed, with repeats: some entries come twice, the second time later.
+/// Returns the proposals of the edges. Some of them are repeated later.
 fn proposals(sent: &Sent, seed: u64) -> Vec<Proposal> {
     let split = Split::new(seed, sent).without_restarts();
     let mut proposed = scenario::run(&Place::Memory, sent, &split).proposed;

@@ -1,11 +1,11 @@
-//! What clients send: ordinary spans and all the odd ones, and samples.
+//! The data that clients send: ordinary spans, corner cases, and samples.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
 use tributary_edge::Sample;
 use tributary_model::{Labels, Tenant};
 
-/// When the world begins: in the middle of a window.
+/// The start time of the test, in the middle of a window.
 pub(crate) const BASE_NS: u64 = 1_780_000_003_210_987_654;
 const SECOND_NS: u64 = 1_000_000_000;
 const DAY_NS: u64 = 86_400 * SECOND_NS;
@@ -49,7 +49,8 @@ impl SentSample {
         Sample { labels: Labels::from_pairs(labels), time_ms: self.time_ms, value: self.value() }
     }
 
-    /// One value for one series and time, since of two the first would stay; odd ones are among them.
+    /// Returns a value that depends only on the series and the time, since a shard keeps the first
+    /// of two. Some values are corner cases.
     pub(crate) fn value(&self) -> f64 {
         match (self.time_ms + i64::from(self.series)) % 5 {
             0 => f64::NAN,
@@ -93,7 +94,7 @@ fn span() -> impl Strategy<Value = SentSpan> {
     )
 }
 
-/// An end, and whether it is admitted.
+/// Generates a span's end time, and whether the edge admits it.
 fn end() -> impl Strategy<Value = (u64, bool)> {
     let edge = BASE_NS / WINDOW_NS * WINDOW_NS;
     let around = prop::sample::select(vec![-1i64, 0, 1]);

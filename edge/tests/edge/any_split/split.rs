@@ -1,5 +1,5 @@
-//! One way to send what is sent: in which requests, to which edges, in which order, with which pauses
-//! and restarts between.
+//! A split: the requests that carry the data, their edges and their order, and the delays and
+//! restarts between them.
 
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -28,7 +28,7 @@ pub(crate) enum Step {
     Pause {
         ms: u64,
     },
-    /// What was acked survives.
+    /// Restarts an edge. Acknowledged data must survive.
     Restart {
         edge: usize,
         seed: u64,

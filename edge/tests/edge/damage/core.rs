@@ -18,7 +18,7 @@ pub(crate) enum Availability {
     Up,
     /// The shard applies nothing.
     Down,
-    /// The shard applies what is proposed, and its answers are lost.
+    /// The shard applies what is proposed, and its responses are lost.
     LosesAnswers,
 }
 

@@ -1,5 +1,5 @@
-//! Damage to a journal that an edge wrote: the edge starts and goes on, no span counts twice, and what the damaged
-//! records did not hold arrives.
+//! Damages an edge's journal. The edge must start and keep running, no span may count twice, and
+//! the data of all undamaged records must arrive.
 //!
 //! `DAMAGE_SEED` chooses other random journals.
 
@@ -33,9 +33,9 @@ struct Case {
 
 #[derive(Debug)]
 struct Outcome {
-    /// What the first start on the damaged journal found.
+    /// The number of damaged records that the first start found.
     records_damaged: u64,
-    /// What the starts dropped, beside the damaged records themselves.
+    /// The number of deltas that the starts dropped, besides the damaged records themselves.
     deltas_dropped: u64,
     batches_dropped: u64,
     acked: Vec<Acked>,

@@ -46,7 +46,8 @@ impl NodeDisk {
         }
     }
 
-    /// Files outlive their process; only in memory can what was not synced be lost.
+    /// Crashes the disk. Only the memory disk can lose unsynced data, since files outlive their
+    /// process.
     pub(crate) fn crash(&mut self, seed: u64) {
         if let NodeDisk::Memory(disk) = self {
             disk.crash(seed);

@@ -30,7 +30,7 @@ async fn goes_on(world: &World, mut sent: u64) {
     let metrics = world.metrics();
     assert_eq!((metrics.open_deltas.get(), metrics.outbox_messages.get()), (0, 0));
     assert!(metrics.journal_bytes.get() < 3 * SEGMENT_BYTES, "{:?}", metrics.journal_bytes);
-    // At most two for each window.
+    // Each window is flushed at most twice.
     assert!(metrics.flushes.get() < 60, "{:?}", metrics.flushes);
     assert!(metrics.groups_retired.get() > 30, "{:?}", metrics.groups_retired);
 }

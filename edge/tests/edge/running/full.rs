@@ -1,5 +1,5 @@
-//! While the core does not answer, the outbox fills up, and then the journal. Then the edge refuses requests until the
-//! core is back.
+//! While the core does not respond, the outbox fills up, and then the journal. Then the edge
+//! rejects requests until the core is back.
 
 use std::time::Duration;
 

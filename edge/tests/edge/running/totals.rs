@@ -112,7 +112,7 @@ async fn pages_and_requests_do_not_starve_each_other() {
             })
         })
         .collect();
-    // Neither side starves while the other asks again as soon as it is answered.
+    // Neither side starves while the other asks again as soon as it has its response.
     let both = async {
         for number in 0..200 {
             world.edge.ingest(request("mine", 1 << 60 | number)).await.expect("is acked");

@@ -106,7 +106,7 @@ impl File for SlowFile {
     }
 }
 
-/// Sends the next request as soon as the last is answered.
+/// Sends the next request as soon as the last has its response.
 async fn keep_sending(
     edge: EdgeHandle,
     clock: Arc<TokioClock>,

@@ -1,4 +1,4 @@
-//! What the default configuration counts beside the groups of spans.
+//! Tests of the metric families that the default configuration counts besides the span metrics.
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;

@@ -1,4 +1,4 @@
-//! Which pod's attributes a resource gets.
+//! Tests of which pod's attributes a resource gets.
 
 use std::sync::Arc;
 

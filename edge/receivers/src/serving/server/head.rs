@@ -27,8 +27,8 @@ const MAX_VALUE_BYTES: usize = 512;
 const UNKNOWN: HeaderValue = HeaderValue::from_static("?");
 
 pub(super) fn trim_head<B>(request: Request<B>) -> Request<B> {
-    // A preflight request needs other headers, and every OPTIONS request is answered without
-    // reading a body.
+    // A preflight request needs other headers, and every OPTIONS request gets its response without
+    // its body being read.
     if request.method() == Method::OPTIONS {
         return request;
     }

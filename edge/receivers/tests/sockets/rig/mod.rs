@@ -43,7 +43,7 @@ pub(crate) const LOGS: &str = "/opentelemetry.proto.collector.logs.v1.LogsServic
 
 const NOW_S: u64 = 1_700_000_000;
 
-/// What happens to an export request just before the edge consumes it.
+/// A hook that runs on an export request just before the edge consumes it.
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Hook {
     #[default]
