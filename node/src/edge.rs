@@ -38,7 +38,8 @@ use crate::process::ports::{Ports, listen};
 use crate::process::{DataFolder, HealthPort, Options, Process, StopSignals, announce_readiness};
 use crate::{forwarding, inputs, levels, self_metrics};
 
-/// How long a core may take to answer. It says much earlier that a shard is unavailable, so only a core that hangs takes so long.
+/// The timeout for a core's response. A core reports an unavailable shard much sooner, so only one
+/// that hangs reaches it.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The flushes of all edges are spread over this many milliseconds, or over a tenth of a window if that is less.
 const FLUSH_SPREAD_MS: u64 = 1000;
@@ -150,7 +151,8 @@ async fn open(
 }
 
 impl ClusterLink {
-    /// Keeps the certificates and the addresses of the cores up to date. Returns when the cores refuse a renewal.
+    /// Keeps the certificates and the addresses of the cores up to date. Returns when the cores
+    /// reject a renewal.
     async fn keep_credentials(&self, joined: &[String]) -> anyhow::Error {
         let ClusterLink { identity, cores, link, shards } = self;
         let found = |known: &[CoreAddress]| link.set_addresses(cores.in_order(known));
@@ -178,8 +180,8 @@ impl ClusterLink {
     }
 }
 
-/// Delays readiness. An edge that has just joined would refuse every API key, and exporters do not repeat such requests. And the
-/// volume of an edge that is listed as signed off may be deleted.
+/// Delays readiness. An edge that has just joined would reject every API key, and exporters do not
+/// repeat such requests. And the volume of an edge that is listed as signed off may be deleted.
 fn await_cluster(process: &mut Process, shards: Arc<RemoteShards>) {
     let mut registries = process.access().subscribe();
     let reason = "the edge is new or has signed off, and no core has answered it yet";
@@ -191,7 +193,8 @@ fn await_cluster(process: &mut Process, shards: Arc<RemoteShards>) {
     });
 }
 
-/// Joins again if the cores have refused a renewal and the edge has a token. They accept that after an expiry, but not after a removal.
+/// Joins again if the cores have rejected a renewal and the edge has a token. They accept that
+/// after an expiry, but not after a removal.
 async fn rejoin_after(error: anyhow::Error, process: &Process) -> anyhow::Error {
     let Options { joining, config, .. } = process.options();
     if !matches!(error.downcast_ref(), Some(CredentialsError::Refused(_))) || !joining.has_token() {
@@ -320,7 +323,7 @@ fn banner(name: &str, process: &Process, cores: &[String]) -> String {
     )
 }
 
-/// Shows the edge's own state, and refuses queries.
+/// Shows the edge's own state, and rejects queries.
 fn state_routes(
     name: &str,
     joined_cluster: watch::Receiver<Option<JoinedCluster>>,

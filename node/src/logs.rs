@@ -65,8 +65,8 @@ fn filter(log: &Log, from_env: Option<&str>) -> Result<EnvFilter> {
 /// credentials.
 fn filter_text(level: Level) -> String {
     match level {
-        // openraft logs every step of every group, and each message that another node does not answer.
-        // h2 logs each connection that violates the protocol, which anyone can do.
+        // openraft logs every step of every group, and each message that another node does not
+        // respond to. h2 logs each connection that violates the protocol, which anyone can do.
         Level::Error | Level::Warn => format!("{},openraft=off,h2=off", level.word()),
         Level::Info => "info,openraft=off,h2=off".to_owned(),
         Level::Debug | Level::Trace => {

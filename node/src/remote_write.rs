@@ -27,7 +27,7 @@ use tributary_receivers::IngestError;
 const MAX_WAITING: usize = 128;
 /// Requests that are handled at the same time. Further ones wait, and their bodies are not read yet.
 const MAX_REQUESTS: usize = 8;
-/// How long a body may take to arrive.
+/// The timeout for receiving a request's body.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Tells how long a tenant's data is kept.
@@ -132,8 +132,8 @@ async fn write(
 }
 
 impl RemoteWrite {
-    /// Returns what was stored, and the status, which says why the rest was not. A sender drops what is answered with a status of 400
-    /// to 499, and repeats the rest.
+    /// Returns what was stored, and the status, which says why the rest was not. A sender drops a
+    /// request that gets a status of 400 to 499, and retries after other errors.
     async fn store(
         &self,
         tenant: &Tenant,
@@ -151,7 +151,7 @@ impl RemoteWrite {
         })?;
         let _running = self.running.acquire(tenant, self.access.share(tenant)).await;
         let body = timeout(READ_TIMEOUT, read_body(body, Limit::WRITE_BYTES)).await;
-        // Prometheus would drop what is answered with the status for timeouts.
+        // Prometheus would drop a request that gets the status for timeouts.
         let late = |_| (StatusCode::SERVICE_UNAVAILABLE, "the body did not arrive in time".into());
         let body = body.map_err(late)?.map_err(|error| bad(error.to_string()))?;
         let (account, limits) =

@@ -36,7 +36,7 @@ pub fn routes() -> Routes {
 }
 
 async fn page() -> impl IntoResponse {
-    // It is random for each response, so that it cannot be guessed.
+    // The nonce is random for each response, so that it cannot be guessed.
     let nonce = format!("{:032x}", rand::random::<u128>());
     let policy = format!(
         "default-src 'none'; script-src 'nonce-{nonce}'; style-src 'nonce-{nonce}'; \

@@ -1,7 +1,8 @@
-//! Sends OTLP over gRPC or HTTP, and decides from the answer whether a request is done, rejected, or has to wait.
+//! Sends OTLP over gRPC or HTTP, and decides from the response whether a request is done, rejected,
+//! or has to wait.
 //!
-//! OTLP says which answers are retried. Those that show a wrong address or credential are retried too, although it forbids that:
-//! they would reject all data, and an operator can correct them.
+//! OTLP says which responses are retried. Those that show a wrong address or credential are retried
+//! too, although it forbids that: they would reject all data, and an operator can correct them.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,7 +28,8 @@ use tributary_receivers::serving::{RetryInfo, RpcStatus};
 /// A request may take this long, and the time that its body needs on a slow link which other requests share.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const SLOWEST_BYTES_PER_SECOND: u64 = 16 << 10;
-/// A connection of HTTP/2 carries all requests, so a dead one has to be noticed. gRPC servers refuse pings that are more frequent.
+/// A connection of HTTP/2 carries all requests, so a dead one has to be noticed. gRPC servers
+/// reject pings that are more frequent.
 const PING_EVERY: Duration = Duration::from_secs(300);
 const GRPC_PREFIX_BYTES: usize = 5;
 const MAX_REASON_CHARS: usize = 300;
@@ -198,7 +200,7 @@ fn of_grpc(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Outcome {
         | Code::Aborted
         | Code::Unavailable
         | Code::DataLoss => Cause::Busy,
-        // A server with tonic answers so to a message above its limit.
+        // A server with tonic responds like this to a message above its limit.
         Code::OutOfRange if !text.contains("too large") => Cause::Busy,
         Code::ResourceExhausted if retry_after.is_some() => Cause::Busy,
         Code::Unauthenticated | Code::PermissionDenied => Cause::Credential,

@@ -13,14 +13,15 @@ use thiserror::Error;
 use tributary_link::ClientTls;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How much of an answer is kept.
+/// The maximum number of bytes of a response that are kept.
 const MAX_ANSWER_BYTES: usize = 16 << 10;
 
-/// How the texts begin with which Go and NGINX refuse plain HTTP on a port for TLS, and VictoriaLogs and VictoriaMetrics an unknown path. Their status is 400.
+/// The beginnings of the responses with which Go and NGINX reject plain HTTP on a TLS port, and
+/// VictoriaLogs and VictoriaMetrics reject an unknown path. Their status is 400.
 const WRONG_ADDRESS_TEXTS: [&str; 3] =
     ["Client sent an HTTP request to an HTTPS server", "<html>", "unsupported path requested"];
 
-/// What the errors of rustls and h2 usually mean, by a part of their text.
+/// Advice for common errors of rustls and h2, each keyed by a part of the error's text.
 const ADVICE: [(&str, &str); 4] = [
     (
         "CaUsedAsEndEntity",
@@ -87,7 +88,8 @@ pub fn builder_with_tls(config: ClientConfig) -> ClientBuilder {
         .connect_timeout(CONNECT_TIMEOUT)
 }
 
-/// Whether the body of an answer with the status 400 shows that the URL is wrong, and not the data.
+/// Whether the body of a response with the status 400 shows that the URL is wrong, and not the
+/// data.
 pub fn is_wrong_address(text: &str) -> bool {
     WRONG_ADDRESS_TEXTS.iter().any(|beginning| text.starts_with(beginning))
 }

@@ -13,7 +13,8 @@ use tributary_identity::{CallError, Registrar};
 
 use crate::connect::connect;
 
-/// How long a core may take. It gives up earlier on a change that finds no majority.
+/// The timeout for a core's response. The core itself gives up earlier on a change that finds no
+/// majority.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
 
 pub struct GrpcRegistrar;
@@ -39,7 +40,7 @@ impl Registrar for GrpcRegistrar {
     }
 }
 
-/// Calls the registration service of one core after the other, until one of them answers.
+/// Calls the registration service of one core after the other, until one of them responds.
 pub async fn call_any<A, F: Future<Output = Result<Response<A>, Status>>>(
     addresses: &[String],
     ca: Fingerprint,

@@ -22,7 +22,8 @@ use tributary_client::{connect, read_secret};
 use tributary_identity::{CA_FILE, OPERATOR_KEY_FILE, is_on_loopback};
 use tributary_link::pki::fingerprint_of;
 
-/// How long a core may take. It gives up earlier on a change that finds no majority.
+/// The timeout for a core's response. The core itself gives up earlier on a change that finds no
+/// majority.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
 pub(crate) const KEY_VARIABLE: &str = "TRIBUTARY_KEY";
 

@@ -35,7 +35,7 @@ impl Backlog {
         }
     }
 
-    /// How long the rest takes at the pace since `earlier`. Shards are of about the same size.
+    /// Estimates the remaining time at the pace since `earlier`. Shards are of about the same size.
     fn time_left(self, earlier: Backlog, elapsed: Duration) -> Option<Duration> {
         let done = earlier.shards.checked_sub(self.shards).filter(|done| *done > 0)?;
         Some(elapsed.mul_f64(self.shards as f64 / done as f64))

@@ -9,7 +9,7 @@ use tributary_admin_proto::{ObjectivesFile, RulesOfTenant};
 use crate::rule_files::read_file;
 use crate::rules::TenantArgs;
 
-/// What holds until a file is applied.
+/// The objectives that apply until a file is applied.
 const DEFAULTS: &str = "availability: 99.9\nlatency: 99\nwithin: 1s\nnotify: false\nservices: {}\n";
 
 #[derive(Subcommand)]

@@ -17,7 +17,7 @@ pub(crate) fn expiry(at_ms: Option<i64>) -> String {
     }
 }
 
-/// The time at which something expires that lives for `ttl` from now on.
+/// Returns the time that lies `ttl` from now.
 pub(crate) fn after(ttl: Duration) -> i64 {
     SystemClock.now_ms() + ttl.as_ms() as i64
 }

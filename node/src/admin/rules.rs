@@ -1,4 +1,4 @@
-//! What `tributary ctl rule` and `tributary ctl slo` ask.
+//! The handlers for `tributary ctl rule` and `tributary ctl slo`.
 
 use tonic::Status;
 use tributary_admin_proto::{

@@ -1,4 +1,4 @@
-//! The side of the admin API that answers.
+//! The server of the admin API.
 
 use std::sync::Arc;
 

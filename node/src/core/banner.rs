@@ -1,4 +1,4 @@
-//! The text that a core prints once all ports answer.
+//! The text that a core prints once all ports respond.
 
 use tributary_access::KeyPolicy;
 

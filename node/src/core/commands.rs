@@ -1,4 +1,4 @@
-//! The life of a process that runs a core.
+//! The lifecycle of a process that runs a core.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ use crate::health::Health;
 use crate::process::ports::Ports;
 use crate::process::{HealthPort, Options, StopSignals, announce_readiness};
 
-/// How long a drained core still answers, so that a `tributary ctl node drain` that talks to it sees the end.
+/// How long a drained core still responds, so that a `tributary ctl node drain` that talks to it
+/// sees the end.
 const LINGER: Duration = Duration::from_secs(3);
 
 /// Runs until SIGINT or SIGTERM, or until the core has failed or left its cluster.

@@ -64,7 +64,8 @@ impl CoreProcess {
         Ok(())
     }
 
-    /// Starts to drain an edge of an earlier run. If the edge cannot be opened, the core reports that and goes on.
+    /// Starts to drain an edge of an earlier run. If the edge cannot be opened, the core reports
+    /// that and continues.
     async fn drain_edge(&mut self, name: &str) {
         let (dir, component) = (format!("{EDGES_DIR}/{name}"), format!("drain:{name}"));
         let process = &self.process;

@@ -1,4 +1,5 @@
-//! A core: it stores the counts of edges, answers queries, and receives spans through an edge of its own.
+//! A core: it stores the counts of edges, serves queries, and receives spans through an edge of its
+//! own.
 //!
 //! ```text
 //!  edges, other cores ─▶ link, 7443 ─┐

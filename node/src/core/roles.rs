@@ -1,13 +1,14 @@
 //! The commands that run a core, as lists of roles.
 
-/// Something that a process does besides storing shards and answering queries.
+/// Something that a process does besides storing shards and serving queries.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// It has a link, over which edges and other cores join it. Operators change its settings with `tributary ctl`.
+    /// The core has a link, over which edges and other cores join it. Operators change its settings
+    /// with `tributary ctl`.
     Peer,
-    /// Its built-in edges are the edges of the cluster, and are listed as such.
+    /// The core's built-in edges are the edges of the cluster, and are listed as such.
     Edge,
-    /// It loads the rule files that its configuration names, and again on SIGHUP.
+    /// The core loads the rule files that its configuration names, and again on SIGHUP.
     RuleLoader,
 }
 

@@ -9,7 +9,7 @@ use rand::{Rng, SeedableRng};
 
 pub(super) struct Shop {
     random: StdRng,
-    /// From when on `payment` has its new version.
+    /// The time from which `payment` runs its new version.
     pub(super) incident_ns: u64,
 }
 
@@ -72,7 +72,7 @@ const ONE_IN_TWO: &str = "ot=th:8";
 const PODS: u32 = 2;
 /// The time that a call between two services spends in the network.
 const NETWORK_NS: u64 = 300_000;
-/// Its span has no parent, and is no server span.
+/// The name of a background job. Its span has no parent, and is not a server span.
 const BACKGROUND_JOB: &str = "summarize reviews";
 const FRAUD_CHECK: &str = "score fraud";
 /// Span kinds in OTLP.

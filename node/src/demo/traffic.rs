@@ -32,7 +32,7 @@ pub struct Traffic {
     has_incident: bool,
 }
 
-/// What a later start has to know.
+/// The progress of the demo traffic, which is saved so that a restart can continue it.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 struct Progress {
     /// The time of the next visit.
@@ -43,7 +43,8 @@ struct Progress {
 const VISIT_INTERVAL_MS: i64 = 250;
 /// The longest time whose visits are in one request.
 const REQUEST_MS: i64 = 60_000;
-/// How far back the traffic begins. After a longer pause it begins anew, with another incident.
+/// The length of the generated history. After a longer downtime, the traffic begins anew with
+/// another incident.
 const HISTORY_MS: i64 = 3_600_000;
 const INCIDENT_AGE_MS: i64 = 20 * 60_000;
 /// How much traffic is sent twice at most if the process is killed.

@@ -1,13 +1,16 @@
 //! The health port, 13133: whether the node is running, and the health of its components.
 //!
-//! - `/` and `/health` are for load balancers and answer like the Collector's `health_check` extension: 200 while the
-//!   node is running, 503 while it starts and as soon as it begins to stop, before any of its other ports close.
-//! - `/health/live` and `/health/ready` are the probes of Kubernetes. Once a node is ready, it stays so until it stops:
-//!   otherwise the failure of one node could take all others out of their Service.
-//! - `/health/status` answers like `/health`, with the health of each component. With `?verbose`, the answer has the format of
-//!   the Collector's `healthcheckv2` extension. There are two formats because clients of both extensions use this path,
-//!   and `status` has a different meaning in each. The HTTP status remains 200 while a component is degraded, since the
-//!   node continues to work.
+//! - `/` and `/health` are for load balancers and respond like the Collector's `health_check`
+//!   extension: 200 while the node is running, 503 while it starts and as soon as it begins to
+//!   stop, before any of its other ports close.
+//! - `/health/live` and `/health/ready` are the probes of Kubernetes. Once a node is ready, it
+//!   stays so until it stops: otherwise the failure of one node could take all others out of their
+//!   Service.
+//! - `/health/status` responds like `/health`, with the health of each component. With `?verbose`,
+//!   the response has the format of the Collector's `healthcheckv2` extension. There are two
+//!   formats because clients of both extensions use this path, and `status` has a different meaning
+//!   in each. The HTTP status remains 200 while a component is degraded, since the node continues
+//!   to work.
 //!
 //! Each request checks all components ([`Health::watch`]), which do not depend on this port.
 //! The port needs no credentials, and ignores them.

@@ -30,7 +30,7 @@ struct Shared {
     since_ms: i64,
     starting: AtomicBool,
     stopping: AtomicBool,
-    /// What the node waits for before it is ready, by the name of the component.
+    /// The conditions that the node waits for before it is ready, by the name of the component.
     awaited: Mutex<BTreeMap<&'static str, String>>,
     components: Mutex<Vec<WatchedComponent>>,
 }

@@ -23,7 +23,7 @@ use tributary_rules::FileChange;
 use crate::health::ComponentHealth;
 
 const READ_EVERY: Duration = Duration::from_secs(5);
-/// What the names of declared API keys and rule files begin with.
+/// The prefixes of the names of declared API keys and rule files.
 const KEY_PREFIX: &str = "kubernetes.";
 const FILE_PREFIX: &str = "kubernetes/";
 

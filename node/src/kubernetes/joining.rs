@@ -1,4 +1,4 @@
-//! How pods bootstrap and join a cluster.
+//! Lets pods bootstrap and join a cluster.
 //!
 //! ```text
 //! pod 0, if the CA is not published: bootstraps ─▶ publishes the CA in a ConfigMap
@@ -26,7 +26,7 @@ use crate::health::NotReady;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const LOG_EVERY: Duration = Duration::from_secs(30);
-/// How often a core looks whether someone has deleted the ConfigMap.
+/// The interval at which a core checks whether the ConfigMap has been deleted.
 const PUBLISH_EVERY: Duration = Duration::from_secs(10);
 /// How many requests a core has open at the Kubernetes API to review tokens. Anyone can cause them.
 const MAX_REVIEWS: usize = 4;

@@ -1,4 +1,4 @@
-//! What a node does if its configuration has the section `kubernetes`.
+//! The Kubernetes integration, which runs if the node's configuration has the section `kubernetes`.
 
 mod attributes;
 mod declarations;

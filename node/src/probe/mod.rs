@@ -10,9 +10,9 @@
 //! does not probe OTLP/gRPC, the health port and the API's second port. The probe of a receiver is a request without
 //! spans, which the receiver counts as accepted: six a minute.
 //!
-//! `up` is 1 for a target that answered successfully in time, else 0. While the node's own metrics endpoint answers, the
-//! node's metrics are stored too, with the labels of that target. Both are ordinary samples, which an edge sends to the
-//! store.
+//! `up` is 1 for a target that responded successfully in time, else 0. While the node's own metrics
+//! endpoint responds, the node's metrics are stored too, with the labels of that target. Both are
+//! ordinary samples, which an edge sends to the store.
 
 mod metrics;
 mod options;

@@ -7,7 +7,7 @@ use tributary_model::Tenant;
 #[derive(Clone, Debug)]
 pub struct Options {
     pub interval: Duration,
-    /// A target that has not answered after this time is down. Less than the interval.
+    /// A target that has not responded after this time is down. Less than the interval.
     pub timeout: Duration,
     /// The tenant under which the samples are stored.
     pub tenant: Tenant,

@@ -27,7 +27,7 @@ pub struct Target {
 }
 
 impl Target {
-    /// An endpoint that is expected to answer GET with a status of 2xx.
+    /// An endpoint that is expected to respond to GET with a status of 2xx.
     pub fn page(job: &str, address: SocketAddr, path: &str) -> Self {
         let labels = Labels::from_pairs([("job", job), ("instance", &address.to_string())]);
         Target { method: Method::GET, address, path: path.into(), key: None, ca: None, labels }

@@ -1,4 +1,4 @@
-//! The health port, which answers before a node has joined its cluster and until it has stopped.
+//! The health port, which responds before a node has joined its cluster and until it has stopped.
 
 use std::sync::Arc;
 

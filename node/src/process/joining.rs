@@ -1,4 +1,4 @@
-//! What the command line says about a node's first start, at which it bootstraps or joins a cluster.
+//! The command-line options for a node's first start, at which it bootstraps or joins a cluster.
 
 use std::path::PathBuf;
 

@@ -1,5 +1,5 @@
-//! What the commands `core`, `dev` and `edge` have in common: options, ports, signals, the data folder, and a
-//! `Process` that runs edges and stops its tasks in stages.
+//! The parts that the commands `core`, `dev` and `edge` share: options, ports, signals, the data
+//! folder, and a `Process` that runs edges and stops its tasks in stages.
 
 mod data_folder;
 pub(crate) mod disk_space;

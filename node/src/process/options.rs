@@ -1,4 +1,4 @@
-//! What the command line and the configuration file say about a process.
+//! The options of a process, from the command line and the configuration file.
 
 use std::path::PathBuf;
 

@@ -1,5 +1,5 @@
-//! Which ports require TLS and API keys. That depends on where the node listens, and never on where a request comes from: a proxy
-//! on the same machine would otherwise open everything.
+//! Decides which ports require TLS and API keys. That depends on where the node listens, and never
+//! on where a request comes from: a proxy on the same machine would otherwise open everything.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What a process learns from the system that runs it, and what it tells systemd.
+//! The process's interface to the operating system, including its notifications to systemd.
 
 use std::fs::read_to_string;
 use std::path::Path;

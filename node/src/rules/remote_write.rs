@@ -1,7 +1,7 @@
 //! The HTTP client for a target of remote write.
 //!
-//! Answers that show a wrong address or credential are retried, although the protocol forbids that: they would drop all samples, and
-//! an operator can correct them.
+//! Responses that show a wrong address or credential are retried, although the protocol forbids
+//! that: they would drop all samples, and an operator can correct them.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! The node's own metrics, on port 8888 in Prometheus's text format 0.0.4.
 //!
-//! Each component has its own metrics, and the node's [`Registry`] collects them. `probe` also stores them as samples,
-//! while this port answers.
+//! Each component has its own metrics, and the node's [`Registry`] collects them. `probe` also
+//! stores them as samples, while this port responds.
 
 mod exposition;
 pub(crate) mod process;

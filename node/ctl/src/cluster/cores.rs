@@ -15,7 +15,8 @@ use super::tokens::TokenArgs;
 use crate::client::{AdminArgs, Output, print_json};
 use crate::progress::wait_until;
 
-/// How long to wait for the last handovers after a core has left. A drained core answers only a little longer than this.
+/// How long to wait for the last leadership transfers after a core has left. A drained core serves
+/// requests for only a little longer than this.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Subcommand)]

@@ -18,7 +18,8 @@ use crate::progress::{UNREACHABLE_TIMEOUT, once_reachable};
 use crate::table::table;
 
 const ASK_EVERY: Duration = Duration::from_secs(1);
-/// How long a core that has answered before may be out of reach: it may be trying a release that does not start.
+/// How long a core that has responded before may be out of reach: it may be trying a release that
+/// does not start.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(900);
 
 #[derive(Subcommand)]

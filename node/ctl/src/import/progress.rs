@@ -1,4 +1,4 @@
-//! How far an import is, in a file that outlives the process.
+//! The progress of an import, in a file that outlives the process.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};

@@ -9,10 +9,10 @@ use tokio::time::{Instant, sleep};
 use tributary_http_client::{self as http_client, describe};
 use tributary_link::ClientTls;
 
-/// The largest answer, in bytes.
+/// The maximum size of a response, in bytes.
 pub(super) const MAX_ANSWER_BYTES: usize = 64 << 20;
 const TIMEOUT: Duration = Duration::from_secs(300);
-/// How long a request is repeated.
+/// The time for which a request is retried.
 const PATIENCE: Duration = Duration::from_secs(120);
 const MAX_PAUSE: Duration = Duration::from_secs(8);
 const MAX_REASON_CHARS: usize = 500;
@@ -20,14 +20,14 @@ const MAX_REASON_CHARS: usize = 500;
 pub(super) struct Server {
     client: Client,
     url: String,
-    /// Whether it has ever answered. Until then, a failure means that the URL is wrong.
+    /// Whether the server has ever responded. Until then, a failure means that the URL is wrong.
     has_answered: std::cell::Cell<bool>,
 }
 
 pub(super) struct Answer {
     pub(super) status: StatusCode,
     pub(super) headers: HeaderMap,
-    /// `None` if it is larger than [`MAX_ANSWER_BYTES`].
+    /// The body, or `None` if it is larger than [`MAX_ANSWER_BYTES`].
     pub(super) body: Option<Vec<u8>>,
 }
 
@@ -49,7 +49,8 @@ impl Server {
         Ok(Server { client, url: url.trim_end_matches('/').into(), has_answered: false.into() })
     }
 
-    /// Sends a request to a path below `/api/v1`. The last answer of a server that stays busy is returned.
+    /// Sends a request to a path below `/api/v1`. The last response of a server that stays busy is
+    /// returned.
     pub(super) async fn ask(
         &self,
         method: Method,

@@ -40,7 +40,7 @@ struct Envelope<T> {
     data: T,
     #[serde(default)]
     warnings: Vec<String>,
-    /// A cluster of VictoriaMetrics sets it if some of its nodes did not answer.
+    /// A cluster of VictoriaMetrics sets it if some of its nodes did not respond.
     #[serde(default)]
     is_partial: bool,
 }
