@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{SystemTime, UNIX_EPOCH};
 use tributary_proto::Clock;
 
-/// No clock is ever further from the world's time, skew aside.
+/// The maximum offset of a clock from the simulated time, apart from its skew.
 pub(crate) const LONGEST_STEP_S: u64 = 300;
 
 #[derive(Clone, Debug)]
@@ -24,7 +24,7 @@ struct Inner {
 #[derive(Debug)]
 struct Step {
     at_ms: i64,
-    /// What the clock said just before.
+    /// The time that the clock showed just before the jump.
     said_ms: i64,
 }
 

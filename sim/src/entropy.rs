@@ -20,7 +20,7 @@ unsafe extern "C" {
 ///
 /// # Safety
 ///
-/// As for the system call itself.
+/// The caller must meet the requirements of the system call itself.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn syscall(number: i64, a: i64, b: i64, c: i64, d: i64, e: i64, f: i64) -> i64 {
     if number == libc::SYS_getrandom && b > 0 && madsim::runtime::Handle::try_current().is_ok() {

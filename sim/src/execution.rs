@@ -1,4 +1,4 @@
-//! One seed, from an empty world to a verdict.
+//! Runs one seed, from an empty world to a verdict.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! What a seed decides before the run: the size of the cluster and of its buffers, and which faults happen how often.
+//! The plan that a seed determines before the run: the size of the cluster and of its buffers, and
+//! which faults happen how often.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -65,7 +66,7 @@ pub struct Plan {
     pub(crate) shards: u16,
     /// The time of a datagram from one node to another.
     pub(crate) latency: Duration,
-    /// For how long new faults begin.
+    /// The time during which new faults begin.
     pub(crate) duration: Duration,
     /// The size at which a shard writes a checkpoint.
     pub(crate) head_bytes: usize,

@@ -26,7 +26,7 @@ pub(crate) async fn pause(ms: Range<u64>) {
     tokio::time::sleep(Duration::from_millis(between(ms))).await;
 }
 
-/// How long a fault lasts. Many are over before an election is.
+/// Draws the duration of a fault. Many faults are shorter than an election.
 pub(crate) fn fault_time() -> Duration {
     Duration::from_millis(between(one_of([1..300, 300..2_000, 2_000..7_000, 2_000..20_000])))
 }

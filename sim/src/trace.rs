@@ -1,4 +1,4 @@
-//! What happened, in order: printed on request, and hashed always.
+//! The trace of a run's events, which is always hashed, and printed on request.
 
 use std::fmt::Display;
 use std::sync::{Arc, Mutex};

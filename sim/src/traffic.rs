@@ -1,4 +1,4 @@
-//! Random requests: mostly ordinary spans, and all the odd ones.
+//! Random requests, mostly with ordinary spans, and with all corner cases.
 
 use bytes::Bytes;
 use madsim::rand::seq::SliceRandom;
@@ -20,20 +20,21 @@ const SERVICES: [&str; 5] = ["cart", "checkout", "ads", "mail", ""];
 const NAMES: [&str; 4] = ["GET /", "POST /pay", "render", "ü \"quoted\""];
 const LONGEST_NAME_BYTES: usize = 1024;
 const SECOND_NS: u64 = 1_000_000_000;
-/// Spans that count end at most so far ahead.
+/// The maximum time by which a counted span ends in the future.
 const AHEAD_S: u64 = 60;
 
 #[derive(Clone)]
 pub(crate) struct Sent {
     pub(crate) tenant: Tenant,
     pub(crate) body: Bytes,
-    /// The marker is one of them.
+    /// The spans, including the marker.
     pub(crate) spans: Vec<SentSpan>,
     pub(crate) marker: SentSpan,
 }
 
 impl Sent {
-    /// The correct answers to the first attempt. There are several if the answer depends on the edge's clock.
+    /// The correct responses to the first attempt. There are several if the response depends on the
+    /// edge's clock.
     pub(crate) fn possible_answers(&self) -> Vec<TraceAnswer> {
         let of = |limits| self.spans.iter().filter(|span| span.limits == limits).count() as u64;
         let accepted = of(Limits::Within);
@@ -113,8 +114,8 @@ fn extreme(tenant: &Tenant) -> Vec<SentSpan> {
     (0..100).map(one).collect()
 }
 
-/// Spans in a group of their own that are late or not by how far the edge's clock is off just then: all
-/// of them or none.
+/// Returns spans in a group of their own, which are either all late or all accepted, depending on
+/// the offset of the edge's clock.
 fn borderline(tenant: &Tenant, number: usize) -> Vec<SentSpan> {
     let mut rng = thread_rng();
     let off_ns = rng.gen_range(0..2 * LONGEST_STEP_S * SECOND_NS);
@@ -129,8 +130,8 @@ fn borderline(tenant: &Tenant, number: usize) -> Vec<SentSpan> {
     (0..rng.gen_range(1..4)).map(|at| SentSpan { start_ns: start_ns(at), ..one.clone() }).collect()
 }
 
-/// Minutes clear of the limits on either side, since the edges' clocks step by minutes and repeats come
-/// minutes later.
+/// Draws an end time that is minutes away from the limits, since the edges' clocks jump by minutes
+/// and retries come minutes later.
 fn end() -> (u64, Limits) {
     let mut rng = thread_rng();
     let now = now_ns();

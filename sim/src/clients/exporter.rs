@@ -1,4 +1,4 @@
-//! One request on its way to an edge, from its first try to its last.
+//! Sends one request to an edge, from its first attempt to its last.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -101,7 +101,7 @@ impl Exporter {
         Ok(())
     }
 
-    /// Whether it was acked in the end.
+    /// Retries the request, and returns whether it was acknowledged in the end.
     async fn until_acked(&self, clients: &Clients) -> Result<bool, Violation> {
         for round in 0.. {
             if let Some(life) = clients.life(self.edge) {
@@ -211,7 +211,7 @@ impl Exporter {
         Ok(())
     }
 
-    /// Whether the edge may begin to forget it soon.
+    /// Whether the edge may soon begin to forget the request.
     fn is_too_old(&self, clients: &Clients) -> bool {
         let first = self.first.get();
         first.is_some_and(|first| first.at.elapsed() + MARGIN >= clients.memory)

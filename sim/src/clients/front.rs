@@ -17,7 +17,7 @@ use crate::traffic::Sent;
 
 pub(super) struct Front {
     bug: Option<InjectedBug>,
-    /// How often each request is on its way just now.
+    /// The number of attempts of each request that are in flight.
     under_way: RefCell<BTreeMap<usize, usize>>,
 }
 
@@ -26,7 +26,7 @@ impl Front {
         Front { bug, under_way: RefCell::default() }
     }
 
-    /// `is_repeat`: it was answered before.
+    /// Sends a request to the edge. `is_repeat` is true if the request has had a response before.
     pub(super) async fn send(
         &self,
         request: usize,
@@ -71,7 +71,8 @@ async fn ingest(life: &Life, request: TraceRequest) -> Result<TraceAnswer, Inges
     Ok(*lock(&counting.answer))
 }
 
-/// The edge as a consumer that keeps its answer, which says more than the response of OTLP.
+/// A consumer that wraps the edge and keeps its `TraceAnswer`, which has more detail than the OTLP
+/// response.
 struct Counting {
     edge: EdgeHandle,
     answer: Mutex<TraceAnswer>,
@@ -95,7 +96,7 @@ impl Consumer for Counting {
     }
 }
 
-/// Counts a request as under way while it lives.
+/// Counts a request as in flight until it is dropped.
 struct Passing<'a> {
     front: &'a Front,
     request: usize,

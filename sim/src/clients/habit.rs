@@ -1,4 +1,4 @@
-//! How a client behaves while it sends one request.
+//! The behaviour of a client while it sends one request.
 
 use std::time::Duration;
 
@@ -8,17 +8,17 @@ use madsim::rand::{Rng, thread_rng};
 pub(crate) struct Habit {
     /// The number of initial attempts in which the client hangs up within a few milliseconds.
     pub(super) hasty: u32,
-    /// It sends on two connections at once.
+    /// Whether the client sends on two connections at once.
     pub(super) is_double: bool,
-    /// It gives up once it was refused, or heard nothing.
+    /// Whether the client gives up after a rejection or a missing response.
     pub(super) gives_up: bool,
-    /// How often the client repeats an acknowledged request, as if the answer had been lost.
+    /// How often the client repeats an acknowledged request, as if the response had been lost.
     pub(super) again: u32,
     /// Whether the client repeats the request once more when the edge may have forgotten it.
     pub(super) forgets: bool,
 }
 
-/// How long a client waits for an answer if it is not hasty.
+/// How long a client waits for a response if it is not hasty.
 const PATIENCE: Duration = Duration::from_secs(5);
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
@@ -43,7 +43,8 @@ impl Habit {
         }
     }
 
-    /// Between two rounds: twice as long each time, with a random part, so that clients do not retry together.
+    /// Returns the backoff after a round. It doubles each time and has jitter, so that clients do
+    /// not retry together.
     pub(super) fn pause(self, round: u32) -> Duration {
         let longest = FIRST_PAUSE.saturating_mul(1 << round.min(10)).min(LONGEST_PAUSE);
         longest.mul_f64(thread_rng().gen_range(0.5..1.0))

@@ -1,10 +1,10 @@
-//! The clients of the edges, as OTLP's exporters are: each keeps to one edge and sends the same bytes until
-//! they are acked.
+//! The clients of the edges. Like OTLP exporters, each uses one edge, and resends the same bytes
+//! until they are acknowledged.
 //!
 //! ```text
 //! exporter ─ bytes ─▶ front ─▶ edge's handle        hangs up early, sends on two connections at once,
-//!     ▲ again, after a pause, through restarts      sends again what was acked, or gives up
-//! oracle: what was sent, how often, and answered
+//!     ▲ again, after backoff, through restarts      sends again what was acked, or gives up
+//! oracle: what was sent, how often, and with which response
 //! ```
 
 use std::cell::{Cell, RefCell};
@@ -31,7 +31,8 @@ use crate::traffic;
 use exporter::Exporter;
 use front::Front;
 
-/// How much sooner than it might be forgotten a request is sent for the last time.
+/// The safety margin between the last retry of a request and the time at which the edge may forget
+/// it.
 const MARGIN: Duration = Duration::from_secs(10);
 
 pub(crate) struct Clients {
@@ -42,7 +43,7 @@ pub(crate) struct Clients {
     front: Front,
     is_damaged: bool,
     shards: u16,
-    /// How long an edge remembers what it answered.
+    /// The time for which an edge remembers its responses.
     memory: Duration,
     requests: Cell<usize>,
     /// The exporters of all requests so far.
@@ -70,7 +71,7 @@ impl Clients {
         }
     }
 
-    /// New requests to both edges, mostly alone and sometimes many at once.
+    /// Keeps sending new requests to both edges, mostly one at a time and sometimes many at once.
     pub(crate) async fn send_on_and_on(self: Rc<Self>) {
         loop {
             sleep(Duration::from_millis(thread_rng().gen_range(1..1_400))).await;
@@ -98,7 +99,7 @@ impl Clients {
         exporter
     }
 
-    /// From now on clients send again at once, without a pause.
+    /// Makes clients retry without backoff from now on.
     pub(crate) fn calm_down(&self) {
         self.is_calm.send_replace(true);
     }

@@ -28,7 +28,7 @@ pub(crate) struct CoreNode {
     pub(crate) setup: Arc<CoreSetup>,
 }
 
-/// What all processes on the machine share.
+/// The setup that all processes on the machine share.
 pub(crate) struct CoreSetup {
     surroundings: Arc<Surroundings>,
     pub(crate) config: Mutex<CoreConfig>,
@@ -111,7 +111,7 @@ impl CoreSetup {
             () = shutdown.requested() => return Ok(()),
         };
         let mut core = match started {
-            // It was killed between leaving the cluster and its end.
+            // The core was killed after it had left the cluster, but before its process ended.
             Err(CoreError::Membership(MembershipError::Drained)) => {
                 lock(&self.config).is_in_use = false;
                 return Ok(());

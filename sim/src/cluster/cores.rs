@@ -98,7 +98,8 @@ impl Cores {
         core.machine.come_up();
     }
 
-    /// Has a core restore the cluster from the bucket, and others join it. They get new addresses, and no other core is used any more.
+    /// Makes a core restore the cluster from the bucket, and others join it. They get new
+    /// addresses, and no other core is used any more.
     pub(crate) async fn restore(&self, cores: &[CoreNode]) {
         for core in &self.all {
             lock(&core.setup.config).is_in_use = false;

@@ -31,13 +31,14 @@ use crate::random::between;
 use crate::{invariants, lock, network};
 
 pub(crate) const GRACE: Duration = Duration::from_secs(3);
-/// Small, so that a disk that stalls has requests refused.
+/// The limit is small, so that a stalled disk causes rejected requests.
 const QUEUE_BYTES: usize = 32 << 10;
-/// Small, so that the segments of the forwarding queue are rolled and trimmed in every run.
+/// The limit is small, so that the segments of the forwarding queue are rolled and trimmed in every
+/// run.
 const QUEUE_LIMIT_BYTES: u64 = 256 << 10;
-/// Short, so that groups are retired while requests name them.
+/// The idle time is short, so that groups are retired while requests name them.
 const GROUP_IDLE: Duration = Duration::from_secs(30);
-/// How long an edge waits for an answer.
+/// The time for which an edge waits for a response.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct EdgeNode {
@@ -47,7 +48,7 @@ pub(crate) struct EdgeNode {
     pub(crate) destination: Arc<SimDestination>,
 }
 
-/// What clients of one life hold.
+/// The handles that clients use during one run of an edge's process.
 #[derive(Clone)]
 pub(crate) struct Life {
     pub(crate) handle: EdgeHandle,
@@ -55,11 +56,11 @@ pub(crate) struct Life {
     pub(crate) forwarding: Option<(Forwarding, Arc<SimDestination>)>,
     pub(crate) access: Arc<Access>,
     pub(crate) producer: ProducerId,
-    /// In the world's time. Its producer has sent no watermark before.
+    /// The simulated time at which the process started. Its producer has sent no watermark before.
     pub(crate) began_ms: i64,
 }
 
-/// What an edge is started with each time.
+/// The setup for each start of an edge.
 #[derive(Clone)]
 struct EdgeSetup {
     surroundings: Arc<Surroundings>,
@@ -170,7 +171,7 @@ impl EdgeSetup {
         };
         ended?;
         if shutdown.is_requested() {
-            // What it cannot send in time, its next start sends.
+            // Data that the forwarder cannot send in time is sent after the next start.
             let forwarded = forwarder.await.expect("the forwarder does not panic");
             let forwarding = async { forwarded.map_err(|rest| rest.to_string()) };
             let patience = Duration::from_millis(between(1..20_000));

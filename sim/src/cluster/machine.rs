@@ -18,7 +18,7 @@ use crate::disk::SimDisk;
 use crate::lock;
 use crate::random::{between, one_in, one_of};
 
-/// A disk that makes no steps is not waited for longer.
+/// The longest wait for a disk to reach the step at which the outage begins.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// After this time a process that was asked to stop is killed, as systemd would do.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -26,11 +26,11 @@ const RESTART_PAUSE: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Outage {
-    /// The power goes when the node's disk has made this many steps more under a path.
+    /// The power fails after the node's disk has made this many more steps under a path.
     Power { steps: u64, under: &'static str },
-    /// The process is killed then; the machine's cache lives on.
+    /// The process is killed at such a step, and the machine's page cache survives.
     Process { steps: u64, under: &'static str },
-    /// It is asked to stop, and does.
+    /// The process shuts down gracefully.
     Stop,
 }
 

@@ -1,4 +1,4 @@
-//! Records and checks what a core answers to edges and to other cores.
+//! Records and checks a core's responses to edges and to other cores.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use super::surroundings::Surroundings;
 use crate::bug::InjectedBug;
 use crate::lock;
 
-/// The service of production, behind a front that sees all answers.
+/// The service of production, behind a front that sees all responses.
 pub(super) struct ObservedService {
     pub(super) core: Arc<dyn LinkService>,
     pub(super) machine: Arc<Machine<CoreHandle>>,

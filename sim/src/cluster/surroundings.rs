@@ -1,4 +1,4 @@
-//! What all nodes of a run share.
+//! The environment that all nodes of a run share.
 
 use std::sync::{Arc, Mutex};
 

@@ -22,7 +22,7 @@ impl SimFamilies {
         SimFamilies { memory, disk, dir: dir.to_owned(), watermarks }
     }
 
-    /// What a store would do that writes its watermarks first and its data after.
+    /// An injected bug: writes the watermarks first and the data afterwards, instead of atomically.
     async fn write_apart(&self, batch: Batch) -> Result<()> {
         let is_watermark = |op: &Op| {
             let (Op::Put(family, ..) | Op::Delete(family, _) | Op::DeleteRange(family, ..)) = op;

@@ -12,7 +12,7 @@ pub(super) struct SimFile {
     memory: Arc<dyn File>,
     disk: SimDisk,
     path: String,
-    /// An injected bug: what is synced stays as unsynced as it was.
+    /// An injected bug: syncs of this file do nothing.
     skips_sync: bool,
 }
 

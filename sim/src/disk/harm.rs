@@ -13,7 +13,7 @@ use super::SimDisk;
 const HEADER_BYTES: usize = 24;
 const HEAD_BYTES: usize = 24;
 
-/// Where a record stands in its segment.
+/// The position of a record in its segment.
 struct Place {
     path: String,
     index: u64,
@@ -55,7 +55,7 @@ impl SimDisk {
         disk.replace(&path, bytes.slice(..first_lost.at)).await.ok()
     }
 
-    /// Flips a bit of a record of the log in a folder; answers which record that was.
+    /// Flips a bit in a record of the log in a folder, and returns which record that was.
     pub(crate) async fn harm(&self, dir: &str) -> Option<u64> {
         let disk = self.memory.reopen();
         let mut places = Vec::new();

@@ -104,7 +104,7 @@ impl SimDisk {
         self.bug == Some(InjectedBug::TrimBeforeCarry) && path.starts_with(FINGERPRINTS)
     }
 
-    /// The power goes: what was not synced is dropped, torn or kept.
+    /// Simulates a power loss: unsynced data is dropped, torn or kept.
     pub(crate) fn lose_power(&self) {
         self.memory.crash(thread_rng().r#gen());
     }

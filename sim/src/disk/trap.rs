@@ -17,7 +17,7 @@ pub(crate) struct Trap {
 
 #[derive(Default)]
 struct Inner {
-    /// Zero: not set.
+    /// The number of steps until the trap springs, or zero if it is not set.
     steps_left: AtomicU64,
     /// Only steps on paths that start like this count.
     under: Mutex<&'static str>,
@@ -26,7 +26,8 @@ struct Inner {
 }
 
 impl Trap {
-    /// Waits until the node has reached the `steps`-th step under a path from now, from one, where it stays.
+    /// Sets the trap, and waits until the node is stopped at the `steps`-th step under a path,
+    /// counted from one.
     pub(crate) async fn set(&self, steps: u64, under: &'static str) {
         *self.inner.under.lock().expect("nothing panics while it is held") = under;
         self.inner.sprung.store(false, Ordering::Relaxed);

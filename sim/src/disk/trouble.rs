@@ -9,19 +9,19 @@ use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Trouble {
     kind: Kind,
-    /// Only for paths that start like this.
+    /// The prefix of the affected paths.
     under: &'static str,
-    /// How many operations of the kind still go well.
+    /// The number of operations of this kind that still succeed.
     after: u64,
-    /// How many fail then, if it does not end before.
+    /// The number of operations that then fail, unless the fault ends earlier.
     times: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Kind {
-    /// EIO from syncs; what they were for may be there or not.
+    /// Syncs fail with EIO. Their data may or may not be durable.
     SyncsFail,
-    /// EIO from writes, of which a half is there.
+    /// Writes fail with EIO after half of their bytes are written.
     WritesTear,
     /// Names cannot be made, removed or synced.
     NamesFail,

@@ -1,5 +1,5 @@
-//! What must hold, one file each. Those of safety are checked under faults, all the time; those of
-//! liveness once everything has healed.
+//! The invariants, one in each file. Safety invariants are checked continuously under faults, and
+//! liveness invariants once everything has healed.
 
 use thiserror::Error;
 

@@ -1,4 +1,4 @@
-//! Records all answers of the shards, which later answers and views must not contradict.
+//! Records all responses of the shards, which later responses and views must not contradict.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -19,7 +19,8 @@ pub(crate) struct Observed {
     trace: Trace,
     /// Whether journals are damaged, so that shards may know batches that their edge has lost.
     is_damaged: bool,
-    /// Whether shards are restored, so that they may contradict their earlier answers until the edges have caught them up.
+    /// Whether shards are restored, so that they may contradict their earlier responses until the
+    /// edges have caught them up.
     restores: bool,
     /// All links of all nodes report here.
     pub(crate) protocol_errors: ProtocolErrors,
@@ -35,10 +36,10 @@ struct Inner {
     known: BTreeSet<(ShardId, ProducerId)>,
     closed: BTreeSet<(ShardId, ProducerId)>,
     counted: BTreeSet<(ShardId, ProducerId, Seq)>,
-    /// What the batches held that a shard has acked.
+    /// The content of the batches that each shard has acknowledged.
     acked: BTreeMap<ShardId, Tally>,
     violation: Option<Violation>,
-    /// An edge has said at a start that it lost records.
+    /// Whether an edge has reported at startup that it lost records.
     damage_told: bool,
 }
 
@@ -55,7 +56,7 @@ impl Observed {
         }
     }
 
-    /// Proposes an entry to a shard, and records and checks the answer.
+    /// Proposes an entry to a shard, and records and checks the response.
     pub(crate) async fn propose(
         &self,
         store: &StoreHandle,
@@ -78,7 +79,8 @@ impl Observed {
         self.locked().counted.contains(&(batch.shard, batch.producer, batch.seq))
     }
 
-    /// Records and checks an answer. `was_closed`: whether the shard had closed the producer before.
+    /// Records and checks a response. `was_closed`: whether the shard had closed the producer
+    /// before.
     pub(crate) fn check_answer(
         &self,
         shard: ShardId,

@@ -1,4 +1,4 @@
-//! No node ever gets an answer that the protocol does not allow.
+//! No node ever gets a response that the protocol does not allow.
 
 use tributary_link::ProtocolErrors;
 

@@ -29,7 +29,7 @@ const COMMITS_STAY: &str = "committed entries stay";
 /// The number of a term, and its candidate.
 type Term = (u64, u64);
 
-/// What the members of each Raft group have told each other, in each timeline.
+/// The history of the messages between the members of each Raft group, in each timeline.
 #[derive(Clone, Default)]
 pub(crate) struct RaftHistory(Arc<Mutex<BTreeMap<(u32, Timeline), Group>>>);
 
@@ -58,7 +58,8 @@ pub(crate) struct Promise {
 }
 
 impl RaftHistory {
-    /// Checks a request to the core with this id. Returns what that core has promised so far, which its answer has to keep.
+    /// Checks a request to the core with this id. Returns what that core has promised so far, which
+    /// its response has to keep.
     pub(crate) fn on_request(
         &self,
         core: u64,
@@ -138,7 +139,8 @@ impl RaftHistory {
         self.lock().values_mut().for_each(|group| _ = group.promises.remove(&core));
     }
 
-    /// Requests that change nothing, and whose answers show the vote and the last entry of a member.
+    /// Requests that change nothing, and whose responses show the vote and the last entry of a
+    /// member.
     pub(crate) fn probes(&self) -> Vec<RequestKind> {
         let probe = |(raft_group, timeline): (u32, Timeline)| RequestVote {
             raft_group,

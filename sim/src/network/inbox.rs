@@ -7,7 +7,8 @@ use std::task::{Context, Poll, Waker, ready};
 
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// Further datagrams are dropped, as the kernel does for a process that is paused.
+/// The capacity of an inbox. Further datagrams are dropped, as the kernel does for a paused
+/// process.
 const MAX_DATAGRAMS: usize = 4096;
 
 pub(super) struct Datagram {

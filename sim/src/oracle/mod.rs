@@ -1,4 +1,4 @@
-//! What the clients know: which spans they sent, how often, and what became of each request.
+//! The clients' knowledge: which spans they sent, how often, and the outcome of each request.
 //!
 //! An acknowledged request counts once, however often it was sent. Any other request may count or not, but only as a
 //! whole. Each request has a marker span in a group of its own, whose count shows which is the case. So at the end
@@ -24,17 +24,17 @@ use crate::traffic::Sent;
 
 #[derive(Default)]
 pub(crate) struct Oracle {
-    /// Edges may have lost what they knew of a request.
+    /// Whether edges may have lost their record of a request, so that a repeat counts again.
     repeats_may_count: bool,
     requests: Vec<Request>,
-    /// All that was ever sent, each request as often as it may count.
+    /// The tally of all spans that were sent, with each request as often as it may count.
     greatest: Tally,
     now: Moment,
     /// For a producer, the last moment after which it is known to have written to its journal.
     written: BTreeMap<ProducerId, Moment>,
 }
 
-/// One time that a request is sent.
+/// One attempt to send a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Try {
     request: usize,
@@ -42,10 +42,11 @@ pub(crate) struct Try {
     began: Moment,
 }
 
-/// What an ack says about when its spans were taken.
+/// The information that an acknowledgement gives about when its spans were accepted.
 pub(crate) struct AckedAt<'a> {
     pub(crate) producer: ProducerId,
-    /// The latest that the edge's clock has said since the start of the first life that met the request.
+    /// The highest time that the edge's clock has shown since the start of the first process that
+    /// received the request.
     pub(crate) furthest_ms: i64,
     pub(crate) grace_ms: i64,
     /// Producers that shards know.
@@ -65,7 +66,7 @@ impl Oracle {
         request
     }
 
-    /// The request is on its way.
+    /// Records that an attempt to send the request has begun.
     pub(crate) fn sends(&mut self, request: usize) -> Try {
         let tries = &mut self.requests[request].tries;
         tries.push(Outcome::Unknown);
@@ -76,7 +77,7 @@ impl Oracle {
         Try { request, number, began: self.moment() }
     }
 
-    /// As `sends`, when the edge may have forgotten what it answered.
+    /// Like `sends`, for an attempt at a time when the edge may have forgotten its response.
     pub(crate) fn sends_beyond_memory(&mut self, request: usize) {
         self.requests[request].beyond_memory += 1;
         self.may_count_once_more(request);
@@ -111,7 +112,7 @@ impl Oracle {
         self.requests[sent.request].tries[sent.number] = Outcome::Refused { by, at };
     }
 
-    /// What the request was answered the first time.
+    /// Returns the first response to the request.
     pub(crate) fn first_answer(&self, request: usize) -> Option<TraceAnswer> {
         self.requests[request].answer
     }
@@ -132,7 +133,7 @@ impl Oracle {
         &self.greatest
     }
 
-    /// What a shard must hold once it says that it is complete up to a time.
+    /// Returns the counts that a shard must hold once it is complete up to a time.
     pub(crate) fn covered_tally(&self, shard: ShardId, complete_to_ms: i64) -> Tally {
         self.tally(|_, span| {
             let is_covered = span.is_covered
@@ -142,8 +143,8 @@ impl Oracle {
         })
     }
 
-    /// What is there exactly, where `found` tells what the clients cannot know: which of the unknown
-    /// requests came through, and how often one that may have been forgotten.
+    /// Returns the exact expected counts. `found` supplies what the clients cannot know: which
+    /// requests with an unknown outcome were counted, and how often a possibly forgotten one was.
     pub(crate) fn exact_tally(&self, found: &Tally) -> Tally {
         let there = found.spans_by_group();
         let found = |series: &Arc<Series>| there.get(series).copied().unwrap_or(0);
@@ -201,7 +202,7 @@ impl Oracle {
 pub(crate) struct Marker<'a> {
     pub(crate) series: &'a Arc<Series>,
     pub(crate) fate: Fate,
-    /// How often the request was sent.
+    /// The number of attempts to send the request.
     pub(crate) tries: usize,
     pub(crate) least: u64,
     pub(crate) most: u64,

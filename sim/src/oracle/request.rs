@@ -1,4 +1,4 @@
-//! One request as its client knows it: what it carries, and what became of it each time it was sent.
+//! A request as its client knows it: its spans, and the outcome of each attempt.
 
 use std::collections::BTreeMap;
 use std::iter::repeat_n;
@@ -19,7 +19,7 @@ pub(crate) struct Request {
     /// The group of its borderline spans, if it has any.
     pub(super) borderline: Option<Arc<Series>>,
     pub(super) tries: Vec<Outcome>,
-    /// The first answer. Every later one has to be the same.
+    /// The first response. Every later one has to be the same.
     pub(super) answer: Option<TraceAnswer>,
     /// How often it was sent again when the edge might have forgotten it.
     pub(super) beyond_memory: u64,
@@ -41,10 +41,10 @@ pub(super) struct Expected {
 /// The result of one attempt to send a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    /// Under way, or hung up on, or lost with its edge: it may have counted.
+    /// The attempt is in flight, was abandoned, or was lost with its edge. It may have counted.
     Unknown,
     Acked,
-    /// The edge refused the request before it wrote anything.
+    /// The edge rejected the request before it wrote anything.
     TurnedAway,
     /// The edge could not write the request to its journal. It truncates the partial write before it writes anything
     /// else, unless the process dies first.
@@ -56,10 +56,10 @@ pub(super) enum Outcome {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
-    /// It may count, whole.
+    /// The request may count, but only as a whole.
     Unknown,
     Acked,
-    /// Every attempt was refused, so the request must not count.
+    /// Every attempt was rejected, so the request must not count.
     Refused,
 }
 
@@ -109,7 +109,7 @@ impl Request {
         }
     }
 
-    /// How often it counts at least and at most.
+    /// Returns the minimum and the maximum number of times that the request counts.
     pub(super) fn may_count(&self, fate: Fate) -> (u64, u64) {
         match fate {
             Fate::Refused => (0, 0),
@@ -118,7 +118,7 @@ impl Request {
         }
     }
 
-    /// Whether its borderline spans count, as far as its answer tells.
+    /// Whether its borderline spans count, as far as its response tells.
     pub(super) fn takes_borderline(&self) -> Option<bool> {
         let within =
             self.spans.iter().filter(|span| span.is_first && !span.is_borderline).count() as u64;

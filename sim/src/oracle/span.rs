@@ -1,4 +1,4 @@
-//! One span as its client knows it, and where it must land.
+//! A span as its client knows it, and the groups in which it must be counted.
 
 use tributary_model::{Family, Group, Labels, SpanKind, StatusCode, Tenant};
 
@@ -38,7 +38,8 @@ impl SentSpan {
         matches!(self.limits, Limits::Within | Limits::Borderline)
     }
 
-    /// Its own group first, and then those of other families. Each has the duration that the span counts with.
+    /// Returns the span's own group, and then its groups in other families, each with the duration
+    /// that the span contributes.
     pub(super) fn groups(&self, region: &str) -> Vec<(Group, u64)> {
         let of_model = Labels::from_pairs(self.tokens.map(|_| ("gen_ai.request.model", MODEL)));
         let own = Group {

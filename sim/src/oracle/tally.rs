@@ -35,7 +35,7 @@ pub(crate) fn tally_of(content: &DeltaSet) -> Tally {
     tally
 }
 
-/// What stands for the span name in the series of a dependency.
+/// Returns the pseudo span name for the series of a dependency.
 pub(crate) fn of_call(span_name: &str, peer: &str) -> String {
     format!("(call) {span_name} to {peer}")
 }

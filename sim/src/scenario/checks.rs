@@ -45,7 +45,7 @@ impl World {
                     );
                 }
             }
-            // What one of several cores has acknowledged, another may not have applied yet.
+            // With several cores, one may not yet have applied what another has acknowledged.
             let shard = one_of(0..self.plan.shards);
             let views = || {
                 let core =
@@ -148,8 +148,8 @@ impl World {
         Ok(())
     }
 
-    /// Looks at some shards once. Answers what they hold; `None` when the core went down meanwhile, which has no views
-    /// then.
+    /// Checks some shards once, and returns their content. Returns `None` if the core went down
+    /// meanwhile.
     async fn check_views(
         &self,
         views: impl Fn() -> Option<Vec<View>>,
@@ -207,7 +207,7 @@ impl World {
         Err(invariants::does_not_recover(self.clients.edges[edge].region))
     }
 
-    /// The power of an edge goes once more, and it is sent all that it must remember.
+    /// Cuts an edge's power once more, and resends all requests that it must remember.
     async fn ask_again(&self, edge: usize) -> Result<(), Violation> {
         let EdgeNode { region, machine, .. } = &self.clients.edges[edge];
         machine.lose_power();

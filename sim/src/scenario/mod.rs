@@ -1,7 +1,8 @@
 //! The scenario that every seed runs.
 //!
-//! Clients send to two edges all the time. Each fault of the seed's plan has a loop of its own, so the faults overlap. When their
-//! time is over, the cluster has to heal by itself, and queries have to answer what the clients have sent.
+//! Clients send to two edges all the time. Each fault of the seed's plan has a loop of its own, so
+//! the faults overlap. When their time is over, the cluster has to heal by itself, and queries have
+//! to return what the clients have sent.
 
 mod backups;
 mod checks;

@@ -13,7 +13,7 @@ use crate::random::{any_of, between, one_in};
 
 const NAME: &str = "tenants and API keys are linearizable";
 
-/// Adds or deletes one. Each is added once and deleted at most once.
+/// Adds or deletes a tenant or an API key. Each is added once and deleted at most once.
 pub(super) async fn change(world: &World) -> Result<(), Violation> {
     if one_in(5) {
         return compete(world).await;

@@ -31,7 +31,8 @@ pub(super) struct World {
     /// When the faults have begun, and from when on no new one begins.
     pub(super) began_ms: i64,
     pub(super) calm_at: Instant,
-    /// Whether each tenant and API key must exist. One whose last change had no answer is not listed.
+    /// Whether each tenant and API key must exist. One whose last change had no response is not
+    /// listed.
     pub(super) promised: RefCell<BTreeMap<Entry, bool>>,
     /// Held while cores are added, drained or lost.
     pub(super) changing_members: Mutex<()>,
@@ -91,7 +92,7 @@ impl World {
         Ok(())
     }
 
-    /// What keeps the cluster from being healthy.
+    /// Describes why the cluster is not healthy.
     pub(super) async fn describe(&self) -> String {
         let status = self.cores.status().await.unwrap_or_default();
         let machines =

@@ -1,4 +1,5 @@
-//! Invariant 3: nothing counts twice, be its ack known or not.
+//! Invariant 3: no request counts twice, whether or not its client has received the
+//! acknowledgement.
 
 use crate::invariants::{Violation, violated};
 use crate::oracle::{Oracle, Tally};

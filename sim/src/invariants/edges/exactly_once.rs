@@ -1,5 +1,6 @@
-//! Invariants 1 to 3 once everything is quiet: what was acked is there once, in its own window; what was not
-//! is there whole or not at all; counts, sums and buckets agree to the last unit.
+//! Invariants 1 to 3, checked once the cluster is idle. Acknowledged spans are stored once, in
+//! their own windows. Any other request is stored completely or not at all. Counts, sums and
+//! buckets are exact.
 
 use crate::invariants::{Violation, violated};
 use crate::oracle::{Marker, Oracle, Tally};

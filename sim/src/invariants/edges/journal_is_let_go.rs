@@ -8,7 +8,7 @@ use tributary_edge::EdgeMetrics;
 
 use crate::invariants::{Violation, violated};
 
-/// Small, so that segments are rolled and trimmed many times in every run.
+/// Segments are small, so that segments are rolled and trimmed many times in every run.
 pub(crate) const SEGMENT_BYTES: u64 = 4 << 10;
 /// The last segment, one that is to be closed, and what a batch brings each beyond its length.
 const BYTES: u64 = 4 * SEGMENT_BYTES;

@@ -1,5 +1,5 @@
-//! Invariant 3: after a restart an edge recognises the requests that it answered within the deduplication window, even
-//! if they have been trimmed from its journal.
+//! Invariant 3: after a restart an edge recognises the requests that it acknowledged within the
+//! deduplication window, even if they have been trimmed from its journal.
 //!
 //! An edge that has just started gets only requests that it acknowledged before. Its counters must show that it
 //! recognised each of them.
@@ -11,7 +11,7 @@ use crate::invariants::{Violation, violated};
 
 const NAME: &str = "memory survives";
 
-/// What an edge had counted before it was asked.
+/// An edge's counters before the requests were repeated.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Counted {
     accepted: u64,

@@ -1,4 +1,4 @@
-//! What edges promise to their clients.
+//! The guarantees that edges give their clients.
 
 pub(super) mod acked_is_forwarded;
 pub(super) mod at_most_once;

@@ -1,5 +1,5 @@
-//! Liveness: an edge whose disk is well again takes requests, with no restart; and when all faults have
-//! ended every client that goes on trying gets its ack.
+//! Liveness: an edge whose disk has recovered accepts requests without a restart. When all faults
+//! have ended, every client that keeps retrying gets its acknowledgement.
 
 use std::time::Duration;
 
@@ -7,8 +7,8 @@ use crate::invariants::{Violation, violated};
 
 const NAME: &str = "recovers by itself";
 
-/// The time within which an edge with a healthy disk has to acknowledge a request: twice the sum of a client's longest
-/// pause and its timeout.
+/// The time within which an edge with a healthy disk has to acknowledge a request: twice the sum of
+/// a client's maximum backoff and its timeout.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(20);
 
 /// Reports an edge that acknowledged no request within [`RECOVERY`].

@@ -1,7 +1,8 @@
-//! Invariant 3, the other way round: of a request that was refused each time it was sent nothing counts.
+//! The converse of invariant 3: no span of a request counts if every attempt was rejected.
 //!
-//! An edge that refuses a request since its disk failed may find it in its journal if the process dies
-//! before it has cut the failed write away; so this is about edges that wrote on since.
+//! An edge that rejects a request because its disk failed may still find it in its journal, if the
+//! process dies before it has truncated the failed write. So this applies only to edges that have
+//! written again since.
 
 use tributary_receivers::IngestError;
 
@@ -10,7 +11,7 @@ use crate::oracle::{Fate, Oracle, Tally};
 
 const NAME: &str = "refused leaves no trace";
 
-/// Clients send only valid requests here, so every refusal must be one that they may retry.
+/// Clients send only valid requests here, so every rejection must be one that they may retry.
 pub(crate) fn refused_retryably(request: usize, refusal: &IngestError) -> Result<(), Violation> {
     if refusal.is_retryable() {
         return Ok(());

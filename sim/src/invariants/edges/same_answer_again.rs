@@ -1,12 +1,12 @@
-//! Invariant 3: a repeat gets the same answer as the first request, down to the number of late spans, even if
-//! the clock has changed since.
+//! Invariant 3: a repeat gets the same response as the first request, down to the number of late
+//! spans, even if the clock has changed since.
 
 use tributary_edge::TraceAnswer;
 
 use crate::invariants::{Violation, violated};
 
-/// `possible`: what the request can be answered by its content. `first`: what it was answered, if the
-/// edge must remember it.
+/// Checks a response. `possible` has the responses that the request's content allows. `first` is
+/// the first response, if the edge must remember it.
 pub(crate) fn same_answer_again(
     request: usize,
     possible: &[TraceAnswer],

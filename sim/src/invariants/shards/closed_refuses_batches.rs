@@ -1,4 +1,4 @@
-//! A shard refuses the batches of a producer that it has closed.
+//! A shard rejects the batches of a producer that it has closed.
 
 use bytes::Bytes;
 use tributary_proto::{DeltaBatch, Digest, ProducerMessage, Seq};
@@ -6,7 +6,7 @@ use tributary_store::StoreHandle;
 
 use crate::invariants::{Observed, Violation};
 
-/// A further batch in the name of each closed producer is refused.
+/// A further batch in the name of each closed producer is rejected.
 pub(crate) async fn closed_refuses_batches(
     observed: &Observed,
     store: &StoreHandle,
@@ -20,7 +20,7 @@ pub(crate) async fn closed_refuses_batches(
             watermark_ms: 0,
             payload: Bytes::new(),
         };
-        // The answer is checked like every other answer of a shard.
+        // The response is checked like every other response of a shard.
         let _ = observed.propose(store, shard, ProducerMessage::Batch(batch)).await;
     }
     observed.check()

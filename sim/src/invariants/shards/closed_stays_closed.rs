@@ -1,5 +1,5 @@
-//! Once a shard has answered that a producer is closed, it accepts no more batches of it, and the producer's
-//! watermark no longer limits the completeness time. Crashes do not change that.
+//! Once a shard has responded that a producer is closed, it accepts no more batches of it, and the
+//! producer's watermark no longer limits the completeness time. Crashes do not change that.
 
 use tributary_proto::{Ack, ProducerId, ProducerMessage, ProposeError, ShardId};
 use tributary_store::View;

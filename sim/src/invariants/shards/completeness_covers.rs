@@ -1,9 +1,9 @@
-//! Invariant 5: a shard that says it is complete up to a time holds every acked span of the windows up to
-//! there.
+//! Invariant 5: a shard that reports that it is complete up to a time holds every acked span of the
+//! windows up to there.
 //!
-//! Exempt are spans that came too late for the watermark: taken when the edge's clock had said, since its producer
-//! began, that their window is over and its grace too; and those of a producer that this shard never
-//! heard of, which it cannot wait for.
+//! Two kinds of spans are exempt. The first came too late for the watermark: since its producer
+//! began, the edge's clock had already passed the end of their window and its grace period. The
+//! second belong to a producer that the shard has never heard of, and so cannot wait for.
 
 use tributary_proto::ShardId;
 

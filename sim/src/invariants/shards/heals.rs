@@ -1,5 +1,5 @@
-//! Liveness: when faults end, every shard becomes complete up to the last window in bounded time, and
-//! no producer of an earlier life is left.
+//! Liveness: when faults end, every shard becomes complete up to the last window in bounded time,
+//! and no producer of an earlier process is left.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use tributary_proto::ProducerId;
 use crate::clock::now_ms;
 use crate::invariants::{Violation, violated};
 
-/// Time after the last flush: the network's longest delay and a sender's longest pause, doubled.
+/// Time after the last flush: the network's longest delay and a sender's maximum backoff, doubled.
 const BOUND: Duration = Duration::from_secs(45);
 const GLANCE: Duration = Duration::from_millis(500);
 
 /// The state that the cluster has to reach.
 pub(crate) struct Healed {
-    /// Every shard is complete to here.
+    /// The time up to which every shard must be complete.
     pub(crate) complete_to_ms: i64,
     /// The only producers that may still be open.
     pub(crate) live: BTreeSet<ProducerId>,

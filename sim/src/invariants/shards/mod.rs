@@ -1,4 +1,4 @@
-//! What shards promise to edges and to queries.
+//! The guarantees that shards give to edges and to queries.
 
 pub(super) mod acked_batches_stay;
 pub(super) mod closed_refuses_batches;

@@ -1,5 +1,6 @@
-//! A producer uses a batch number for one content only, and a shard keeps what it acknowledged. So no shard ever
-//! answers that a digest differs, that a batch is malformed, or that batches are missing.
+//! A producer uses a batch number for one content only, and a shard keeps what it acknowledged. So
+//! no shard ever reports that a digest differs, that a batch is malformed, or that batches are
+//! missing.
 
 use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId};
 

@@ -1,5 +1,5 @@
-//! Every acked span is in the answers: PromQL over the real series source equals what the clients sent, by
-//! service, name, kind, status and region, for each tenant apart.
+//! Every acked span is in the query results: PromQL over the real series source equals what the
+//! clients sent, by service, name, kind, status and region, for each tenant apart.
 
 use std::collections::BTreeMap;
 
