@@ -17,7 +17,8 @@ pub fn of_other_threads() -> anyhow::Result<f64> {
 
 fn seconds(path: &str) -> anyhow::Result<f64> {
     let stat = std::fs::read_to_string(path).context("CPU time is read from /proc")?;
-    // The second field may hold anything, also blanks: what counts begins after its bracket.
+    // The second field may contain anything, even spaces, so parsing starts after its closing
+    // parenthesis.
     let fields = stat.rsplit_once(')').with_context(|| format!("{path} has another form"))?.1;
     let fields = fields.split_ascii_whitespace().skip(11).take(2);
     let ticks: u64 = fields.map(str::parse::<u64>).sum::<Result<_, _>>()?;

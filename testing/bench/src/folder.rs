@@ -1,4 +1,4 @@
-//! What a folder takes on disk.
+//! Measures the disk usage of a folder.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -63,7 +63,8 @@ fn kind(name: &str) -> &str {
     }
 }
 
-/// Has the kernel drop its page cache, which only root may. What is not on disk yet would stay.
+/// Makes the kernel drop its page cache, which requires root. It syncs first, since dirty pages
+/// would stay.
 pub fn forget_pages() -> bool {
     Command::new("sync").status().is_ok_and(|ended| ended.success())
         && std::fs::write("/proc/sys/vm/drop_caches", "3").is_ok()

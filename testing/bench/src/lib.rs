@@ -1,12 +1,12 @@
-//! What the benchmarks share: spans like those of real services, what is counted of them, and a sender that is
-//! cheap enough to run beside what it measures.
+//! The parts that the benchmarks share: spans like those of real services, their expected counts,
+//! and a sender that is cheap enough to run beside the process that it measures.
 //!
 //! - [`spans`] generates OTLP trace requests, with the counts that are expected of them.
 //! - [`load`] sends them over loopback and counts what was acknowledged.
-//! - [`series`] generates span metrics for stores, with the answers that are expected of them.
+//! - [`series`] generates span metrics for stores, with the results that are expected of them.
 //! - [`cpu`] measures CPU time, and [`folder`] disk usage.
 //!
-//! Nothing here uses the code under test: a mistake in it cannot hide in both.
+//! This library uses none of the code under test, so that a bug cannot be in both.
 
 pub mod cpu;
 pub mod folder;

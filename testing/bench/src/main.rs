@@ -55,7 +55,7 @@ fn series(options: &SeriesOptions) -> anyhow::Result<ExitCode> {
 }
 
 fn load(options: Options) -> anyhow::Result<ExitCode> {
-    // One thread: the receiver has the rest of the machine.
+    // The load generator uses one thread, and leaves the rest of the machine to the receiver.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let wait = options.wait;
     let report = runtime.block_on(async {
@@ -70,7 +70,8 @@ fn load(options: Options) -> anyhow::Result<ExitCode> {
     Ok(if sound { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Nothing else is under way: the connections may wait too.
+/// Prints `ready`, and waits for a line of input. Blocking is harmless, since no request is in
+/// flight.
 fn await_line() -> anyhow::Result<()> {
     println!("ready");
     std::io::stdout().flush()?;

@@ -9,7 +9,7 @@ impl Rng {
         Rng(seed)
     }
 
-    /// Begins far from where other numbers begin.
+    /// Returns a generator whose sequence is far from those of other numbers.
     pub fn scattered(number: u64) -> Self {
         Rng(mix(number ^ STEP))
     }
@@ -19,7 +19,7 @@ impl Rng {
         mix(self.0)
     }
 
-    /// Below `end`, which is not 0.
+    /// Draws a number below `end`, which must not be 0.
     pub fn below(&mut self, end: usize) -> usize {
         ((u128::from(self.next_u64()) * end as u128) >> 64) as usize
     }
@@ -28,12 +28,12 @@ impl Rng {
         self.below(n) == 0
     }
 
-    /// In (0, 1].
+    /// Draws a number in (0, 1].
     pub fn unit(&mut self) -> f64 {
         ((self.next_u64() >> 11) + 1) as f64 / (1u64 << 53) as f64
     }
 
-    /// Of the standard normal distribution (Box and Muller).
+    /// Draws from the standard normal distribution, by the Box-Muller method.
     pub fn normal(&mut self) -> f64 {
         (-2.0 * self.unit().ln()).sqrt() * (std::f64::consts::TAU * self.unit()).cos()
     }

@@ -25,11 +25,11 @@ use tonic::codec::CompressionEncoding;
 use tonic::{Code, Request, Response, Status};
 use tributary_bench::load::{Options, Report, prepare};
 
-/// What a receiver got, and how it answers.
+/// A test receiver, which records the requests that it gets.
 #[derive(Clone, Default)]
 struct Receiver {
     seen: Arc<Mutex<Seen>>,
-    /// Every third call is refused.
+    /// Every third call is rejected.
     busy: bool,
     rejects: i64,
     refuses: Option<Code>,
@@ -43,7 +43,7 @@ struct Seen {
 }
 
 impl Receiver {
-    /// Whether it takes it.
+    /// Whether the receiver accepts the request.
     fn accepts(&self, request: &ExportTraceServiceRequest) -> bool {
         let mut seen = self.seen.lock().unwrap();
         seen.calls += 1;
@@ -137,7 +137,8 @@ async fn load(to: SocketAddr, flags: &str) -> Report {
     prepare(options).await.unwrap().run().await.unwrap()
 }
 
-/// What was taken is what the loader says: by service, in all, and nothing twice.
+/// Checks that the receiver accepted what the loader reports, by service and in total, and nothing
+/// twice.
 fn check(receiver: &Receiver, report: &Report) {
     let seen = receiver.seen.lock().unwrap();
     let mut services = BTreeMap::<String, u64>::new();
@@ -222,7 +223,7 @@ async fn what_is_refused_or_rejected_is_told() {
     assert_eq!((report.acked_requests, report.rejected_spans), (10, 20));
 }
 
-/// Passes bytes on; the first connection ends after so many.
+/// Starts a proxy that closes its first connection after `bytes` bytes.
 async fn cutting(to: SocketAddr, bytes: u64) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let at = listener.local_addr().unwrap();

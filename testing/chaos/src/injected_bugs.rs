@@ -12,8 +12,8 @@ pub struct Injected {
     bug: InjectedBug,
 }
 
-/// What the disk does by itself comes first; the rest is in a build of the product with the feature
-/// `injected_bugs`.
+/// All injected bugs. Those of the disk come first, and the others need a build of the product with
+/// the feature `injected_bugs`.
 pub const ALL: [Injected; 7] = [
     Injected { name: "sync-skipped", mode: Mode::Power, bug: InjectedBug::SyncSkipped },
     Injected { name: "directory-not-synced", mode: Mode::Power, bug: InjectedBug::FolderNotSynced },
@@ -29,7 +29,7 @@ const fn in_product(name: &'static str, mode: Mode) -> Injected {
 }
 
 impl Injected {
-    /// Runs its mode with the bug in it.
+    /// Runs the bug's mode with the bug injected.
     pub async fn run(&self, options: &Options, dir: &Path) -> anyhow::Result<Report> {
         let options = Options { mode: self.mode, bug: Some(self.bug.clone()), ..options.clone() };
         rounds::run(&options, dir).await

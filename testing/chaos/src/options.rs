@@ -1,4 +1,4 @@
-//! What a run is told to do.
+//! The options of a run.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -49,7 +49,7 @@ pub enum InjectedBug {
     SyncSkipped,
     /// The disk ignores syncs of folders.
     FolderNotSynced,
-    /// In a build of the product that has them.
+    /// A bug in the product, which needs a build with injected bugs.
     InProduct(&'static str),
 }
 
@@ -58,7 +58,7 @@ pub struct Options {
     pub binary: PathBuf,
     pub mode: Mode,
     pub rounds: u64,
-    /// The first round that begins later than this is a comparison, and the last.
+    /// The time limit. The first round that begins after it is a comparison, and ends the run.
     pub limit: Option<Duration>,
     pub seed: u64,
     /// Rounds between two comparisons.

@@ -6,10 +6,11 @@ use crate::disk::Disk;
 use crate::options::{InjectedBug, Mode, Options, Tear};
 use crate::tmpfs::Tmpfs;
 
-/// The shards' databases set room aside: 4 MiB each, and as much again while they roll over.
+/// The size of the small disk. Each shard's database preallocates 4 MiB, and as much again while it
+/// rolls over.
 const TMPFS_BYTES: u64 = 384 << 20;
 
-/// Where our own code writes, whose bytes a cut may tear at will.
+/// The folders of Tributary's own logs, which a power cut may tear arbitrarily.
 const LOGS: &[&str] = &["journal/", "log/"];
 
 pub(crate) enum Place {

@@ -1,4 +1,4 @@
-//! What a run did and found, for people and for programs.
+//! The report of a run, as text and in machine-readable form.
 
 use std::fmt::{self, Write as _};
 use std::time::Duration;
@@ -26,9 +26,10 @@ pub struct Report {
     pub(crate) cells: usize,
     pub(crate) values: u64,
     pub(crate) disk: Option<disk::Seen>,
-    /// Requests without an answer that were sent again first thing after a restart.
+    /// Requests without a response that were sent again first thing after a restart.
     pub(crate) retried_after_restart: u64,
-    /// How many of those the product had on disk; `None` where it does not say.
+    /// The number of those requests that the product had on disk, or `None` if it does not report
+    /// that.
     pub(crate) met_on_disk: Option<u64>,
     /// Requests that the product recognized, as far as it could be asked before each kill.
     pub(crate) duplicates: Option<u64>,
@@ -36,16 +37,16 @@ pub struct Report {
     pub(crate) surplus_spans: u64,
     pub(crate) differences: Vec<String>,
     pub(crate) more_differences: usize,
-    /// What went wrong besides the sums.
+    /// The failures other than wrong sums.
     pub(crate) violations: Vec<String>,
     /// The warnings of queries. They change the verdict only in the mode `kill`.
     pub(crate) warnings: Vec<String>,
-    /// Where to look at what was left.
+    /// The place where the run's files were kept for inspection.
     pub(crate) kept: Option<String>,
 }
 
 impl Report {
-    /// What `findings` tells.
+    /// The column headers for `findings`.
     pub const FINDINGS: &str = "rounds | s | spans lost | too often | else";
 
     pub fn is_sound(&self) -> bool {
@@ -67,7 +68,7 @@ impl Report {
         }
     }
 
-    /// In a table's cells.
+    /// Formats the findings as cells of a table.
     pub fn findings(&self) -> String {
         let Report { rounds, lost_spans, surplus_spans, violations, .. } = self;
         let (seconds, violations) = (self.took.as_secs(), violations.len());

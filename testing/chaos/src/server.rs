@@ -19,7 +19,7 @@ use crate::load::Ports;
 const STANDARD_PORTS: [u16; 6] = [4317, 4318, 9090, 8428, 8888, 13133];
 const READY_LIMIT: Duration = Duration::from_secs(60);
 const SCRAPE_LIMIT: Duration = Duration::from_millis(500);
-/// The variable by which a build with planted bugs is told which to have.
+/// The environment variable that selects the bug in a build with injected bugs.
 const BUG_VARIABLE: &str = "TRIBUTARY_INJECTED_BUG";
 const LOG_TAIL_LINES: usize = 12;
 
@@ -45,9 +45,9 @@ pub(crate) struct Server {
 
 struct Running {
     child: Child,
-    /// Until it is ready.
+    /// The product's standard output, which is read here until the product is ready.
     banner: Option<Lines<BufReader<ChildStdout>>>,
-    /// What it prints after that goes to the log.
+    /// The task that copies later output to the log.
     printed: Option<JoinHandle<()>>,
 }
 
@@ -58,18 +58,18 @@ impl Server {
         log: PathBuf,
         bug: Option<String>,
     ) -> anyhow::Result<Server> {
-        // Not by the seed: two runs of one seed may go side by side.
+        // The ports do not depend on the seed, since two runs of one seed may be concurrent.
         let offset = free_offset(&mut rand::thread_rng())?;
         Ok(Server { binary, data, log, offset, bug, config: None, running: None, lives: 0 })
     }
 
-    /// Runs it by a configuration file.
+    /// Sets the product's configuration file.
     pub(crate) fn with_config(mut self, config: PathBuf) -> Server {
         self.config = Some(config);
         self
     }
 
-    /// Of the process, while it runs.
+    /// Returns the process id, while the product runs.
     pub(crate) fn pid(&self) -> Option<u32> {
         self.running.as_ref().and_then(|running| running.child.id())
     }
@@ -114,7 +114,8 @@ impl Server {
         Ok(())
     }
 
-    /// Waits for the banner, which promises that every port answers. Says how long that took.
+    /// Waits for the banner, which the product prints once every port responds. Returns how long
+    /// that took.
     pub(crate) async fn ready(&mut self) -> anyhow::Result<Result<Duration, NotReady>> {
         let began = Instant::now();
         let Some(running) = &mut self.running else { anyhow::bail!("nothing was started") };
@@ -143,7 +144,7 @@ impl Server {
         }
     }
 
-    /// A product that has no such bug, and one that refuses its name, must not pass for one that has it.
+    /// Checks that the product really has the injected bug. It may lack it, or reject its name.
     pub(crate) fn check_bug(&self) -> anyhow::Result<()> {
         let Some(bug) = &self.bug else { return Ok(()) };
         let log = std::fs::read_to_string(&self.log)?;
@@ -152,7 +153,8 @@ impl Server {
         Ok(())
     }
 
-    /// `kill -9`. `Some` when it had ended by itself. `between` happens once the signal is under way.
+    /// Kills the product with `kill -9`. Returns `Some` if it had already ended by itself.
+    /// `between` runs after the signal is sent.
     pub(crate) async fn kill(
         &mut self,
         between: impl FnOnce(),
@@ -170,7 +172,8 @@ impl Server {
         Ok(ended)
     }
 
-    /// The sum of a self-metric over its labels; `None` if it is missing or the product does not answer.
+    /// The sum of a self-metric over its labels; `None` if it is missing or the product does not
+    /// respond.
     pub(crate) async fn counter(&self, name: &str) -> Option<f64> {
         let page = tributary_test_client::get(8888 + self.offset, "/metrics");
         let page = tokio::time::timeout(SCRAPE_LIMIT, page).await.ok()?.ok()?;
@@ -205,7 +208,7 @@ fn sum_of(page: &str, name: &str) -> Option<f64> {
     values.reduce(|sum, value| sum + value)
 }
 
-/// Below the range that the kernel hands out to clients, so that no outgoing connection sits there.
+/// Finds free ports below the kernel's ephemeral range, so that no outgoing connection takes them.
 fn free_offset(rng: &mut impl Rng) -> anyhow::Result<u16> {
     let is_free = |offset: u16| {
         STANDARD_PORTS.iter().all(|port| TcpListener::bind(("127.0.0.1", port + offset)).is_ok())

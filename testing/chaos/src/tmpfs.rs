@@ -33,7 +33,8 @@ impl Tmpfs {
         Ok(found.f_bavail * found.f_frsize)
     }
 
-    /// Takes all room but so much. What is freed meanwhile is taken by calling it again.
+    /// Fills the disk except for `leave_bytes`. Calling it again takes the space that was freed
+    /// meanwhile.
     pub(crate) fn fill(&mut self, leave_bytes: u64) -> anyhow::Result<()> {
         let file = match &self.ballast {
             Some(file) => file,
@@ -60,7 +61,7 @@ impl Tmpfs {
 impl Drop for Tmpfs {
     fn drop(&mut self) {
         self.ballast = None;
-        // Detached: its last files close when their process is gone.
+        // The unmount is lazy, since the last files close only when their process is gone.
         let _ = unmount(&self.point, UnmountFlags::DETACH);
     }
 }

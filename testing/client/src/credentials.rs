@@ -1,4 +1,4 @@
-//! What a receiver beyond loopback demands: TLS and an API key.
+//! The credentials that a receiver requires beyond loopback: TLS and an API key.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,8 +1,9 @@
-//! Bytes as a body that comes in compressed: the first byte says how, the others are the body.
+//! Fuzzes compressed bodies. The first byte selects the encoding, and the others are the body.
 //!
-//! - It comes to the same in one part and in many.
-//! - What is held stays under the limit and a decoder's state, is paid for, and given back.
-//! - A body that is taken is what a plain decoder makes of it.
+//! - The result is the same whether the body arrives in one chunk or in many.
+//! - Memory stays within the limit plus a decoder's state, is charged to the budget, and is
+//!   released.
+//! - An accepted body equals the output of a reference decoder.
 
 use std::io::{BufReader, Read};
 
@@ -14,7 +15,7 @@ use crate::block_on::block_on;
 
 /// The limit on a body. It exceeds what a decoder returns in one step, so that both paths of the output are tested.
 const LIMIT_BYTES: usize = 512 << 10;
-/// The largest state of a decoder comes on top: zstd's window with a block more.
+/// The memory limit, which adds the largest state of a decoder: zstd's window and one block.
 const ROOM_BYTES: usize = LIMIT_BYTES + (9 << 20);
 
 pub const CODINGS: [&str; 4] = ["gzip", "deflate", "zstd", "identity"];
@@ -54,7 +55,7 @@ fn unpacked(coding: &'static str, parts: impl Iterator<Item = Bytes>) -> Result<
     body
 }
 
-/// As far as one byte above the limit.
+/// Decompresses with a reference decoder, up to one byte above the limit.
 fn plain(coding: &str, packed: &[u8]) -> std::io::Result<Vec<u8>> {
     let mut body = Vec::new();
     let most = LIMIT_BYTES as u64 + 1;
@@ -68,7 +69,8 @@ fn plain(coding: &str, packed: &[u8]) -> std::io::Result<Vec<u8>> {
             })?
         }
         "zstd" => {
-            // Byte by byte, as a stream: of a frame that is there whole libzstd refuses an empty compressed block.
+            // The frame is fed byte by byte, because libzstd rejects an empty compressed block if
+            // it gets the whole frame at once.
             let bytes = BufReader::with_capacity(1, packed);
             zstd::Decoder::with_buffer(bytes)?.take(most).read_to_end(&mut body)?
         }

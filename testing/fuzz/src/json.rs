@@ -1,7 +1,8 @@
-//! Bytes as a trace request in JSON.
+//! Fuzzes trace requests in JSON.
 //!
-//! What serde decodes the walker accepts, or refuses by a limit of its own. It may accept more: of what is not
-//! read it asks only that it is JSON. Serde also accepts a list in place of an object, which is not valid.
+//! The walker accepts every request that serde decodes, unless it exceeds one of the walker's
+//! limits. It may accept more, since skipped fields only have to be valid JSON. Serde also accepts
+//! a list in place of an object, which is not valid.
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use serde::de::IgnoredAny;

@@ -1,4 +1,4 @@
-//! What is checked of any bytes, target by target; libFuzzer draws the bytes and sees which edges they reach.
+//! The checks of the fuzz targets. libFuzzer generates their input, guided by coverage.
 //!
 //! ```text
 //! seeds (a real generator, a real edge) ─▶ corpus ─▶ libFuzzer ─▶ targets/*.rs ─▶ check(bytes)
@@ -6,9 +6,9 @@
 //!                                             └───────────┘
 //! ```
 //!
-//! A check decides by its bytes alone, so that an input that fails does so again, alone. What it must hold
-//! against is another reading of the same bytes wherever there is one: prost's, serde's, a plain decoder's,
-//! a checksum worked out here.
+//! A check depends only on its input, so a failure is reproducible. Where possible, it compares
+//! with an independent reading of the same bytes: by prost, by serde, by a reference decoder, or
+//! with a checksum that is computed here.
 //!
 //! - [`protobuf`], [`json`]: a trace request, walked.
 //! - [`decompressors`]: a body as it comes in, in every coding.

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::Context;
-// What is built for fuzzing calls into its runtime, this program too.
+// Code that is built for fuzzing calls into libFuzzer's runtime, so this program links it too.
 use libfuzzer_sys as _;
 use tributary_fuzz::seeds;
 

@@ -1,7 +1,7 @@
-//! Bytes as a trace request in protobuf.
+//! Fuzzes trace requests in protobuf.
 //!
-//! What prost decodes the walker accepts, or refuses by a limit of its own. It may accept more: a text that is
-//! not read is not checked.
+//! The walker accepts every request that prost decodes, unless it exceeds one of the walker's
+//! limits. It may accept more, since it does not validate strings that it skips.
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use prost::Message;

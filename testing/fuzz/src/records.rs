@@ -1,11 +1,12 @@
-//! Bytes as what a crash, or a bad disk, left of a segment log; the records in it as the journal's.
+//! Fuzzes the recovery of a segment log after a crash or damage, and decodes its records as journal
+//! records.
 //!
-//! The bytes are cut into files where a segment's magic stands, and recovered twice: as they are, and with
-//! checksums made right, since no mutation meets one by chance.
+//! The input is split into files at each segment's magic number, and recovered twice: unchanged,
+//! and with corrected checksums, which no mutation would hit by chance.
 //!
-//! - Nothing is shown that does not stand in a file after a matching checksum.
-//! - Indexes ascend, and what is missing between them was told as damage.
-//! - What was shown once is shown again, even after a power cut, and the log continues after it.
+//! - Every recovered record is in a file, after a matching checksum.
+//! - Indexes ascend, and each gap between them is reported as damage.
+//! - A recovered record is recovered again, even after a power cut, and the log continues after it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -62,7 +63,7 @@ fn cut(data: &[u8]) -> Segments {
     segments
 }
 
-/// Makes the header's checksum right, and each record's as far as their lengths lead.
+/// Corrects the checksums of the header and of all records that their lengths lead to.
 fn mend(file: &mut [u8]) {
     if let Some(header) = file.get_mut(..HEADER_BYTES) {
         let crc = crc32fast::hash(&header[..20]);

@@ -1,8 +1,9 @@
 //! Checks that apply to a request in any encoding.
 //!
-//! - A walker that is new, one that knows other requests, and one that knows this very one give one answer.
-//! - A refused request leaves no trace.
-//! - What counts is what the decoded tree says, and what the tree's own encoding in protobuf gives.
+//! - A new walker, one that has seen other requests, and one that has seen this request all give
+//!   the same result.
+//! - A rejected request leaves no trace.
+//! - The counts match the decoded request, and its re-encoding in protobuf.
 
 use std::sync::{Arc, LazyLock};
 
@@ -36,7 +37,7 @@ struct TestWalker {
 /// A request of a few spans that walkers are warmed with. Never changed.
 static OTHER: LazyLock<Vec<u8>> = LazyLock::new(|| seeds::request(3, 6, 1));
 
-/// Answers whether the request is accepted. `decoded` is what another decoder makes of the bytes.
+/// Returns whether the request is accepted. `decoded` is the result of a reference decoder.
 pub(crate) fn check(
     bytes: &[u8],
     encoding: Encoding,
@@ -61,7 +62,7 @@ pub(crate) fn check(
     cold.is_ok()
 }
 
-/// What the walker makes of a request against the request's tree.
+/// Compares the walker's result with the decoded request.
 fn agree(answer: &Answer, request: &ExportTraceServiceRequest) {
     let content = DeltaSet::decode(&answer.content).expect("the encoding is canonical");
     assert_eq!(content.encode(), answer.content, "the encoding is canonical");
@@ -82,8 +83,8 @@ fn agree(answer: &Answer, request: &ExportTraceServiceRequest) {
     }
 }
 
-/// The refusals that a legal request may meet: of too many groups, of an attribute that is read and too
-/// large, and of JSON that is too deep.
+/// Whether a valid request may get this error: for too many groups, for an attribute that is read
+/// and too large, or for JSON that is too deep.
 fn is_limit(refused: &WalkError) -> bool {
     match refused {
         WalkError::TooMany { .. } => true,

@@ -24,9 +24,9 @@ use xxhash_rust::xxh3::xxh3_128;
 
 pub const PRODUCER: ProducerId = ProducerId { edge: EdgeId([1; 16]), boot: BootId([1; 8]) };
 
-/// For how long nothing on disk changes before the engine counts as idle.
+/// The time without changes on disk after which RocksDB counts as idle.
 const QUIET: Duration = Duration::from_secs(5);
-/// It gets this long to become so.
+/// The longest wait for RocksDB to become idle.
 const AT_MOST: Duration = Duration::from_secs(600);
 
 /// A store as the node has it.

@@ -1,4 +1,4 @@
-//! Workers that take a request, send it until it is answered, and put it back.
+//! Workers that take a request, send it until it gets a response, and put it back.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,7 +17,7 @@ use super::supply::{Sending, Supply};
 use crate::cpu;
 use crate::spans::{Catalogue, Generator, RECORDED_SEED};
 
-/// Ready to send: every request built, every connection made.
+/// A run that is ready to start: all requests are built, and all connections are made.
 pub struct Prepared {
     options: Options,
     generator: Generator,
@@ -25,7 +25,7 @@ pub struct Prepared {
     channels: Vec<Arc<Channel>>,
 }
 
-/// After the end, what is in flight may take this long.
+/// The time that requests in flight may take after the end of the run.
 const GRACE: Duration = Duration::from_secs(30);
 const FIRST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
@@ -93,7 +93,7 @@ struct Run {
     state: Mutex<State>,
 }
 
-/// One thread does everything: the lock is never waited for.
+/// The state that the workers share. They run on one thread, so its lock is never contended.
 struct State {
     supply: Supply,
     outcome: Outcome,
@@ -129,7 +129,7 @@ async fn worker(run: Arc<Run>, channel: Arc<Channel>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The same bytes, until they are taken or refused, or time is up.
+/// Sends the same bytes until they are accepted or rejected, or the time is up.
 async fn send(run: &Run, channel: &Channel, sending: &Sending) -> Answer {
     let mut pause = FIRST_PAUSE;
     loop {
@@ -169,7 +169,7 @@ impl State {
                 outcome.note(&said);
                 false
             }
-            // `send` ends with one of the others.
+            // `send` never returns this variant.
             Answer::Retry { .. } => false,
         };
         if acked {

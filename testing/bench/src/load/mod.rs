@@ -10,8 +10,8 @@
 //! - One thread does everything, so that the receiver has the rest of the machine.
 //! - While it runs, an ack only leaves a line in a log; the [`Tally`](tributary_oracle::Tally) is made of the log afterwards.
 //!
-//! A request whose connection broke, or whose answer never came, is unknown: it may have been counted or not,
-//! and it is not sent again.
+//! A request whose connection broke, or whose response never came, is unknown: it may have been
+//! counted or not, and it is not sent again.
 
 mod answer;
 mod loader;

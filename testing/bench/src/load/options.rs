@@ -88,7 +88,7 @@ pub enum Protocol {
     Http,
 }
 
-/// Prepared requests take memory: 60 MB at the least of these with 512 spans.
+/// The range for the number of prepared requests. With 512 spans each, the minimum takes 60 MB.
 const PREPARED: std::ops::RangeInclusive<usize> = 128..=20_000;
 
 impl Options {
@@ -133,7 +133,8 @@ impl Options {
         }
     }
 
-    /// Never fewer than can be in flight.
+    /// Returns the number of requests to prepare, which is at least the number that can be in
+    /// flight.
     pub(super) fn prepared_requests(&self) -> usize {
         let enough = self.shape().requests_for_all_groups();
         let wanted = self.prepared.unwrap_or(enough.clamp(*PREPARED.start(), *PREPARED.end()));

@@ -1,4 +1,4 @@
-//! When the next request is due, and when no more are.
+//! The schedule of requests: when the next one is due, and when the run ends.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
@@ -18,12 +18,12 @@ pub(super) struct Pace {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Due {
     At(Instant),
-    /// As soon as it is stamped and packed.
+    /// The request is due as soon as it is stamped and packed.
     WhenReady,
 }
 
 impl Due {
-    /// Said when it is ready.
+    /// Returns the start of the latency measurement. Call this when the request is ready.
     pub(super) fn since(self) -> Instant {
         match self {
             Due::At(due) => due,
@@ -40,8 +40,8 @@ impl Pace {
         Pace { end, most: most.unwrap_or(u64::MAX), given: AtomicU64::new(0), timetable }
     }
 
-    /// Waits until one is due; `None` when no more are. A worker that comes late finds it overdue: a receiver that
-    /// stalls is not spared what it missed.
+    /// Waits until a request is due, or returns `None` at the end. A worker that comes late finds
+    /// it overdue, so a receiver that stalls still gets the requests that it missed.
     pub(super) async fn next(&self) -> Option<Due> {
         let number = self.given.fetch_add(1, Ordering::Relaxed);
         if number >= self.most || Instant::now() >= self.end {
@@ -54,8 +54,8 @@ impl Pace {
     }
 }
 
-/// Each time as it comes. The runtime's timers count whole milliseconds, most of what an ack takes, so a
-/// thread keeps the time; it ends when the receiver is dropped.
+/// Sends each due time when it arrives. Tokio's timers count whole milliseconds, which is most of
+/// an acknowledgement's latency, so a thread keeps the time. It ends when the receiver is dropped.
 fn timetable(start: Instant, end: Instant, every: Duration) -> mpsc::UnboundedReceiver<Instant> {
     let (due_now, dues) = mpsc::unbounded_channel();
     thread::spawn(move || {

@@ -10,18 +10,18 @@ use crate::spans::{Catalogue, GroupIndex};
 
 #[derive(Debug, Serialize)]
 pub struct Report {
-    /// From the first request to the last answer.
+    /// The time from the first request to the last response.
     pub seconds: f64,
     pub acked_requests: u64,
     pub acked_spans: u64,
-    /// Of acked requests: spans that the receiver says it did not take.
+    /// The number of spans in acknowledged requests that the receiver reports as rejected.
     pub rejected_spans: u64,
-    /// Requests that were refused, or not taken to the end.
+    /// The number of requests that were rejected, or not accepted before the end.
     pub failed_requests: u64,
-    /// Requests that may have been taken.
+    /// The number of requests that may or may not have been accepted.
     pub unknown_requests: u64,
     pub unknown_spans: u64,
-    /// Further tries of requests that were not taken at first.
+    /// The number of retries of requests that were not accepted at first.
     pub retries: u64,
     pub sent_bytes: u64,
     pub spans_per_second: f64,
@@ -33,7 +33,8 @@ pub struct Report {
     pub tally: Expected,
 }
 
-/// From when a request was due by the rate's timetable (flat out: when it was ready) to its ack, retries included.
+/// Percentiles of the time from when a request was due (without a rate: when it was ready) to its
+/// acknowledgement, including retries.
 #[derive(Debug, Default, Serialize)]
 pub struct Percentiles {
     pub p50: f64,
@@ -42,13 +43,13 @@ pub struct Percentiles {
     pub max: f64,
 }
 
-/// What must come out of the acked requests.
+/// The counts that the acknowledged requests must produce.
 #[derive(Debug, Serialize)]
 pub struct Expected {
     pub count: u64,
     pub sum_us: u128,
     pub bounds_ms: Vec<f64>,
-    /// Not cumulative; the last is the one without a bound.
+    /// The counts of the buckets, not cumulative. The last bucket has no upper bound.
     pub buckets: Vec<u64>,
     pub groups: usize,
     pub windows: usize,

@@ -16,7 +16,7 @@ pub(super) struct Supply {
     acked: Vec<Sent>,
 }
 
-/// Which request, with which end.
+/// The index of a request that was sent, and the end time of its stamp.
 #[derive(Clone, Copy)]
 pub(super) struct Sent {
     which: usize,

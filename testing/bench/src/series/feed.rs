@@ -1,4 +1,4 @@
-//! All groups, window after window. Holds one window at a time.
+//! Generates the deltas of all groups, and holds one window at a time.
 
 use tributary_oracle::Delta;
 
@@ -11,7 +11,7 @@ pub struct Feed {
 
 pub struct Window {
     pub end_ms: i64,
-    /// One for each group, in their order.
+    /// The delta of each group, in the order of the groups.
     pub deltas: Vec<Delta>,
 }
 

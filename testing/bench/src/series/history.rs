@@ -1,4 +1,4 @@
-//! One group, window after window.
+//! Generates the deltas of one group, window by window.
 
 use tributary_oracle::Delta;
 

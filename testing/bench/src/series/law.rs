@@ -6,14 +6,15 @@ use crate::rng::Rng;
 pub(super) struct Law {
     /// The number of calls in a window, averaged over a day.
     mean_calls: f64,
-    /// Where in the day its rhythm begins, in radians.
+    /// The phase of the group's daily cycle, in radians.
     phase: f64,
-    /// Of the logarithm of its durations in ns.
+    /// The mean and the standard deviation of the logarithm of the durations in nanoseconds.
     mean_ln_ns: f64,
     deviation_ln: f64,
 }
 
-/// What the groups of a variant are spread over: the first two evenly by their logarithm.
+/// The ranges from which the parameters of a variant's groups are drawn. The first two are
+/// log-uniform.
 struct Ranges {
     mean_calls: (f64, f64),
     median_ms: (f64, f64),
@@ -21,9 +22,9 @@ struct Ranges {
 }
 
 const DAY_MS: f64 = 86_400_000.0;
-/// By how much the busiest hour is above the average, and the quietest below.
+/// The amplitude of the daily cycle, as a fraction of the average.
 const RHYTHM: f64 = 0.6;
-/// Busiest hours lie this part of a day apart at most.
+/// The maximum distance between the busiest hours of two groups, as a fraction of a day.
 const PHASES: f64 = 0.25;
 
 impl Law {

@@ -8,7 +8,7 @@ use crate::spans::{Group, Kind, Status};
 const CALLS: &str = "llm_traces_span_metrics_calls_total";
 const LATENCY: &str = "llm_traces_span_metrics_latency";
 
-/// One for each of a group's series, in the order of `values`: its labels as a message's fields.
+/// Returns the encoded labels of each of a group's series, in the order of `values`.
 pub(super) fn series(group: &Group) -> Vec<Vec<u8>> {
     let bounds = BOUNDS_MS.iter().map(u64::to_string).chain(["+Inf".into()]);
     let buckets = bounds.map(|le| labels(group, &format!("{LATENCY}_bucket"), Some(&le)));
@@ -16,13 +16,13 @@ pub(super) fn series(group: &Group) -> Vec<Vec<u8>> {
     rest.iter().map(|name| labels(group, name, None)).chain(buckets).collect()
 }
 
-/// What a scrape finds once all of this was counted.
+/// Returns the values that a scrape would find for these totals.
 pub(super) fn values(total: &Delta) -> impl Iterator<Item = f64> {
     let buckets = total.buckets.iter().scan(0, |below, calls| {
         *below += calls;
         Some(*below as f64)
     });
-    // In ms, as the bounds.
+    // The sum is in milliseconds, like the bounds.
     [total.count as f64, total.sum_us as f64 / 1000.0, total.count as f64]
         .into_iter()
         .chain(buckets)
@@ -30,7 +30,7 @@ pub(super) fn values(total: &Delta) -> impl Iterator<Item = f64> {
 
 fn labels(group: &Group, name: &str, le: Option<&str>) -> Vec<u8> {
     let mut out = Vec::new();
-    // Sorted by name, as the protocol wants them.
+    // The protocol requires labels to be sorted by name.
     for (name, value) in [
         ("__name__", Some(name)),
         ("le", le),

@@ -19,9 +19,9 @@ pub struct Requests {
     message: Vec<u8>,
 }
 
-/// What a scrape finds of a group.
+/// The scraped series of one group.
 struct Scraped {
-    /// Labels by series.
+    /// The encoded labels of each series.
     series: Vec<Vec<u8>>,
     total: Delta,
     /// Samples of this request by series, encoded.
@@ -29,7 +29,7 @@ struct Scraped {
 }
 
 impl Requests {
-    /// With so many windows in each.
+    /// Returns requests with `windows` windows each.
     pub fn of(shape: &Shape, windows: usize) -> Self {
         Requests {
             feed: Feed::of(shape),
@@ -40,7 +40,7 @@ impl Requests {
         }
     }
 
-    /// Of what was in the requests so far.
+    /// Returns the statistics of the requests so far.
     pub fn survey(&self) -> &Survey {
         &self.survey
     }
@@ -58,7 +58,7 @@ impl Iterator for Requests {
 
     fn next(&mut self) -> Option<Vec<u8>> {
         self.message.clear();
-        // A request of sparse groups may come out empty, and says nothing then.
+        // With sparse groups, a request may come out empty, and is then skipped.
         while self.message.is_empty() {
             for nth in 0..self.windows {
                 match self.feed.next() {
@@ -151,7 +151,7 @@ mod tests {
         time_ms: i64,
     }
 
-    /// What was sent, by labels and time.
+    /// Decodes the samples that were sent, by labels and time.
     fn received(requests: &mut Requests) -> BTreeMap<String, BTreeMap<i64, f64>> {
         let mut received = BTreeMap::<_, BTreeMap<_, _>>::new();
         for packed in requests {

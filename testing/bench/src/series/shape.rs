@@ -1,4 +1,4 @@
-//! How many groups, for how long, and how busy they are.
+//! The shape of a feed: the number of groups, its length, and how busy the groups are.
 
 use clap::{Args, ValueEnum};
 use serde::Serialize;

@@ -26,22 +26,23 @@ pub struct Survey {
     mostly_used: u64,
 }
 
-/// Shares are of the (group, window) pairs with a call.
+/// A summary of a feed. Its shares are relative to the (group, window) pairs that have a call.
 #[derive(Clone, Debug, Serialize)]
 pub struct Summary {
     pub groups: usize,
     pub windows: u64,
     /// The end of the last window.
     pub end_ms: i64,
-    /// As scrapes of cumulative counters in every window give them, from a group's first call on.
+    /// The number of samples that scrapes in every window would yield, from each group's first call
+    /// on.
     pub samples: u64,
     /// (group, window) pairs with a call.
     pub filled: u64,
-    /// Their part of all pairs.
+    /// The share of all (group, window) pairs that have a call.
     pub filled_share: f64,
-    /// Buckets with a call, on average.
+    /// The average number of buckets with a call.
     pub used_buckets: f64,
-    /// The part in which more than half of the buckets have one.
+    /// The share of the pairs in which more than half of the buckets have a call.
     pub mostly_used_share: f64,
     pub calls: f64,
     pub tally: Tally,
@@ -53,7 +54,7 @@ pub struct Tally {
     pub count: u64,
     pub sum_us: u128,
     pub bounds_ms: Vec<f64>,
-    /// Not cumulative; the last is the one without a bound.
+    /// The counts of the buckets, not cumulative. The last bucket has no upper bound.
     pub buckets: Vec<u64>,
     pub services: BTreeMap<String, u64>,
 }
@@ -122,7 +123,7 @@ mod tests {
     use super::*;
     use crate::series::{Feed, Variant};
 
-    /// A day, so that its rhythm is in it.
+    /// Surveys a whole day, so that the result covers the daily cycle.
     fn survey(variant: Variant) -> Summary {
         let shape = Shape { groups: 20, hours: 24, seed: 1, variant, bounds_ns: None };
         let mut found = Survey::of(&shape);
@@ -157,7 +158,7 @@ mod tests {
     fn most_windows_are_empty_and_few_buckets_used_where_the_load_is_sparse() {
         let sparse = survey(Variant::Sparse);
         assert!(sparse.filled_share < 0.2 && sparse.used_buckets < 2.0, "{sparse:?}");
-        // What was silent before its first call was not scraped before it.
+        // A group is not scraped before its first call.
         let all = sparse.windows * 20 * 20;
         assert!((all / 2..all).contains(&sparse.samples), "{sparse:?}");
     }

@@ -1,4 +1,4 @@
-//! Services, what they do, and the groups that come of it.
+//! The simulated services, their operations, and the resulting groups.
 //!
 //! Method, route, status code and environment follow from service, name and outcome. So there are as many
 //! groups with these four as dimensions as there are without.
@@ -10,7 +10,7 @@ use crate::rng::Rng;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupIndex(pub u32);
 
-/// As OTLP numbers them.
+/// A span kind, numbered as in OTLP.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     Internal = 1,
@@ -26,7 +26,7 @@ pub enum Status {
     Error = 2,
 }
 
-/// What tells a group's spans from others: the four labels of every group, then the four dimensions.
+/// The labels that identify a group: the four that every group has, and then the four dimensions.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Group {
     pub service: String,
@@ -58,7 +58,7 @@ pub(super) struct Service {
 pub(super) struct Operation {
     /// The group of the operation's first outcome. That of the second outcome is the next one.
     group: u32,
-    /// Of the logarithm of its durations in ns.
+    /// The mean of the logarithm of the operation's durations in nanoseconds.
     pub(super) mean_ln_ns: f64,
     pub(super) deviation_ln: f64,
 }
@@ -72,7 +72,7 @@ const ROLES: [&str; 5] = ["api", "worker", "store", "cache", "proxy"];
 const THINGS: [&str; 10] = [
     "items", "lists", "users", "prices", "orders", "events", "quotes", "labels", "offers", "tokens",
 ];
-/// Method, the status code of success, the kind that a span of it has.
+/// The method, the status code on success, and the span kind of each type of operation.
 const DOINGS: [(&str, u16, Kind); 8] = [
     ("GET", 200, Kind::Server),
     ("GET", 200, Kind::Client),

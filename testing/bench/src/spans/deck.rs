@@ -1,5 +1,5 @@
-//! Cards drawn in shuffled order; when all are drawn they are shuffled again. So each comes equally often,
-//! soon, and not in a pattern that a branch predictor learns.
+//! A shuffled deck, which is reshuffled when all cards are drawn. So all cards come equally often,
+//! and in no pattern that a branch predictor could learn.
 
 use crate::rng::Rng;
 

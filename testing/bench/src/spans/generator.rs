@@ -16,9 +16,9 @@ pub struct Generator {
     shape: Shape,
     catalogue: Catalogue,
     rng: Rng,
-    /// Which resource comes next: a service and an instance of it.
+    /// The deck from which the next resource is drawn: a service and one of its instances.
     resources: Deck,
-    /// Which operation a service does next, and how it ends.
+    /// For each service, the deck from which its next operation and outcome are drawn.
     operations: Vec<Deck>,
     pairs: Pairs,
     scratch: Scratch,
@@ -36,7 +36,7 @@ struct Scratch {
     part: Piece,
 }
 
-/// Requests with unique bytes, and what must come out of them.
+/// Requests with unique bytes, and the counts that they must produce.
 pub struct Batch {
     pub bodies: Vec<Vec<u8>>,
     pub tally: Tally<GroupIndex>,
@@ -193,7 +193,7 @@ fn link(span: &mut Piece, part: &mut Piece) -> (u32, u32) {
     (base + trace, base + of)
 }
 
-/// Log-normal.
+/// Draws a duration from a log-normal distribution.
 fn duration_ns(operation: &Operation, rng: &mut Rng) -> u64 {
     let ln = operation.mean_ln_ns + operation.deviation_ln * rng.normal();
     E.powf(ln).min(LONGEST_NS) as u64

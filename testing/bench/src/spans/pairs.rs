@@ -22,7 +22,7 @@ const AGENTS: [&str; 4] = [
     "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0",
 ];
 
-/// Writes attributes; keeps a text's memory from span to span.
+/// A writer of attributes, which reuses one text buffer for all spans.
 #[derive(Default)]
 pub(super) struct Pairs {
     text: String,

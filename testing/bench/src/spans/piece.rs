@@ -32,13 +32,13 @@ impl Piece {
         self.bytes.extend_from_slice(&value.to_le_bytes());
     }
 
-    /// Room for a fixed64 that a stamp fills in; where it lies.
+    /// Reserves space for a fixed64 that a stamp fills in, and returns its offset.
     pub(super) fn room64(&mut self, field: u32) -> u32 {
         self.tag(field, FIXED64);
         self.room(8)
     }
 
-    /// Room for an id that a stamp fills in; where it lies.
+    /// Reserves space for an id that a stamp fills in, and returns its offset.
     pub(super) fn room_bytes(&mut self, field: u32, len: usize) -> u32 {
         self.head(field, len);
         self.room(len)

@@ -14,14 +14,14 @@ pub struct Request {
     marks: Vec<Mark>,
 }
 
-/// Where a span's changing fields lie, and what it adds.
+/// The offsets of a span's changing fields, and its contribution to the counts.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Mark {
     pub(super) trace_id: u32,
     pub(super) span_id: u32,
     pub(super) start: u32,
     pub(super) end: u32,
-    /// 0: there is none.
+    /// The offset of the parent's id, or 0 if the span has no parent.
     pub(super) parent_id: u32,
     pub(super) event_time: u32,
     pub(super) link: u32,
@@ -29,7 +29,7 @@ pub(super) struct Mark {
     pub(super) begins_trace: bool,
     pub(super) group: u32,
     pub(super) duration_ns: u64,
-    /// How long before the request's end it ends.
+    /// The time between the span's end and the request's end.
     pub(super) before_ns: u64,
 }
 
@@ -64,12 +64,13 @@ impl Request {
         self.marks.len()
     }
 
-    /// The message alone.
+    /// Returns the message without its gRPC header.
     pub fn body(&self) -> &[u8] {
         &self.framed[GRPC_HEAD_BYTES..]
     }
 
-    /// Makes it another request: new ids, which follow from the number, and ends up to `end_ns`.
+    /// Turns the request into a new one, with ids derived from `number`, and end times up to
+    /// `end_ns`.
     pub fn stamp(&mut self, number: u64, end_ns: u64) {
         let mut ids = Rng::scattered(number);
         let (mut trace, mut caller) = ([0; 16], [0; 8]);
@@ -102,7 +103,7 @@ impl Request {
         }
     }
 
-    /// Of each span: its group, its duration and its end, in the order of the message.
+    /// Returns the group, the duration and the end of each span, in the order of the message.
     pub fn each_span(&self, end_ns: u64) -> impl Iterator<Item = (GroupIndex, u64, u64)> {
         let of = move |m: &Mark| (GroupIndex(m.group), m.duration_ns, end_ns - m.before_ns);
         self.marks.iter().map(of)

@@ -1,4 +1,4 @@
-//! What the requests look like.
+//! The shape of the generated requests.
 
 use thiserror::Error;
 
@@ -11,9 +11,11 @@ pub struct Shape {
     pub services: usize,
     /// Span names of each service. A name determines kind, method and route.
     pub names: usize,
-    /// 2: each name succeeds, and fails one time in ten. 1: it does always the same.
+    /// The number of outcomes of each name. With 2, one span in ten fails. With 1, all spans of a
+    /// name end alike.
     pub outcomes: usize,
-    /// Instances of each service: resources of their own, groups in common.
+    /// The number of instances of each service. They have separate resources, but share their
+    /// groups.
     pub instances: usize,
     /// Each span has its attributes in an order of its own.
     pub shuffled: bool,

@@ -1,7 +1,8 @@
-//! A client that does no harm: requests of 512 spans at a steady rate, each sent until it is acked.
+//! A well-behaved client. It sends requests of 512 spans at a steady rate, and retries each until
+//! it is acknowledged.
 //!
-//! Latency is from the moment at which a request was due until its ack, including refused tries, so an
-//! edge that is slow for one request is slow for those that queue up behind it as well.
+//! Latency is from the moment at which a request was due until its ack, including rejected tries,
+//! so an edge that is slow for one request is slow for those that queue up behind it as well.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -25,9 +26,9 @@ const CONNECTIONS: [How; 6] = [
     How { protocol: Protocol::Http, gzip: false },
 ];
 const EVERY: Duration = Duration::from_millis(100);
-/// What a client waits before it sends again what was refused.
+/// The backoff before a rejected request is retried.
 const BACKOFF: Duration = Duration::from_millis(20);
-/// After the end, for what is not acked yet.
+/// The time for which outstanding requests are awaited after the end.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A request that was acked.
@@ -35,11 +36,11 @@ const PATIENCE: Duration = Duration::from_secs(30);
 pub(super) struct Acked {
     pub(super) due: Instant,
     pub(super) took: Duration,
-    /// Tries before, which were refused or not answered.
+    /// The number of earlier attempts that were rejected or got no response.
     pub(super) in_vain: u64,
 }
 
-/// What the client saw of a run.
+/// The client's observations during a run.
 #[derive(Debug, Default)]
 pub(super) struct Seen {
     pub(super) acked: u64,
@@ -83,12 +84,13 @@ impl Healthy {
         Healthy { stop, connections, acked, at: due_times }
     }
 
-    /// What was acked since the last call.
+    /// Returns the requests that were acknowledged since the last call.
     pub(super) fn take(&mut self) -> Vec<Acked> {
         std::iter::from_fn(|| self.acked.try_recv().ok()).collect()
     }
 
-    /// The same, once all is acked that was due by then. What is not even long after counts as if it were.
+    /// Like `take`, but first waits for all requests that were due by `then`. A request that is
+    /// still outstanding after the timeout counts as acknowledged at that moment.
     pub(super) async fn acked_by(&mut self, then: Instant) -> Vec<Acked> {
         let give_up = Instant::now() + PATIENCE;
         let mut late = Vec::new();

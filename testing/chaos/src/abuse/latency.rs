@@ -1,4 +1,4 @@
-//! Percentiles of what was measured, and medians of those.
+//! Percentiles of the measured latencies, and their medians.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ fn at(sorted: &[Duration], percent: usize) -> Duration {
     sorted.get(rank.saturating_sub(1)).copied().unwrap_or_default()
 }
 
-/// The middle one; of an even number the worse of the two in the middle.
+/// Returns the median. With an even number of values, it is the higher of the two in the middle.
 pub(super) fn median(values: impl IntoIterator<Item = Duration>) -> Option<Duration> {
     let mut values: Vec<_> = values.into_iter().collect();
     values.sort_unstable();

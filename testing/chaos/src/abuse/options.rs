@@ -1,4 +1,4 @@
-//! What a run is told to do.
+//! The options of a run.
 
 use std::path::PathBuf;
 use std::time::Duration;

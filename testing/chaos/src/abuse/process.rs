@@ -17,7 +17,7 @@ pub(super) struct Process {
     pub(super) pid: u32,
 }
 
-/// In KiB.
+/// The memory of a process, in KiB.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Memory {
     pub(super) resident: u64,
@@ -49,7 +49,7 @@ impl Process {
         std::fs::write(&path, "5").with_context(|| format!("writing {path}"))
     }
 
-    /// Time on the cores, in the kernel and outside it.
+    /// Returns the process's CPU time, user and system together.
     pub(super) fn cpu(self) -> anyhow::Result<Duration> {
         let path = format!("/proc/{}/stat", self.pid);
         let stat = std::fs::read_to_string(&path).with_context(|| format!("reading {path}"))?;
@@ -61,7 +61,7 @@ impl Process {
     }
 }
 
-/// Looks at a process's memory again and again.
+/// Samples the memory of a process periodically.
 pub(super) struct Watch {
     seen: Arc<Mutex<Vec<(Instant, Memory)>>>,
     looking: JoinHandle<()>,
@@ -82,7 +82,7 @@ impl Watch {
         Watch { seen, looking }
     }
 
-    /// The largest of each since then.
+    /// Returns the maximum of each value since `since`.
     pub(super) fn most_since(&self, since: Instant) -> Memory {
         let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         let since = seen.iter().filter(|(at, _)| *at >= since).map(|(_, memory)| memory);

@@ -25,7 +25,7 @@ pub struct Report {
     halves: Vec<Half>,
     pub(super) healthy: Seen,
     pub(super) verdict: Verdict,
-    /// In KiB, with what came between and after the halves.
+    /// The peak memory in KiB, including the time between and after the halves.
     peak: u64,
     pub(super) peak_with_queries: u64,
 }
@@ -49,7 +49,7 @@ impl Report {
         }
     }
 
-    /// Answers its row of the table.
+    /// Records a half, and returns its row of the table.
     pub(super) fn take(&mut self, half: Half) -> String {
         let row = half.row();
         self.peak = self.peak.max(half.memory.peak);
@@ -92,7 +92,7 @@ impl Report {
         all
     }
 
-    /// Every request of the healthy client counts once and as it is.
+    /// Whether every request of the healthy client was counted once, and correctly.
     fn is_exact(&self) -> bool {
         self.healthy.wrong.is_empty()
             && self.verdict.differences.is_empty()
@@ -140,7 +140,7 @@ impl Report {
         self.kinds.iter().map(|kind| kind.name()).collect()
     }
 
-    /// What the crowd was answered in all rounds.
+    /// Describes the responses that the hostile clients got in all rounds.
     fn answers(&self) -> String {
         let mut lines = String::new();
         for kind in self.names() {
@@ -246,7 +246,7 @@ pub(super) struct Half {
     pub(super) number: u32,
     pub(super) is_abuse: bool,
     pub(super) latency: Latency,
-    /// Tries of the healthy client that were refused or not answered.
+    /// The number of the healthy client's attempts that were rejected or got no response.
     pub(super) in_vain: u64,
     pub(super) memory: Memory,
     pub(super) edge_cpu: Duration,

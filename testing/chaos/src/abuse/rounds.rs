@@ -1,4 +1,4 @@
-//! The rounds: without the crowd, with it, and again.
+//! The rounds, which alternate between no abuse and abuse.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -15,9 +15,10 @@ use crate::load::Groups;
 use crate::oracle::Oracle;
 use crate::server::Server;
 
-/// Until caches are warm and the first windows are flushed.
+/// The time until caches are warm and the first windows are flushed.
 const WARM_UP: Duration = Duration::from_secs(12);
-/// Pause after abuse, in which what it left is flushed and stored. It does not count as a quiet half.
+/// The wait after abuse, in which its data is flushed and stored. It does not count as a quiet
+/// half.
 const CALM: Duration = Duration::from_secs(12);
 
 /// Runs all rounds, and then compares what was counted.
@@ -69,7 +70,7 @@ async fn measure(options: &Options, server: &Server) -> anyhow::Result<Report> {
     Ok(report)
 }
 
-/// What every half needs.
+/// The state that all halves of a run share.
 struct Stage {
     edge: Process,
     watch: Watch,
@@ -131,7 +132,7 @@ fn configuration(ceiling_mib: u64) -> String {
 }
 
 impl Kind {
-    /// All, when none is named.
+    /// Returns the named kinds, or all kinds if none is named.
     pub fn chosen(named: &[Kind]) -> Vec<Kind> {
         if named.is_empty() { Kind::ALL.to_vec() } else { named.to_vec() }
     }

@@ -1,4 +1,5 @@
-//! One file's bytes: what a reader sees, what a power cut is sure to leave, and the changes between.
+//! The content of one file: the bytes that a reader sees, the bytes that survive any power cut, and
+//! the changes in between.
 //!
 //! ```text
 //! durable ──change──change──change──▶ live
@@ -15,7 +16,7 @@ use rand::Rng;
 
 const SECTOR_BYTES: usize = 512;
 
-/// What a cut does to unsynced writes.
+/// The effect of a power cut on unsynced writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tearing {
     /// Each write is kept, dropped or torn independently, down to sectors.
@@ -68,8 +69,9 @@ impl Body {
         }
     }
 
-    /// A sync that answered EIO: some pages reached the disk, some did not, and all of them count as
-    /// clean from now on, so that no later sync brings the others. The length stays to be written.
+    /// Simulates a sync that fails with EIO: some pages reached the disk, some did not, and all of
+    /// them count as clean from now on, so that no later sync brings the others. The length stays
+    /// to be written.
     pub(crate) fn fail_sync(&mut self, rng: &mut impl Rng) {
         for change in self.pending.drain(..) {
             if matches!(change, Change::Length(_)) || rng.gen_bool(0.5) {
@@ -118,7 +120,7 @@ fn write(to: &mut Vec<u8>, at: usize, bytes: &[u8]) {
     to[at..end].copy_from_slice(bytes);
 }
 
-/// Leaves of one unsynced write what a disk may leave of it.
+/// Applies as much of an unsynced write as a disk might keep.
 fn tear(to: &mut Vec<u8>, at: usize, bytes: &[u8], rng: &mut impl Rng) {
     match rng.gen_range(0..10) {
         0..=3 => write(to, at, bytes),
@@ -152,7 +154,7 @@ mod tests {
 
     use super::*;
 
-    /// Everything that any of many cuts leaves.
+    /// Returns all distinct contents that many random power cuts leave.
     fn left_by_cuts(body: &Body) -> BTreeSet<Vec<u8>> {
         left_by(body, Tearing::Any)
     }

@@ -1,4 +1,4 @@
-//! What is wrong with the disk at the moment.
+//! The current faults of the disk.
 
 use std::path::Path;
 use std::time::Duration;
@@ -7,55 +7,56 @@ use rand::Rng;
 
 use super::body::Tearing;
 
-/// Switched at run time, between any two calls. The default is a good disk without latency.
+/// The faults, which can be switched between any two calls. The default is a healthy disk without
+/// latency.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Faults {
-    /// `fsync` of a file answers EIO, and some of its pages are lost for good.
+    /// `fsync` of a file fails with EIO, and some of its pages are lost for good.
     pub(crate) fail_sync: Option<Failing>,
-    /// One write or sync fails: the one that this counts down to.
+    /// A countdown to one write or sync that fails.
     pub(crate) fail_step: Option<Step>,
-    /// Bytes that may still be written; beyond them a write answers ENOSPC.
+    /// Bytes that may still be written; beyond them a write fails with ENOSPC.
     pub(crate) room_bytes: Option<u64>,
-    /// An injected bug: `fsync` of files with one of these in their path answers, and does nothing.
+    /// An injected bug: `fsync` succeeds but does nothing for files whose path contains this text.
     pub(crate) ignore_sync: Option<&'static str>,
-    /// An injected bug: `fsync` of a folder answers, and does nothing.
+    /// An injected bug: `fsync` of a folder succeeds but does nothing.
     pub(crate) ignore_folder_sync: bool,
-    /// A sync takes up to so long, and now and then ten times as long.
+    /// The maximum latency of a usual sync. Occasionally one takes ten times as long.
     pub(crate) sync_latency: Duration,
-    /// A cut tears only files with one of these in their path at will; others keep a prefix of what was not
-    /// synced.
+    /// If set, a power cut tears arbitrarily only the files whose path contains one of these texts.
+    /// Other files keep a prefix of their unsynced writes.
     pub(crate) tear_only: Option<&'static [&'static str]>,
-    /// The power goes at the step that this counts down to.
+    /// A countdown to the step at which the power fails.
     pub(crate) trap: Option<Trap>,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Failing {
-    /// In paths with this in them.
+    /// The text that the affected paths contain.
     pub(crate) within: &'static str,
     pub(crate) syncs: u64,
 }
 
-/// Counted are writes and syncs in paths with this in them.
+/// A countdown of the writes and syncs in paths that contain `within`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Step {
     pub(crate) within: &'static str,
     pub(crate) steps: u64,
-    /// A write finds no room; else it answers EIO, as a sync always does.
+    /// Whether a write fails with ENOSPC instead of EIO. A sync always fails with EIO.
     pub(crate) is_full: bool,
 }
 
-/// The moments between a write and its sync are few: a cut at a random time hardly meets them, one at
-/// a random step does.
+/// Cuts the power at a chosen step. A cut at a random time would rarely fall between a write and
+/// its sync.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Trap {
-    /// Counts changes and syncs in paths with this in them.
+    /// Only changes and syncs in paths that contain this text count.
     pub(crate) within: &'static str,
     pub(crate) steps: u64,
 }
 
 impl Faults {
-    /// The step, if it is this one.
+    /// Counts a step, and returns the fault if its countdown has reached zero.
     pub(super) fn take_step(&mut self, path: &Path) -> Option<Step> {
         let step = self.fail_step.as_mut().filter(|step| holds(path, step.within))?;
         step.steps = step.steps.saturating_sub(1);
@@ -86,7 +87,7 @@ impl Faults {
         self.ignore_sync.is_some_and(|within| holds(path, within))
     }
 
-    /// Whether so many bytes more find room.
+    /// Takes space for `bytes` more bytes, and returns whether there was enough.
     pub(super) fn take_room(&mut self, bytes: usize) -> bool {
         let Some(room) = &mut self.room_bytes else { return true };
         match room.checked_sub(bytes as u64) {
@@ -96,7 +97,7 @@ impl Faults {
         true
     }
 
-    /// Whether the power goes at this step.
+    /// Whether the power fails at this step.
     pub(super) fn springs(&mut self, path: &Path) -> bool {
         let Some(trap) = &mut self.trap else { return false };
         if !holds(path, trap.within) {

@@ -1,4 +1,4 @@
-//! The volume as a FUSE file system: each call becomes one call of the volume, and its answer.
+//! The volume as a FUSE file system. Each FUSE call becomes one call of the volume.
 //!
 //! The kernel's page cache is written through, so that a write is the volume's before the caller goes
 //! on; reads and `mmap` go through the cache, and locks are the kernel's own.
@@ -20,11 +20,12 @@ use super::names::Ino;
 use super::power::{Dark, Power};
 use super::volume::{Refused, Status, Volume};
 
-/// Names and attributes change through the kernel alone, so it may remember them.
+/// The time for which the kernel may cache names and attributes, which only change through the
+/// kernel.
 const REMEMBERED: Duration = Duration::from_secs(3600);
 const BLOCK_BYTES: u32 = 4096;
 const WRITE_BYTES: u32 = 1 << 20;
-/// What `statfs` tells, where nothing else is said.
+/// The space that `statfs` reports unless a fault limits it.
 const ROOM_BYTES: u64 = 1 << 40;
 
 pub(super) struct Fuse {
@@ -285,7 +286,8 @@ impl Filesystem for Fuse {
         let state = self.power.look();
         let list = state.volume.list(ino(of));
         drop(state);
-        // An entry's offset is its inode's: names that go while a folder is read move no other.
+        // An entry's offset is derived from its inode, so removing a name while a folder is read
+        // moves no other entry.
         let mut entries: Vec<_> = list.into_iter().map(|(name, found)| (found, name)).collect();
         entries.sort_unstable_by_key(|(found, _)| found.ino);
         for (found, name) in entries.into_iter().filter(|(found, _)| found.ino.0 > offset) {

@@ -1,4 +1,4 @@
-//! The mount as a process meets it, through the kernel. Needs root and /dev/fuse, as all of this crate.
+//! Tests of the mounted disk through the kernel. They need root and /dev/fuse.
 
 use std::fs;
 use std::io::{ErrorKind, Write};

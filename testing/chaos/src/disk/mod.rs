@@ -30,7 +30,7 @@ pub(crate) use self::power::{Power, Seen};
 
 /// Calls served at one time. A call that waits for its latency or for the power holds one.
 const THREADS: usize = 12;
-/// How long a dead process's files may take to be let go of.
+/// The number of attempts to unmount while the kernel closes the files of a dead process.
 const UNMOUNT_TRIES: u32 = 100;
 
 /// The disk and its mount.
@@ -110,7 +110,7 @@ impl Disk {
 }
 
 impl Drop for Disk {
-    /// On the way out of a failure: detached, since its process may still be about to die.
+    /// Detaches the mount after a failure, when its process may still be running.
     fn drop(&mut self) {
         if self.session.take().is_some() {
             self.power.release();

@@ -1,5 +1,5 @@
-//! Which name stands for which file: as readers see it, as a power cut is sure to leave it, and the
-//! operations between.
+//! The directory entries: as readers see them, as they survive any power cut, and the operations in
+//! between.
 //!
 //! Every operation takes a name away, gives one, or both in one step (a rename). Syncing a folder makes
 //! its operations durable, with those that they build on. A cut keeps a prefix of all, a prefix in each
@@ -33,7 +33,7 @@ struct Operation {
     gives: Option<(Slot, Ino)>,
 }
 
-/// What a cut may leave of the operations that no sync covered.
+/// The subset of the unsynced operations that a power cut may keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Left {
     Prefix,
@@ -55,7 +55,7 @@ impl Names {
         self.live.get(&folder).is_none_or(Folder::is_empty)
     }
 
-    /// How many names stand for a file.
+    /// Returns the number of hard links to a file.
     pub(crate) fn links(&self, ino: Ino) -> usize {
         self.live.values().flat_map(Folder::values).filter(|named| **named == ino).count()
     }
@@ -139,14 +139,14 @@ impl Names {
         found
     }
 
-    /// Whether any name, seen or durable or on its way, stands for it.
+    /// Returns the inodes that have any name: visible, durable or pending.
     pub(crate) fn named(&self) -> HashSet<Ino> {
         let on_the_way = self.pending.iter().filter_map(|operation| operation.gives.as_ref());
         let trees = self.live.values().chain(self.durable.values());
         trees.flat_map(Folder::values).copied().chain(on_the_way.map(|(_, ino)| *ino)).collect()
     }
 
-    /// Folders that are gone for good.
+    /// Forgets the folders that are permanently deleted.
     pub(crate) fn forget(&mut self, is_gone: impl Fn(Ino) -> bool) {
         self.live.retain(|folder, _| !is_gone(*folder));
         self.durable.retain(|folder, _| !is_gone(*folder));

@@ -41,7 +41,7 @@ enum Supply {
     Off,
 }
 
-/// What the disk was asked for.
+/// Counters of the disk's operations.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Seen {
     pub(crate) writes: u64,
@@ -50,7 +50,7 @@ pub(crate) struct Seen {
     pub(crate) failed_syncs: u64,
     pub(crate) refused_writes: u64,
     pub(crate) cuts: u64,
-    /// Cuts at a step of the disk.
+    /// The number of power cuts that a trap triggered.
     pub(crate) sprung: u64,
 }
 
@@ -112,18 +112,18 @@ impl Power {
         self.look().seen
     }
 
-    /// From here on nothing changes.
+    /// Blocks all further changes.
     pub(crate) fn hold(&self) {
         self.look().supply = Supply::Held;
     }
 
-    /// Ends the waiting calls with an error. The process that made them is dead.
+    /// Ends the waiting calls with an error. The process that made them must be dead.
     pub(crate) fn release(&self) {
         self.look().supply = Supply::Off;
         self.changed.notify_all();
     }
 
-    /// Loses what was not synced.
+    /// Cuts the power, which loses unsynced changes.
     pub(crate) fn cut(&self, seed: u64) {
         let mut state = self.look();
         state.seen.cuts += 1;
@@ -137,7 +137,7 @@ impl Power {
         state.faults.trap = None;
     }
 
-    /// Writes everything that is there below `to`, for a look at it afterwards.
+    /// Copies all files to the folder `to`, for later inspection.
     pub(crate) fn copy_out(&self, to: &Path) -> std::io::Result<()> {
         for (path, bytes) in self.look().volume.tree() {
             match bytes {
@@ -175,5 +175,5 @@ impl State {
     }
 }
 
-/// EIO.
+/// A sync has failed with EIO.
 pub(super) struct SyncFailed;

@@ -1,4 +1,4 @@
-//! Files and folders together, without a kernel: what a write, a sync and a cut do to them.
+//! Files and folders without a kernel, and the effects of writes, syncs and power cuts on them.
 
 use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};
@@ -10,7 +10,7 @@ use thiserror::Error;
 use super::body::{Body, Tearing};
 use super::names::{Ino, Names};
 
-/// As FUSE names it.
+/// The inode of the root folder in FUSE.
 pub(crate) const ROOT: Ino = Ino(1);
 
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
@@ -39,9 +39,9 @@ pub(crate) struct Volume {
 #[derive(Clone, Debug)]
 struct Node {
     kind: Kind,
-    /// The folder and name that it got last, by which faults find it.
+    /// The node's latest folder and name, by which faults select it.
     place: (Ino, OsString),
-    /// Handles: an open file outlives its last name.
+    /// The number of open handles. An open file outlives its last name.
     opened: u32,
 }
 
@@ -51,7 +51,7 @@ enum Kind {
     Folder,
 }
 
-/// What `stat` tells.
+/// The metadata that `stat` returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Status {
     pub(crate) ino: Ino,
@@ -87,7 +87,7 @@ impl Volume {
         self.names.folder(folder).filter_map(known).collect()
     }
 
-    /// Relative to the root, with `/` between its parts.
+    /// Returns the path of an inode, relative to the root and with `/` between its parts.
     pub(crate) fn path(&self, mut ino: Ino) -> PathBuf {
         let mut parts = Vec::new();
         while ino != ROOT
@@ -183,8 +183,8 @@ impl Volume {
         self.sweep();
     }
 
-    /// The power goes: names first, then the bytes of what can still be reached.
-    /// `tearing` says how a path's bytes go.
+    /// Cuts the power: first for names, then for the bytes of the files that are still reachable.
+    /// `tearing` chooses how each path is torn.
     pub(crate) fn cut(&mut self, tearing: impl Fn(&Path) -> Tearing, rng: &mut impl Rng) {
         self.names.cut(rng);
         let reachable: HashMap<Ino, _> = self.names.reachable(ROOT).into_iter().collect();
@@ -220,7 +220,7 @@ impl Volume {
         tree
     }
 
-    /// Lets go of what has no name anywhere and no handle.
+    /// Removes the inodes that have neither a name nor an open handle.
     fn sweep(&mut self) {
         let named = self.names.named();
         let count = self.nodes.len();

@@ -7,7 +7,7 @@ fn name(text: &str) -> &OsStr {
     OsStr::new(text)
 }
 
-/// What each of many cuts leaves.
+/// Returns the volume after each of many random power cuts.
 fn cuts(volume: &Volume) -> impl Iterator<Item = Volume> {
     (0..200).map(|seed| {
         let mut volume = volume.clone();

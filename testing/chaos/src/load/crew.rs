@@ -14,7 +14,7 @@ pub(crate) struct Crew {
     clients: Vec<Client>,
 }
 
-/// Clients at work.
+/// The clients while they send.
 pub(crate) struct Load {
     stop: watch::Sender<bool>,
     tasks: JoinSet<Client>,
@@ -41,7 +41,7 @@ impl Crew {
         Load { stop, tasks }
     }
 
-    /// Each waiting request once.
+    /// Retries each waiting request once.
     pub(crate) async fn retry(&mut self, ports: Ports) -> anyhow::Result<()> {
         self.each(move |mut client| async move {
             client.retry(ports).await;
@@ -50,7 +50,7 @@ impl Crew {
         .await
     }
 
-    /// Until nothing waits.
+    /// Retries the waiting requests until none is left.
     pub(crate) async fn drain(&mut self, ports: Ports, limit: Duration) -> anyhow::Result<()> {
         let until = Instant::now() + limit;
         self.each(move |mut client| async move {
@@ -76,7 +76,7 @@ impl Crew {
         seen
     }
 
-    /// Takes the answers that no fault explains, so that each is reported once.
+    /// Takes the responses that no fault explains, so that each is reported once.
     pub(crate) fn take_wrong(&mut self) -> Vec<String> {
         self.clients.iter_mut().flat_map(|client| std::mem::take(&mut client.wrong)).collect()
     }
@@ -95,7 +95,7 @@ impl Crew {
 }
 
 impl Load {
-    /// Each client ends the try that it is at.
+    /// Stops the clients. Each finishes its current attempt.
     pub(crate) async fn stop(self) -> anyhow::Result<Crew> {
         // This fails if all clients have already ended with an error.
         let _ = self.stop.send(true);

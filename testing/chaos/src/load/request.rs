@@ -1,4 +1,4 @@
-//! One request: its bytes, which stay the same through every try, and what it must come to.
+//! One request: its bytes, which are the same in every attempt, and its expected counts.
 
 use std::time::Instant;
 
@@ -14,9 +14,9 @@ pub(crate) struct Request {
     pub(crate) body: Body,
     pub(super) rejected: u64,
     deltas: Vec<(GroupId, WindowEnd, Delta)>,
-    /// The dedup window begins no earlier than this.
+    /// The time of the first attempt. The dedup window begins no earlier.
     pub(super) first_sent: Option<Instant>,
-    /// Number of tries without an answer.
+    /// Number of tries without a response.
     pub(super) unanswered: u32,
 }
 

@@ -14,7 +14,7 @@ const NAMES: usize = 10;
 const SECOND_NS: u64 = 1_000_000_000;
 /// How long ago the late windows are, before the start of the run.
 const LATE_SECONDS: [u64; 8] = [120, 330, 900, 2_040, 3_700, 7_260, 14_000, 36_000];
-/// Beyond every lateness limit.
+/// An age that exceeds every lateness limit.
 const TOO_LATE_NS: u64 = 40 * 24 * 3600 * SECOND_NS;
 
 pub(crate) type Tally = tributary_oracle::Tally<GroupId>;
@@ -39,7 +39,7 @@ pub(crate) struct Groups {
     run: String,
 }
 
-/// What tells a group's series apart.
+/// The labels that identify a group's series.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Series {
     pub(crate) service: String,
@@ -74,12 +74,13 @@ impl Groups {
     }
 }
 
-/// Spans of one request and what they come to.
+/// The spans of one request, and their expected counts.
 #[derive(Debug)]
 pub(crate) struct Drawn {
     pub(super) spans: Vec<ResourceSpans>,
     pub(super) deltas: Vec<(GroupId, WindowEnd, Delta)>,
-    /// Spans beyond the lateness limit: they count nowhere, and the answer says how many.
+    /// The number of spans beyond the lateness limit. They are not counted, and the response
+    /// reports their number.
     pub(super) rejected: u64,
 }
 
@@ -113,7 +114,7 @@ pub(super) fn draw(groups: &Groups, run_began_ns: u64, now_ns: u64, rng: &mut im
     drawn
 }
 
-/// So many spans of one service, all of which ended within the last second.
+/// Draws `count` spans of one service, which all ended within the last second.
 pub(crate) fn draw_recent(groups: &Groups, count: usize, now_ns: u64, rng: &mut impl Rng) -> Drawn {
     let service = rng.gen_range(0..SERVICES);
     let mut drawn = Drawn { spans: Vec::new(), deltas: Vec::new(), rejected: 0 };
@@ -129,7 +130,7 @@ pub(crate) fn draw_recent(groups: &Groups, count: usize, now_ns: u64, rng: &mut 
     drawn
 }
 
-/// `None`: the span ends before it begins, and took no time.
+/// Draws a duration. `None` means that the span ends before it begins, which counts as zero.
 fn draw_duration(rng: &mut impl Rng) -> Option<u64> {
     Some(match rng.gen_range(0..20) {
         0 => return None,

@@ -1,4 +1,4 @@
-//! How a request goes out, and what came of it.
+//! Sends a request, and classifies its outcome.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use rand::Rng;
 use tokio::time::timeout;
 use tributary_test_client::{Body, Channel, Compression, ExportError, Protocol, Response, Status};
 
-/// An answer that takes longer counts as none.
+/// The timeout for a response.
 const ANSWER_LIMIT: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy, Debug)]
@@ -35,11 +35,11 @@ pub(crate) enum Outcome {
     Acked {
         rejected: u64,
     },
-    /// The answer says: not now, send it again.
+    /// The product has rejected the request with a retryable error.
     Refused(String),
-    /// No answer: it may count or not.
+    /// There was no response, so the request may or may not count.
     Unanswered(String),
-    /// An answer that no fault explains.
+    /// A response that no fault explains.
     Wrong(String),
 }
 

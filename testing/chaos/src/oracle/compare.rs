@@ -13,7 +13,7 @@ pub(crate) enum Field {
     Calls,
     Count,
     SumMs,
-    /// By its position among the bounds.
+    /// A bucket, by its position among the bounds.
     Bucket(usize),
 }
 
@@ -81,7 +81,7 @@ fn of_group(
     groups: &Groups,
     verdict: &mut Verdict,
 ) {
-    // Where it must have a sample, and wherever it has one.
+    // The check covers each window end at which the group must have a sample, or has one.
     let of_group = (group, WindowEnd(i64::MIN))..=(group, WindowEnd(i64::MAX));
     let mut ends: Vec<WindowEnd> =
         answers.points.range(of_group).map(|((_, end), _)| *end).collect();
@@ -148,7 +148,7 @@ mod tests {
         tally
     }
 
-    /// What a product that counted these would answer at these times.
+    /// Returns the query results that a product with these counts would give at these times.
     fn answers(counted: &Tally, times: &[i64]) -> Answers {
         let mut answers = Answers::default();
         for end in times.iter().copied().map(WindowEnd) {

@@ -1,4 +1,4 @@
-//! Compares what the product answers with what was sent, to the last unit.
+//! Compares the product's query results with the data that was sent, exactly.
 //!
 //! At every window's end, for every group: calls, count, sum and each bucket are running totals, so a
 //! span too much, too few, or in a wrong window or bucket shows there and from there on.
@@ -28,10 +28,10 @@ pub(crate) struct Oracle {
     groups: Groups,
 }
 
-/// What a comparison found.
+/// The result of a comparison.
 #[derive(Debug, Default)]
 pub(crate) struct Verdict {
-    /// Values compared.
+    /// The number of values that were compared.
     pub(crate) values: u64,
     pub(crate) lost_spans: u64,
     pub(crate) surplus_spans: u64,

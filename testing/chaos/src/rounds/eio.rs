@@ -1,6 +1,7 @@
-//! Syncs of the journal, of the shards or of their log fail for a while, or writes find no room anywhere. The product must
-//! refuse what it cannot make durable, and go on by itself once all goes well: take requests again, and bring to
-//! its shards what they could not keep. Then it may be killed, or the power may go.
+//! Syncs of the journal, of the shards or of their log fail for a while, or writes find no space.
+//! The product must reject what it cannot make durable, and recover by itself when the fault ends:
+//! accept requests again, and resend to its shards what they could not store. Then it may be
+//! killed, or the power may fail.
 
 use anyhow::Context;
 use rand::Rng;
@@ -11,7 +12,7 @@ use crate::oracle;
 
 pub(super) const JOURNAL: &str = "journal/";
 pub(super) const SHARDS: &str = "shards/";
-/// Of all shards.
+/// The folder of the log that all shards share.
 pub(super) const LOG: &str = "log/";
 
 pub(super) async fn round(run: &mut Run) -> anyhow::Result<()> {
@@ -31,12 +32,12 @@ pub(super) async fn round(run: &mut Run) -> anyhow::Result<()> {
     };
     set(run, wrong)?;
     if wrong.within != JOURNAL {
-        // They sync when windows are flushed.
+        // The shards and their log sync when windows are flushed.
         tokio::time::sleep(oracle::until_flush()).await;
         run.pause(20, 400).await;
         set(run, Wrong::default())?;
         run.crew = Some(load.stop().await?);
-        // A restart would heal what has to heal in this life.
+        // The product has to recover without a restart.
         return run.check().await;
     }
     run.pause(20, 400).await;
@@ -53,7 +54,7 @@ pub(super) async fn round(run: &mut Run) -> anyhow::Result<()> {
         return Ok(());
     }
     run.crew = Some(load.stop().await?);
-    // In the same life.
+    // The product has to accept the waiting requests without a restart.
     run.drain().await?;
     run.note_duplicates().await;
     match run.rng.gen_range(0..3) {
@@ -64,7 +65,7 @@ pub(super) async fn round(run: &mut Run) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What is wrong for a while. The default is nothing.
+/// A temporary disk fault. The default value is no fault.
 #[derive(Clone, Copy)]
 struct Wrong {
     within: &'static str,

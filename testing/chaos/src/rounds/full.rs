@@ -1,5 +1,5 @@
-//! The disk fills up under load and empties again. The product must refuse what it has no room for, and
-//! take requests again by itself; sometimes it is killed while the disk is full.
+//! The disk fills up under load and empties again. The product must reject what it has no room for,
+//! and accept requests again by itself; sometimes it is killed while the disk is full.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use rand::Rng;
 
 use super::Run;
 
-/// What others free while the disk is meant to be full is taken this often.
+/// The interval at which freed space is filled again while the disk is meant to be full.
 const REFILL: Duration = Duration::from_millis(15);
 
 pub(super) async fn round(run: &mut Run) -> anyhow::Result<()> {
@@ -23,7 +23,7 @@ pub(super) async fn round(run: &mut Run) -> anyhow::Result<()> {
     if run.rng.gen_bool(0.7) {
         empty(run)?;
         run.crew = Some(load.stop().await?);
-        // In the same life.
+        // The product has to accept the waiting requests without a restart.
         run.drain().await?;
         if run.rng.gen_bool(0.5) {
             run.note_duplicates().await;
@@ -34,7 +34,7 @@ pub(super) async fn round(run: &mut Run) -> anyhow::Result<()> {
     run.kill(|| ()).await?;
     run.crew = Some(load.stop().await?);
     if run.rng.gen_bool(0.5) {
-        // It may come up on a full disk, or say why not.
+        // On a full disk, the product may start, or exit with an error.
         run.server.spawn()?;
         stay_full(run, leave, Duration::from_millis(500)).await?;
         run.server.kill(|| ()).await?;

@@ -1,4 +1,4 @@
-//! `kill -9` under load, sometimes while it starts: the machine stays, and with it the page cache.
+//! `kill -9` under load, sometimes during startup. The machine's page cache survives.
 
 use rand::Rng;
 

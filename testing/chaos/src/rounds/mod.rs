@@ -1,12 +1,12 @@
 //! A run: rounds of load and fault on one data folder, and a comparison after every few of them.
 //!
 //! ```text
-//! round:  start ▸ send again what got no answer ▸ load ─┬─ fault, by mode ▸ the clients stop
+//! round:  start ▸ send again what got no response ▸ load ─┬─ fault, by mode ▸ the clients stop
 //!                                                       └─ every N rounds, instead: stop ▸ drain ▸ check
 //! ```
 //!
-//! Nothing of the product is repeatable to the microsecond, so a seed repeats what is drawn (what is
-//! sent, how long, where the power goes) and not the run.
+//! The product's timing is not repeatable, so a seed repeats only the random choices: the data, the
+//! durations, and the steps at which the power fails.
 
 mod eio;
 mod full;
@@ -28,13 +28,13 @@ use crate::place::Place;
 use crate::report::Report;
 use crate::server::Server;
 
-/// By then the product must have taken everything that waits, with a good disk.
+/// The time within which the product must accept all waiting requests on a healthy disk.
 const DRAIN_LIMIT: Duration = Duration::from_secs(30);
 /// A round may wait for a flush that is due this soon.
 const NEAR_FLUSH: Duration = Duration::from_millis(2500);
 /// Such a round ends at the earliest this long before the flush.
 const BEFORE_FLUSH: Duration = Duration::from_millis(100);
-/// A small head, so that shards write rows many times in a life.
+/// The head is small, so that shards write rows many times between two restarts.
 const CONFIGURATION: &str = "store:\n  head_size: 16KiB\n";
 const DUPLICATES: &str = "tributary_edge_requests_duplicate_total";
 
@@ -96,7 +96,7 @@ impl Run {
                     Mode::Power => power::round(self).await,
                     Mode::Full => full::round(self).await,
                     Mode::Eio => eio::round(self).await,
-                    // No step is left out for a comparison.
+                    // Rounds with a comparison do not advance the step, so that no step is skipped.
                     Mode::Step => step::round(self, number - number / options.check_every).await,
                 }
             };
@@ -116,7 +116,8 @@ impl Run {
         Ok(())
     }
 
-    /// Everything sent is acked, then compared, in the life that took it.
+    /// Waits until all requests are acknowledged, and compares the counts without a restart in
+    /// between.
     async fn check(&mut self) -> anyhow::Result<()> {
         if !self.begin().await? {
             return Ok(());
@@ -135,7 +136,7 @@ impl Run {
         Ok(())
     }
 
-    /// Has the product running and ready; false when it does not come up.
+    /// Makes sure that the product is running and ready. Returns false if it does not start.
     async fn begin(&mut self) -> anyhow::Result<bool> {
         if self.server.is_running() {
             return Ok(true);
@@ -156,7 +157,8 @@ impl Run {
         Ok(true)
     }
 
-    /// Sends unanswered requests again before any other. Those that the product recognizes were on disk without an ack.
+    /// Retries the requests without a response before any other. Those that the product recognizes
+    /// were on disk without an ack.
     async fn retry_first(&mut self) -> anyhow::Result<()> {
         let ports = self.server.ports();
         let waiting = self.crew()?.waiting();
@@ -180,7 +182,7 @@ impl Run {
         Ok(())
     }
 
-    /// Before a kill, since the product's counters begin anew.
+    /// Reads the count of duplicates before a kill, which resets the product's counters.
     async fn note_duplicates(&mut self) {
         if let Some(duplicates) = self.server.counter(DUPLICATES).await {
             self.duplicates = Some(duplicates as u64);

@@ -1,4 +1,4 @@
-//! The power goes: the process dies, and the disk loses what was not synced, or some of it.
+//! Power cuts: the process dies, and the disk loses some or all of its unsynced data.
 //!
 //! Half of the cuts come at a step of the disk rather than at a time, so that they fall between a write
 //! and its sync, or between two files.
@@ -14,7 +14,8 @@ use tokio::time::timeout;
 use super::Run;
 use crate::disk::{Power, Trap};
 
-/// Where a cut is set to come: journal and log are what an ack rests on.
+/// The folders in which a power cut is triggered. Acknowledgements depend on the journal and the
+/// log.
 const PLACES: [&str; 5] = ["journal/", "journal/", "log/", "shards/", ""];
 
 pub(super) async fn round(run: &mut Run) -> anyhow::Result<()> {

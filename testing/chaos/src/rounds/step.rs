@@ -1,5 +1,5 @@
-//! One write or sync fails, the first of a load, then the second, and so on. The product refuses what it cannot make
-//! durable, and goes on in the same life.
+//! One write or sync fails: the first of a load, then the second, and so on. The product must
+//! reject what it cannot make durable, and continue without a restart.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::Run;
 use super::eio::{JOURNAL, LOG, SHARDS};
 use crate::disk::Step;
 
-/// Rounds in which the same step fails: in each place, for want of room and else.
+/// The number of rounds in which the same step fails: in each folder, with ENOSPC and with EIO.
 const WAYS: u64 = 6;
 /// A shard that failed is opened anew within a second.
 const LIMIT: Duration = Duration::from_secs(60);

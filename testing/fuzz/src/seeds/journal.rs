@@ -1,5 +1,5 @@
-//! The journal of a real edge, on the memory disk and in paused time: two lives, so that it has every kind of
-//! record.
+//! Seeds from the journal of a real edge, on the memory disk and with paused time. The edge starts
+//! twice, so that the journal has every kind of record.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -93,7 +93,7 @@ async fn files(disk: &MemoryDisk) -> anyhow::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Shards that take everything.
+/// Shards that accept every message.
 struct Takes;
 
 #[async_trait]

@@ -1,7 +1,7 @@
-//! Where the corpora begin: real requests, in both encodings and every coding, and the journal that a real
-//! edge makes of them.
+//! The seeds of the corpora: real requests in both encodings and every compression, and the journal
+//! that a real edge writes for them.
 //!
-//! Small ones, since a mutation of a small input meets more often what matters.
+//! The seeds are small, since a mutation of a small input is more likely to hit a relevant byte.
 
 mod journal;
 mod metrics;
@@ -15,7 +15,7 @@ use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
 use prost::Message;
 use tributary_bench::spans::{self, Shape};
 
-/// When requests arrive.
+/// The arrival time of requests.
 pub(crate) const NOW_NS: u64 = 1_700_000_003_000_000_000;
 const DAY_NS: u64 = 86_400_000_000_000;
 
@@ -45,7 +45,7 @@ pub fn all() -> anyhow::Result<Vec<OfTarget>> {
     ])
 }
 
-/// A request of so many spans of so many groups.
+/// Returns a request with `spans` spans in `groups` groups.
 pub(crate) fn request(spans: usize, groups: usize, seed: u64) -> Vec<u8> {
     of_shape(&Shape::of(spans, groups), seed, NOW_NS)
 }

@@ -1,4 +1,5 @@
-//! Bodies as clients compress them, and as few do: of several members and frames, with checksums, as bombs.
+//! Compressed bodies, both ordinary and unusual ones: with several members or frames, with
+//! checksums, and compression bombs.
 
 use std::io::{Read, Write};
 
@@ -9,10 +10,10 @@ use crate::decompressors::CODINGS;
 
 /// A frame that a decoder is to step over: its magic, its length, four bytes.
 const SKIPPED: [u8; 12] = [0x5a, 0x2a, 0x4d, 0x18, 4, 0, 0, 0, 1, 2, 3, 4];
-/// Above the target's limit.
+/// The size of a compression bomb, which exceeds the target's limit.
 const BOMB_BYTES: usize = 600 << 10;
 
-/// Each after the byte that says how it is to be read.
+/// Returns the compressed bodies, each after the byte that selects its encoding.
 pub(super) fn bodies(requests: &[Vec<u8>]) -> anyhow::Result<Vec<Vec<u8>>> {
     let mut bodies = Vec::new();
     for (number, request) in requests.iter().take(4).enumerate() {

@@ -18,13 +18,13 @@ use tributary_otlp::{Config, GroupTable, Walker, WindowDeltas};
 use twox_hash::XxHash3_128;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Counts allocations: the steady state makes none for a span.
+/// An allocator that counts allocations. In the steady state, a span must cause none.
 struct Counting;
 
 static ALLOCATIONS: AtomicU64 = AtomicU64::new(0);
 
 #[allow(unsafe_code, reason = "counts, and leaves the work to the allocator that the node has")]
-// SAFETY: every call is handed on as it came.
+// SAFETY: every call is forwarded unchanged.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, memory: Memory) -> *mut u8 {
         ALLOCATIONS.fetch_add(1, Relaxed);

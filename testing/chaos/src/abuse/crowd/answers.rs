@@ -1,4 +1,4 @@
-//! Counts the answers that the hostile clients got, by kind of abuse.
+//! Counts the responses that the hostile clients got, by kind of abuse.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -10,10 +10,10 @@ use tributary_test_client::{Body, Channel, Status};
 
 use crate::abuse::Kind;
 
-/// How often each answer came, by the name of the kind.
+/// How often each response came, by the name of the kind.
 pub(in crate::abuse) type Counted = BTreeMap<String, BTreeMap<String, u64>>;
 
-/// Not a sum of its own: of several rounds the largest counts.
+/// The name of a value that is a maximum over all rounds, and not a sum.
 pub(in crate::abuse) const MOST_OPEN: &str = "most connections open";
 /// The time for which a hostile client waits for a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
@@ -24,14 +24,14 @@ pub(super) struct Answers(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     counted: Counted,
-    /// By the name of the kind, now.
+    /// The number of connections that are open now, by kind of abuse.
     open: BTreeMap<&'static str, u64>,
 }
 
 /// Counts as an open connection until it is dropped.
 pub(super) struct Open(AnswersOf);
 
-/// Of one kind.
+/// The response counters of one kind of abuse.
 #[derive(Clone)]
 pub(super) struct AnswersOf {
     all: Answers,
@@ -43,7 +43,7 @@ impl Answers {
         AnswersOf { all: self.clone(), kind }
     }
 
-    /// On one line, for the parent.
+    /// Formats the counts as one line, for the parent process.
     pub(super) fn line(&self) -> String {
         let counted = &self.lock().counted;
         serde_json::to_value(counted).expect("texts and numbers are JSON").to_string()
@@ -78,7 +78,7 @@ impl AnswersOf {
         *of_kind.entry(answer.into()).or_default() += times;
     }
 
-    /// One connection more.
+    /// Counts one more open connection.
     pub(super) fn open(&self) -> Open {
         let mut state = self.all.lock();
         let State { counted, open } = &mut *state;

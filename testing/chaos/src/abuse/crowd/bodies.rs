@@ -94,7 +94,8 @@ fn zstd(mut content: impl Read, window: u64) -> Vec<u8> {
     compress().expect("memory takes what is written")
 }
 
-/// Twice protobuf and twice JSON; where what is deep is read, and where it is passed over.
+/// Deeply nested bodies in protobuf and JSON, with the nesting in fields that are read and in
+/// fields that are skipped.
 fn deep() -> Vec<Body> {
     let mut bodies = Vec::new();
     // ArrayValue.values; KeyValueList.values and its KeyValue.value.
@@ -136,9 +137,9 @@ fn wide(count: usize) -> Vec<Template> {
     texts.map(Template::Numbered).to_vec()
 }
 
-/// An `AnyValue` in so many others, each in messages of these tags.
+/// Returns a deeply nested `AnyValue`. Each level is wrapped in messages with these tags.
 fn nested(tags: &[u8]) -> Vec<u8> {
-    // From the inside out, so written backwards.
+    // The message is built from the inside out, so its bytes are written in reverse.
     let mut backwards: Vec<u8> = Vec::new();
     for _ in 0..LEVELS {
         for tag in tags.iter().rev() {
@@ -160,7 +161,8 @@ fn request_with(key: &str, value: Vec<u8>) -> Vec<u8> {
     message(1, &[resource, spans].concat())
 }
 
-/// What stands before so long a text that it makes a whole request, as the attribute of a span.
+/// Returns the prefix that makes a whole request of a text of `bytes` bytes, as the attribute of a
+/// span.
 fn before_text(bytes: u64) -> Vec<u8> {
     let (key, name) = (message(1, b"large"), message(5, NAME.as_bytes()));
     // From the inside out: a tag around all that is there, and what stands before it in the same message.

@@ -1,4 +1,4 @@
-//! HTTP/2 by hand, as far as it takes to misuse it: a well-behaved client would not send these.
+//! Hand-written HTTP/2 frames, for misuse that a well-behaved client library would not allow.
 
 use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -8,7 +8,7 @@ pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HEAD_BYTES: usize = 9;
 /// The default maximum size of a frame.
 const MAX_PAYLOAD_BYTES: usize = 16 << 10;
-/// What a field counts for besides its name and its value.
+/// The overhead that HTTP/2 counts for a header field, besides its name and its value.
 pub(super) const FIELD_BYTES: usize = 32;
 const CANCEL: u32 = 8;
 
@@ -23,12 +23,12 @@ const ACK: u8 = 1;
 const END_HEADERS: u8 = 4;
 const MAX_HEADER_LIST_SIZE: u16 = 6;
 
-/// What the other side said that matters here.
+/// A frame from the server that the hostile clients react to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Heard {
-    /// To be sent back.
+    /// A SETTINGS frame, which has to be acknowledged.
     Settings {
-        /// The largest head that it takes, if it says so.
+        /// The maximum size of a header list, if the server announces one.
         head_bytes: Option<u32>,
     },
     Ping([u8; 8]),
@@ -87,7 +87,7 @@ pub(super) fn export_block() -> Vec<u8> {
     block
 }
 
-/// A field of a head that neither side remembers.
+/// Writes a literal header field that is not indexed.
 pub(super) fn field(name: &[u8], value: &[u8], into: &mut Vec<u8>) {
     into.push(0x00);
     for text in [name, value] {
@@ -111,7 +111,7 @@ fn length(mut bytes: usize, into: &mut Vec<u8>) {
     into.push(bytes as u8);
 }
 
-/// What came and is not read yet.
+/// The bytes that were received but are not parsed yet.
 #[derive(Default)]
 pub(super) struct Listening(BytesMut);
 

@@ -17,10 +17,11 @@ use crate::load::{Ports, Wire};
 const SENDERS: u32 = 8;
 const SPANS: u64 = 1000;
 pub(super) const SENT: &str = "new groups sent";
-/// A lost second is made up for, so that the groups of a round come to what was asked for.
+/// The backoff after a rejection. Lost time is made up for, so that a round sends the requested
+/// number of groups.
 const REFUSED_PAUSE: Duration = Duration::from_millis(50);
 
-/// New groups at a rate, in all.
+/// Starts senders that together send `rate` new groups a second.
 pub(super) fn join(
     ports: Ports,
     rate: u64,

@@ -1,4 +1,4 @@
-//! The crowd as its parent sees it.
+//! The parent process's handle on the hostile clients.
 
 use std::process::Stdio;
 
@@ -19,7 +19,7 @@ pub(in crate::abuse) struct Crowd {
 }
 
 impl Crowd {
-    /// Waits until its bodies are made.
+    /// Starts the hostile clients, and waits until they have built their bodies.
     pub(in crate::abuse) async fn gather(
         kinds: &[Kind],
         ports: Ports,
@@ -51,7 +51,7 @@ impl Crowd {
         self.tell("go").await
     }
 
-    /// Stops the abuse, and returns the answers since it began.
+    /// Stops the abuse, and returns the responses since it began.
     pub(in crate::abuse) async fn stop(&mut self) -> anyhow::Result<Counted> {
         self.tell("stop").await?;
         answers::read(&self.hear().await?)

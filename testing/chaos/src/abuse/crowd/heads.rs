@@ -17,15 +17,15 @@ pub(super) const STREAMS: u32 = 128;
 pub(super) const SENT: &str = "heads sent";
 /// The time over which the connections are opened.
 const ARRIVAL: Duration = Duration::from_secs(2);
-/// Then the client hangs up and comes again.
+/// The time for which a client holds its connection before it reconnects.
 const HOLD: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_secs(1);
 /// The limit that is assumed if the product announces none.
 const USUAL_LIMIT: u32 = 16 << 10;
-/// What the fields that every call has come to, and more.
+/// An upper bound on the size of the header fields that every call has.
 const OTHER_FIELDS: usize = 512;
 
-/// What fills a head.
+/// The way in which a request's headers are filled up to the limit.
 #[derive(Clone, Copy, Debug)]
 enum Filling {
     /// One long value.
@@ -132,7 +132,7 @@ mod tests {
             let fields = request.headers().iter();
             let bytes = fields.map(|(name, value)| name.as_str().len() + value.len() + 32).sum();
             largest = largest.max(bytes);
-            // It stays under way.
+            // The call stays in flight.
             calls.push((request, respond));
         }
         writing.await.unwrap().0.unwrap();

@@ -7,10 +7,11 @@ use super::answers::MOST_OPEN;
 use super::{groups, heads, resets, senders, slow};
 use crate::abuse::Kind;
 
-/// A sender has to make one in this many of its planned calls. The product may answer late or shed load.
+/// A sender has to make one in this many of its planned calls. The product may respond late or shed
+/// load.
 const PART: u64 = 4;
-/// Connections that are ended come again, so not all are open at one moment; and a product has a limit of its own
-/// for all kinds together.
+/// One in this many of the planned connections has to be open at once. Closed connections take time
+/// to come back, and the product has one limit for all kinds together.
 const PART_OPEN: u64 = 3;
 /// The required share of the planned new groups.
 const GROUPS_PERCENT: u64 = 90;
@@ -39,7 +40,7 @@ pub(in crate::abuse) fn shortfalls(
 }
 
 const ANSWERED: &str = "requests answered";
-/// Of these. What is refused before it is read tells nothing of how it is read.
+/// The requests that the product has read. One that is rejected unread does not test the parser.
 const READ: &str = "requests read";
 const SHED: [&str; 2] = ["HTTP 503", "gRPC 14"];
 

@@ -6,7 +6,7 @@
 //!   │ ◀──────── "ready" ────────┤
 //!   ├───────────  "go" ───────▶ │ every kind at its rate
 //!   ├───────────  "stop" ─────▶ │ hangs up on everything
-//!   │ ◀─ what it was answered ──┤   … and again, until its input ends
+//!   │ ◀─ the responses it got ──┤   … and again, until its input ends
 //! ```
 
 mod answers;
@@ -37,10 +37,11 @@ use crate::abuse::Kind;
 use crate::abuse::process;
 use crate::load::Ports;
 
-/// The kernel gives such a process a ninth of what it gives others.
+/// The nice value of the hostile clients. It gives them a ninth of the CPU share of other
+/// processes.
 const NICE: i32 = 10;
 
-/// What the parent says on the command line.
+/// The options that the parent passes on the command line.
 #[derive(Clone, Debug)]
 pub struct CrowdOptions {
     pub kinds: Vec<Kind>,
@@ -50,7 +51,7 @@ pub struct CrowdOptions {
     pub groups_rate: u64,
 }
 
-/// The crowd's own process, until its input ends.
+/// Runs the process of the hostile clients until its input ends.
 pub async fn join(options: CrowdOptions) -> anyhow::Result<()> {
     rustix::process::nice(NICE).context("making room for others")?;
     process::allow_open_files()?;
@@ -72,7 +73,7 @@ pub async fn join(options: CrowdOptions) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// False when the input ends.
+/// Waits for the expected order. Returns false when the input ends.
 async fn next(orders: &mut Lines<BufReader<Stdin>>, expected: &str) -> anyhow::Result<bool> {
     match orders.next_line().await? {
         Some(line) if line == expected => Ok(true),

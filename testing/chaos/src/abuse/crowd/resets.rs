@@ -13,9 +13,10 @@ use crate::load::Ports;
 const CONNECTIONS: u32 = 8;
 const STREAMS: u32 = 100;
 pub(super) const SENT: &str = "streams opened and reset";
-/// Of each connection: 5,000 streams a second, 40,000 in all.
+/// The interval between two floods on one connection. This makes 5,000 streams a second on each,
+/// and 40,000 in total.
 const FLOOD_EVERY: Duration = Duration::from_millis(20);
-/// The pause before a closed connection is replaced.
+/// The backoff before a closed connection is replaced.
 const PAUSE: Duration = Duration::from_millis(100);
 const LAST_STREAM: u32 = 1 << 30;
 

@@ -15,18 +15,18 @@ use crate::load::{Ports, Wire};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
     senders: u64,
-    /// Of each, if it is answered as soon.
+    /// The interval between two calls of a sender, if responses arrive in time.
     every: Duration,
 }
 
 pub(super) const BOMBS: Pace = Pace { senders: 32, every: Duration::from_secs(1) };
 pub(super) const DEEP: Pace = Pace { senders: 4, every: Duration::from_millis(200) };
 pub(super) const WIDE: Pace = Pace { senders: 8, every: Duration::from_secs(1) };
-/// The pause after a connection broke.
+/// The backoff after a connection broke.
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl Pace {
-    /// Calls in that time.
+    /// Returns the number of calls that are planned within `time`.
     pub(super) fn within(self, time: Duration) -> u64 {
         (self.senders as f64 * time.as_secs_f64() / self.every.as_secs_f64()) as u64
     }

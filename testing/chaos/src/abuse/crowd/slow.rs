@@ -1,5 +1,5 @@
-//! Connections that come and then hardly send: half of them HTTP/2 with a call whose body drips, half HTTP/1
-//! with a head or a body that does.
+//! Slow connections. Half use HTTP/2 and trickle the body of a call, and half use HTTP/1 and
+//! trickle the headers or the body.
 
 use std::time::Duration;
 
@@ -17,7 +17,8 @@ use crate::load::Ports;
 pub(super) const CONNECTIONS: u64 = 2000;
 /// The time over which the connections are opened.
 const ARRIVAL: Duration = Duration::from_secs(2);
-/// Between two drops of one connection: some 700 a second in all.
+/// The seconds between two writes on one connection. All connections together make about 700 a
+/// second.
 const DROP_EVERY: std::ops::Range<f64> = 1.0..5.0;
 /// The length that a request announces for its body.
 const ANNOUNCED: u32 = 1 << 20;

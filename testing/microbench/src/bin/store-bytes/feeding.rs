@@ -14,7 +14,7 @@ use super::groups::{Groups, weighed};
 #[derive(Serialize)]
 pub(crate) struct Used {
     pub(crate) seconds: f64,
-    /// Of all threads but the one that makes the values and their batches.
+    /// The CPU time of all threads except the one that generates the values and their batches.
     pub(crate) store_cpu_seconds: f64,
     pub(crate) batches: u64,
     pub(crate) batch_bytes: u64,

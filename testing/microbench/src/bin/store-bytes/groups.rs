@@ -8,7 +8,7 @@ use tributary_model::{Delta, Group, GroupId, Layout, SPAN_WEIGHT, SpanKind, Stat
 pub(crate) struct Groups {
     pub(crate) tenant: Tenant,
     pub(crate) layout: Layout,
-    /// In the generator's order.
+    /// The groups, in the generator's order.
     pub(crate) all: Vec<(GroupId, Group)>,
 }
 

@@ -1,5 +1,6 @@
-//! What span metrics take in the store: fed in time order, a batch for each shard and flush, into RocksDB in a
-//! folder of its own. Then every value is read back; one that differs fails the run.
+//! Measures the disk space of span metrics. It feeds them in time order, one batch for each shard
+//! and flush, into RocksDB in a folder of its own. Then every value is read back, and any
+//! difference fails the run.
 //!
 //! `make bench NAME=store-bytes ARGS=--help` lists the options.
 
@@ -44,9 +45,9 @@ struct Report {
     flush_windows: u32,
     load: Summary,
     feeding: feeding::Used,
-    /// When the last batch was answered.
+    /// The sizes when the last batch was acknowledged.
     fed: Sizes,
-    /// After what the engine does by itself, and a clean stop.
+    /// The sizes after background compaction and a clean stop.
     stopped: Sizes,
     /// (group, window) pairs that were read back and compared.
     read_back: u64,

@@ -12,17 +12,18 @@ use tributary_store::{CounterSum, GroupHistory, LayoutHistory, Projection, Store
 
 use super::groups::{Groups, weighed};
 
-/// All groups' windows, as a query gets them.
+/// The measurements of reading all groups' windows as a query does.
 #[derive(Serialize)]
 pub(crate) struct Scanned {
     pub(crate) columns: String,
-    /// In a store that was just opened; the page cache was dropped, if that could be done.
+    /// The rate of the first round, in a store that was just opened. The page cache was dropped if
+    /// possible.
     pub(crate) first: f64,
     /// (group, window) pairs a CPU-second, of all threads; the median of the rounds after the first.
     pub(crate) pairs_a_cpu_second: f64,
 }
 
-/// A query holds no more.
+/// The maximum number of windows that a query holds at once.
 const WINDOWS_AT_ONCE: usize = 1 << 19;
 const ROUNDS: usize = 5;
 
@@ -51,7 +52,7 @@ pub(crate) async fn scan(
                 pairs += layouts.map(|of_layout| of_layout.windows.len()).sum::<usize>();
             }
         }
-        // The kernel counts in hundredths.
+        // The kernel counts CPU time in hundredths of a second.
         rates.push(pairs as f64 / (cpu::of_process()? - before).max(0.01));
     }
     let first = rates.remove(0);
@@ -98,7 +99,7 @@ async fn read(
     found.into_iter().next().context("one history for one group")
 }
 
-/// The windows after `from_ms`, and the sum of those before.
+/// Compares the windows after `from_ms`, and the sum of the earlier ones.
 fn equal(
     history: GroupHistory,
     groups: &Groups,
