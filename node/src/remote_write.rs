@@ -169,7 +169,7 @@ impl RemoteWrite {
             decode(checks, format, &ha_labels, &body).map_err(bad)?;
         drop(body);
         let (count, written) = (samples.len() as u64, by_kind(&samples));
-        if let Some(HaReplica { cluster, replica }) = sender.filter(|_| !is_import) {
+        if !is_import && let Some(HaReplica { cluster, replica }) = sender {
             let counts =
                 self.ha_pairs.counts(tenant, &cluster, &replica, self.clock.now_ms()).await;
             let counts = counts.map_err(|error| match error {

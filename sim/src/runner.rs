@@ -27,9 +27,9 @@ pub(crate) fn run(arguments: &Arguments) -> Result<bool> {
     if arguments.bugs {
         return catch_bugs(arguments, start);
     }
-    let scripts = SCRIPTS
+    let scripts = if arguments.scripts { SCRIPTS } else { &[] };
+    let scripts = scripts
         .iter()
-        .filter(|_| arguments.scripts)
         .map(|script| Job { script: Some(script.name.into()), ..arguments.job(start) });
     let scripts = run_all(scripts, true)?;
     let outcomes = run_all(jobs(arguments, start), arguments.keep_going)?;
@@ -87,8 +87,11 @@ fn jobs(arguments: &Arguments, start: u64) -> impl Iterator<Item = Job> {
 fn run_all(jobs: impl Iterator<Item = Job> + Send, keeps_going: bool) -> Result<Vec<Outcome>> {
     let (jobs, has_failed) = (Mutex::new(jobs), AtomicBool::new(false));
     let run_next = || {
-        let job = jobs.lock().expect("nothing panics while it is held").next();
-        let outcome = job.filter(|_| keeps_going || !has_failed.load(Ordering::Relaxed))?.run();
+        let job = jobs.lock().expect("nothing panics while it is held").next()?;
+        if !keeps_going && has_failed.load(Ordering::Relaxed) {
+            return None;
+        }
+        let outcome = job.run();
         has_failed.fetch_or(
             !outcome.as_ref().is_ok_and(|outcome| outcome.failure.is_none()),
             Ordering::Relaxed,

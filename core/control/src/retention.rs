@@ -93,7 +93,7 @@ impl RetentionTask {
         loop {
             let is_current = self.cluster.is_alone()
                 || self.cluster.change(MetadataCommand::Barrier).await.is_ok();
-            if let Some(now_ms) = self.cluster.agreed_now_ms().filter(|_| is_current) {
+            if is_current && let Some(now_ms) = self.cluster.agreed_now_ms() {
                 return (self.policies(), now_ms);
             }
             sleep(AGREEMENT_PAUSE).await;

@@ -264,10 +264,8 @@ impl Detector<'_> {
             let first = requests.get(first.start + 1..first.end + 1).unwrap_or_default();
             let mean = first.iter().sum::<f64>() / first.len().max(1) as f64;
             let usual = |step: usize| match self.earlier {
-                Some(earlier) => {
-                    Some(earlier.requests[step]).filter(|_| earlier.active().contains(&step))
-                }
-                None => Some(mean).filter(|_| step > active.start),
+                Some(earlier) => earlier.active().contains(&step).then_some(earlier.requests[step]),
+                None => (step > active.start).then_some(mean),
             };
             let expected =
                 Vec::from_iter((0..complete).map(|step| usual(step).unwrap_or(requests[step])));

@@ -73,8 +73,10 @@ pub(crate) async fn incidents(
         let mut incident = Incident::of(&symptoms);
         if is_wanted(&incident) {
             let mut descriptions = descriptions(graph, &symptoms);
-            for description in descriptions.iter_mut().filter(|_| incidents.len() < MAX_SEARCHED) {
-                description.search_labels(reader).await?;
+            if incidents.len() < MAX_SEARCHED {
+                for description in &mut descriptions {
+                    description.search_labels(reader).await?;
+                }
             }
             incident.write(graph, &symptoms, &descriptions);
             incidents.push(incident);

@@ -73,7 +73,9 @@ impl Scope {
         values: impl IntoIterator<Item = &'a String>,
     ) -> Self {
         let values = Vec::from_iter(values.into_iter().map(|value| regex::escape(value)));
-        self.and(Matcher::new(label, op, values.join("|")).ok().filter(|_| !values.is_empty()))
+        let matcher =
+            if values.is_empty() { None } else { Matcher::new(label, op, values.join("|")).ok() };
+        self.and(matcher)
     }
 
     fn and(&self, matcher: Option<Matcher>) -> Self {

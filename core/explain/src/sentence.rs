@@ -100,7 +100,8 @@ impl<'a> Description<'a> {
         };
         let (usual, usual_steps) =
             matches!(kind, Slow | Failures).then(|| observed.usual(window))?;
-        let offset_ms = graph.offset_ms.filter(|_| window.is_earlier && observed.earlier.is_some());
+        let uses_earlier = window.is_earlier && observed.earlier.is_some();
+        let offset_ms = if uses_earlier { graph.offset_ms } else { None };
         let level = || observed.now.separating_level(&window.steps, (usual, &usual_steps));
         let unseen = if kind == Slow { observed.now.unseen } else { observed.now.unseen_failures };
         Some(Question {
@@ -241,7 +242,10 @@ pub(crate) fn impact(kind: ChangeKind, parts: &BTreeMap<&str, (f64, f64)>) -> Op
 
 pub(crate) fn retries(graph: &Graph, call: &Call, window: &Window) -> Option<String> {
     let (calls, caller) = (call.observed.compare(window), graph.compare(&call.caller.name, window));
-    let per_request = per_request(calls, caller).filter(|_| are_retries(calls, caller))?;
+    let per_request = per_request(calls, caller)?;
+    if !are_retries(calls, caller) {
+        return None;
+    }
     Some(format!(
         "{} retries its calls to {}: it makes {per_request}.",
         call.caller.name,

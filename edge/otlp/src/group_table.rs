@@ -490,7 +490,7 @@ impl Table {
         let GroupEntry { id, tenant, is_overflow, ref encoded, .. } = entries[slot as usize];
         let usage = &mut self.usage[tenant as usize];
         *usage.count(is_overflow) += 1;
-        if let Some(family) = volatile_family(encoded).filter(|_| !is_overflow) {
+        if !is_overflow && let Some(family) = volatile_family(encoded) {
             usage.volatile_groups[family] += 1;
             usage.volatile_bytes[family] += encoded.len();
         }
@@ -524,7 +524,7 @@ impl Table {
                     entries[slot as usize];
                 let usage = &mut self.usage[tenant as usize];
                 *usage.count(is_overflow) -= 1;
-                if let Some(family) = volatile_family(encoded).filter(|_| !is_overflow) {
+                if !is_overflow && let Some(family) = volatile_family(encoded) {
                     usage.volatile_groups[family] -= 1;
                     usage.volatile_bytes[family] -= encoded.len();
                 }

@@ -154,9 +154,9 @@ impl<'de> Visitor<'de> for PathVisitor<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<u64, A::Error> {
-        let Some((segment, path)) = self.path.split_first().filter(|_| self.shape != Shape::List)
-        else {
-            return Err(A::Error::custom("expected a list, found an object"));
+        let (segment, path) = match self.path.split_first() {
+            Some(split) if self.shape != Shape::List => split,
+            _ => return Err(A::Error::custom("expected a list, found an object")),
         };
         let shape = if segment.is_list { Shape::List } else { Shape::Field };
         let (mut total, mut seen) = (0, 0u32);

@@ -129,10 +129,10 @@ impl RequestDeltas {
     #[inline(always)]
     pub fn observe(&mut self, cell: u32, span: Observation) -> bool {
         let cell = &mut self.cells[cell as usize];
-        let Some(sum) = cell.sum.checked_add(span.value).filter(|_| cell.weight == span.weight)
-        else {
+        if cell.weight != span.weight {
             return false;
-        };
+        }
+        let Some(sum) = cell.sum.checked_add(span.value) else { return false };
         // This cannot overflow: a request has fewer spans than bytes.
         (cell.spans, cell.sum) = (cell.spans + 1, sum);
         if let Some(bucket) = span.bucket {

@@ -233,8 +233,8 @@ impl ShardSender {
         self.marks = BackupMarks::default();
         while next < end {
             for (index, record) in self.read(next).await {
-                if let Some(message) =
-                    record.filter(|_| index < end).and_then(|record| self.decode(&record))
+                if index < end
+                    && let Some(message) = record.and_then(|record| self.decode(&record))
                 {
                     self.deliver(&message, Delivery::Repeated).await?;
                 }

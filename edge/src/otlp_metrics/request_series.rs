@@ -91,8 +91,10 @@ impl SeriesSink for Collector<'_> {
                 }
                 series => self.add_deltas(window, series),
             };
-            for PointSeries { labels, exemplars, .. } in series.iter().filter(|_| is_added) {
-                self.checks.add_exemplars(&mut self.samples, labels, exemplars);
+            if is_added {
+                for PointSeries { labels, exemplars, .. } in &series {
+                    self.checks.add_exemplars(&mut self.samples, labels, exemplars);
+                }
             }
             return is_added;
         };

@@ -31,7 +31,10 @@ impl Sequencer {
         self.has_more_parts = false;
         // Each flush takes all samples.
         let has_urgent_samples = self.samples_due.take().is_some();
-        let Some(producer) = self.current.filter(|_| !self.senders.is_empty()) else { return };
+        let Some(producer) = self.current else { return };
+        if self.senders.is_empty() {
+            return;
+        }
         let ahead_ms = AHEAD_WINDOWS * self.window_ms;
         let flushable_ms = self.flushable_until_ms();
         let (scope, watermark_ms) = match flushable_ms.cmp(&self.watermark_ms) {

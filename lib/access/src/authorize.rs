@@ -187,7 +187,8 @@ fn with_key(key: &Key, named: Option<&str>, wanted: Permission) -> Result<Caller
 fn pick(tenants: &BTreeSet<Tenant>, named: Option<&str>) -> Result<Tenant, Denied> {
     let tenant = match named {
         Some(name) => tenants.get(name).ok_or(Denied::OtherTenant),
-        None => tenants.first().filter(|_| tenants.len() == 1).ok_or(Denied::TenantNotNamed),
+        None if tenants.len() > 1 => Err(Denied::TenantNotNamed),
+        None => tenants.first().ok_or(Denied::TenantNotNamed),
     };
     tenant.cloned()
 }

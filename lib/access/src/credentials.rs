@@ -20,8 +20,11 @@ pub(crate) fn key_in(headers: &HeaderMap) -> Option<Cow<'_, [u8]>> {
     if is("bearer") || is("api-key") {
         return Some(value.as_bytes().into());
     }
+    if !is("basic") {
+        return None;
+    }
     // The API key is the password, and the user can be any.
-    let mut user_and_key = BASE64_STANDARD.decode(value).ok().filter(|_| is("basic"))?;
+    let mut user_and_key = BASE64_STANDARD.decode(value).ok()?;
     let colon = user_and_key.iter().position(|byte| *byte == b':')?;
     Some(user_and_key.split_off(colon + 1).into())
 }
@@ -30,5 +33,8 @@ pub(crate) fn key_in(headers: &HeaderMap) -> Option<Cow<'_, [u8]>> {
 pub fn tenant_in(headers: &HeaderMap) -> Option<&str> {
     let mut values = headers.get_all(ORG_ID).into_iter().chain(headers.get_all(TENANT_ID));
     let first = values.next()?;
-    Some(first.to_str().ok().filter(|_| values.all(|other| other == first)).unwrap_or("?"))
+    match first.to_str() {
+        Ok(name) if values.all(|other| other == first) => Some(name),
+        _ => Some("?"),
+    }
 }

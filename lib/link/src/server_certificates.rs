@@ -45,6 +45,6 @@ impl ResolvesServerCert for ServerCertificates {
             certificate.read().expect("nothing panics while it is held").clone()
         });
         let is_from_cluster = matches!(hello.server_name(), Some(CORE_DNS_NAME | NODE_DNS_NAME));
-        of_files.filter(|_| !is_from_cluster).or(of_cluster)
+        if is_from_cluster { of_cluster } else { of_files.or(of_cluster) }
     }
 }

@@ -42,8 +42,9 @@ pub fn is_short_for_query(limit_bytes: usize) -> bool {
         return false;
     }
     let query = POLLED.with_borrow(Clone::clone).unwrap_or_default();
-    let Some(tenant) = query.tenant.as_ref().filter(|_| query.lock.get().is_none()) else {
-        return all > limit_bytes;
+    let tenant = match &query.tenant {
+        Some(tenant) if query.lock.get().is_none() => tenant,
+        _ => return all > limit_bytes,
     };
     let holder = LOCK_HOLDER.lock().expect("nothing panics while it is held").upgrade();
     let of_holder = holder.map_or(0, |holder| holder.bytes.load(Relaxed).max(0) as usize);

@@ -53,7 +53,9 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     let service = service.as_deref().unwrap_or("any service");
     let time = |time_ms: &Value| time_ms.as_i64().map(rfc3339::format);
     let text = |of: &Value| of["text"].as_str().unwrap_or_default().to_owned();
-    if let Some(offset) = offset.filter(|_| answer["offset"].is_null()) {
+    if let Some(offset) = offset
+        && answer["offset"].is_null()
+    {
         eprintln!(
             "There is no data {offset} earlier, so the end of the range is compared with its beginning."
         );

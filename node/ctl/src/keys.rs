@@ -98,7 +98,7 @@ async fn create(args: CreateArgs) -> Result<()> {
     let request =
         CreateKeyRequest { sha256: Fingerprint::of(&secret).to_string(), key: Some(info) };
     let changed = admin.call(async |core| core.create_key(request).await).await?;
-    let shown = Some(secret).filter(|_| from_file.is_none());
+    let shown = from_file.is_none().then_some(secret);
     match (admin.output, shown) {
         (Output::Json, key) => {
             print_json(&json!({ "name": name, "key": key, "behind": changed.behind }));

@@ -116,7 +116,10 @@ impl Installation {
 fn reviewed_pod(status: TokenReviewStatus, account: &str) -> Option<ReviewedPod> {
     let is_valid =
         status.authenticated? && status.audiences?.iter().any(|audience| audience == AUDIENCE);
-    let user = status.user.filter(|_| is_valid)?;
+    if !is_valid {
+        return None;
+    }
+    let user = status.user?;
     let is_core = match user.username?.strip_prefix(&format!("system:serviceaccount:{account}"))? {
         "-core" => true,
         "-edge" => false,

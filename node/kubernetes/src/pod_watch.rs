@@ -54,8 +54,10 @@ fn put(table: &mut PodTable, pod: &core::Pod) {
 /// A pod in the network of its node shares the node's address with others.
 fn own_addresses(pod: &core::Pod) -> Vec<IpAddr> {
     let is_shared = pod.spec.as_ref().is_some_and(|spec| spec.host_network == Some(true));
-    let status = pod.status.iter().filter(|_| !is_shared);
-    let ips = status.flat_map(|status| status.pod_ips.iter().flatten());
+    if is_shared {
+        return Vec::new();
+    }
+    let ips = pod.status.iter().flat_map(|status| status.pod_ips.iter().flatten());
     ips.filter_map(|ip| ip.ip.parse().ok()).collect()
 }
 

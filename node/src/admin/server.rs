@@ -235,7 +235,8 @@ impl Admin for AdminService {
         &self,
         request: Request<CreateTokenRequest>,
     ) -> Answer<CreateTokenAnswer> {
-        let Some(identity) = self.identity.as_ref().filter(|_| self.is_peer) else {
+        let identity = if self.is_peer { self.identity.as_ref() } else { None };
+        let Some(identity) = identity else {
             return Err(Status::failed_precondition(
                 "no node can join 'tributary dev': start it as 'tributary core --init' instead",
             ));

@@ -100,7 +100,9 @@ impl Settings {
             })();
             let error = followed.err().map(|error| format!("{error:#}"));
             is_invalid.store(error.is_some(), Ordering::Relaxed);
-            if let Some(error) = error.as_ref().filter(|_| error != logged) {
+            if error != logged
+                && let Some(error) = &error
+            {
                 warn!("the destinations stay as they were: {error}");
             }
             logged = error;

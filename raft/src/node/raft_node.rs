@@ -170,8 +170,8 @@ impl RaftNode {
         let mut newest = self.newest_membership.subscribe();
         loop {
             let membership = newest.borrow_and_update().clone();
-            if let Some(file) =
-                self.file.as_ref().filter(|_| membership.version > self.membership().version)
+            if let Some(file) = &self.file
+                && membership.version > self.membership().version
             {
                 if let Err(error) =
                     file.update(|record| record.membership = Some((*membership).clone())).await

@@ -26,7 +26,10 @@ impl RaftGroups {
     pub fn applied_log(&self, shard: ShardId) -> Option<AppliedLog> {
         let group = self.of(shard);
         let leads = group.leadership().is_some_and(|leadership| leadership.applied.is_some());
-        let instance = group.running().filter(|_| group.is_current())?;
+        let instance = group.running()?;
+        if !group.is_current() {
+            return None;
+        }
         let state = instance.replica.state().filter(|state| state.stream == instance.log.stream)?;
         let reader = instance.replica.streams().reader().clone();
         let entries = reader.bounds(state.stream)?.start.0..state.applied.entries;

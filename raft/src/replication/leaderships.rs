@@ -43,7 +43,10 @@ impl RaftGroup {
     /// that the Raft group works.
     pub(crate) fn leadership(&self) -> Option<Leadership> {
         let instance = self.running()?;
-        let vote = instance.leading_vote().filter(|_| !self.activity.is_stalled())?;
+        let vote = instance.leading_vote()?;
+        if self.activity.is_stalled() {
+            return None;
+        }
         let (members, applied) = (instance.members(), instance.applied());
         let follows = |core| self.follower(core) >= FollowerState::Behind;
         let is_confirmed = applied.leader.term == vote.leader_id.term

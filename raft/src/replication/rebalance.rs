@@ -60,10 +60,11 @@ impl RaftGroups {
             is_being_copied: group.activity.copy.is_recent(),
         }
         .next_step();
+        let Some(step) = step else { return Ok(false) };
         // The report takes a while, in which another core may have led.
-        let Some(step) = step.filter(|_| leadership.instance.vote() == leadership.vote) else {
+        if leadership.instance.vote() != leadership.vote {
             return Ok(false);
-        };
+        }
         debug!(?step, "rebalancing {}", group.id);
         let change = match step {
             Step::TransferLeadership(core) => {

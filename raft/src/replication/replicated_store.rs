@@ -54,14 +54,14 @@ impl ReplicatedStore {
         let options = Options { shards: node.membership().shards, ..options };
         let groups = RaftGroups::new(&options, node.clone());
         let record = node.file.as_ref().map(|file| file.record()).unwrap_or_default();
-        let first_membership = record.membership.filter(|_| record.lacks_first_replicas);
+        let first_membership = if record.lacks_first_replicas { record.membership } else { None };
         let restored = read_restore_file(disk).await?;
         let first_state = first_membership.map(|membership| match &restored {
             Some(restored) => restored.first_metadata(membership),
             None => ClusterMetadata::first(membership),
         });
         let to_create: Vec<_> =
-            (0..options.shards).map(ShardId).filter(|_| node.is_alone()).collect();
+            if node.is_alone() { (0..options.shards).map(ShardId).collect() } else { Vec::new() };
         let (store, handle, log, shards) =
             Store::open(disk, options, groups.clone(), &to_create).await?;
         release_leftovers(&handle).await;

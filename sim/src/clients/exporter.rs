@@ -149,9 +149,10 @@ impl Exporter {
         }
         let forgotten_at = Instant::now() + clients.memory + MARGIN;
         clients.dawdle(clients.memory + MARGIN).await;
-        let Some(life) = clients.life(self.edge).filter(|_| Instant::now() >= forgotten_at) else {
+        let Some(life) = clients.life(self.edge) else { return Ok(()) };
+        if Instant::now() < forgotten_at {
             return Ok(());
-        };
+        }
         self.is_forgettable.set(true);
         clients.oracle.borrow_mut().sends_beyond_memory(self.request);
         self.send(clients, &life, self.habit.patience(0)).await?;
@@ -194,10 +195,9 @@ impl Exporter {
         answer: TraceAnswer,
     ) -> Result<(), Violation> {
         let first = clients.oracle.borrow().first_answer(self.request);
-        let known = first.filter(|_| !self.is_forgettable.get());
         let possible = self.sent.possible_answers();
         // The edge treats a request as new if its record in the journal was lost.
-        let known = known.filter(|_| !clients.is_damaged);
+        let known = if self.is_forgettable.get() || clients.is_damaged { None } else { first };
         invariants::same_answer_again(self.number, &possible, known, answer)?;
         let edge = &clients.edges[self.edge];
         let began_ms = self.first.get().map_or(life.began_ms, |first| first.life_began_ms);

@@ -97,12 +97,16 @@ impl AdminPorts {
             }
             let answer =
                 timeout(ANSWER_TIMEOUT, core.call(|core| call(core, request.clone()))).await;
-            match answer.ok().flatten().filter(|_| network.delivers(core.ip, self.caller)) {
-                Some(Ok(credentials)) => return Ok(credentials),
-                Some(Err(error)) if error.is_denial() => {
+            let Ok(Some(answer)) = answer else { continue };
+            if !network.delivers(core.ip, self.caller) {
+                continue;
+            }
+            match answer {
+                Ok(credentials) => return Ok(credentials),
+                Err(error) if error.is_denial() => {
                     return Err(CallError::Refused(error.to_string()));
                 }
-                Some(Err(_)) | None => {}
+                Err(_) => {}
             }
         }
         Err(CallError::Unavailable("no core answers".into()))

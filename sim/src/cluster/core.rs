@@ -136,7 +136,9 @@ impl CoreSetup {
         let (surroundings, config) = (self.surroundings.clone(), lock(&self.config).clone());
         let admin = AdminPorts { surroundings: surroundings.clone(), caller: machine.ip };
         let (backup, mut ca) = (surroundings.backup(), None);
-        if let Some(source) = backup.as_ref().filter(|_| config.restores && config.token.is_none())
+        if config.restores
+            && config.token.is_none()
+            && let Some(source) = backup.as_ref()
             && !tributary_identity::is_registered(&disk).await?
         {
             ca = Restore {

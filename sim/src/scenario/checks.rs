@@ -27,22 +27,18 @@ impl World {
         loop {
             pause(20..200).await;
             self.check()?;
-            for core in self
-                .cores
-                .all
-                .iter()
-                .filter_map(|core| core.machine.life())
-                .filter(|_| are_disks_sound)
-            {
-                let (id, version) =
-                    (core.cluster.id(), core.cluster.access().tenant_registry().version);
-                if let Some(before) =
-                    registry_versions.insert(id, version).filter(|before| *before > version)
-                {
-                    return violated(
-                        "revoked API keys stay revoked",
-                        format!("core {id} goes back from version {before} to {version}"),
-                    );
+            if are_disks_sound {
+                for core in self.cores.all.iter().filter_map(|core| core.machine.life()) {
+                    let (id, version) =
+                        (core.cluster.id(), core.cluster.access().tenant_registry().version);
+                    if let Some(before) =
+                        registry_versions.insert(id, version).filter(|before| *before > version)
+                    {
+                        return violated(
+                            "revoked API keys stay revoked",
+                            format!("core {id} goes back from version {before} to {version}"),
+                        );
+                    }
                 }
             }
             // With several cores, one may not yet have applied what another has acknowledged.

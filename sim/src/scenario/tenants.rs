@@ -21,10 +21,10 @@ pub(super) async fn change(world: &World) -> Result<(), Violation> {
     let existing = any_of(world.promised.borrow().iter().filter(|(_, exists)| **exists))
         .map(|(entry, _)| entry.clone());
     let name = format!("{:x}", between(0..u64::MAX));
-    let (entry, adds) = match existing.filter(|_| one_in(2)) {
-        Some(entry) => (entry, false),
-        None if one_in(3) => (Entry::Tenant(Tenant::new(&name).expect("a valid name")), true),
-        None => (Entry::Key(Fingerprint::of(name)), true),
+    let (entry, adds) = match existing {
+        Some(entry) if one_in(2) => (entry, false),
+        _ if one_in(3) => (Entry::Tenant(Tenant::new(&name).expect("a valid name")), true),
+        _ => (Entry::Key(Fingerprint::of(name)), true),
     };
     world.promised.borrow_mut().remove(&entry);
     let answer = world.cores.call(|core| apply(core, entry.clone(), adds)).await;

@@ -49,7 +49,10 @@ pub(crate) fn tally_of(content: &DeltaSet) -> Tally<Group> {
         layouts.flat_map(|of| of.groups.values().map(|group| (&of.layout, group)))
     {
         let group = &content.group;
-        for (end, delta) in content.windows.iter().filter(|_| group.family == Family::Spans) {
+        if group.family != Family::Spans {
+            continue;
+        }
+        for (end, delta) in &content.windows {
             let group = (group.span_name.clone(), group.kind.name(), group.status.name());
             tally.add(
                 group,

@@ -14,8 +14,8 @@ use crate::walks;
 pub fn check(bytes: &[u8]) {
     let json: Option<Value> = serde_json::from_slice(bytes).ok();
     let decoded: Option<ExportTraceServiceRequest> = serde_json::from_slice(bytes).ok();
-    let decoded =
-        decoded.filter(|_| json.as_ref().is_some_and(|json| has_lists_in_place(json, "")));
+    let are_lists_in_place = json.as_ref().is_some_and(|json| has_lists_in_place(json, ""));
+    let decoded = if are_lists_in_place { decoded } else { None };
     let is_accepted = walks::check(bytes, Encoding::Json, decoded.as_ref());
     let is_json = serde_json::from_slice::<IgnoredAny>(bytes).is_ok();
     assert!(is_json || !is_accepted, "accepted what is no JSON");

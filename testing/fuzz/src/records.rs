@@ -55,9 +55,10 @@ fn cut(data: &[u8]) -> Segments {
     let mut segments = Segments::new();
     for (begin, end) in begins.iter().copied().zip(ends) {
         let file = &data[begin..end];
-        let first = file.get(12..).and_then(<[u8]>::first_chunk);
-        let first =
-            first.filter(|_| file.starts_with(MAGIC)).map_or(0, |it| u64::from_le_bytes(*it));
+        let first = match file.get(12..).and_then(<[u8]>::first_chunk::<8>) {
+            Some(first) if file.starts_with(MAGIC) => u64::from_le_bytes(*first),
+            _ => 0,
+        };
         segments.entry(first).or_insert_with(|| file.to_vec());
     }
     segments

@@ -59,7 +59,7 @@ pub(crate) async fn budgets(api: TenantApi, parameters: Parameters) -> Result<Re
     let objectives = Vec::from_iter(budgets.iter().map(|budget| {
         let Budget { service, objective, requests, bad, bad_range: [least, most], seen } = budget;
         let within = objective.within_ms.map(format_duration);
-        if let Some(within) = within.as_ref().filter(|_| least < most) {
+        if least < most && let Some(within) = &within {
             infos.insert(format!(
                 "the number of requests above {within} is an estimate between badAtLeast and badAtMost: it is exact for a bound of the histogram"
             ));

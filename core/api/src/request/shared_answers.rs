@@ -79,9 +79,10 @@ impl SharedAnswers {
             .parse()
             .ok()?;
         let max_age = Duration::from_secs(seconds).min(MAX_AGE);
-        let reads = request.method() == Method::GET;
-        let Caller { tenant, is_operator } =
-            request.extensions().get().filter(|_| reads && seconds > 0).cloned()?;
+        if request.method() != Method::GET || seconds == 0 {
+            return None;
+        }
+        let Caller { tenant, is_operator } = request.extensions().get::<Caller>().cloned()?;
         let question = Question {
             tenant,
             is_operator,

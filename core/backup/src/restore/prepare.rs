@@ -73,12 +73,15 @@ impl Restore<'_> {
         let earliest_ms = earliest_ms(&self.source.names(MANIFESTS).await?)
             .max(names.iter().map(|name| name.time_ms).min());
         let then = self.newest(METADATA, until_ms, metadata_object::decode).await?;
-        let (then, _) = then.filter(|_| earliest_ms <= Some(until_ms)).ok_or_else(|| {
-            BackupError::TooEarly {
-                until: rfc3339::format(until_ms),
-                earliest: rfc3339::format(earliest_ms.unwrap_or_default()),
+        let then = match then {
+            Some((then, _)) if earliest_ms <= Some(until_ms) => then,
+            _ => {
+                return Err(BackupError::TooEarly {
+                    until: rfc3339::format(until_ms),
+                    earliest: rfc3339::format(earliest_ms.unwrap_or_default()),
+                });
             }
-        })?;
+        };
         let mut metadata = latest;
         metadata.membership.settings = then.membership.settings;
         (metadata.tenant_registry, metadata.rule_files) = (then.tenant_registry, then.rule_files);

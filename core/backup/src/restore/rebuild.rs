@@ -59,8 +59,8 @@ async fn fill_and_seal(
     let mut lost = Vec::new();
     for (shard, timeline) in timelines {
         let parked = cluster.parked(ShardId(*shard)).await;
-        let backed_up =
-            state.backup.shards.get(shard).filter(|_| state.membership.backup_url().is_some());
+        let has_backup = state.membership.backup_url().is_some();
+        let backed_up = if has_backup { state.backup.shards.get(shard) } else { None };
         match parked.position() {
             // An earlier attempt has sealed it.
             Some((own, _)) if own == *timeline => {}
@@ -147,9 +147,10 @@ pub(crate) struct Repairs {
 impl Repairs {
     pub(crate) async fn order(&mut self, cluster: &Cluster) -> Result<()> {
         let state = cluster.metadata();
-        for failure in cluster.store().failed_shards().into_iter().filter(|_| cluster.is_alone()) {
+        for failure in cluster.store().failed_shards() {
             let shard = failure.shard;
-            if failure.error.kind == ErrorKind::Corrupt
+            if cluster.is_alone()
+                && failure.error.kind == ErrorKind::Corrupt
                 && failure.stopped_at.is_none()
                 && state.backup.shards.contains_key(&shard.0)
                 && !state.membership.rebuilds.contains_key(&shard.0)

@@ -40,8 +40,8 @@ impl Upkeep {
         if !cluster.leads_metadata() || backup.id == 0 {
             return Ok(LOOK_EVERY);
         }
-        if let Some(retention) =
-            uploader.retention().filter(|_| self.pruned_on_day != day_of(now_ms))
+        if let Some(retention) = uploader.retention()
+            && self.pruned_on_day != day_of(now_ms)
         {
             uploader.connect().await?;
             self.pruned_on_day = day_of(now_ms);

@@ -134,6 +134,6 @@ impl WithResults<'_> {
     fn only_stored(&self, request: &AggregateRequest) -> Option<&dyn SeriesSource> {
         let has_results =
             self.results.iter().any(|results| results.matching(&request.matchers).next().is_some());
-        self.stored.filter(|_| !has_results)
+        if has_results { None } else { self.stored }
     }
 }

@@ -169,8 +169,10 @@ impl GroupTask {
             self.evaluate(absent).instrument(span).await;
             let next = self.ready(self.next_ms()).await;
             has_caught_up = next.is_none();
-            let Some(next) = next.filter(|_| began.elapsed() < RUN_TIME) else { break };
-            absent = next;
+            match next {
+                Some(next) if began.elapsed() < RUN_TIME => absent = next,
+                _ => break,
+            }
         }
         let last_ms = self.evaluation.state.evaluated_ms.unwrap_or(first_ms);
         let span = debug_span!(target: "tributary::rules", "store_samples");
@@ -365,14 +367,15 @@ impl GroupTask {
         }
         loop {
             let packed = pack(state);
+            if packed.len() <= MAX_STATE_BYTES {
+                return packed;
+            }
             let largest = state
                 .rules
                 .values_mut()
                 .filter(|rule| !rule.alerts.is_empty())
                 .max_by_key(|rule| rule.alerts.len());
-            let Some(largest) = largest.filter(|_| packed.len() > MAX_STATE_BYTES) else {
-                return packed;
-            };
+            let Some(largest) = largest else { return packed };
             largest.alerts.clear();
             largest.error = Some("the alerts of the rule group are too large: aggregate them, or shorten their annotations".into());
         }

@@ -33,6 +33,9 @@ pub(super) fn take_due(
     is_tenant: impl Fn(&str) -> bool,
     now_ms: i64,
 ) -> Vec<Notification> {
+    if scheduled.group.is_silent {
+        return Vec::new();
+    }
     let (group, mut due) = (&scheduled.group, Vec::new());
     let alerts = state.rules.values().flat_map(|rule| &rule.alerts);
     let firing = BTreeSet::from_iter(
@@ -40,7 +43,7 @@ pub(super) fn take_due(
     );
     // Evaluations are not exactly an interval apart.
     let resend_before_ms = now_ms - RESEND_MS + group.interval_ms.min(RESEND_MS) / 2;
-    for rule in group.rules.iter().filter(|_| !group.is_silent) {
+    for rule in &group.rules {
         for alert in state.rules.get_mut(&rule.id).into_iter().flat_map(|state| &mut state.alerts) {
             let (starts_ms, ends_ms) = match alert.phase {
                 _ if alert

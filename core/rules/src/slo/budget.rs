@@ -119,7 +119,8 @@ fn count_slow(
     of: &FineHistograms,
     naming: &Naming,
 ) -> (f64, f64, [f64; 2]) {
-    let exact = GRID_NS.iter().chain(of.bounds_ns.iter().filter(|_| of.has_exact_bounds)).copied();
+    let bounds_ns: &[u64] = if of.has_exact_bounds { &of.bounds_ns[..] } else { &[] };
+    let exact = GRID_NS.iter().chain(bounds_ns).copied();
     let below = exact.clone().filter(|bound| *bound <= within_ns).max();
     let above = exact.filter(|bound| *bound >= within_ns).min();
     let slower = |ns: u64| histogram.calls_above(ns as f64 / naming.unit_ns as f64);

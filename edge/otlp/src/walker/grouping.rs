@@ -123,11 +123,11 @@ impl Grouping {
         };
         Grouping {
             service: keys.index(SERVICE_NAME),
-            instance: INSTANCE_ATTRIBUTES
-                .iter()
-                .filter(|_| config.instances)
-                .map(|name| keys.index(name))
-                .collect(),
+            instance: if config.instances {
+                INSTANCE_ATTRIBUTES.iter().map(|name| keys.index(name)).collect()
+            } else {
+                Vec::new()
+            },
             pod: [POD_UID, "k8s.pod.ip", POD_NAME].map(|name| keys.index(name)),
             resource_keys: AttributeKeys::new(keys.names.iter().map(String::as_str)),
             names: keys.names,

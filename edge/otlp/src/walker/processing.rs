@@ -123,6 +123,6 @@ fn conventional_name(group: &Group) -> Option<String> {
 /// The attributes that span processing reads. They may repeat.
 pub(crate) fn attributes(rules: &SpanProcessing) -> impl Iterator<Item = &str> {
     let of_filters = rules.leave_out.iter().flat_map(|filter| filter.attributes.keys());
-    let of_conventions = CONVENTIONS.into_iter().filter(|_| rules.name_by_conventions);
-    of_conventions.chain(of_filters.map(String::as_str))
+    let of_conventions: &[&str] = if rules.name_by_conventions { &CONVENTIONS } else { &[] };
+    of_conventions.iter().copied().chain(of_filters.map(String::as_str))
 }

@@ -87,9 +87,10 @@ impl Signature {
 
     #[inline(never)]
     fn push_long(&mut self, bytes: &[u8], len: usize) -> bool {
-        let Some(part) = bytes.get(..len).filter(|_| len <= usize::from(u16::MAX)) else {
+        if len > usize::from(u16::MAX) {
             return false;
-        };
+        }
+        let Some(part) = bytes.get(..len) else { return false };
         if self.bytes.len() < self.len + len + AHEAD_BYTES {
             self.grow(len);
         }

@@ -88,7 +88,8 @@ impl ExportHandler {
         let share = access.is_shared(&tenant).then(|| access.account(&tenant).body_bytes.clone());
         let is_proxied =
             headers.contains_key("x-forwarded-for") || headers.contains_key("forwarded");
-        let origin = Origin { tenant, sender: self.sender.filter(|_| !is_proxied) };
+        let sender = if is_proxied { None } else { self.sender };
+        let origin = Origin { tenant, sender };
         Ok(Admission { origin, budget: self.budget.with_share(share) })
     }
 

@@ -127,7 +127,9 @@ impl<'a> BatchWriter<'a> {
 
     fn end_layout(&mut self) {
         self.end_definition();
-        if let Some(layout) = self.layout.filter(|_| self.groups.len > 0) {
+        if let Some(layout) = self.layout
+            && self.groups.len > 0
+        {
             let w = self.layouts.push();
             let before = w.len();
             layout.encode(w);
@@ -138,7 +140,9 @@ impl<'a> BatchWriter<'a> {
 
     fn end_tenant(&mut self) {
         self.end_layout();
-        if let Some(tenant) = self.tenant.filter(|_| self.layouts.len + self.series.len > 0) {
+        if let Some(tenant) = self.tenant
+            && self.layouts.len + self.series.len > 0
+        {
             let w = self.tenants.push();
             w.str(tenant.as_str());
             self.layouts.move_to(w);

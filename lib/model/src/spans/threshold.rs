@@ -31,9 +31,12 @@ impl Threshold {
 
     /// Reads 1 to 14 hexadecimal digits, which lack their trailing zeros.
     pub fn parse(digits: &[u8]) -> Option<Self> {
+        if digits.is_empty() {
+            return None;
+        }
         let add =
             |sum: u64, digit: &u8| Some(sum << 4 | u64::from(char::from(*digit).to_digit(16)?));
-        let missing = DIGITS.checked_sub(digits.len()).filter(|_| !digits.is_empty())?;
+        let missing = DIGITS.checked_sub(digits.len())?;
         Some(Threshold(digits.iter().try_fold(0, add)? << (4 * missing)))
     }
 

@@ -111,8 +111,10 @@ proptest! {
     ) {
         let all: Vec<_> = series.into_iter().collect();
         let pick = |chosen: &Vec<Index>| -> TestSeries {
-            let chosen = chosen.iter().filter(|_| !all.is_empty());
-            chosen.map(|index| index.get(&all).clone()).collect()
+            if all.is_empty() {
+                return TestSeries::new();
+            }
+            chosen.iter().map(|index| index.get(&all).clone()).collect()
         };
         let parts: Vec<TestSeries> = parts.iter().map(pick).collect();
         let merged = merge(&parts.iter().map(part).collect::<Vec<_>>());

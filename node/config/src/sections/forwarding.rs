@@ -150,8 +150,8 @@ impl Destination {
     }
 
     fn check_endpoint(&self, checks: &mut Checks) {
-        let url =
-            self.endpoint.parse::<Uri>().ok().filter(|_| super::rules::is_url(&self.endpoint));
+        let is_url = super::rules::is_url(&self.endpoint);
+        let url = if is_url { self.endpoint.parse::<Uri>().ok() } else { None };
         // The text may have a password.
         let shown = self.endpoint.rsplit('@').next().unwrap_or_default();
         match url {

@@ -69,10 +69,12 @@ impl Server {
                 }
                 Err(problem) => Some(problem.clone()),
             };
-            match problem.filter(|_| self.has_answered.get() && began.elapsed() < PATIENCE) {
-                Some(problem) if pause == MAX_PAUSE => eprintln!("Waiting for {url}: {problem}"),
-                Some(_) => {}
-                None => return answer.map_err(anyhow::Error::msg).context(url),
+            let problem = match problem {
+                Some(problem) if self.has_answered.get() && began.elapsed() < PATIENCE => problem,
+                _ => return answer.map_err(anyhow::Error::msg).context(url),
+            };
+            if pause == MAX_PAUSE {
+                eprintln!("Waiting for {url}: {problem}");
             }
             sleep(pause).await;
             pause = MAX_PAUSE.min(2 * pause);

@@ -157,8 +157,9 @@ impl Source {
                 .body(body.clone())
         };
         let answer = self.server.ask(Method::POST, "read", with_body).await?;
-        let Some(body) = answer.body.as_ref().filter(|_| answer.status.is_success()) else {
-            return Ok(Slice::Refused(answer.problem()));
+        let body = match &answer.body {
+            Some(body) if answer.status.is_success() => body,
+            _ => return Ok(Slice::Refused(answer.problem())),
         };
         Ok(remote_read::decode_response(body, MAX_ANSWER_BYTES)
             .map_or_else(Slice::Refused, Slice::Series))
@@ -210,8 +211,9 @@ impl Source {
 }
 
 fn data_of<T: DeserializeOwned>(answer: &Answer) -> Result<T> {
-    let Some(body) = answer.body.as_ref().filter(|_| answer.status.is_success()) else {
-        bail!(answer.problem())
+    let body = match &answer.body {
+        Some(body) if answer.status.is_success() => body,
+        _ => bail!(answer.problem()),
     };
     let Envelope { data, warnings, is_partial } =
         serde_json::from_slice(body).context("the answer is not one of Prometheus's API")?;

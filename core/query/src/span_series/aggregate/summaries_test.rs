@@ -172,7 +172,9 @@ proptest! {
                 if let Some(difference) = difference(&ask(&source, question).await, &ask(&general, question).await) {
                     return Err(TestCaseError::fail(format!("{question:?}: {difference}")));
                 }
-                if let Some((_, range)) = question.query.split_once('[').filter(|_| history.deleted.is_none()) {
+                if history.deleted.is_none()
+                    && let Some((_, range)) = question.query.split_once('[')
+                {
                     let range_s = range.trim_end_matches(['s', ']', ')']).parse().expect("a number");
                     super::quantiles::compare(&source, &history, question.steps, range_s).await?;
                 }

@@ -127,7 +127,7 @@ pub(crate) fn expected(
             folded.clamped += u64::from(span.start_time_unix_nano > end_ns);
             let weight = u64::from(weight(span, resource, &group.service, config).0);
             let has_parent = span.parent_span_id.len() == 8 && span.parent_span_id != [0; 8];
-            let of_call = call(&group, span, has_parent).filter(|_| config.dependencies);
+            let of_call = if config.dependencies { call(&group, span, has_parent) } else { None };
             if has_parent && ![SpanKind::Server, SpanKind::Consumer].contains(&group.kind) {
                 group.dimensions.set("span_nested", "true");
             }

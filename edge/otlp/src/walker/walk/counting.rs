@@ -23,7 +23,10 @@ impl Walk<'_> {
     /// Gives a span without a threshold the weight that its decoded attributes state.
     pub(super) fn with_rate(&mut self, measured: Measured) -> Measured {
         let threshold = self.limited(measured.weight);
-        let rate = self.grouping.rate.as_ref().filter(|_| !matches!(threshold, Some(Ok(_))));
+        if matches!(threshold, Some(Ok(_))) {
+            return measured;
+        }
+        let rate = self.grouping.rate.as_ref();
         let Some((_, rate)) = rate.and_then(|rate| rate.find(&self.values)) else {
             return measured;
         };

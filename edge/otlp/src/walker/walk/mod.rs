@@ -259,10 +259,9 @@ impl Walk<'_> {
         let PendingSpan { ref range, resource, hash, measured, ends_with_ids } = *span;
         let (grouping, mut found) = (self.grouping, FoundValues::default());
         let raw = read(bytes, range, grouping, &mut found);
-        let Some(raw) =
-            raw.filter(|_| found.all().iter().all(|(_, value)| span::is_scalar(value.bytes())))
-        else {
-            return self.slow_span(&bytes[range.clone()], resource);
+        let raw = match raw {
+            Some(raw) if found.all().iter().all(|(_, value)| span::is_scalar(value.bytes())) => raw,
+            _ => return self.slow_span(&bytes[range.clone()], resource),
         };
         if !self.admit(measured.end_ns) {
             return Ok(());

@@ -37,12 +37,16 @@ impl Coding {
         let Some(name) = name else { return Some(Coding::Identity) };
         let name = name.as_bytes().trim_ascii();
         let is = |other: &[u8]| name.eq_ignore_ascii_case(other);
-        match () {
-            () if name.is_empty() || is(b"identity") || is(b"none") => Some(Coding::Identity),
-            () if is(b"gzip") || is(b"x-gzip") => Some(Coding::Gzip),
-            () if is(b"zstd") => Some(Coding::Zstd),
-            () if is(b"deflate") => Some(Coding::Deflate),
-            () => None,
+        if name.is_empty() || is(b"identity") || is(b"none") {
+            Some(Coding::Identity)
+        } else if is(b"gzip") || is(b"x-gzip") {
+            Some(Coding::Gzip)
+        } else if is(b"zstd") {
+            Some(Coding::Zstd)
+        } else if is(b"deflate") {
+            Some(Coding::Deflate)
+        } else {
+            None
         }
     }
 }

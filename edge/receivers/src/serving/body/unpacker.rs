@@ -64,7 +64,7 @@ impl Unpacker {
         declared_len: Option<usize>,
         budget: &BodyBudget,
     ) -> Result<Self, RejectReason> {
-        let plain = declared_len.filter(|_| coding == Coding::Identity);
+        let plain = if coding == Coding::Identity { declared_len } else { None };
         let mut output = Output::new(limit_bytes, plain, budget.permit());
         let decoder = match coding {
             Coding::Identity => Decoder::Identity,
@@ -120,7 +120,9 @@ impl Unpacker {
         match decoder {
             Decoder::Identity => {}
             Decoder::Inflate(inflate) => {
-                gzip = gzip.filter(|_| !inflate.has_several_members);
+                if inflate.has_several_members {
+                    gzip = None;
+                }
                 inflate.finish(&mut output)?;
             }
             Decoder::Unzstd(unzstd) => unzstd.finish(&mut output)?,

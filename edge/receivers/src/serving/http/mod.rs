@@ -154,10 +154,12 @@ fn build_response(
 pub(crate) fn encoding_of(headers: &HeaderMap) -> Option<Encoding> {
     let name = headers.get(CONTENT_TYPE)?.as_bytes().split(|&byte| byte == b';').next()?;
     let is = |other: &[u8]| name.trim_ascii().eq_ignore_ascii_case(other);
-    match () {
-        () if is(b"application/x-protobuf") => Some(Encoding::Protobuf),
-        () if is(b"application/json") => Some(Encoding::Json),
-        () => None,
+    if is(b"application/x-protobuf") {
+        Some(Encoding::Protobuf)
+    } else if is(b"application/json") {
+        Some(Encoding::Json)
+    } else {
+        None
     }
 }
 

@@ -143,7 +143,10 @@ impl RecordRead {
         location: RecordLocation,
     ) -> Option<Self> {
         let epoch = state.streams.get(&stream)?.epoch;
-        let segment = state.segments.of(location.position).filter(|_| !location.is_lost())?;
+        if location.is_lost() {
+            return None;
+        }
+        let segment = state.segments.of(location.position)?;
         let file = Arc::clone(&segment.file);
         Some(RecordRead { stream, index, epoch, location, file })
     }

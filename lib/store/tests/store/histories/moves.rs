@@ -49,8 +49,10 @@ impl Run<'_> {
             subject.export(&name).await
         };
         let (answered, exported, ()) = join!(sending, exporting, interrupt(subject, crash));
-        for (shard, way) in ways.iter_mut().enumerate().filter(|_| is_sure) {
-            way.extend(states_on_the_way(likely[shard].clone(), &answered, shard));
+        if is_sure {
+            for (shard, way) in ways.iter_mut().enumerate() {
+                way.extend(states_on_the_way(likely[shard].clone(), &answered, shard));
+            }
         }
         let is_cut = crash.is_some() && self.subject.is_in_memory();
         if is_cut {
@@ -137,7 +139,7 @@ impl Run<'_> {
         imports: bool,
         crash: Option<Interruption>,
     ) -> Verdict {
-        let backup = self.backup.clone().filter(|_| imports);
+        let backup = if imports { self.backup.clone() } else { None };
         let subject = &self.subject;
         let exchanging = async {
             let dropped = subject.drop_shard(shard).await;

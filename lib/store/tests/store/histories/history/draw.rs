@@ -57,10 +57,12 @@ pub(super) fn history(seed: u64, names: &Names) -> History {
 impl Draw<'_> {
     fn next(&mut self) -> Drawn {
         let is_over = self.is_troubled && self.rng.gen_ratio(1, 4);
-        let step = match () {
-            () if is_over => self.heal(),
-            () if self.is_troubled && self.rng.gen_ratio(1, 4) => Step::Checkpoint,
-            () => self.any(),
+        let step = if is_over {
+            self.heal()
+        } else if self.is_troubled && self.rng.gen_ratio(1, 4) {
+            Step::Checkpoint
+        } else {
+            self.any()
         };
         Drawn { step, dice: self.rng.r#gen() }
     }

@@ -255,8 +255,10 @@ impl Proposal {
         // Sometimes the core's clock lags, so that all samples but the first are too far in the
         // future.
         let first_ms = says.points.keys().map(|(.., time_ms)| *time_ms).min();
-        let first_ms = first_ms.filter(|_| content.digest() % 8 == 0);
-        let came_ms = first_ms.map_or(i64::MAX, |first_ms| first_ms.saturating_sub(10 * MINUTE_MS));
+        let came_ms = match first_ms {
+            Some(first_ms) if content.digest() % 8 == 0 => first_ms.saturating_sub(10 * MINUTE_MS),
+            _ => i64::MAX,
+        };
         Proposal { says: Arc::new(says.clone()), came_ms, ..Proposal::of(shard, entry.into()) }
     }
 
