@@ -245,11 +245,12 @@ impl Question {
         let is_selected = |row: &&Row<'_>| labels.iter().all(|label| row.has(*label));
         let (mut now, mut earlier, mut previous) = (Share::default(), Share::default(), None);
         for row in rows.iter().filter(is_selected) {
-            (now.count, earlier.count) =
-                (now.count + row.now.count, earlier.count + row.earlier.count);
+            now.count += row.now.count;
+            earlier.count += row.earlier.count;
             // The rows of all outcomes follow each other, and have the same requests.
             if previous.replace(row.labels) != Some(row.labels) {
-                (now.of, earlier.of) = (now.of + row.now.of, earlier.of + row.earlier.of);
+                now.of += row.now.of;
+                earlier.of += row.earlier.of;
             }
         }
         let part = |labels: &[Label<'_>], of_outcome| {

@@ -109,7 +109,8 @@ impl Graph {
             let found = read(candidate_ms).await?;
             let least = if offset_ms.is_some() { 0 } else { steps_with_data(&now) };
             if 2 * steps_with_data(&found) > least {
-                (earlier, chosen_ms) = (found, Some(candidate_ms));
+                earlier = found;
+                chosen_ms = Some(candidate_ms);
                 break;
             }
         }

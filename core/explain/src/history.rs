@@ -21,7 +21,8 @@ pub(crate) const LEVELS_MS: [f64; 66] = {
     let (mut levels, mut at) = ([0.0; 66], 0);
     while at < levels.len() {
         let tenths = [10, 15, 20, 30, 50, 70][at % 6] * 10u64.pow(at as u32 / 6);
-        (levels[at], at) = (tenths as f64 / 10_000.0, at + 1);
+        levels[at] = tenths as f64 / 10_000.0;
+        at += 1;
     }
     levels
 };
@@ -161,8 +162,9 @@ impl History {
         add_to(&mut self.requests, &other.requests);
         add_to(&mut self.failures, &other.failures);
         add_to(&mut self.sums_ms, &other.sums_ms);
-        (self.unseen, self.unseen_failures, self.p95_ms) =
-            (self.unseen.max(other.unseen), self.unseen_failures.max(other.unseen_failures), None);
+        self.unseen = self.unseen.max(other.unseen);
+        self.unseen_failures = self.unseen_failures.max(other.unseen_failures);
+        self.p95_ms = None;
     }
 
     /// Removes the requests of some steps.

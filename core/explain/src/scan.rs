@@ -100,7 +100,8 @@ fn set_expected(rows: &mut [Row<'_>], operation: &str) {
     for row in &*rows {
         for key in [(row.outcome, None), (row.outcome, Some(row.labels.get(operation)))] {
             let sum = sums.entry(key).or_default();
-            (sum.count, sum.of) = (sum.count + row.earlier.count, sum.of + row.earlier.of);
+            sum.count += row.earlier.count;
+            sum.of += row.earlier.of;
         }
     }
     let smooth =

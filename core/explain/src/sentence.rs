@@ -78,7 +78,8 @@ impl<'a> Description<'a> {
             self.cause.iter().flat_map(|cause| cause.labels.iter().chain(cause.implied.iter()));
         let mut labels = Labels::from_pairs(named);
         labels.retain(|name| name != reader.naming.kind && name != PEER_KIND);
-        (self.operation, self.labels) = (labels.remove(&reader.naming.span_name), Some(labels));
+        self.operation = labels.remove(&reader.naming.span_name);
+        self.labels = Some(labels);
         if matches!(self.root, Root::Call(call, _) if call.callee.kind == PeerKind::Database) {
             self.operation = self
                 .operation

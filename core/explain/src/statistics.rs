@@ -69,11 +69,13 @@ fn best_steps(counts: &[f64], expected: &[f64], factor: f64) -> Range<usize> {
     let (mut best, mut best_sum, mut start, mut sum) = (0..0, 0.0, 0, 0.0);
     for (step, (count, expected)) in counts.iter().zip(expected).enumerate() {
         if sum <= 0.0 {
-            (start, sum) = (step, 0.0);
+            start = step;
+            sum = 0.0;
         }
         sum += count * factor.ln() - (factor - 1.0) * expected;
         if sum > best_sum {
-            (best, best_sum) = (start..step + 1, sum);
+            best = start..step + 1;
+            best_sum = sum;
         }
     }
     best

@@ -49,9 +49,10 @@ impl Site {
     async fn start(&self, disk: MemoryDisk) -> Node {
         let mut options = Options::default();
         // A checkpoint after each entry, and a log that keeps only some hundred entries of each shard.
-        (options.member.shards, options.store.head_bytes) = (SHARDS, 0);
-        (options.store.log.segment_bytes, options.store.log.max_bytes) =
-            (64 << 10, 24 * (64 << 10));
+        options.member.shards = SHARDS;
+        options.store.head_bytes = 0;
+        options.store.log.segment_bytes = 64 << 10;
+        options.store.log.max_bytes = 24 * (64 << 10);
         options.backup.point_in_time = Duration::from_millis(2 * DAY_MS as u64);
         options.backup.daily = Duration::from_millis(5 * DAY_MS as u64);
         let usual = Environment::new(disk, self.clock.clone());

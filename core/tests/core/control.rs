@@ -19,7 +19,8 @@ async fn a_shorter_retention_needs_force_and_a_change_needs_the_latest_settings(
     let core = start(MemoryDisk::new(), Arc::new(ManualClock::at_ms(0)), Options::default()).await;
     let settings = &core.handle().control.settings;
     let [usual, mut shorter, mut longer] = [settings.get(); 3];
-    (shorter.retention.raw, longer.retention.hours) = (Duration::days(30), Duration::days(900));
+    shorter.retention.raw = Duration::days(30);
+    longer.retention.hours = Duration::days(900);
     assert!(matches!(
         settings.change(usual, shorter, false).await,
         Err(ControlError::ShorterRetention)

@@ -92,7 +92,9 @@ impl Queue {
 
 impl Extent {
     fn follow(&mut self, log: &SegmentLog) {
-        (self.first, self.next, self.bytes) = (log.first_index(), log.next_index(), log.bytes());
+        self.first = log.first_index();
+        self.next = log.next_index();
+        self.bytes = log.bytes();
     }
 
     fn remember(&mut self, record: Bytes) {
@@ -167,7 +169,8 @@ impl QueueReader {
             let recent = {
                 let extent = self.queue.extent();
                 if self.next < extent.first {
-                    (self.next, self.files) = (extent.first, None);
+                    self.next = extent.first;
+                    self.files = None;
                 }
                 if self.next >= extent.next {
                     self.files = None;
@@ -176,7 +179,8 @@ impl QueueReader {
                 extent.recent(self.next)
             };
             if recent.is_some() {
-                (self.next, self.files) = (self.next.next(), None);
+                self.next = self.next.next();
+                self.files = None;
                 return Ok(recent);
             }
             let (mut files, end) = match self.files.take() {
@@ -185,7 +189,8 @@ impl QueueReader {
             };
             match files.next().await {
                 Ok(Some((index, record))) => {
-                    (self.next, self.files) = (index.next(), Some((files, end)));
+                    self.next = index.next();
+                    self.files = Some((files, end));
                     return Ok(Some(record));
                 }
                 // This skips records only if they were damaged when the log was opened.

@@ -227,7 +227,8 @@ impl Sender {
                     self.progress.report_failure(reason, &detail);
                     let asked = retry_after.unwrap_or_default().min(MAX_RETRY_AFTER);
                     sleep(asked.max(pause.mul_f64(0.5 + rand::random::<f64>() / 2.0))).await;
-                    (pause, has_failed) = (LAST_RETRY.min(2 * pause), true);
+                    pause = LAST_RETRY.min(2 * pause);
+                    has_failed = true;
                 }
             }
         };

@@ -134,7 +134,8 @@ impl RequestDeltas {
         }
         let Some(sum) = cell.sum.checked_add(span.value) else { return false };
         // This cannot overflow: a request has fewer spans than bytes.
-        (cell.spans, cell.sum) = (cell.spans + 1, sum);
+        cell.spans += 1;
+        cell.sum = sum;
         if let Some(bucket) = span.bucket {
             let next = std::mem::replace(&mut cell.first, self.buckets.len() as u32);
             self.buckets.push(BucketOfSpan { bucket, next });

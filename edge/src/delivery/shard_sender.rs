@@ -153,7 +153,8 @@ impl ShardSender {
                     self.metrics.unacked_since.set(self.shard, Some(watermark_ms), now_ms);
                     self.deliver(&message, Delivery::First).await?;
                     self.purge_backed_up().await;
-                    (sent_watermark_ms, answered) = (watermark_ms, Instant::now());
+                    sent_watermark_ms = watermark_ms;
+                    answered = Instant::now();
                 }
                 if latest.exemplars_set > sent_exemplars
                     && let Some(payload) = latest.exemplars
@@ -176,7 +177,8 @@ impl ShardSender {
                     }
                 }
                 () = tokio::time::sleep_until(answered + LONGEST_SILENCE), if has_kept => {
-                    (sent_watermark_ms, answered) = (i64::MIN, Instant::now());
+                    sent_watermark_ms = i64::MIN;
+                    answered = Instant::now();
                 }
             }
         }

@@ -159,8 +159,8 @@ async fn the_newest_watermark_follows_when_the_outbox_is_empty() {
     tokio::time::sleep(Duration::from_secs(1)).await;
     for watermark_ms in [20_000, 30_000] {
         sender.latest.send_modify(|latest| {
-            (latest.watermark, latest.exemplars) =
-                (watermark(watermark_ms), Some(exemplars.clone()));
+            latest.watermark = watermark(watermark_ms);
+            latest.exemplars = Some(exemplars.clone());
             latest.exemplars_set = 1;
         });
     }

@@ -101,8 +101,10 @@ impl FairSlots {
             .filter(|(_, queue)| queue.may_take(*free))
             .min_by_key(|(_, queue)| (queue.held, queue.served))
         {
-            (*free, *clock) = (*free - 1, *clock + 1);
-            (queue.held, queue.served) = (queue.held + 1, *clock);
+            *free -= 1;
+            *clock += 1;
+            queue.held += 1;
+            queue.served = *clock;
             let slot = Slot { slots: self.clone(), tenant: tenant.clone() };
             granted.push((queue.waiting.pop_front().expect("it has a waiter"), slot));
         }
@@ -143,11 +145,13 @@ impl Slot {
 impl Drop for Slot {
     fn drop(&mut self) {
         let mut state = self.slots.lock();
-        (state.free, state.clock) = (state.free + 1, state.clock + 1);
+        state.free += 1;
+        state.clock += 1;
         // A tenant that has begun to wait meanwhile comes first.
         let now = state.clock;
         let queue = state.queue_of(&self.tenant);
-        (queue.held, queue.served) = (queue.held - 1, now);
+        queue.held -= 1;
+        queue.served = now;
         self.slots.grant(state);
     }
 }

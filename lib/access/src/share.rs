@@ -34,7 +34,8 @@ impl QueueShare {
         self.held += amount;
         match self.runs.back_mut() {
             Some(run) if end.saturating_sub(run.from) <= capacity / Self::RUNS => {
-                (run.to, run.amount) = (end.max(run.to), run.amount + amount);
+                run.to = end.max(run.to);
+                run.amount += amount;
             }
             Some(_) | None => self.runs.push_back(Run { from: end - amount, to: end, amount }),
         }

@@ -107,7 +107,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for EscapeRequest<S> {
             let mut buffer = [0; READ_BYTES];
             let mut read = ReadBuf::new(&mut buffer);
             ready!(Pin::new(&mut this.stream).poll_read(cx, &mut read))?;
-            (this.escaped, this.consumed) = (Vec::new(), 0);
+            this.escaped = Vec::new();
+            this.consumed = 0;
             this.escape(read.filled());
         }
         let remaining = &this.escaped[this.consumed..];

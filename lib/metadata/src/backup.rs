@@ -166,7 +166,8 @@ impl BackupState {
             }
             // The log continues without a gap, so that each moment can be restored.
             Some(known) => {
-                (tables.entries, tables.complete_ms) = (known.entries, known.complete_ms);
+                tables.entries = known.entries;
+                tables.complete_ms = known.complete_ms;
             }
             None => {}
         }

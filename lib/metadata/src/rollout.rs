@@ -126,7 +126,9 @@ impl Rollout {
                 }
                 let known = self.nodes.entry(node).or_default();
                 known.failures.retain(|(failed, _)| *failed != release);
-                (known.release, known.is_automatic, known.lock) = (release, is_automatic, None);
+                known.release = release;
+                known.is_automatic = is_automatic;
+                known.lock = None;
             }
             RolloutChange::Failed { node, release, reason } => {
                 let known = self.nodes.entry(node).or_default();

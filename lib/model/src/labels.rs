@@ -180,7 +180,8 @@ fn take_text<'a>(rest: &mut &'a str) -> &'a str {
     loop {
         let digit = usize::from(rest.as_bytes()[digits]);
         length += digit % HAS_MORE * weight;
-        (digits, weight) = (digits + 1, weight * HAS_MORE);
+        digits += 1;
+        weight *= HAS_MORE;
         if digit < HAS_MORE {
             let text;
             (text, *rest) = rest[digits..].split_at(length);

@@ -68,7 +68,8 @@ pub fn divide_into_requests(
     std::iter::from_fn(move || {
         let (mut count, mut bytes) = (0, 0);
         let fills = |(labels, points): &SeriesPoints| {
-            (count, bytes) = (count + points.len(), bytes + labels.bytes() + points_bytes(points));
+            count += points.len();
+            bytes += labels.bytes() + points_bytes(points);
             count >= samples || bytes >= REQUEST_BYTES
         };
         let request;

@@ -139,8 +139,10 @@ impl Scrubber {
                 }
                 Err(error) => {
                     warn!(shard, %error, "cannot read the shard's rows, skipping the shard");
-                    (shard, cursor) = (shard + 1, ScrubCursor::default());
-                    (failed, skipped) = (0, skipped + 1);
+                    shard += 1;
+                    cursor = ScrubCursor::default();
+                    failed = 0;
+                    skipped += 1;
                 }
             }
             checkpoint.position = Some((shard, cursor.clone()));

@@ -51,7 +51,8 @@ pub(crate) async fn wait_until(
     follow(admin, |status| {
         let backlog = Backlog::of(status);
         if backlog.shards > most.shards {
-            (most, most_at) = (backlog, Instant::now());
+            most = backlog;
+            most_at = Instant::now();
         }
         let mut line = format!(
             "shards left: {} of {}, {} to copy",
@@ -86,7 +87,8 @@ pub(crate) async fn follow(
             && Instant::now() >= print_next
         {
             eprintln!("{line}");
-            (printed, print_next) = (line, Instant::now() + PRINT_EVERY);
+            printed = line;
+            print_next = Instant::now() + PRINT_EVERY;
         } else if Instant::now() >= print_next + STUCK_AFTER {
             status.warnings.iter().for_each(|warning| eprintln!("Warning: {warning}."));
             print_next = Instant::now();

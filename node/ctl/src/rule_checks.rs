@@ -32,7 +32,8 @@ pub(crate) async fn test(paths: &[PathBuf]) -> Result<()> {
     for path in paths {
         let outcomes = run_tests(path).await.with_context(|| path.display().to_string())?;
         for TestOutcome { name, failures } in outcomes {
-            (all, failed) = (all + 1, failed + usize::from(!failures.is_empty()));
+            all += 1;
+            failed += usize::from(!failures.is_empty());
             failures.iter().for_each(|failure| eprintln!("{}, {name}: {failure}", path.display()));
         }
     }

@@ -159,7 +159,8 @@ impl Shop {
                     ..span(call_id, &id, callee.name, call_end_ns, outcome)
                 });
             }
-            (duration_ns, failed) = (duration_ns + outcome.0, failed || outcome.1);
+            duration_ns += outcome.0;
+            failed = failed || outcome.1;
         }
         let (kind, attributes) = match operation.name.split_once(' ') {
             Some(("chat", model)) => (CLIENT, self.call_to_model(model, duration_ns)),

@@ -130,8 +130,8 @@ impl Traffic {
         let resource_spans =
             ends_ms.flat_map(|end_ms| self.shop.visit(nanoseconds(end_ms))).collect();
         self.client.export(ExportTraceServiceRequest { resource_spans }).await?;
-        (self.missed_ms.end, self.progress.sent_ms) =
-            (missed_from_ms, now_ms.max(self.progress.sent_ms));
+        self.missed_ms.end = missed_from_ms;
+        self.progress.sent_ms = now_ms.max(self.progress.sent_ms);
         Ok(())
     }
 

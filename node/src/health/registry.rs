@@ -120,7 +120,8 @@ impl Health {
         let check = |component: &mut WatchedComponent| {
             let health = (component.check)();
             if health != component.health {
-                (component.health, component.since_ms) = (health.clone(), now_ms);
+                component.health = health.clone();
+                component.since_ms = now_ms;
             }
             let (name, since_ms) = (component.name.clone(), component.since_ms);
             ComponentStatus { name, health, since_ms }

@@ -55,7 +55,8 @@ impl MetricsPage {
             }
             match self.walk.next().await? {
                 Some(TotalsPage { layouts, rows, .. }) => {
-                    (self.layouts, self.rows) = (layouts, rows.into_iter());
+                    self.layouts = layouts;
+                    self.rows = rows.into_iter();
                 }
                 None => self.family = None,
             }

@@ -26,7 +26,8 @@ impl GroupWalk {
     }
 
     pub(super) fn restart(&mut self) {
-        (self.edge, self.cursor) = (0, None);
+        self.edge = 0;
+        self.cursor = None;
     }
 
     /// The next groups, which may be none. `None` after the last edge.

@@ -97,7 +97,9 @@ impl MetadataReplica {
                 }
             }
             let Leader { term, node } = leader_of(&entry.log_id);
-            (applied.entries, applied.term, applied.node) = (entry.log_id.index + 1, term, node);
+            applied.entries = entry.log_id.index + 1;
+            applied.term = term;
+            applied.node = node;
         }
         let mut checkpoint = self.state.borrow().map(|state| state.checkpoint).unwrap_or_default();
         // A core that starts during a network partition applies nothing after its checkpoint, and must not accept a revoked API key.

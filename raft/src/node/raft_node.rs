@@ -129,7 +129,8 @@ impl RaftNode {
     pub(crate) fn note_lag(&self, lag: Duration) {
         let (longest, at) = &mut *self.lag.lock().expect("nothing panics while it is held");
         if lag < MAX_LAG && (lag > *longest || at.elapsed() > LAG_MEMORY) {
-            (*longest, *at) = (lag, Instant::now());
+            *longest = lag;
+            *at = Instant::now();
         }
     }
 

@@ -116,7 +116,9 @@ impl AsyncUdpSocket for SimSocket {
         let Datagram { from, content, .. } = ready!(lock(&self.inbox).poll_next(context));
         buffers[0][..content.len()].copy_from_slice(&content);
         metas[0] = RecvMeta::default();
-        (metas[0].addr, metas[0].len, metas[0].stride) = (from, content.len(), content.len());
+        metas[0].addr = from;
+        metas[0].len = content.len();
+        metas[0].stride = content.len();
         Poll::Ready(Ok(1))
     }
 

@@ -40,7 +40,8 @@ impl LogTail {
             let (run, _) = next.remove();
             if run.end() > self.entries {
                 records.extend_from_slice(&run.records[(self.entries - run.first) as usize..]);
-                (self.entries, self.time_ms) = (run.end(), time_ms.max(self.time_ms));
+                self.entries = run.end();
+                self.time_ms = time_ms.max(self.time_ms);
             }
         }
         // The entries in front of these will not come any more.

@@ -84,7 +84,8 @@ impl Restore<'_> {
         };
         let mut metadata = latest;
         metadata.membership.settings = then.membership.settings;
-        (metadata.tenant_registry, metadata.rule_files) = (then.tenant_registry, then.rule_files);
+        metadata.tenant_registry = then.tenant_registry;
+        metadata.rule_files = then.rule_files;
         Ok(metadata)
     }
 

@@ -76,7 +76,8 @@ impl MetadataUploads {
                 StateName { folder: RULES, generation: state.membership.generation, time_ms };
             uploader.bucket.put_state(name, rules.encode().into()).await?;
         }
-        (self.uploaded_rules, self.next_rules) = (Some(rules), None);
+        self.uploaded_rules = Some(rules);
+        self.next_rules = None;
         Ok(())
     }
 }

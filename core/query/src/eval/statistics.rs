@@ -26,7 +26,8 @@ impl RunningMean {
         if !self.is_mean {
             let (sum, compensation) = compensated_add(value, self.value, self.compensation);
             if !sum.is_infinite() {
-                (self.value, self.compensation) = (sum, compensation);
+                self.value = sum;
+                self.compensation = compensation;
                 return;
             }
             self.is_mean = true;

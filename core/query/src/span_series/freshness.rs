@@ -58,7 +58,8 @@ impl SpanSeries {
     /// Returns a source whose answers may have this many points, however much memory other queries use.
     #[must_use]
     pub fn with_own_share(mut self, max_points: usize) -> Self {
-        (self.options.max_points, self.options.memory) = (max_points, Default::default());
+        self.options.max_points = max_points;
+        self.options.memory = Default::default();
         self
     }
 }

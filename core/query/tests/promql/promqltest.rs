@@ -534,7 +534,8 @@ fn duration(text: &str) -> i64 {
     let mut rest = text;
     while let Some(first) = rest.chars().next() {
         if let Some(digit) = first.to_digit(10) {
-            (digits, rest) = (digits * 10 + i64::from(digit), &rest[1..]);
+            digits = digits * 10 + i64::from(digit);
+            rest = &rest[1..];
             continue;
         }
         let units = [
@@ -548,7 +549,9 @@ fn duration(text: &str) -> i64 {
         ];
         let (unit, ms) =
             units.into_iter().find(|(unit, _)| rest.starts_with(unit)).expect("a unit");
-        (sum, digits, rest) = (sum + digits * ms, 0, &rest[unit.len()..]);
+        sum += digits * ms;
+        digits = 0;
+        rest = &rest[unit.len()..];
     }
     sign * sum
 }

@@ -93,8 +93,8 @@ impl Alert {
             AlertPhase::Firing { fired_ms } => {
                 if now_ms - *self.keep_firing_since_ms.get_or_insert(now_ms) >= rule.keep_firing_ms
                 {
-                    (self.phase, self.sent_ms) =
-                        (AlertPhase::Resolved { fired_ms, resolved_ms: now_ms }, None);
+                    self.phase = AlertPhase::Resolved { fired_ms, resolved_ms: now_ms };
+                    self.sent_ms = None;
                 }
             }
         }
@@ -105,7 +105,8 @@ impl Alert {
         self.keep_firing_since_ms = None;
         // A firing alert becomes pending again if its rule gets a longer `for`.
         if now_ms - self.active_ms < rule.pending_ms {
-            (self.phase, self.sent_ms) = (AlertPhase::Pending, None);
+            self.phase = AlertPhase::Pending;
+            self.sent_ms = None;
         } else if self.phase == AlertPhase::Pending {
             self.phase = AlertPhase::Firing { fired_ms: now_ms };
         }
@@ -125,7 +126,8 @@ pub(super) fn advance(
             return alert.advance_without_result(rule, now_ms, is_held);
         };
         let late_edges = alert.annotations.remove(LATE_EDGES).unwrap_or_default();
-        (alert.annotations, alert.value_bits) = (result.annotations, result.value_bits);
+        alert.annotations = result.annotations;
+        alert.value_bits = result.value_bits;
         alert.annotations.set(LATE_EDGES, late_edges);
         alert.advance_with_result(rule, now_ms);
         true

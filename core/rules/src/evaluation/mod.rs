@@ -65,7 +65,8 @@ impl GroupEvaluation {
             let missing = inputs.missing.get(&index).cloned().unwrap_or_default();
             let samples = inputs.rule(rule, &missing, &mut state.alerts, results).await;
             alert::name_late_edges(&mut state.alerts, &missing.late_edges);
-            (state.late_edges, state.seconds) = (missing.late_edges, began.elapsed().as_secs_f32());
+            state.late_edges = missing.late_edges;
+            state.seconds = began.elapsed().as_secs_f32();
             state.error = samples.as_ref().err().map(ToString::to_string);
             let Ok(samples) = samples else { continue };
             let series = self.series.entry(rule.id).or_default();

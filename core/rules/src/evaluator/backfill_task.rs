@@ -139,7 +139,8 @@ impl BackfillTask<'_> {
                 }
             }
         }
-        (self.order.is_finished, self.order.permille) = (true, 1000);
+        self.order.is_finished = true;
+        self.order.permille = 1000;
         info!(tenant = %self.tenant, rules = rules.len(), errors = ?self.order.errors, "a backfill has finished");
         self.save().await
     }

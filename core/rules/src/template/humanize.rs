@@ -8,7 +8,8 @@ pub(super) fn metric(value: f64) -> String {
     let (mut value, mut prefix) = (value, "");
     for smaller in ["m", "u", "n", "p", "f", "a", "z", "y"] {
         if value != 0.0 && value.abs() < 1.0 {
-            (value, prefix) = (value * 1000.0, smaller);
+            value *= 1000.0;
+            prefix = smaller;
         }
     }
     four_digits(value) + prefix
@@ -70,7 +71,8 @@ fn large(mut value: f64, base: f64, prefixes: [&str; 8]) -> String {
     let mut prefix = "";
     for larger in prefixes {
         if value.is_finite() && value.abs() >= base {
-            (value, prefix) = (value / base, larger);
+            value /= base;
+            prefix = larger;
         }
     }
     four_digits(value) + prefix

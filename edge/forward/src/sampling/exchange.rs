@@ -69,8 +69,9 @@ async fn share(sampler: &TenantSampler) -> Result<bool, String> {
         sampler.state().waiting.published = published;
     } else {
         let waiting = &mut sampler.state().waiting;
-        (waiting.published, waiting.relay, waiting.relay_position) =
-            (Default::default(), answer.relay, 0);
+        waiting.published = Default::default();
+        waiting.relay = answer.relay;
+        waiting.relay_position = 0;
     }
     let decisions =
         answer.decisions.iter().flat_map(|encoded| Decision::decode_all(encoded)).collect();

@@ -41,7 +41,8 @@ impl Policies {
                     filter: Filter::of_policy(policy).unwrap_or_default(),
                 });
             } else {
-                (baseline, spans_per_second) = (threshold, policy.spans_per_second.unwrap_or(0));
+                baseline = threshold;
+                spans_per_second = policy.spans_per_second.unwrap_or(0);
             }
         }
         conditional.sort_by_key(|policy| policy.threshold);

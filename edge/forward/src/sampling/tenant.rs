@@ -264,7 +264,8 @@ impl TenantSampler {
             (Waiting::default(), QueueReader::new(log.clone(), Index(0)));
         recovered.released = Index(stored.released).min(log.extent().next);
         recovered.published = (Index(stored.published).min(log.extent().next), 0);
-        (recovered.relay, recovered.relay_position) = (stored.relay, stored.relay_position);
+        recovered.relay = stored.relay;
+        recovered.relay_position = stored.relay_position;
         while let Some((bytes, record)) =
             reader.read_with(|bytes| Some((bytes.len(), Record::decode(bytes)?))).await?
         {

@@ -58,7 +58,10 @@ impl<'a> Metric<'a> {
                 (true, 1, _) => metric.name = text(fields.bytes()?)?,
                 (true, 2, _) => metric.description = text(fields.bytes()?)?,
                 (true, 3, _) => metric.unit = text(fields.bytes()?)?,
-                (true, _, Some(kind)) => (metric.kind, metric.data) = (kind, fields.bytes()?),
+                (true, _, Some(kind)) => {
+                    metric.data = fields.bytes()?;
+                    metric.kind = kind;
+                }
                 _ => fields.skip(key)?,
             }
         }

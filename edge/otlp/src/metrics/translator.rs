@@ -226,7 +226,8 @@ impl<S: SeriesSink> Translation<'_, S> {
         for (name, value) in external.iter() {
             let (mut name, mut value) = (name.to_owned(), value.to_owned());
             while let Some(own) = labels.insert(name.clone(), value) {
-                (name, value) = (format!("exported_{name}"), own);
+                name = format!("exported_{name}");
+                value = own;
             }
         }
         labels.retain(|name, value| {

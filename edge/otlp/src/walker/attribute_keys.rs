@@ -96,7 +96,8 @@ impl Key {
         let (mut words, mut masks) = ([[0; 8]; WORDS], [[0; 8]; WORDS]);
         let places = words.as_flattened_mut().iter_mut().zip(masks.as_flattened_mut());
         for (byte, (word, mask)) in bytes.iter().zip(places) {
-            (*word, *mask) = (*byte, u8::MAX);
+            *word = *byte;
+            *mask = u8::MAX;
         }
         let [words, masks] = [words, masks].map(|words| words.map(u64::from_le_bytes));
         Key { bytes: bytes.into(), words, masks, next: 0 }

@@ -70,7 +70,9 @@ impl Cells {
         let Some(row) = self.find(slot).map(|at| &self.rows[at]) else { return };
         let Row { count, spans, sum, .. } = *row;
         if delta.spans == 0 {
-            (delta.count, delta.spans, delta.sum) = (count, spans, sum);
+            delta.count = count;
+            delta.spans = spans;
+            delta.sum = sum;
             delta.buckets.extend(row.buckets());
         } else {
             delta.merge(&Delta { count, spans, sum, buckets: row.buckets().collect() });
@@ -140,7 +142,8 @@ impl Row {
         let end = (usize::from(self.first) + before).max(usize::from(wanted + GROWTH));
         let mut units = vec![0; end - usize::from(first)];
         units[usize::from(self.first - first)..][..before].copy_from_slice(&self.units);
-        (self.first, self.units) = (first, units.into());
+        self.first = first;
+        self.units = units.into();
         self.units.len() - before
     }
 }

@@ -30,7 +30,8 @@ impl NativeHistogram {
         sum.count = total(terms.iter().map(|(term, factor)| term.count * factor));
         sum.sum = total(terms.iter().map(|(term, factor)| term.sum * factor));
         sum.zero_count = total(zero.into_iter());
-        (sum.positive, sum.negative) = (by_index(positive), by_index(negative));
+        sum.positive = by_index(positive);
+        sum.negative = by_index(negative);
         sum.is_gauge = terms.iter().any(|(term, factor)| term.is_gauge || *factor < 0.0);
         Ok(sum)
     }

@@ -52,7 +52,10 @@ impl NativeHistogram {
             match (name, bucket_of(name)) {
                 (SUM, _) => totals.sum += value,
                 (NEGATIVE_SUM, _) => totals.sum -= value,
-                (ZERO, _) => (totals.zero_count, totals.count) = (value, value),
+                (ZERO, _) => {
+                    totals.zero_count = value;
+                    totals.count = value;
+                }
                 (_, Some((schema, index))) => {
                     let histogram = by_schema.entry(schema).or_insert_with(|| empty(schema));
                     if name.starts_with('-') {

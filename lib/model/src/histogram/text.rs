@@ -55,7 +55,8 @@ fn parse(text: &str) -> Option<NativeHistogram> {
     }
     let buckets =
         |side: usize| (offsets[side]..=i32::MAX).zip(counts[side].iter().copied()).collect();
-    (histogram.positive, histogram.negative) = (buckets(0), buckets(1));
+    histogram.positive = buckets(0);
+    histogram.negative = buckets(1);
     histogram.remove_empty_buckets();
     Some(histogram)
 }

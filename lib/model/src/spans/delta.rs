@@ -29,7 +29,9 @@ const TOO_LARGE: DecodeError = DecodeError::Bad("delta: a number is too large");
 
 impl Delta {
     pub fn clear(&mut self) {
-        (self.count, self.spans, self.sum) = (0, 0, 0);
+        self.count = 0;
+        self.spans = 0;
+        self.sum = 0;
         self.buckets.clear();
     }
 
@@ -164,7 +166,8 @@ fn read_buckets(bytes: &[u8], unit: u64, into: &mut Vec<(u16, u64)>) -> Result<u
             spans = spans.checked_add(integer(&mut left)?).ok_or(TOO_LARGE)?;
         }
         *entry = (bucket as u16, spans.checked_mul(unit).ok_or(TOO_LARGE)?);
-        (next, len) = (bucket.saturating_add(1), len + 1);
+        next = bucket.saturating_add(1);
+        len += 1;
     }
     into.truncate(len);
     Ok(next)

@@ -58,7 +58,9 @@ const TOTALS_V4: u8 = 4;
 impl CounterSum {
     /// Sets everything to zero, and keeps the memory.
     pub(crate) fn clear(&mut self) {
-        (self.count, self.spans, self.sum) = (0, 0, 0);
+        self.count = 0;
+        self.spans = 0;
+        self.sum = 0;
         self.buckets.clear();
     }
 

@@ -45,7 +45,8 @@ impl Progress {
 
     pub(super) fn begin(&mut self, metric: &str) {
         if self.metric != metric {
-            (self.metric, self.done_ms) = (metric.into(), self.from_ms - 1);
+            self.metric = metric.into();
+            self.done_ms = self.from_ms - 1;
         }
     }
 
@@ -55,8 +56,9 @@ impl Progress {
         samples: u64,
         rejected: u64,
     ) -> Result<()> {
-        (self.done_ms, self.samples, self.rejected) =
-            (until_ms, self.samples + samples, self.rejected + rejected);
+        self.done_ms = until_ms;
+        self.samples += samples;
+        self.rejected += rejected;
         let new = self.file.with_added_extension("new");
         let written = std::fs::write(&new, serde_json::to_vec(self)?)
             .and_then(|()| std::fs::rename(&new, &self.file));

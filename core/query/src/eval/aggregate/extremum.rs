@@ -27,7 +27,8 @@ impl Accumulator for Extremum {
         let cells = found.iter_mut().zip(seen);
         for ((found, seen), (&value, &present)) in cells.zip(values.iter().zip(present)) {
             if present && (!*seen || found.is_nan() || (self.beats)(*found, value)) {
-                (*found, *seen) = (value, true);
+                *found = value;
+                *seen = true;
             }
         }
     }

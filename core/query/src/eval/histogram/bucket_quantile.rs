@@ -81,7 +81,8 @@ fn rank(value: f64, buckets: &[Bucket]) -> f64 {
                 _ => count + (bucket.count - count) * (value - below) / (bucket.upper - below),
             };
         }
-        (below, count) = (bucket.upper, bucket.count);
+        below = bucket.upper;
+        count = bucket.count;
     }
     count
 }

@@ -156,7 +156,9 @@ impl Operator for HistogramQuantile {
                 };
                 of_nan
                     .inspect(|consequence| self.notes.nan_observations(name, consequence, metric));
-                (values[step], present[step], work) = (value, true, work + points_of(histogram));
+                values[step] = value;
+                present[step] = true;
+                work += points_of(histogram);
             }
             if self.current_buckets.is_empty() {
                 continue;

@@ -85,7 +85,8 @@ impl CellOperation {
             (Histogram(histogram), BinaryOp::Arithmetic(Div), &Float(divisor)) => {
                 let mut quotient = scaled(histogram, |number| number / divisor, divisor < 0.0);
                 if divisor == 0.0 {
-                    (quotient.positive, quotient.negative) = Default::default();
+                    quotient.positive = Vec::new();
+                    quotient.negative = Vec::new();
                 }
                 quotient
             }

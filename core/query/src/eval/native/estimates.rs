@@ -28,7 +28,8 @@ pub(crate) fn quantile(q: f64, histogram: &NativeHistogram) -> Estimate {
         (if from_below { q } else { 1.0 - q } * all, 0.0, histogram.buckets());
     let mut bucket = HistogramBucket { lower: 0.0, upper: 0.0, count: 0.0 };
     while let Some(next) = if from_below { buckets.next() } else { buckets.next_back() } {
-        (bucket, passed) = (next, passed + next.count);
+        bucket = next;
+        passed += next.count;
         if passed >= rank {
             break;
         }

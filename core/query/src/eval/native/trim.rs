@@ -9,7 +9,8 @@ use crate::plan::KeptSide;
 pub(super) fn trim(histogram: &NativeHistogram, kept: KeptSide, bound: f64) -> NativeHistogram {
     let (mut trimmed, mut has_changed) = (histogram.clone(), false);
     let NativeHistogram { negative, zero_count, positive, count: all, sum, .. } = &mut trimmed;
-    (*all, *sum) = (0.0, 0.0);
+    *all = 0.0;
+    *sum = 0.0;
     let zero = (*zero_count != 0.0).then_some(zero_count);
     let counts = negative
         .iter_mut()

@@ -103,7 +103,8 @@ impl Operator for OverTime {
                 }
             };
             self.last = Some((window.from, window.until, result));
-            (values[step], present[step]) = (result.unwrap_or_default(), result.is_some());
+            values[step] = result.unwrap_or_default();
+            present[step] = result.is_some();
         }
         Ok(cells + steps.len())
     }

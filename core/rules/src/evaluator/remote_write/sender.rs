@@ -59,7 +59,8 @@ impl Sender {
                     self.report_failure(&reason);
                     waiting.push(series);
                     sleep(pause).await;
-                    (may_be_known, pause) = (true, MAX_PAUSE.min(2 * pause));
+                    may_be_known = true;
+                    pause = MAX_PAUSE.min(2 * pause);
                 }
             }
         }

@@ -66,7 +66,8 @@ impl TargetTask {
         let (sender, unsettled) = (Sender::new(target, metrics), VecDeque::new());
         let mut task = TargetTask { context, sender, key, position, unsettled, chunk_ms: 60_000 };
         if !task.sender.target.resend.is_zero() {
-            (task.position.sent_ms, task.position.chunk) = (task.position.settled_ms, None);
+            task.position.sent_ms = task.position.settled_ms;
+            task.position.chunk = None;
         }
         task.save().await?;
         loop {
@@ -146,10 +147,9 @@ impl TargetTask {
             self.position.chunk = Some((end_ms, done));
             self.save().await?;
             self.send_round(round, may_be_known).await;
-            (done, may_be_known) = (
-                round.last().and_then(|request| request.last()).map(|(labels, _)| labels.clone()),
-                false,
-            );
+            done =
+                round.last().and_then(|request| request.last()).map(|(labels, _)| labels.clone());
+            may_be_known = false;
         }
         self.advance_to(end_ms);
         self.settle(late_edges).await;
@@ -190,7 +190,8 @@ impl TargetTask {
     }
 
     fn advance_to(&mut self, sent_ms: i64) {
-        (self.position.sent_ms, self.position.chunk) = (sent_ms, None);
+        self.position.sent_ms = sent_ms;
+        self.position.chunk = None;
         self.sender.metrics.sent_until_ms.set(sent_ms as u64);
         self.unsettled.push_back((Instant::now(), sent_ms));
     }

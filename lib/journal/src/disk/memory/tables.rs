@@ -142,7 +142,8 @@ impl Tables {
                 seen(versions, at).is_some()
             });
         }
-        (self.batches, self.flushed) = (at, at);
+        self.batches = at;
+        self.flushed = at;
         self.snapshots.clear();
         self.is_open = false;
         self.has_failed = false;

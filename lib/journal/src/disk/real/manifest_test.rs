@@ -32,7 +32,8 @@ fn log_of(records: impl IntoIterator<Item = Vec<u8>>) -> (Vec<u8>, Vec<usize>) {
             log.extend(masked(crc32c(&checked)).to_le_bytes());
             log.extend((rest.len() as u16).to_le_bytes());
             log.extend(checked);
-            (rest, is_first) = (later, false);
+            rest = later;
+            is_first = false;
             if rest.is_empty() {
                 break;
             }

@@ -26,7 +26,8 @@ impl BitWriter {
         self.held_bits += width;
         if self.held_bits >= u64::BITS {
             self.bytes.extend_from_slice(&(self.held as u64).to_le_bytes());
-            (self.held, self.held_bits) = (self.held >> u64::BITS, self.held_bits - u64::BITS);
+            self.held >>= u64::BITS;
+            self.held_bits -= u64::BITS;
         }
     }
 

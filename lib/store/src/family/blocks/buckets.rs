@@ -214,7 +214,8 @@ impl<'a> ChunkReader<'a> {
         while left > 0 {
             let (mut lows, now) =
                 (bits.peek(low_at), left.min((PEEK_BITS / low_bits.max(1)) as usize));
-            (low_at, left) = (low_at + now * low_bits as usize, left - now);
+            low_at += now * low_bits as usize;
+            left -= now;
             for _ in 0..now {
                 while word == 0 {
                     word_at += PEEK_BITS as usize;
@@ -226,7 +227,9 @@ impl<'a> ChunkReader<'a> {
                 let one_at = word_at + word.trailing_zeros() as usize;
                 let distance =
                     (one_at - next_at) << low_bits | (lows & ((1 << low_bits) - 1)) as usize;
-                (word, next_at, lows) = (word & (word - 1), one_at + 1, lows >> low_bits);
+                word &= word - 1;
+                next_at = one_at + 1;
+                lows >>= low_bits;
                 bucket += distance;
                 at += usize::from(distance > 0);
                 units =

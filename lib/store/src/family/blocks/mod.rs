@@ -180,7 +180,8 @@ fn read(
             if needs_buckets { ChunkReader::new(chunk, layout.buckets())? } else { None };
         delta.clear();
         for (row, end) in (first..).zip(&ends[..until]) {
-            (delta.spans, delta.count) = (spans[row], count[row]);
+            delta.spans = spans[row];
+            delta.count = count[row];
             if let Some(buckets) = &mut buckets {
                 buckets.read(spans[row], weights[row], &mut delta.buckets)?;
             }

@@ -67,7 +67,8 @@ pub(crate) async fn load(
     }
     if let Some(View { cutoffs: of_tenants, layouts: known, layouts_used_ms: used_ms, .. }) = memory
     {
-        (cutoffs, layouts) = ((**of_tenants).clone(), (**known).clone());
+        cutoffs = (**of_tenants).clone();
+        layouts = (**known).clone();
         layouts_used_ms = (**used_ms).clone();
     }
     let catalogue = Catalogue::of(&*snapshot).await?;

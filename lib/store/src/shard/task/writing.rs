@@ -81,7 +81,8 @@ impl ShardService {
     }
 
     pub(crate) async fn begin_checkpoint(&mut self) {
-        (self.retry, self.is_log_full) = (None, false);
+        self.retry = None;
+        self.is_log_full = false;
         self.waiting.append(&mut self.next_waiting);
         if let Err(error) = self.try_begin_checkpoint().await {
             self.checkpoint_failed(&error);

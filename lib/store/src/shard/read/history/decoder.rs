@@ -80,7 +80,8 @@ impl<'a, V: HistoryVisitor> Decoder<'a, V> {
     pub(super) fn begin(&mut self, group: usize, tombstones: &SeriesTombstones<'_>) {
         self.history.reset();
         self.history.deleted.extend(tombstones.ranges());
-        (self.group, self.is_thinned) = (group, tombstones.is_empty());
+        self.group = group;
+        self.is_thinned = tombstones.is_empty();
     }
 
     /// Passes the group's history to the visitor.

@@ -251,7 +251,8 @@ fn cell(rng: &mut StdRng, buckets: usize) -> Cell {
         if rng.gen_ratio(15, 16) {
             *cell.buckets.entry(rng.gen_range(0..buckets as u16)).or_default() += spans * weight;
         }
-        (cell.count, cell.spans) = (cell.count + spans * weight, cell.spans + spans);
+        cell.count += spans * weight;
+        cell.spans += spans;
     }
     // No edge sends a count that disagrees with the buckets, but a shard accepts it, and the digest
     // covers it.
