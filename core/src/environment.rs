@@ -5,13 +5,14 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use tributary_backup::Bucket;
 use tributary_identity::NodeIdentity;
+use tributary_journal::disk::Disk;
 use tributary_link::quinn::Endpoint;
 use tributary_link::{LinkService, ProtocolErrors};
 use tributary_proto::Clock;
 
-pub struct Environment<D> {
+pub struct Environment {
     /// The data folder, which the caller has locked.
-    pub disk: D,
+    pub disk: Arc<dyn Disk>,
     pub clock: Arc<dyn Clock>,
     /// A core without an identity has no CA, no operator key and no link.
     pub identity: Option<Arc<NodeIdentity>>,
@@ -40,12 +41,12 @@ type Service = Arc<dyn LinkService>;
 /// Returns a future that runs the given one, on other threads if there are any. Dropping it cancels the work.
 pub type Executor = Arc<dyn Fn(BoxFuture<'static, ()>) -> BoxFuture<'static, ()> + Send + Sync>;
 
-impl<D> Environment<D> {
+impl Environment {
     /// An environment without an identity, a link or threads of its own.
-    pub fn new(disk: D, clock: Arc<dyn Clock>) -> Self {
+    pub fn new(disk: impl Disk, clock: Arc<dyn Clock>) -> Self {
         let inline: Executor = Arc::new(|work| work);
         Environment {
-            disk,
+            disk: Arc::new(disk),
             clock,
             identity: None,
             link: None,

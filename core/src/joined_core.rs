@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use tributary_control::{Control, ControlError};
 use tributary_identity::NodeIdentity;
-use tributary_journal::disk::Disk;
 use tributary_link::LinkServer;
 use tributary_link::quinn::Endpoint;
 use tributary_metadata::{EdgeMember, Settings};
@@ -28,8 +27,8 @@ pub(crate) struct JoinedCore {
 impl JoinedCore {
     /// Takes the link out of `environment`, and serves it in `stage`. A core without data waits
     /// until it has joined or bootstrapped a cluster.
-    pub(crate) async fn join<D: Disk + Clone>(
-        environment: &mut Environment<D>,
+    pub(crate) async fn join(
+        environment: &mut Environment,
         mut member: CoreOptions,
         stage: &mut Stage,
     ) -> Result<Self, MembershipError> {
@@ -44,7 +43,7 @@ impl JoinedCore {
             environment.backup.as_ref().map(|bucket| bucket.url().to_owned()).unwrap_or_default();
         let member = with_identity(member, identity, links.is_some());
         let CoreOptions { settings, levels, .. } = member;
-        let disk = Arc::new(environment.disk.clone());
+        let disk = environment.disk.clone();
         let linked = LinkedCore::open(disk, member, links.clone()).await?;
         // Cores that start at the same time ask each other for the membership.
         if let Some(link) = link {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tracing::{error, info};
 use tributary_access::{Fingerprint, new_key};
 use tributary_backup::{BackupError, Backups, Bucket};
@@ -70,96 +71,107 @@ struct Stages {
 
 impl Core {
     /// Finds the core's cluster, and opens its data. A core without data waits until it has joined or bootstrapped a cluster.
-    pub async fn start<D: Disk + Clone>(
-        mut environment: Environment<D>,
+    pub fn start(
+        mut environment: Environment,
         options: Options,
-    ) -> Result<Core, CoreError> {
-        let mut stages = Stages::default();
-        // This starts early, so that the names are resolved when the first alert fires.
-        let alertmanagers = Alertmanagers::new(&options.rules);
-        stages.services.spawn_endless("the notifications", alertmanagers.clone().run());
-        let files = Arc::new(environment.disk.clone());
-        let clock = environment.clock.clone();
-        let joined = JoinedCore::join(&mut environment, options.member, &mut stages.link).await?;
-        let disk = &environment.disk;
-        let cluster =
-            open_store(disk, options.store, joined.node.clone(), clock.clone(), &mut stages.store)
+    ) -> BoxFuture<'static, Result<Core, CoreError>> {
+        Box::pin(async move {
+            let mut stages = Stages::default();
+            // This starts early, so that the names are resolved when the first alert fires.
+            let alertmanagers = Alertmanagers::new(&options.rules);
+            stages.services.spawn_endless("the notifications", alertmanagers.clone().run());
+            let files = environment.disk.clone();
+            let clock = environment.clock.clone();
+            let joined =
+                JoinedCore::join(&mut environment, options.member, &mut stages.link).await?;
+            let disk = environment.disk.clone();
+            let cluster = open_store(
+                disk,
+                options.store,
+                joined.node.clone(),
+                clock.clone(),
+                &mut stages.store,
+            )
+            .await?;
+
+            let ca = environment.identity.as_deref().map(NodeIdentity::issuer);
+            let backups =
+                Backups::new(cluster.clone(), environment.backup, options.backup, ca.clone());
+            finish_restore(&backups, environment.restore_from.as_ref()).await?;
+            let (scrubber, scrub) = Scrubber::new(
+                cluster.store().clone(),
+                files.clone(),
+                options.scrub_every,
+                clock.clone(),
+            );
+            stages.store.spawn("the scrubber", |shutdown| scrubber.run(shutdown));
+
+            let rules = Rules::new(cluster.clone(), options.rules, clock.clone());
+            let observed = backups.clone();
+            let backup_problem = Arc::new(move || observed.problem());
+            let control =
+                Arc::new(Control::new(cluster.clone(), rules.clone(), ca, backup_problem));
+            joined.apply_settings(&control).await?;
+            if let Some(identity) = environment.identity {
+                finish_bootstrap(&identity, &control, &*files).await?;
+                let renewal = renew_certificates(identity, control.clone(), joined.endpoint());
+                stages.link.spawn_endless("the renewal of the certificates", renewal);
+            }
+
+            let edge_options =
+                tributary_edge::Options { access: cluster.access().clone(), ..options.edge };
+            let edge = start_edge(&edge_options, files.clone(), &clock, &cluster, &mut stages.edge)
                 .await?;
-
-        let ca = environment.identity.as_deref().map(NodeIdentity::issuer);
-        let backups = Backups::new(cluster.clone(), environment.backup, options.backup, ca.clone());
-        finish_restore(&backups, environment.restore_from.as_ref()).await?;
-        let (scrubber, scrub) = Scrubber::new(
-            cluster.store().clone(),
-            files.clone(),
-            options.scrub_every,
-            clock.clone(),
-        );
-        stages.store.spawn("the scrubber", |shutdown| scrubber.run(shutdown));
-
-        let rules = Rules::new(cluster.clone(), options.rules, clock.clone());
-        let observed = backups.clone();
-        let backup_problem = Arc::new(move || observed.problem());
-        let control = Arc::new(Control::new(cluster.clone(), rules.clone(), ca, backup_problem));
-        joined.apply_settings(&control).await?;
-        if let Some(identity) = environment.identity {
-            finish_bootstrap(&identity, &control, &*files).await?;
-            let renewal = renew_certificates(identity, control.clone(), joined.endpoint());
-            stages.link.spawn_endless("the renewal of the certificates", renewal);
-        }
-
-        let edge_options =
-            tributary_edge::Options { access: cluster.access().clone(), ..options.edge };
-        let edge =
-            start_edge(&edge_options, files.clone(), &clock, &cluster, &mut stages.edge).await?;
-        let mut series = local_series(&cluster, options.series, clock.clone());
-        if let Some(member) = joined.edge_member() {
-            let reader = Reader { series: series.clone(), executor: environment.query_executor };
-            joined.linked.serve(CoreService::new(control.clone(), Arc::new(reader)));
-            series = series.with_others(ShardReads::new(cluster.clone()));
-            let registration = register_edge(cluster.clone(), edge.id().to_string(), member);
-            stages.services.spawn_finite("the registration of the built-in edge", registration);
-        }
-        let handle = CoreHandle {
-            cluster,
-            control,
-            edge,
-            series,
-            rules,
-            rule_metrics: Arc::default(),
-            alertmanagers,
-            scrub,
-            backups,
-            table_metrics: Arc::default(),
-        };
-        Ok(Core {
-            handle,
-            stages,
-            files,
-            clock,
-            edge_options,
-            table_options: options.table,
-            drain_delay: options.drain_delay,
-            rule_executor: Some(environment.rule_executor),
+            let mut series = local_series(&cluster, options.series, clock.clone());
+            if let Some(member) = joined.edge_member() {
+                let reader =
+                    Reader { series: series.clone(), executor: environment.query_executor };
+                joined.linked.serve(CoreService::new(control.clone(), Arc::new(reader)));
+                series = series.with_others(ShardReads::new(cluster.clone()));
+                let registration = register_edge(cluster.clone(), edge.id().to_string(), member);
+                stages.services.spawn_finite("the registration of the built-in edge", registration);
+            }
+            let handle = CoreHandle {
+                cluster,
+                control,
+                edge,
+                series,
+                rules,
+                rule_metrics: Arc::default(),
+                alertmanagers,
+                scrub,
+                backups,
+                table_metrics: Arc::default(),
+            };
+            Ok(Core {
+                handle,
+                stages,
+                files,
+                clock,
+                edge_options,
+                table_options: options.table,
+                drain_delay: options.drain_delay,
+                rule_executor: Some(environment.rule_executor),
+            })
         })
     }
 
     /// Fills the shards of a data folder that was prepared for a copy. It starts no edge and no service, so the data stays as it was.
-    pub async fn restore_copy<D: Disk + Clone>(
-        disk: D,
+    pub fn restore_copy(
+        disk: Arc<dyn Disk>,
         clock: Arc<dyn Clock>,
         source: &Bucket,
         options: Options,
-    ) -> Result<(), CoreError> {
-        let linked = LinkedCore::open(Arc::new(disk.clone()), options.member, None).await?;
-        let (node, mut stage) = (linked.join(clock.clone()).await?, Stage::default());
-        let cluster = open_store(&disk, options.store, node, clock, &mut stage).await?;
-        let restored = Box::pin(
-            Backups::new(cluster, None, options.backup, None).finish_restore(Some(source)),
-        )
-        .await;
-        stage.stop().await?;
-        Ok(restored?)
+    ) -> BoxFuture<'_, Result<(), CoreError>> {
+        Box::pin(async move {
+            let linked = LinkedCore::open(disk.clone(), options.member, None).await?;
+            let (node, mut stage) = (linked.join(clock.clone()).await?, Stage::default());
+            let cluster = open_store(disk, options.store, node, clock, &mut stage).await?;
+            let backups = Backups::new(cluster, None, options.backup, None);
+            let restored = backups.finish_restore(Some(source)).await;
+            stage.stop().await?;
+            Ok(restored?)
+        })
     }
 
     pub fn handle(&self) -> &CoreHandle {
@@ -168,27 +180,29 @@ impl Core {
 
     /// Applies the retention, evaluates rules and takes part in changes of the cluster. Returns `Ok` when the core was drained and
     /// has left. The caller may drop the future at any time, and then calls [`stop`](Self::stop) in any case.
-    pub async fn run(&mut self) -> Result<(), CoreError> {
-        self.start_services();
-        let cluster = self.handle.cluster.clone();
-        let control = self.handle.control.clone();
-        let work = Box::pin(async {
+    pub fn run(&mut self) -> BoxFuture<'_, Result<(), CoreError>> {
+        Box::pin(async move {
+            self.start_services();
+            let cluster = self.handle.cluster.clone();
+            let control = self.handle.control.clone();
+            let work = Box::pin(async {
+                tokio::select! {
+                    failure = self.stages.failed() => return Err(failure.into()),
+                    () = cluster.await_drain() => {}
+                }
+                tokio::time::sleep(self.drain_delay).await;
+                self.drain_edge().await?;
+                Err(self.stages.failed().await.into())
+            });
             tokio::select! {
-                failure = self.stages.failed() => return Err(failure.into()),
-                () = cluster.await_drain() => {}
+                failed = work => failed,
+                never = control.run() => match never {},
+                reason = maintain_membership(&cluster) => match reason {
+                    MembershipError::Drained => Ok(()),
+                    other => Err(other.into()),
+                },
             }
-            tokio::time::sleep(self.drain_delay).await;
-            self.drain_edge().await?;
-            Err(self.stages.failed().await.into())
-        });
-        tokio::select! {
-            failed = work => failed,
-            never = control.run() => match never {},
-            reason = maintain_membership(&cluster) => match reason {
-                MembershipError::Drained => Ok(()),
-                other => Err(other.into()),
-            },
-        }
+        })
     }
 
     /// Stops retention and the rules ahead of the other stages, so that no rule is evaluated while
@@ -214,9 +228,7 @@ impl Core {
         let evaluator =
             EvaluatorService { rules, source: series, alertmanagers, metrics: rule_metrics };
         let services = &mut self.stages.services;
-        services.spawn("the evaluator of rules", |shutdown| {
-            executor(Box::pin(evaluator.run(shutdown)))
-        });
+        services.spawn("the evaluator of rules", |shutdown| executor(evaluator.run(shutdown)));
         services.spawn_endless("the backup", backups.run());
         if let Some(options) = self.table_options.take() {
             let metrics = self.handle.table_metrics.clone();
@@ -242,7 +254,7 @@ impl Core {
         )
         .await?;
         let (_stop, shutdown) = Shutdown::channel();
-        Box::pin(edge.run(shutdown)).await;
+        edge.run(shutdown).await;
         let sent = MetadataCommand::JournalSent { id: cluster.id() };
         Ok(cluster.change_eventually(sent).await.map_err(ControlError::from)?)
     }
@@ -261,7 +273,7 @@ impl Stages {
 
 /// Opens the shards, and waits until their Raft groups run.
 async fn open_store(
-    disk: &(impl Disk + Clone),
+    disk: Arc<dyn Disk>,
     options: tributary_store::Options,
     node: Arc<RaftNode>,
     clock: Arc<dyn Clock>,
@@ -279,7 +291,7 @@ async fn open_store(
 
 /// Fills the shards, if the data folder was prepared for a restore that has not finished.
 async fn finish_restore(backups: &Backups, source: Option<&Bucket>) -> Result<(), CoreError> {
-    match Box::pin(backups.finish_restore(source)).await {
+    match backups.finish_restore(source).await {
         // The other shards work, and the cluster status keeps reporting this one.
         Err(BackupError::NoTables { .. }) => Ok(()),
         restored => Ok(restored?),

@@ -1,6 +1,7 @@
 //! Stages of shutdown. Tasks stop in the order of the data path: first those that receive data, last the store.
 
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use thiserror::Error;
 use tokio::sync::watch;
@@ -28,7 +29,11 @@ impl Stage {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let task = Box::pin(run(Shutdown::from_sender(&self.stop)));
+        self.spawn_boxed(name, Box::pin(run(Shutdown::from_sender(&self.stop))));
+    }
+
+    /// Is not generic, so that tokio's code for a task is compiled once for all of them.
+    fn spawn_boxed(&mut self, name: &'static str, task: BoxFuture<'static, ()>) {
         self.tasks.push(tokio::spawn(async move {
             task.await;
             name

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tributary_journal::disk::Files;
@@ -154,26 +155,31 @@ impl Edge {
 
     /// Runs until a shutdown is requested, or until a shard closes the edge's producer. All acknowledged requests are in
     /// the journal by then. What the shards have not acknowledged is sent after the next start.
-    pub async fn run(self, shutdown: Shutdown) {
-        let Edge { sequencer, outbox, senders } = self;
-        // The outbox stops last, since the others write to it.
-        let (stop_outbox, outbox_stops) = Shutdown::channel();
-        let mut outbox = tokio::spawn(outbox.run(outbox_stops));
-        let (connect, connected) = oneshot::channel();
-        let closed = senders.closed.clone();
-        let working = async {
-            tokio::join!(sequencer.run(shutdown.clone(), connected), senders.run(connect, shutdown))
-        };
-        tokio::select! {
-            ended = &mut outbox => panic!("the outbox has ended: {ended:?}"),
-            ((), ()) = working => {}
-            () = closed.notified() => {}
-        }
-        stop_outbox.send_replace(true);
-        outbox.await.expect("the outbox does not panic");
+    pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let Edge { sequencer, outbox, senders } = self;
+            // The outbox stops last, since the others write to it.
+            let (stop_outbox, outbox_stops) = Shutdown::channel();
+            let mut outbox = tokio::spawn(outbox.run(outbox_stops));
+            let (connect, connected) = oneshot::channel();
+            let closed = senders.closed.clone();
+            let working = async {
+                tokio::join!(
+                    sequencer.run(shutdown.clone(), connected),
+                    senders.run(connect, shutdown)
+                )
+            };
+            tokio::select! {
+                ended = &mut outbox => panic!("the outbox has ended: {ended:?}"),
+                ((), ()) = working => {}
+                () = closed.notified() => {}
+            }
+            stop_outbox.send_replace(true);
+            outbox.await.expect("the outbox does not panic");
+        })
     }
 
-    async fn start(
+    fn start(
         options: Options,
         current: Option<ProducerId>,
         seed: u64,
@@ -181,57 +187,61 @@ impl Edge {
         clock: Arc<dyn Clock>,
         shards: Arc<dyn Shards>,
         inputs: SequencerInputs,
-    ) -> Result<Edge, EdgeError> {
-        let metrics = Arc::new(EdgeMetrics::default());
-        let dedup_options =
-            dedup::Options { window: options.dedup_window, limit_bytes: options.dedup_bytes };
-        let dedup = Dedup::new(dedup_options, seed);
-        let dir = format!("{}/fingerprints", options.dir);
-        let (fingerprints, loaded) = FingerprintLog::open(files.clone(), &dir, &dedup)
-            .await
-            .map_err(|error| EdgeError::Fingerprints(error.to_string()))?;
-        metrics.fingerprint_records_damaged.set(loaded.damaged_records);
-        let fingerprints_until = dedup.end();
-        let log_options = log::Options { segment_bytes: options.segment_bytes };
-        let dir = format!("{}/journal", options.dir);
-        let (mut log, recovered) = SegmentLog::open(files.clone(), dir, log_options).await?;
-        let dir = format!("{}/outbox", options.dir);
-        let (outbox_service, outbox) = Outbox::open(files, dir, options.outbox_limit_bytes).await?;
-        let groups = Arc::new(GroupTable::new(options.groups));
-        let mut journal_state = JournalState::new(groups.clone());
-        let replayed = replay(&log, &recovered, &mut journal_state, &dedup).await?;
-        metrics.observe_damage(
-            &recovered.damaged,
-            replayed.unreadable,
-            journal_state.dropped_deltas(),
-        );
-        let damaged = journal_state.damaged_producers();
-        let mut checkpoint_at = None;
-        if let Some(producer) = current {
-            let boot = Record::Boot { producer };
-            let record = boot.encode().into();
-            journal_state
-                .apply(log.next_index(), boot)
-                .expect("only requests can refer to undefined groups");
-            let checkpoint = journal_state.checkpoint(None).encode().into();
-            checkpoint_at = Some(Index(log.append(vec![record, checkpoint]).await?.start.0 + 1));
-        }
-        let trimmer = JournalTrimmer::new(fingerprints, fingerprints_until, checkpoint_at);
-        let senders = Senders {
-            shards,
-            outbox: outbox.clone(),
-            clock: clock.clone(),
-            metrics: metrics.clone(),
-            current,
-            damaged: Arc::new(damaged),
-            closed: Arc::default(),
-            all_sent: None,
-        };
-        let unstored = replayed.unstored;
-        let recovered =
-            RecoveredEdge { log, journal_state, groups, dedup, trimmer, outbox, unstored };
-        let sequencer = Sequencer::new(current, &options, recovered, clock, metrics, inputs);
-        Ok(Edge { sequencer, outbox: outbox_service, senders })
+    ) -> BoxFuture<'static, Result<Edge, EdgeError>> {
+        Box::pin(async move {
+            let metrics = Arc::new(EdgeMetrics::default());
+            let dedup_options =
+                dedup::Options { window: options.dedup_window, limit_bytes: options.dedup_bytes };
+            let dedup = Dedup::new(dedup_options, seed);
+            let dir = format!("{}/fingerprints", options.dir);
+            let (fingerprints, loaded) = FingerprintLog::open(files.clone(), &dir, &dedup)
+                .await
+                .map_err(|error| EdgeError::Fingerprints(error.to_string()))?;
+            metrics.fingerprint_records_damaged.set(loaded.damaged_records);
+            let fingerprints_until = dedup.end();
+            let log_options = log::Options { segment_bytes: options.segment_bytes };
+            let dir = format!("{}/journal", options.dir);
+            let (mut log, recovered) = SegmentLog::open(files.clone(), dir, log_options).await?;
+            let dir = format!("{}/outbox", options.dir);
+            let (outbox_service, outbox) =
+                Outbox::open(files, dir, options.outbox_limit_bytes).await?;
+            let groups = Arc::new(GroupTable::new(options.groups));
+            let mut journal_state = JournalState::new(groups.clone());
+            let replayed = replay(&log, &recovered, &mut journal_state, &dedup).await?;
+            metrics.observe_damage(
+                &recovered.damaged,
+                replayed.unreadable,
+                journal_state.dropped_deltas(),
+            );
+            let damaged = journal_state.damaged_producers();
+            let mut checkpoint_at = None;
+            if let Some(producer) = current {
+                let boot = Record::Boot { producer };
+                let record = boot.encode().into();
+                journal_state
+                    .apply(log.next_index(), boot)
+                    .expect("only requests can refer to undefined groups");
+                let checkpoint = journal_state.checkpoint(None).encode().into();
+                checkpoint_at =
+                    Some(Index(log.append(vec![record, checkpoint]).await?.start.0 + 1));
+            }
+            let trimmer = JournalTrimmer::new(fingerprints, fingerprints_until, checkpoint_at);
+            let senders = Senders {
+                shards,
+                outbox: outbox.clone(),
+                clock: clock.clone(),
+                metrics: metrics.clone(),
+                current,
+                damaged: Arc::new(damaged),
+                closed: Arc::default(),
+                all_sent: None,
+            };
+            let unstored = replayed.unstored;
+            let recovered =
+                RecoveredEdge { log, journal_state, groups, dedup, trimmer, outbox, unstored };
+            let sequencer = Sequencer::new(current, &options, recovered, clock, metrics, inputs);
+            Ok(Edge { sequencer, outbox: outbox_service, senders })
+        })
     }
 }
 

@@ -29,7 +29,7 @@ pub async fn restore(from: &RestoreSource, config: &Config, data: &Path) -> Resu
             .await?;
         let options = Options { store: options::store(&config.store), ..Options::default() };
         anyhow::Ok(
-            Box::pin(Core::restore_copy(disk, Arc::new(SystemClock), &source, options)).await?,
+            Core::restore_copy(Arc::new(disk), Arc::new(SystemClock), &source, options).await?,
         )
     };
     let restored = restored.await;

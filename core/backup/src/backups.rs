@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 use tributary_link::pki::CertificateAuthority;
@@ -84,17 +85,21 @@ impl Backups {
     }
 
     /// Restores all shards, if this core was prepared for a restore and has not finished it. The default source is its own bucket.
-    pub async fn finish_restore(&self, source: Option<&Bucket>) -> Result<()> {
-        if !self.cluster.membership().is_being_restored() {
-            return Ok(());
-        }
-        rebuild(&self.cluster, Some(source.or(self.bucket()).ok_or(BackupError::Interrupted)?))
-            .await
+    pub fn finish_restore<'a>(&'a self, source: Option<&'a Bucket>) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            if !self.cluster.membership().is_being_restored() {
+                return Ok(());
+            }
+            rebuild(&self.cluster, Some(source.or(self.bucket()).ok_or(BackupError::Interrupted)?))
+                .await
+        })
     }
 
     /// Runs all tasks until the future is dropped.
-    pub async fn run(self: Arc<Self>) {
-        tokio::join!(Box::pin(self.upload()), Box::pin(self.rebuild()));
+    pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            tokio::join!(Box::pin(self.upload()), Box::pin(self.rebuild()));
+        })
     }
 
     /// Why a task of the backup fails on this core, as long as one does.
@@ -170,46 +175,56 @@ impl Backups {
 /// The operations that an operator can request.
 impl Backups {
     /// Asks the cores to upload the tables of all shards. Returns the number of this round.
-    pub async fn create(&self) -> Result<u64> {
-        let (uploader, id) = self.connect().await?;
-        let round = self.cluster.latest_metadata().await?.backup.tables_round + 1;
-        uploader.record(id, BackupChange::RequestTables { round }).await.map(|()| round)
+    pub fn create(&self) -> BoxFuture<'_, Result<u64>> {
+        Box::pin(async move {
+            let (uploader, id) = self.connect().await?;
+            let round = self.cluster.latest_metadata().await?.backup.tables_round + 1;
+            uploader.record(id, BackupChange::RequestTables { round }).await.map(|()| round)
+        })
     }
 
     /// Asks a core to read the whole backup. Returns the number of this round.
-    pub async fn verify(&self) -> Result<u64> {
-        let (uploader, id) = self.connect().await?;
-        let round = self.cluster.latest_metadata().await?.backup.verification.round + 1;
-        uploader.record(id, BackupChange::RequestVerification { round }).await.map(|()| round)
+    pub fn verify(&self) -> BoxFuture<'_, Result<u64>> {
+        Box::pin(async move {
+            let (uploader, id) = self.connect().await?;
+            let round = self.cluster.latest_metadata().await?.backup.verification.round + 1;
+            uploader.record(id, BackupChange::RequestVerification { round }).await.map(|()| round)
+        })
     }
 
-    pub async fn list(&self) -> Result<BackupListing> {
-        let ((Uploader { bucket, options, .. }, _), state) =
-            (self.connect().await?, self.cluster.metadata());
-        let (manifests, (objects, bytes)) = (bucket.names(MANIFESTS).await?, bucket.size().await?);
-        let retention = Retention::new(options, self.cluster.now_ms());
-        let from_ms = earliest_ms(&manifests).unwrap_or(i64::MAX).max(retention.point_in_time_ms);
-        let to_ms = state
-            .backup
-            .complete_ms(&state.membership)
-            .map_or(i64::MIN, |to_ms| to_ms.max(from_ms));
-        let daily = daily_moments(&manifests, state.membership.shards)
-            .into_iter()
-            .filter(|time_ms| *time_ms < from_ms);
-        let continuous = match state.backup.gap.filter(|gap| gap.to_ms > from_ms) {
-            Some(BackupGap { from_ms: end_ms, to_ms: begin_ms }) => {
-                vec![(from_ms, end_ms), (begin_ms, to_ms)]
-            }
-            None => vec![(from_ms, to_ms)],
-        };
-        let periods = daily
-            .map(|time_ms| (time_ms, time_ms))
-            .chain(continuous)
-            .filter(|(from_ms, to_ms)| from_ms <= to_ms);
-        Ok(BackupListing {
-            periods: periods.map(|(from_ms, to_ms)| RestorablePeriod { from_ms, to_ms }).collect(),
-            bytes,
-            objects,
+    pub fn list(&self) -> BoxFuture<'_, Result<BackupListing>> {
+        Box::pin(async move {
+            let ((Uploader { bucket, options, .. }, _), state) =
+                (self.connect().await?, self.cluster.metadata());
+            let (manifests, (objects, bytes)) =
+                (bucket.names(MANIFESTS).await?, bucket.size().await?);
+            let retention = Retention::new(options, self.cluster.now_ms());
+            let from_ms =
+                earliest_ms(&manifests).unwrap_or(i64::MAX).max(retention.point_in_time_ms);
+            let to_ms = state
+                .backup
+                .complete_ms(&state.membership)
+                .map_or(i64::MIN, |to_ms| to_ms.max(from_ms));
+            let daily = daily_moments(&manifests, state.membership.shards)
+                .into_iter()
+                .filter(|time_ms| *time_ms < from_ms);
+            let continuous = match state.backup.gap.filter(|gap| gap.to_ms > from_ms) {
+                Some(BackupGap { from_ms: end_ms, to_ms: begin_ms }) => {
+                    vec![(from_ms, end_ms), (begin_ms, to_ms)]
+                }
+                None => vec![(from_ms, to_ms)],
+            };
+            let periods = daily
+                .map(|time_ms| (time_ms, time_ms))
+                .chain(continuous)
+                .filter(|(from_ms, to_ms)| from_ms <= to_ms);
+            Ok(BackupListing {
+                periods: periods
+                    .map(|(from_ms, to_ms)| RestorablePeriod { from_ms, to_ms })
+                    .collect(),
+                bytes,
+                objects,
+            })
         })
     }
 

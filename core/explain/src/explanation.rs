@@ -1,6 +1,7 @@
 //! Explains the changes in one service: the incidents that affect it, and the labels that account
 //! for each change of its requests.
 
+use futures::future::BoxFuture;
 use serde::Serialize;
 use tributary_query::source::SourceError;
 use ts_rs::TS;
@@ -25,49 +26,51 @@ pub struct Explanation {
 
 /// Without a service, the explanation has the incidents of all, and no causes. Without an offset, each change is compared from when it
 /// began. With one, the whole period is.
-pub async fn explain(
-    reader: &Reader<'_>,
-    service: Option<&str>,
+pub fn explain<'a>(
+    reader: &'a Reader<'a>,
+    service: Option<&'a str>,
     period: Period,
     offset_ms: Option<i64>,
-) -> Result<Explanation, SourceError> {
-    let graph = Graph::read(reader, period, offset_ms).await?;
-    let is_meant = |name: &String| service.is_none_or(|service| service == name);
-    let calls = graph
-        .calls
-        .iter()
-        .filter(|call| is_meant(&call.caller.name) || is_meant(&call.callee.name));
-    let services = graph.services.iter().filter(|(name, _)| is_meant(name));
-    let mut explanation = Explanation {
-        offset: graph.offset_ms,
-        requests: services
-            .flat_map(|(_, observed)| &observed.now.requests)
-            .fold(0.0, |sum, count| sum + count),
-        causes: Vec::new(),
-        calls: calls.map(Call::summary).collect(),
-        incidents: incidents(reader, &graph, |incident| {
-            incident.services.iter().chain([&incident.root]).any(is_meant)
-        })
-        .await?,
-    };
-    let Some((service, observed)) =
-        service.and_then(|service| graph.services.get_key_value(service))
-    else {
-        return Ok(explanation);
-    };
-    for question in questions(
-        &graph,
-        observed,
-        offset_ms.and(graph.offset_ms).map(|_| period),
-        reader.complete_to_ms,
-    ) {
-        if question.now.length_ms() > 0
-            && explanation.causes.iter().all(|cause| cause.kind != question.kind)
-        {
-            explanation.causes.extend(question.ask_service(reader, service).await?);
+) -> BoxFuture<'a, Result<Explanation, SourceError>> {
+    Box::pin(async move {
+        let graph = Graph::read(reader, period, offset_ms).await?;
+        let is_meant = |name: &String| service.is_none_or(|service| service == name);
+        let calls = graph
+            .calls
+            .iter()
+            .filter(|call| is_meant(&call.caller.name) || is_meant(&call.callee.name));
+        let services = graph.services.iter().filter(|(name, _)| is_meant(name));
+        let mut explanation = Explanation {
+            offset: graph.offset_ms,
+            requests: services
+                .flat_map(|(_, observed)| &observed.now.requests)
+                .fold(0.0, |sum, count| sum + count),
+            causes: Vec::new(),
+            calls: calls.map(Call::summary).collect(),
+            incidents: incidents(reader, &graph, |incident| {
+                incident.services.iter().chain([&incident.root]).any(is_meant)
+            })
+            .await?,
+        };
+        let Some((service, observed)) =
+            service.and_then(|service| graph.services.get_key_value(service))
+        else {
+            return Ok(explanation);
+        };
+        for question in questions(
+            &graph,
+            observed,
+            offset_ms.and(graph.offset_ms).map(|_| period),
+            reader.complete_to_ms,
+        ) {
+            if question.now.length_ms() > 0
+                && explanation.causes.iter().all(|cause| cause.kind != question.kind)
+            {
+                explanation.causes.extend(question.ask_service(reader, service).await?);
+            }
         }
-    }
-    Ok(explanation)
+        Ok(explanation)
+    })
 }
 
 /// `whole` is the period that is compared, unless each change has its own.

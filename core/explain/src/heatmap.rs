@@ -1,5 +1,6 @@
 //! The latencies of some spans over time, in the buckets of the grid.
 
+use futures::future::BoxFuture;
 use serde::Serialize;
 use tributary_model::{Family, GRID_NS};
 use tributary_query::FineHistogram;
@@ -18,34 +19,38 @@ pub struct Heatmap {
 }
 
 /// The period is a whole number of steps. Requests beyond the ends of the grid count in its first and its last bucket.
-pub async fn heatmap(
-    reader: &Reader<'_>,
+pub fn heatmap<'a>(
+    reader: &'a Reader<'a>,
     period: Period,
     step_ms: i64,
-) -> Result<Heatmap, SourceError> {
-    let Some(series) =
-        reader.latencies(&Scope::of(Family::Spans), by(&[]), period, step_ms).await?.pop()
-    else {
-        return Ok(Heatmap::default());
-    };
-    let slower = |histogram: FineHistogram<'_>, bound: usize| match bound {
-        0 => histogram.calls(),
-        _ if bound == GRID_NS.len() - 1 => 0.0,
-        _ => reader.slower(histogram, GRID_NS[bound]),
-    };
-    let row = |histogram: FineHistogram<'_>, row: usize| {
-        slower(histogram, row) - slower(histogram, row + 1)
-    };
-    let filled = series.map_total(|total| {
-        Vec::from_iter((0..GRID_NS.len() - 1).filter(|at| row(total, *at) > 0.0))
-    });
-    let (Some(&first), Some(&last)) = (filled.first(), filled.last()) else {
-        return Ok(Heatmap::default());
-    };
-    let steps =
-        series.map_steps(|histogram| Vec::from_iter((first..=last).map(|at| row(histogram, at))));
-    Ok(Heatmap {
-        bounds_ms: GRID_NS[first..=last + 1].iter().map(|ns| *ns as f64 / 1e6).collect(),
-        counts: (0..=last - first).map(|at| steps.iter().map(|step| step[at]).collect()).collect(),
+) -> BoxFuture<'a, Result<Heatmap, SourceError>> {
+    Box::pin(async move {
+        let Some(series) =
+            reader.latencies(&Scope::of(Family::Spans), by(&[]), period, step_ms).await?.pop()
+        else {
+            return Ok(Heatmap::default());
+        };
+        let slower = |histogram: FineHistogram<'_>, bound: usize| match bound {
+            0 => histogram.calls(),
+            _ if bound == GRID_NS.len() - 1 => 0.0,
+            _ => reader.slower(histogram, GRID_NS[bound]),
+        };
+        let row = |histogram: FineHistogram<'_>, row: usize| {
+            slower(histogram, row) - slower(histogram, row + 1)
+        };
+        let filled = series.map_total(|total| {
+            Vec::from_iter((0..GRID_NS.len() - 1).filter(|at| row(total, *at) > 0.0))
+        });
+        let (Some(&first), Some(&last)) = (filled.first(), filled.last()) else {
+            return Ok(Heatmap::default());
+        };
+        let steps = series
+            .map_steps(|histogram| Vec::from_iter((first..=last).map(|at| row(histogram, at))));
+        Ok(Heatmap {
+            bounds_ms: GRID_NS[first..=last + 1].iter().map(|ns| *ns as f64 / 1e6).collect(),
+            counts: (0..=last - first)
+                .map(|at| steps.iter().map(|step| step[at]).collect())
+                .collect(),
+        })
     })
 }

@@ -1,5 +1,6 @@
 //! The incidents, all services, and the calls between them.
 
+use futures::future::BoxFuture;
 use serde::Serialize;
 use tributary_model::{Family, Metric};
 use tributary_proto::DAY_MS;
@@ -51,43 +52,49 @@ pub struct Service {
 }
 
 /// All times are in milliseconds.
-pub async fn overview(reader: &Reader<'_>, period: Period) -> Result<Overview, SourceError> {
-    let graph = Graph::read(reader, period, None).await?;
-    let (timeline, mut services) = (graph.timeline, silent_services(reader, &graph).await?);
-    for (name, Observed { now, changes, .. }) in &graph.services {
-        services.push(Service::new(
-            name.clone(),
-            now,
-            timeline.time_ms(now.active().end),
-            changes.clone(),
-        ));
-    }
-    let weight = |service: &Service| {
-        let goes_on = |change: &&Change| change.until_ms.is_none();
-        let score = |change: &Change| {
-            if change.kind == ChangeKind::Traffic { change.score.ln() } else { change.score }
+pub fn overview<'a>(
+    reader: &'a Reader<'a>,
+    period: Period,
+) -> BoxFuture<'a, Result<Overview, SourceError>> {
+    Box::pin(async move {
+        let graph = Graph::read(reader, period, None).await?;
+        let (timeline, mut services) = (graph.timeline, silent_services(reader, &graph).await?);
+        for (name, Observed { now, changes, .. }) in &graph.services {
+            services.push(Service::new(
+                name.clone(),
+                now,
+                timeline.time_ms(now.active().end),
+                changes.clone(),
+            ));
+        }
+        let weight = |service: &Service| {
+            let goes_on = |change: &&Change| change.until_ms.is_none();
+            let score = |change: &Change| {
+                if change.kind == ChangeKind::Traffic { change.score.ln() } else { change.score }
+            };
+            let is_stopped =
+                service.changes.iter().any(|change| change.kind == ChangeKind::Stopped);
+            (
+                is_stopped,
+                service.changes.iter().filter(goes_on).map(score).sum::<f64>() as u64,
+                service.changes.len(),
+            )
         };
-        let is_stopped = service.changes.iter().any(|change| change.kind == ChangeKind::Stopped);
-        (
-            is_stopped,
-            service.changes.iter().filter(goes_on).map(score).sum::<f64>() as u64,
-            service.changes.len(),
-        )
-    };
-    services.sort_by(|a, b| weight(b).cmp(&weight(a)).then_with(|| a.service.cmp(&b.service)));
-    let (Period { start_ms: start, end_ms: end }, complete_to) =
-        (timeline.period, timeline.time_ms(timeline.complete));
-    let incidents = incidents(reader, &graph, |_| true).await?;
-    let calls = graph.calls.iter().map(Call::summary).collect();
-    Ok(Overview {
-        start,
-        end,
-        step: timeline.step_ms,
-        offset: graph.offset_ms,
-        complete_to,
-        incidents,
-        services,
-        calls,
+        services.sort_by(|a, b| weight(b).cmp(&weight(a)).then_with(|| a.service.cmp(&b.service)));
+        let (Period { start_ms: start, end_ms: end }, complete_to) =
+            (timeline.period, timeline.time_ms(timeline.complete));
+        let incidents = incidents(reader, &graph, |_| true).await?;
+        let calls = graph.calls.iter().map(Call::summary).collect();
+        Ok(Overview {
+            start,
+            end,
+            step: timeline.step_ms,
+            offset: graph.offset_ms,
+            complete_to,
+            incidents,
+            services,
+            calls,
+        })
     })
 }
 

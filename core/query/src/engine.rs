@@ -52,97 +52,103 @@ impl Engine {
     }
 
     /// Evaluates an instant query.
-    pub async fn instant(
-        &self,
-        source: &dyn SeriesSource,
-        tenant: &Tenant,
-        query: &str,
+    pub fn instant<'a>(
+        &'a self,
+        source: &'a dyn SeriesSource,
+        tenant: &'a Tenant,
+        query: &'a str,
         time: TimeMs,
-        params: &Params,
-    ) -> Result<QueryAnswer, Error> {
-        let steps = Steps::instant(time);
-        steps.check(self.options.max_points)?;
-        let expr = parse(query)?;
-        let plan = compile(&expr, steps)?;
-        let sorted_by = plan.sorted_by.clone();
-        let work = Work::new(&self.options, source, tenant, params);
-        let (outcome, notes) = work.evaluate(plan, steps).await?;
-        let value = match outcome {
-            Outcome::Text(text) => Value::String(time, text),
-            Outcome::Matrix(matrix) => Value::Matrix(matrix),
-            Outcome::Scalar(values) => {
-                Value::Scalar(time, values.first().copied().unwrap_or(f64::NAN))
-            }
-            Outcome::Vector(frame) => Value::Vector(vector(frame, time, sorted_by.as_ref())),
-        };
-        Ok(work.answer(value, notes))
+        params: &'a Params,
+    ) -> BoxFuture<'a, Result<QueryAnswer, Error>> {
+        Box::pin(async move {
+            let steps = Steps::instant(time);
+            steps.check(self.options.max_points)?;
+            let expr = parse(query)?;
+            let plan = compile(&expr, steps)?;
+            let sorted_by = plan.sorted_by.clone();
+            let work = Work::new(&self.options, source, tenant, params);
+            let (outcome, notes) = work.evaluate(plan, steps).await?;
+            let value = match outcome {
+                Outcome::Text(text) => Value::String(time, text),
+                Outcome::Matrix(matrix) => Value::Matrix(matrix),
+                Outcome::Scalar(values) => {
+                    Value::Scalar(time, values.first().copied().unwrap_or(f64::NAN))
+                }
+                Outcome::Vector(frame) => Value::Vector(vector(frame, time, sorted_by.as_ref())),
+            };
+            Ok(work.answer(value, notes))
+        })
     }
 
     /// Evaluates a range query.
-    pub async fn range(
-        &self,
-        source: &dyn SeriesSource,
-        tenant: &Tenant,
-        query: &str,
+    pub fn range<'a>(
+        &'a self,
+        source: &'a dyn SeriesSource,
+        tenant: &'a Tenant,
+        query: &'a str,
         steps: Steps,
-        params: &Params,
-    ) -> Result<QueryAnswer, Error> {
-        steps.check(self.options.max_points)?;
-        let expr = parse(query)?;
-        match expr.value_type() {
-            ValueType::Matrix => return Err(Error::RangeQueryType("range vector")),
-            ValueType::String => return Err(Error::RangeQueryType("string")),
-            ValueType::Scalar | ValueType::Vector => {}
-        }
-        let plan = compile(&expr, steps)?;
-        let sorts = plan.sorts;
-        let work = Work::new(&self.options, source, tenant, params);
-        let (outcome, mut notes) = work.evaluate(plan, steps).await?;
-        if sorts {
-            notes.ineffective_sort();
-        }
-        let matrix = match outcome {
-            Outcome::Scalar(values) => {
-                let points = steps.iter().zip(values).collect();
-                vec![RangeSeries { points, ..RangeSeries::default() }]
+        params: &'a Params,
+    ) -> BoxFuture<'a, Result<QueryAnswer, Error>> {
+        Box::pin(async move {
+            steps.check(self.options.max_points)?;
+            let expr = parse(query)?;
+            match expr.value_type() {
+                ValueType::Matrix => return Err(Error::RangeQueryType("range vector")),
+                ValueType::String => return Err(Error::RangeQueryType("string")),
+                ValueType::Scalar | ValueType::Vector => {}
             }
-            Outcome::Vector(frame) => {
-                work.meter.take(frame.columns.natives().repeated_points())?;
-                matrix(&frame, steps)
+            let plan = compile(&expr, steps)?;
+            let sorts = plan.sorts;
+            let work = Work::new(&self.options, source, tenant, params);
+            let (outcome, mut notes) = work.evaluate(plan, steps).await?;
+            if sorts {
+                notes.ineffective_sort();
             }
-            Outcome::Matrix(_) | Outcome::Text(_) => {
-                return Err(Error::Internal(
-                    "a range query returned neither a scalar nor an instant vector".into(),
-                ));
-            }
-        };
-        Ok(work.answer(Value::Matrix(matrix), notes))
+            let matrix = match outcome {
+                Outcome::Scalar(values) => {
+                    let points = steps.iter().zip(values).collect();
+                    vec![RangeSeries { points, ..RangeSeries::default() }]
+                }
+                Outcome::Vector(frame) => {
+                    work.meter.take(frame.columns.natives().repeated_points())?;
+                    matrix(&frame, steps)
+                }
+                Outcome::Matrix(_) | Outcome::Text(_) => {
+                    return Err(Error::Internal(
+                        "a range query returned neither a scalar nor an instant vector".into(),
+                    ));
+                }
+            };
+            Ok(work.answer(Value::Matrix(matrix), notes))
+        })
     }
 
     /// Returns the latest sample of each selected series at a time, with the sample's own time.
-    pub async fn latest(
-        &self,
-        source: &dyn SeriesSource,
-        tenant: &Tenant,
+    pub fn latest<'a>(
+        &'a self,
+        source: &'a dyn SeriesSource,
+        tenant: &'a Tenant,
         matchers: Vec<Matcher>,
         time: TimeMs,
-    ) -> Result<Vec<Sample>, Error> {
-        let lookback = millis(self.options.lookback);
-        let start = time - lookback - MAX_HOLD_MS;
-        let selection = Selection { tenant: tenant.clone(), matchers, start, end: time };
-        let found = source.select(&selection).await?.series;
-        let meter = Meter::new(self.options.max_samples, self.options.memory.clone());
-        meter.take_read(found.iter().map(Series::size).sum())?;
-        let latest = |series: Samples| {
-            let end = Samples::as_of(series.complete_to, time);
-            let index = series.times.partition_point(|time| *time <= end).checked_sub(1)?;
-            let (time, value) = (series.times[index], series.values[index]);
-            let is_current = time > end - lookback && !is_stale(value);
-            let histogram = series.natives.get(index).cloned();
-            is_current.then_some(Sample { labels: series.labels, time, value, histogram })
-        };
-        let series = prepare(found, false, &mut Annotations::default())?;
-        Ok(series.into_iter().filter_map(latest).collect())
+    ) -> BoxFuture<'a, Result<Vec<Sample>, Error>> {
+        Box::pin(async move {
+            let lookback = millis(self.options.lookback);
+            let start = time - lookback - MAX_HOLD_MS;
+            let selection = Selection { tenant: tenant.clone(), matchers, start, end: time };
+            let found = source.select(&selection).await?.series;
+            let meter = Meter::new(self.options.max_samples, self.options.memory.clone());
+            meter.take_read(found.iter().map(Series::size).sum())?;
+            let latest = |series: Samples| {
+                let end = Samples::as_of(series.complete_to, time);
+                let index = series.times.partition_point(|time| *time <= end).checked_sub(1)?;
+                let (time, value) = (series.times[index], series.values[index]);
+                let is_current = time > end - lookback && !is_stale(value);
+                let histogram = series.natives.get(index).cloned();
+                is_current.then_some(Sample { labels: series.labels, time, value, histogram })
+            };
+            let series = prepare(found, false, &mut Annotations::default())?;
+            Ok(series.into_iter().filter_map(latest).collect())
+        })
     }
 }
 

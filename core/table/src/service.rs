@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 use tributary_proto::{ShardId, Shutdown};
@@ -24,11 +25,13 @@ pub struct TableService {
 }
 
 impl TableService {
-    pub async fn run(self, shutdown: Shutdown) {
-        tokio::select! {
-            () = Box::pin(self.update_forever()) => {}
-            () = shutdown.requested() => {}
-        }
+    pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            tokio::select! {
+                () = Box::pin(self.update_forever()) => {}
+                () = shutdown.requested() => {}
+            }
+        })
     }
 
     async fn update_forever(&self) {

@@ -56,10 +56,9 @@ impl Site {
         options.backup.point_in_time = Duration::from_millis(2 * DAY_MS as u64);
         options.backup.daily = Duration::from_millis(5 * DAY_MS as u64);
         let usual = Environment::new(disk, self.clock.clone());
-        let core =
-            Box::pin(Core::start(Environment { backup: Some(self.bucket("a")), ..usual }, options))
-                .await
-                .expect("the core starts");
+        let core = Core::start(Environment { backup: Some(self.bucket("a")), ..usual }, options)
+            .await
+            .expect("the core starts");
         Node { backups: tokio::spawn(core.handle().backups.clone().run()), core }
     }
 

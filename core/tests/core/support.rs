@@ -10,5 +10,5 @@ use tributary_proto::testing::ManualClock;
 pub(crate) async fn start(disk: MemoryDisk, clock: Arc<ManualClock>, mut options: Options) -> Core {
     options.member.shards = SHARDS;
     let environment = Environment::new(disk, clock);
-    Box::pin(Core::start(environment, options)).await.expect("the core starts")
+    Core::start(environment, options).await.expect("the core starts")
 }

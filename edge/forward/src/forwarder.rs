@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::future::FusedFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
@@ -113,92 +114,96 @@ struct Append {
 
 impl Forwarder {
     /// Opens the queue. A destination whose name is new begins at its end.
-    pub async fn open(
+    pub fn open(
         options: Options,
         destinations: Vec<Destination>,
         files: Arc<dyn Files>,
-    ) -> Result<(Self, ForwarderHandle), OpenError> {
-        let dir = format!("{}/queue", options.dir);
-        let queue = Queue::open(files.clone(), dir, options.limit_bytes, RECENT_BYTES).await?;
-        let stored = files.read(&positions_path(&options)).await?.map_or_else(BTreeMap::new, |text| {
+    ) -> BoxFuture<'static, Result<(Self, ForwarderHandle), OpenError>> {
+        Box::pin(async move {
+            let dir = format!("{}/queue", options.dir);
+            let queue = Queue::open(files.clone(), dir, options.limit_bytes, RECENT_BYTES).await?;
+            let stored = files.read(&positions_path(&options)).await?.map_or_else(BTreeMap::new, |text| {
             serde_json::from_slice(&text).unwrap_or_else(|error| {
                 warn!("the positions in the forwarding queue are damaged, so all of it is sent again: {error}");
                 destinations.iter().map(|destination| (destination.name.clone(), 0)).collect()
             })
         });
-        let is_missing = |(name, index): &(&String, &u64)| {
-            **index < queue.extent().next.0
-                && destinations.iter().all(|destination| destination.name != **name)
-        };
-        if let Some((name, _)) =
-            stored.iter().find(is_missing).filter(|_| options.needs_all_destinations)
-        {
-            return Err(OpenError::MissingDestination(name.clone()));
-        }
-        let ((appends_in, appends), (wanted_in, wanted)) =
-            (mpsc::unbounded_channel(), watch::channel(destinations));
-        let (senders, running, removed, usage) = Default::default();
-        let mut forwarder = Forwarder {
-            options,
-            files,
-            queue: queue.clone(),
-            appends,
-            wanted,
-            senders,
-            running,
-            stored,
-            removed,
-            usage,
-        };
-        forwarder.use_wanted_destinations().await?;
-        let handle = ForwarderHandle {
-            large_bodies: Arc::new(Semaphore::new(LARGE_BODIES)),
-            queue,
-            appends: appends_in,
-            wanted: wanted_in,
-            senders: forwarder.senders.subscribe(),
-        };
-        Ok((forwarder, handle))
+            let is_missing = |(name, index): &(&String, &u64)| {
+                **index < queue.extent().next.0
+                    && destinations.iter().all(|destination| destination.name != **name)
+            };
+            if let Some((name, _)) =
+                stored.iter().find(is_missing).filter(|_| options.needs_all_destinations)
+            {
+                return Err(OpenError::MissingDestination(name.clone()));
+            }
+            let ((appends_in, appends), (wanted_in, wanted)) =
+                (mpsc::unbounded_channel(), watch::channel(destinations));
+            let (senders, running, removed, usage) = Default::default();
+            let mut forwarder = Forwarder {
+                options,
+                files,
+                queue: queue.clone(),
+                appends,
+                wanted,
+                senders,
+                running,
+                stored,
+                removed,
+                usage,
+            };
+            forwarder.use_wanted_destinations().await?;
+            let handle = ForwarderHandle {
+                large_bodies: Arc::new(Semaphore::new(LARGE_BODIES)),
+                queue,
+                appends: appends_in,
+                wanted: wanted_in,
+                senders: forwarder.senders.subscribe(),
+            };
+            Ok((forwarder, handle))
+        })
     }
 
     /// Runs until a shutdown is requested, and then for as long as `sampler` runs or a destination that has worked lately has a backlog.
-    pub async fn run(
+    pub fn run(
         mut self,
-        sampler: impl Future<Output = ()>,
+        sampler: BoxFuture<'static, ()>,
         shutdown: Shutdown,
-    ) -> Result<(), Undelivered> {
-        let (mut next_store, mut deadline) = (Instant::now(), None);
-        let mut worked = Instant::now();
-        let mut sampler = Box::pin(sampler.fuse());
-        self.start_senders().await;
-        while deadline.is_none_or(|deadline| {
-            let may_move = self.has_backlog() && worked.elapsed() < STOP_PATIENCE;
-            Instant::now() < deadline && (!sampler.is_terminated() || may_move)
-        }) {
-            tokio::select! {
-                biased;
-                () = shutdown.requested(), if deadline.is_none() => deadline = Some(Instant::now() + self.options.shutdown_timeout),
-                Some(ended) = self.running.next() => panic!("a sender has ended: {ended:?}"),
-                () = &mut sampler => {}
-                () = sleep_until(next_store) => {
-                    self.keep_up().await;
-                    if deadline.is_none() || self.movable_bytes().is_some() {
-                        worked = Instant::now();
+    ) -> BoxFuture<'static, Result<(), Undelivered>> {
+        Box::pin(async move {
+            let (mut next_store, mut deadline) = (Instant::now(), None);
+            let mut worked = Instant::now();
+            let mut sampler = sampler.fuse();
+            self.start_senders().await;
+            while deadline.is_none_or(|deadline| {
+                let may_move = self.has_backlog() && worked.elapsed() < STOP_PATIENCE;
+                Instant::now() < deadline && (!sampler.is_terminated() || may_move)
+            }) {
+                tokio::select! {
+                    biased;
+                    () = shutdown.requested(), if deadline.is_none() => deadline = Some(Instant::now() + self.options.shutdown_timeout),
+                    Some(ended) = self.running.next() => panic!("a sender has ended: {ended:?}"),
+                    () = &mut sampler => {}
+                    () = sleep_until(next_store) => {
+                        self.keep_up().await;
+                        if deadline.is_none() || self.movable_bytes().is_some() {
+                            worked = Instant::now();
+                        }
+                        let is_catching_up = self.movable_bytes() > Some(RECENT_BYTES as u64);
+                        next_store = Instant::now() + if is_catching_up { STORE_EVERY / 10 } else { STORE_EVERY };
                     }
-                    let is_catching_up = self.movable_bytes() > Some(RECENT_BYTES as u64);
-                    next_store = Instant::now() + if is_catching_up { STORE_EVERY / 10 } else { STORE_EVERY };
+                    Some(first) = self.appends.recv() => self.append(first).await,
                 }
-                Some(first) = self.appends.recv() => self.append(first).await,
             }
-        }
-        self.keep_up().await;
-        let (next, senders) = (self.queue.extent().next, self.senders.borrow());
-        let behind = senders.iter().filter(|sender| {
-            sender.progress.position() < next
-                || (sender.destination.is_sampled && !sampler.is_terminated())
-        });
-        let behind = Vec::from_iter(behind.map(|sender| sender.destination.name.clone()));
-        if behind.is_empty() { Ok(()) } else { Err(Undelivered(behind)) }
+            self.keep_up().await;
+            let (next, senders) = (self.queue.extent().next, self.senders.borrow());
+            let behind = senders.iter().filter(|sender| {
+                sender.progress.position() < next
+                    || (sender.destination.is_sampled && !sampler.is_terminated())
+            });
+            let behind = Vec::from_iter(behind.map(|sender| sender.destination.name.clone()));
+            if behind.is_empty() { Ok(()) } else { Err(Undelivered(behind)) }
+        })
     }
 
     fn has_backlog(&self) -> bool {

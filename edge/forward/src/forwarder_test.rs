@@ -73,7 +73,7 @@ impl Running {
                 .await
                 .unwrap();
         let (stop, shutdown) = Shutdown::channel();
-        Running { handle, task: tokio::spawn(forwarder.run(async {}, shutdown)), stop }
+        Running { handle, task: tokio::spawn(forwarder.run(Box::pin(async {}), shutdown)), stop }
     }
 
     /// Appends a request with one log record. Only tenants other than `default` have a share.

@@ -26,7 +26,8 @@ pub(crate) async fn replay(
     dedup: &Dedup,
 ) -> Result<Replayed, EdgeError> {
     let mut replayed = Replayed::default();
-    let mut damaged = recovered.damaged.iter().filter(|damage| damage.from < damage.to).peekable();
+    let damaged = recovered.damaged.iter().filter(|damage| damage.from < damage.to);
+    let mut damaged = Vec::from_iter(damaged).into_iter().peekable();
     let mut reader = log.read_from(log.first_index());
     while let Some((at, bytes)) = reader.next().await? {
         while damaged.next_if(|damage| damage.to <= at).is_some() {

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use futures::future::BoxFuture;
 use futures::future::select_all;
 use hyper::Request;
 use hyper::body::Incoming;
@@ -80,55 +81,57 @@ struct Client {
 }
 
 /// Serves until shutdown, and then for at most the grace period.
-pub async fn serve(
+pub fn serve(
     listeners: Vec<TcpListener>,
     router: Router,
     options: Options,
     shutdown: Shutdown,
-) {
-    let permits = Arc::new(Semaphore::new(options.max_connections));
-    let tls = TlsAcceptor::new(
-        &options.tls,
-        if options.protocol == Protocol::Http1 { Alpn::Http1 } else { Alpn::Both },
-    );
-    let mut connections = JoinSet::new();
-    let slots = ConnectionSlots::new();
-    loop {
-        tokio::select! {
-            () = shutdown.requested() => break,
-            Some(ended) = connections.join_next() => log_panic(ended),
-            (stream, permit) = accept(&listeners, &permits) => {
-                if permits.available_permits() == 0 {
-                    slots.evict(Evictable::All);
-                }
-                let slot = slots.add();
-                let client = Client { router: router.clone(), activity: slot.activity() };
-                let connection = handle_connection(stream, tls.clone(), client, options.clone(), shutdown.clone());
-                connections.spawn(async move {
-                    tokio::select! {
-                        biased;
-                        () = slot.evicted() => {}
-                        () = connection => {}
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let permits = Arc::new(Semaphore::new(options.max_connections));
+        let tls = TlsAcceptor::new(
+            &options.tls,
+            if options.protocol == Protocol::Http1 { Alpn::Http1 } else { Alpn::Both },
+        );
+        let mut connections = JoinSet::new();
+        let slots = ConnectionSlots::new();
+        loop {
+            tokio::select! {
+                () = shutdown.requested() => break,
+                Some(ended) = connections.join_next() => log_panic(ended),
+                (stream, permit) = accept(&listeners, &permits) => {
+                    if permits.available_permits() == 0 {
+                        slots.evict(Evictable::All);
                     }
-                    drop(slot);
-                    drop(permit);
-                });
+                    let slot = slots.add();
+                    let client = Client { router: router.clone(), activity: slot.activity() };
+                    let connection = handle_connection(stream, tls.clone(), client, options.clone(), shutdown.clone());
+                    connections.spawn(async move {
+                        tokio::select! {
+                            biased;
+                            () = slot.evicted() => {}
+                            () = connection => {}
+                        }
+                        drop(slot);
+                        drop(permit);
+                    });
+                }
             }
         }
-    }
-    drop(listeners);
-    let drained = async {
-        while let Some(ended) = connections.join_next().await {
-            log_panic(ended);
+        drop(listeners);
+        let drained = async {
+            while let Some(ended) = connections.join_next().await {
+                log_panic(ended);
+            }
+        };
+        if timeout(options.grace, drained).await.is_err() {
+            warn!(
+                connections = connections.len(),
+                "closing connections whose requests did not finish in time"
+            );
+            connections.shutdown().await;
         }
-    };
-    if timeout(options.grace, drained).await.is_err() {
-        warn!(
-            connections = connections.len(),
-            "closing connections whose requests did not finish in time"
-        );
-        connections.shutdown().await;
-    }
+    })
 }
 
 /// Waits for a permit, and then for the next connection on any listener.

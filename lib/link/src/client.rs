@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use quinn::{Connection, Endpoint};
 use thiserror::Error;
 use tokio::time::timeout;
@@ -160,44 +161,50 @@ impl Link {
         LinkError::Protocol { address, what }
     }
 
-    async fn exchange(
-        &self,
-        OpenConnection { address, connection, .. }: &OpenConnection,
+    fn exchange<'a>(
+        &'a self,
+        OpenConnection { address, connection, .. }: &'a OpenConnection,
         kind: RequestKind,
         bulk: Bytes,
-    ) -> Result<AnswerKind, LinkError> {
-        let address = address.clone();
-        let asked = kind.name();
-        let answer_timeout = self.answer_timeout;
-        let exchange = async {
-            let (mut send, mut receive) = connection.open_bi().await?;
-            frame::write(&mut send, &LinkRequest { to: self.to, kind: Some(kind) }, bulk).await?;
-            // A slow network may take longer for the request, but not the core for its response.
-            send.stopped().await.map_err(std::io::Error::other)?;
-            let answer = async {
-                let lengths = frame::read_lengths(&mut receive, MAX_ANSWER_BYTES).await?;
-                frame::read_content::<LinkAnswer>(&mut receive, lengths).await
+    ) -> BoxFuture<'a, Result<AnswerKind, LinkError>> {
+        Box::pin(async move {
+            let address = address.clone();
+            let asked = kind.name();
+            let answer_timeout = self.answer_timeout;
+            let exchange = async {
+                let (mut send, mut receive) = connection.open_bi().await?;
+                frame::write(&mut send, &LinkRequest { to: self.to, kind: Some(kind) }, bulk)
+                    .await?;
+                // A slow network may take longer for the request, but not the core for its response.
+                send.stopped().await.map_err(std::io::Error::other)?;
+                let answer = async {
+                    let lengths = frame::read_lengths(&mut receive, MAX_ANSWER_BYTES).await?;
+                    frame::read_content::<LinkAnswer>(&mut receive, lengths).await
+                };
+                timeout(answer_timeout, answer).await.map_err(std::io::Error::from)?
             };
-            timeout(answer_timeout, answer).await.map_err(std::io::Error::from)?
-        };
-        match exchange.await {
-            Ok((LinkAnswer { kind: Some(kind) }, _)) => Ok(kind),
-            Ok(_) => Err(self
-                .protocol_error(address, format!("the answer to {asked} is of an unknown kind"))),
-            Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
-                let what = format!("the answer to {asked} cannot be read: {error}");
-                Err(self.protocol_error(address, what))
+            match exchange.await {
+                Ok((LinkAnswer { kind: Some(kind) }, _)) => Ok(kind),
+                Ok(_) => Err(self.protocol_error(
+                    address,
+                    format!("the answer to {asked} is of an unknown kind"),
+                )),
+                Err(error) if error.kind() == std::io::ErrorKind::InvalidData => {
+                    let what = format!("the answer to {asked} cannot be read: {error}");
+                    Err(self.protocol_error(address, what))
+                }
+                Err(error) if error.kind() == std::io::ErrorKind::TimedOut => {
+                    Err(LinkError::Timeout { address, timeout: answer_timeout })
+                }
+                Err(error) => {
+                    // The reason for which the connection was closed says more than the broken stream.
+                    let reason = connection
+                        .close_reason()
+                        .map_or(error.to_string(), |reason| explain(&reason));
+                    Err(LinkError::Broken { address, reason })
+                }
             }
-            Err(error) if error.kind() == std::io::ErrorKind::TimedOut => {
-                Err(LinkError::Timeout { address, timeout: answer_timeout })
-            }
-            Err(error) => {
-                // The reason for which the connection was closed says more than the broken stream.
-                let reason =
-                    connection.close_reason().map_or(error.to_string(), |reason| explain(&reason));
-                Err(LinkError::Broken { address, reason })
-            }
-        }
+        })
     }
 
     /// Sends later requests to the next core, unless another request did so already.
@@ -209,25 +216,27 @@ impl Link {
         }
     }
 
-    async fn connection(&self) -> Result<OpenConnection, LinkError> {
-        if let Some(open) = self.open_connection() {
-            return Ok(open);
-        }
-        let failures = lock(&self.state).failures;
-        let connecting = self.connecting.clone().lock_owned().await;
-        if self.open_connection().is_none() && lock(&self.state).failures == failures {
-            let attempt = self.connect();
-            // This goes on if the caller gives up: the next one finds the connection, instead of making another.
-            let attempted = tokio::spawn(async move {
-                let _connecting = connecting;
-                attempt.await;
-            });
-            attempted.await.expect("connecting does not panic");
-        }
-        let state = lock(&self.state);
-        state.connection.clone().ok_or_else(|| LinkError::Unreachable {
-            address: state.addresses[state.position()].clone(),
-            reason: state.last_failure.clone(),
+    fn connection(&self) -> BoxFuture<'_, Result<OpenConnection, LinkError>> {
+        Box::pin(async move {
+            if let Some(open) = self.open_connection() {
+                return Ok(open);
+            }
+            let failures = lock(&self.state).failures;
+            let connecting = self.connecting.clone().lock_owned().await;
+            if self.open_connection().is_none() && lock(&self.state).failures == failures {
+                let attempt = self.connect();
+                // This goes on if the caller gives up: the next one finds the connection, instead of making another.
+                let attempted = tokio::spawn(async move {
+                    let _connecting = connecting;
+                    attempt.await;
+                });
+                attempted.await.expect("connecting does not panic");
+            }
+            let state = lock(&self.state);
+            state.connection.clone().ok_or_else(|| LinkError::Unreachable {
+                address: state.addresses[state.position()].clone(),
+                reason: state.last_failure.clone(),
+            })
         })
     }
 

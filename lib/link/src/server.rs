@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use quinn::{
     Connection, ConnectionError, Endpoint, Incoming, RecvStream, SendStream, TransportErrorCode,
 };
@@ -88,26 +89,28 @@ impl LinkServer {
     }
 
     /// Serves requests until the shutdown. Requests under way have a few seconds to end.
-    pub async fn run(self, shutdown: Shutdown) {
-        let mut connections = Tasks::default();
-        let mut handshakes = Handshakes::default();
-        loop {
-            tokio::select! {
-                () = shutdown.requested() => break,
-                incoming = self.endpoint.accept() => match incoming {
-                    Some(incoming) => if let Some(admitted) = handshakes.admit(incoming) {
-                        connections.spawn(serve(admitted, self.shared.clone(), shutdown.clone()));
-                    }
-                    None => break,
-                },
-                true = connections.ended() => {}
+    pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut connections = Tasks::default();
+            let mut handshakes = Handshakes::default();
+            loop {
+                tokio::select! {
+                    () = shutdown.requested() => break,
+                    incoming = self.endpoint.accept() => match incoming {
+                        Some(incoming) => if let Some(admitted) = handshakes.admit(incoming) {
+                            connections.spawn(serve(admitted, self.shared.clone(), shutdown.clone()));
+                        }
+                        None => break,
+                    },
+                    true = connections.ended() => {}
+                }
             }
-        }
-        let drained = async { while connections.ended().await {} };
-        let _ = timeout(DRAIN_TIMEOUT, drained).await;
-        drop(connections);
-        self.endpoint.close(0u8.into(), b"the node is stopping");
-        let _ = timeout(DRAIN_TIMEOUT, self.endpoint.wait_idle()).await;
+            let drained = async { while connections.ended().await {} };
+            let _ = timeout(DRAIN_TIMEOUT, drained).await;
+            drop(connections);
+            self.endpoint.close(0u8.into(), b"the node is stopping");
+            let _ = timeout(DRAIN_TIMEOUT, self.endpoint.wait_idle()).await;
+        })
     }
 }
 

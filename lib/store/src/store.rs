@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use tokio::time::Instant;
 use tracing::warn;
@@ -55,6 +56,9 @@ pub struct Store {
     proposers: Vec<Proposer>,
 }
 
+/// A store, its handle, the log that its shards share, and their replicas.
+type OpenedStore = (Store, StoreHandle, StreamsHandle, Vec<Replica>);
+
 impl Store {
     /// Opens the shards of which this node holds a replica. `consensus` writes the logs of all shards, and drives the
     /// returned replicas. Each is as of its last checkpoint until later entries are applied. Also returns the log that they
@@ -62,93 +66,98 @@ impl Store {
     ///
     /// A shard that cannot be opened is listed by [`StoreHandle::failed_shards`]; if none can, and the node has no peers,
     /// this returns an error.
-    pub async fn open(
-        disk: &(impl Disk + Clone),
+    pub fn open(
+        disk: Arc<dyn Disk>,
         options: Options,
         consensus: Arc<dyn Consensus>,
         to_create: &[ShardId],
-    ) -> disk::Result<(Store, StoreHandle, StreamsHandle, Vec<Replica>)> {
-        let has_peers = consensus.has_peers();
-        check_shard_count(disk, options.shards, has_peers).await?;
-        let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-        let metrics = Arc::new(StoreMetrics::default());
-        let permits = WriterPermits::new(WRITERS);
-        let (log, streams) = match open_log(disk.clone(), options.log).await {
-            Err(error) if has_peers && error.kind == ErrorKind::Corrupt => {
-                warn!(%error, "the log is damaged and moves to {DAMAGED_LOG_DIR}; this core copies its shards from the others");
-                disk.remove_dir(DAMAGED_LOG_DIR).await?;
-                disk.rename(LOG_DIR, DAMAGED_LOG_DIR).await?;
-                disk.sync_dir("").await?;
-                open_log(disk.clone(), options.log).await?
-            }
-            opened => opened?,
-        };
-        let exports = Arc::new(Exports::open(disk.clone()).await);
-        let all = || (0..options.shards).map(ShardId);
-        let opening = all().map(|shard| {
-            let part = options.log.max_bytes / (4 * u64::from(options.shards));
-            let options = ShardOptions {
-                shard,
-                shards: options.shards,
-                head_bytes: options.head_bytes / usize::from(options.shards),
-                log_bytes: usize::try_from(part).unwrap_or(usize::MAX).min(LOG_BYTES),
+    ) -> BoxFuture<'_, disk::Result<OpenedStore>> {
+        Box::pin(async move {
+            let has_peers = consensus.has_peers();
+            check_shard_count(&*disk, options.shards, has_peers).await?;
+            let metrics = Arc::new(StoreMetrics::default());
+            let permits = WriterPermits::new(WRITERS);
+            let (log, streams) = match open_log(disk.clone(), options.log).await {
+                Err(error) if has_peers && error.kind == ErrorKind::Corrupt => {
+                    warn!(%error, "the log is damaged and moves to {DAMAGED_LOG_DIR}; this core copies its shards from the others");
+                    disk.remove_dir(DAMAGED_LOG_DIR).await?;
+                    disk.rename(LOG_DIR, DAMAGED_LOG_DIR).await?;
+                    disk.sync_dir("").await?;
+                    open_log(disk.clone(), options.log).await?
+                }
+                opened => opened?,
             };
-            Shard::open(
-                disk.clone(),
-                streams.clone(),
-                options,
-                to_create.contains(&shard),
-                permits.clone(),
-                metrics.clone(),
-                consensus.clone(),
-            )
-        });
-        // Wait for all shards, also when some have failed: if the process ends while RocksDB is opening a database,
-        // it crashes.
-        let (shards, channels): (Vec<_>, Vec<_>) =
-            futures::stream::iter(Vec::from_iter(opening)).buffered(OPENED_AT_ONCE).unzip().await;
-        let failed =
-            channels.iter().filter_map(|channels: &ShardChannels| channels.handle.view()?.err());
-        let failed: Vec<_> = failed.collect();
-        if !has_peers
-            && failed.len() == channels.len()
-            && let Some(first) = failed.into_iter().next()
-        {
-            return Err(first.error);
-        }
-        let mut handles = Vec::new();
-        let mut proposers = Vec::new();
-        let mut replicas = Vec::new();
-        for (shard, channels) in all().zip(channels) {
-            let ShardChannels { handle, proposals, replica_state } = channels;
-            replicas.push(Replica {
-                shard,
-                log: streams.clone(),
-                state: replica_state,
-                published: handle.published().clone(),
-                requests: handle.requests().clone(),
+            let exports = Arc::new(Exports::open(disk.clone()).await);
+            let all = || (0..options.shards).map(ShardId);
+            let opening = all().map(|shard| {
+                let part = options.log.max_bytes / (4 * u64::from(options.shards));
+                let options = ShardOptions {
+                    shard,
+                    shards: options.shards,
+                    head_bytes: options.head_bytes / usize::from(options.shards),
+                    log_bytes: usize::try_from(part).unwrap_or(usize::MAX).min(LOG_BYTES),
+                };
+                Shard::open(
+                    disk.clone(),
+                    streams.clone(),
+                    options,
+                    to_create.contains(&shard),
+                    permits.clone(),
+                    metrics.clone(),
+                    consensus.clone(),
+                )
             });
-            proposers.push(Proposer {
-                shard,
-                requests: proposals,
-                shard_task: handle.requests().clone(),
-                published: handle.published().clone(),
-                consensus: consensus.clone(),
-                metrics: metrics.clone(),
-                next_warning: Instant::now(),
-            });
-            handles.push(handle);
-        }
-        let log_reader = streams.reader().clone();
-        let handle = StoreHandle {
-            shards: handles.into(),
-            log: log_reader,
-            log_seconds: log.write_seconds(),
-            exports,
-            metrics,
-            clock: None,
-        };
-        Ok((Store { log, shards, proposers }, handle, streams, replicas))
+            // Wait for all shards, also when some have failed: if the process ends while RocksDB is opening a database,
+            // it crashes.
+            let (shards, channels): (Vec<_>, Vec<_>) =
+                futures::stream::iter(Vec::from_iter(opening))
+                    .buffered(OPENED_AT_ONCE)
+                    .unzip()
+                    .await;
+            let failed = channels
+                .iter()
+                .filter_map(|channels: &ShardChannels| channels.handle.view()?.err());
+            let failed: Vec<_> = failed.collect();
+            if !has_peers
+                && failed.len() == channels.len()
+                && let Some(first) = failed.into_iter().next()
+            {
+                return Err(first.error);
+            }
+            let mut handles = Vec::new();
+            let mut proposers = Vec::new();
+            let mut replicas = Vec::new();
+            for (shard, channels) in all().zip(channels) {
+                let ShardChannels { handle, proposals, replica_state } = channels;
+                replicas.push(Replica {
+                    shard,
+                    log: streams.clone(),
+                    state: replica_state,
+                    published: handle.published().clone(),
+                    requests: handle.requests().clone(),
+                });
+                proposers.push(Proposer {
+                    shard,
+                    requests: proposals,
+                    shard_task: handle.requests().clone(),
+                    published: handle.published().clone(),
+                    consensus: consensus.clone(),
+                    metrics: metrics.clone(),
+                    next_warning: Instant::now(),
+                });
+                handles.push(handle);
+            }
+            let log_reader = streams.reader().clone();
+            let handle = StoreHandle {
+                shards: handles.into(),
+                log: log_reader,
+                log_seconds: log.write_seconds(),
+                exports,
+                metrics,
+                clock: None,
+            };
+            Ok((Store { log, shards, proposers }, handle, streams, replicas))
+        })
     }
 
     /// Deletes all shards and the log of a store that is not open. After a crash, the call has to be repeated.
@@ -159,20 +168,23 @@ impl Store {
     }
 
     /// Runs every shard until `shutdown` is requested. Returns when all have written their data.
-    pub async fn run(self, shutdown: Shutdown) {
-        // The log stops after the shards, since a shard whose data is being replaced writes to it.
-        let (stop_log, log_stops) = Shutdown::channel();
-        let log = tokio::spawn(self.log.run(log_stops));
-        for proposer in self.proposers {
-            tokio::spawn(proposer.run(shutdown.clone()));
-        }
-        let tasks = self.shards.into_iter().map(|shard| tokio::spawn(shard.run(shutdown.clone())));
-        let mut running: FuturesUnordered<_> = tasks.collect();
-        while let Some(ended) = running.next().await {
-            ended.expect("a shard's task does not panic");
-        }
-        stop_log.send_replace(true);
-        log.await.expect("the log's task does not panic");
+    pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            // The log stops after the shards, since a shard whose data is being replaced writes to it.
+            let (stop_log, log_stops) = Shutdown::channel();
+            let log = tokio::spawn(self.log.run(log_stops));
+            for proposer in self.proposers {
+                tokio::spawn(proposer.run(shutdown.clone()));
+            }
+            let tasks =
+                self.shards.into_iter().map(|shard| tokio::spawn(shard.run(shutdown.clone())));
+            let mut running: FuturesUnordered<_> = tasks.collect();
+            while let Some(ended) = running.next().await {
+                ended.expect("a shard's task does not panic");
+            }
+            stop_log.send_replace(true);
+            log.await.expect("the log's task does not panic");
+        })
     }
 }
 

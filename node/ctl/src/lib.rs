@@ -17,6 +17,7 @@ mod tenants;
 use anyhow::Result;
 use clap::Subcommand;
 use cluster::{cores, edges, settings, shards, status, tokens, upgrade};
+use futures::future::LocalBoxFuture;
 pub use rule_files::read_matching;
 
 #[derive(Subcommand)]
@@ -65,22 +66,24 @@ pub enum Command {
     Upgrade(upgrade::UpgradeCommand),
 }
 
-pub async fn run(command: Command) -> Result<()> {
-    match command {
-        Command::Ca(command) => tokens::show_ca(command).await,
-        Command::Backup(command) => backup::run(command).await,
-        Command::Tenant(command) => tenants::run(command).await,
-        Command::Key(command) => keys::run(command).await,
-        Command::Rule(command) => rules::run(command).await,
-        Command::Slo(command) => slos::run(command).await,
-        Command::Explain(args) => explain::run(args).await,
-        Command::Import(args) => import::run(args).await,
-        Command::Token(command) => tokens::run(command).await,
-        Command::Status(args) => status::run(args).await,
-        Command::Node(command) => cores::run(command).await,
-        Command::Shard(command) => shards::run(command).await,
-        Command::Edge(command) => edges::run(command).await,
-        Command::Settings(command) => settings::run(command).await,
-        Command::Upgrade(command) => upgrade::run(command).await,
-    }
+pub fn run(command: Command) -> LocalBoxFuture<'static, Result<()>> {
+    Box::pin(async move {
+        match command {
+            Command::Ca(command) => tokens::show_ca(command).await,
+            Command::Backup(command) => backup::run(command).await,
+            Command::Tenant(command) => tenants::run(command).await,
+            Command::Key(command) => keys::run(command).await,
+            Command::Rule(command) => rules::run(command).await,
+            Command::Slo(command) => slos::run(command).await,
+            Command::Explain(args) => explain::run(args).await,
+            Command::Import(args) => import::run(args).await,
+            Command::Token(command) => tokens::run(command).await,
+            Command::Status(args) => status::run(args).await,
+            Command::Node(command) => cores::run(command).await,
+            Command::Shard(command) => shards::run(command).await,
+            Command::Edge(command) => edges::run(command).await,
+            Command::Settings(command) => settings::run(command).await,
+            Command::Upgrade(command) => upgrade::run(command).await,
+        }
+    })
 }

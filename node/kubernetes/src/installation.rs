@@ -6,6 +6,7 @@
 //! | the ConfigMap `NAME-ca` | the cores create it. It has the CA's certificate, and shows that the cluster was bootstrapped |
 //! | the ConfigMap `NAME-declarations` | tenants, API keys, rule files and objectives |
 
+use futures::future::BoxFuture;
 use k8s_openapi::api::authentication::v1::{TokenReview, TokenReviewSpec, TokenReviewStatus};
 use k8s_openapi::api::core::v1::{ConfigMap, Node, Secret};
 use kube::api::{ObjectMeta, PostParams};
@@ -51,26 +52,32 @@ impl Installation {
     }
 
     /// Publishes a certificate unless there is one, and returns the published one. `instance` is a label of the ConfigMap.
-    pub async fn publish_ca(&self, ca: &str, instance: &str) -> Result<String, ApiError> {
-        if let Some(published) = self.published_ca().await? {
-            return Ok(published);
-        }
-        let labels = [("name", "tributary"), ("instance", instance)]
-            .map(|(name, value)| (format!("app.kubernetes.io/{name}"), value.to_owned()));
-        // Argo CD would otherwise delete an object that has these labels and is not in the chart.
-        let annotations =
-            [("sync-options", "Prune=false"), ("compare-options", "IgnoreExtraneous")]
-                .map(|(name, value)| (format!("argocd.argoproj.io/{name}"), value.to_owned()));
-        let (name, labels, annotations) =
-            (Some(self.ca_name()), Some(labels.into()), Some(annotations.into()));
-        let created = ConfigMap {
-            metadata: ObjectMeta { name, labels, annotations, ..ObjectMeta::default() },
-            data: Some([(CA_KEY.into(), ca.into())].into()),
-            immutable: Some(true),
-            ..ConfigMap::default()
-        };
-        let api = Api::default_namespaced(self.client.clone());
-        call(api.create(&PostParams::default(), &created)).await.map(|_| ca.into())
+    pub fn publish_ca<'a>(
+        &'a self,
+        ca: &'a str,
+        instance: &'a str,
+    ) -> BoxFuture<'a, Result<String, ApiError>> {
+        Box::pin(async move {
+            if let Some(published) = self.published_ca().await? {
+                return Ok(published);
+            }
+            let labels = [("name", "tributary"), ("instance", instance)]
+                .map(|(name, value)| (format!("app.kubernetes.io/{name}"), value.to_owned()));
+            // Argo CD would otherwise delete an object that has these labels and is not in the chart.
+            let annotations =
+                [("sync-options", "Prune=false"), ("compare-options", "IgnoreExtraneous")]
+                    .map(|(name, value)| (format!("argocd.argoproj.io/{name}"), value.to_owned()));
+            let (name, labels, annotations) =
+                (Some(self.ca_name()), Some(labels.into()), Some(annotations.into()));
+            let created = ConfigMap {
+                metadata: ObjectMeta { name, labels, annotations, ..ObjectMeta::default() },
+                data: Some([(CA_KEY.into(), ca.into())].into()),
+                immutable: Some(true),
+                ..ConfigMap::default()
+            };
+            let api = Api::default_namespaced(self.client.clone());
+            call(api.create(&PostParams::default(), &created)).await.map(|_| ca.into())
+        })
     }
 
     /// The text of the declarations, or `None` without their ConfigMap.
@@ -79,36 +86,56 @@ impl Installation {
     }
 
     /// A value of a Secret, or `None` if either is missing.
-    pub async fn secret(&self, name: &str, key: &str) -> Result<Option<Vec<u8>>, ApiError> {
-        let api = Api::<Secret>::default_namespaced(self.client.clone());
-        let found = call(api.get_opt(name)).await?;
-        Ok(found.and_then(|secret| secret.data?.remove(key)).map(|value| value.0))
+    pub fn secret<'a>(
+        &'a self,
+        name: &'a str,
+        key: &'a str,
+    ) -> BoxFuture<'a, Result<Option<Vec<u8>>, ApiError>> {
+        Box::pin(async move {
+            let api = Api::<Secret>::default_namespaced(self.client.clone());
+            let found = call(api.get_opt(name)).await?;
+            Ok(found.and_then(|secret| secret.data?.remove(key)).map(|value| value.0))
+        })
     }
 
     /// The pod to which a token belongs. `None` unless the token is valid and of one of the two service accounts.
-    pub async fn review(&self, token: &str) -> Result<Option<ReviewedPod>, ApiError> {
-        let spec = TokenReviewSpec {
-            token: token.to_owned().into(),
-            audiences: Some(vec![AUDIENCE.into()]),
-        };
-        let (api, review) =
-            (Api::all(self.client.clone()), TokenReview { spec, ..TokenReview::default() });
-        let status = call(api.create(&PostParams::default(), &review)).await?.status;
-        let account = format!("{}:{}", self.client.default_namespace(), self.name);
-        Ok(status.and_then(|status| reviewed_pod(status, &account)))
+    pub fn review<'a>(
+        &'a self,
+        token: &'a str,
+    ) -> BoxFuture<'a, Result<Option<ReviewedPod>, ApiError>> {
+        Box::pin(async move {
+            let spec = TokenReviewSpec {
+                token: token.to_owned().into(),
+                audiences: Some(vec![AUDIENCE.into()]),
+            };
+            let (api, review) =
+                (Api::all(self.client.clone()), TokenReview { spec, ..TokenReview::default() });
+            let status = call(api.create(&PostParams::default(), &review)).await?.status;
+            let account = format!("{}:{}", self.client.default_namespace(), self.name);
+            Ok(status.and_then(|status| reviewed_pod(status, &account)))
+        })
     }
 
     /// The zone of a pod's node. It is empty if the node has none.
-    pub async fn zone_of(&self, pod: &ReviewedPod) -> Result<String, ApiError> {
-        let Some(node) = &pod.node else { return Ok(String::new()) };
-        let node = call(Api::<Node>::all(self.client.clone()).get_metadata(node)).await?;
-        Ok(node.labels().get("topology.kubernetes.io/zone").cloned().unwrap_or_default())
+    pub fn zone_of<'a>(&'a self, pod: &'a ReviewedPod) -> BoxFuture<'a, Result<String, ApiError>> {
+        Box::pin(async move {
+            let Some(node) = &pod.node else { return Ok(String::new()) };
+            let node = call(Api::<Node>::all(self.client.clone()).get_metadata(node)).await?;
+            Ok(node.labels().get("topology.kubernetes.io/zone").cloned().unwrap_or_default())
+        })
     }
 
-    async fn read(&self, name: &str, key: &str) -> Result<Option<String>, ApiError> {
-        let api = Api::<ConfigMap>::default_namespaced(self.client.clone());
-        let found = call(api.get_opt(name)).await?;
-        Ok(found.map(|found| found.data.and_then(|mut data| data.remove(key)).unwrap_or_default()))
+    fn read<'a>(
+        &'a self,
+        name: &'a str,
+        key: &'a str,
+    ) -> BoxFuture<'a, Result<Option<String>, ApiError>> {
+        Box::pin(async move {
+            let api = Api::<ConfigMap>::default_namespaced(self.client.clone());
+            let found = call(api.get_opt(name)).await?;
+            Ok(found
+                .map(|found| found.data.and_then(|mut data| data.remove(key)).unwrap_or_default()))
+        })
     }
 }
 

@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1 as core;
 use kube::runtime::watcher::{Config, Event};
 use kube::runtime::{WatchStreamExt, watcher};
@@ -15,31 +16,37 @@ use tributary_edge::{PodTable, Pods};
 use tributary_otlp::pod::{NAMESPACE, Pod};
 
 /// Keeps `pods` up to date, and never returns. It drops `until_listed` once it knows all pods.
-pub async fn watch_pods(client: Client, pods: Arc<Pods>, until_listed: impl Send) {
-    // Kubernetes reports a pod that has ended as deleted, since it no longer matches.
-    let running = Config::default().fields("status.phase!=Succeeded,status.phase!=Failed");
-    let mut events = pin!(watcher(Api::<core::Pod>::all(client), running).default_backoff());
-    let (mut listed, mut until_listed) = (BTreeSet::new(), Some(until_listed));
-    while let Some(event) = events.next().await {
-        match event {
-            Ok(Event::Init) => listed.clear(),
-            Ok(Event::InitApply(pod)) => {
-                listed.extend(pod.uid());
-                pods.change(|table| put(table, &pod));
-            }
-            Ok(Event::InitDone) => {
-                pods.change(|table| table.end_others(&std::mem::take(&mut listed)));
-                drop(until_listed.take());
-            }
-            Ok(Event::Apply(pod)) => pods.change(|table| put(table, &pod)),
-            Ok(Event::Delete(pod)) => {
-                pods.change(|table| table.end(&pod.uid().unwrap_or_default()));
-            }
-            Err(error) => {
-                warn!(%error, "the pods cannot be watched, so new ones get no Kubernetes attributes: the service account must be allowed to list and watch pods");
+pub fn watch_pods(
+    client: Client,
+    pods: Arc<Pods>,
+    until_listed: Box<dyn Send>,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        // Kubernetes reports a pod that has ended as deleted, since it no longer matches.
+        let running = Config::default().fields("status.phase!=Succeeded,status.phase!=Failed");
+        let mut events = pin!(watcher(Api::<core::Pod>::all(client), running).default_backoff());
+        let (mut listed, mut until_listed) = (BTreeSet::new(), Some(until_listed));
+        while let Some(event) = events.next().await {
+            match event {
+                Ok(Event::Init) => listed.clear(),
+                Ok(Event::InitApply(pod)) => {
+                    listed.extend(pod.uid());
+                    pods.change(|table| put(table, &pod));
+                }
+                Ok(Event::InitDone) => {
+                    pods.change(|table| table.end_others(&std::mem::take(&mut listed)));
+                    drop(until_listed.take());
+                }
+                Ok(Event::Apply(pod)) => pods.change(|table| put(table, &pod)),
+                Ok(Event::Delete(pod)) => {
+                    pods.change(|table| table.end(&pod.uid().unwrap_or_default()));
+                }
+                Err(error) => {
+                    warn!(%error, "the pods cannot be watched, so new ones get no Kubernetes attributes: the service account must be allowed to list and watch pods");
+                }
             }
         }
-    }
+    })
 }
 
 fn put(table: &mut PodTable, pod: &core::Pod) {

@@ -126,7 +126,7 @@ async fn start_core(
     let run_query = executor(query_workers);
     let restore = process.options().joining.restore.as_ref();
     let environment = Environment {
-        disk: (*process.folder().disk).clone(),
+        disk: process.folder().disk.clone(),
         clock: process.clock(),
         identity: process.endpoints().identity().cloned(),
         link,
@@ -146,7 +146,7 @@ async fn start_core(
         backup: options::backup(&config.backup),
         table: options::table(&config.table).context("cannot open the bucket of table.url")?,
     };
-    match Box::pin(Core::start(environment, options)).await {
+    match Core::start(environment, options).await {
         Err(error @ (CoreError::Disk(_) | CoreError::DamagedMetadata)) => {
             Err(error).context(process.folder().cannot_open())
         }

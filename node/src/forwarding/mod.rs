@@ -82,7 +82,7 @@ pub(crate) async fn drain(process: &Process, relay: Arc<dyn DecisionRelay>) -> R
     let (sampler, _) = open_sampler(process, handle, relay).await?;
     let (stop, shutdown) = tributary_proto::Shutdown::channel();
     stop.send_replace(true);
-    Ok(Box::pin(forwarder.run(sampler.run(shutdown.clone()), shutdown)).await?)
+    Ok(forwarder.run(sampler.run(shutdown.clone()), shutdown).await?)
 }
 
 async fn open_sampler(

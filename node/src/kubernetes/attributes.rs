@@ -19,7 +19,7 @@ pub(crate) fn watch_pods(
     }
     let pods = Arc::new(Pods::default());
     let not_ready = health.not_ready("pods", "the node does not know the pods yet: see its log");
-    let watch = tributary_kubernetes::watch_pods(connect()?, pods.clone(), not_ready);
+    let watch = tributary_kubernetes::watch_pods(connect()?, pods.clone(), Box::new(not_ready));
     stage.spawn_endless("the watch of pods", watch);
     Ok(Some(pods))
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use thiserror::Error;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
@@ -194,15 +195,17 @@ impl RaftGroups {
     }
 }
 
-async fn change(group: &RaftGroup, command: Bytes) -> Result<(), ChangeError> {
-    let entry = Box::pin(group.propose(command)).await?;
-    let is_applied = group.await_applied(entry.index, PROPOSE_TIMEOUT).await;
-    match group.running().map(|instance| instance.replica.clone()) {
-        Some(LocalReplica::Meta(replica)) if is_applied => {
-            Ok(replica.outcome(entry.index).await.ok_or_else(lags)??)
+fn change(group: &RaftGroup, command: Bytes) -> BoxFuture<'_, Result<(), ChangeError>> {
+    Box::pin(async move {
+        let entry = group.propose(command).await?;
+        let is_applied = group.await_applied(entry.index, PROPOSE_TIMEOUT).await;
+        match group.running().map(|instance| instance.replica.clone()) {
+            Some(LocalReplica::Meta(replica)) if is_applied => {
+                Ok(replica.outcome(entry.index).await.ok_or_else(lags)??)
+            }
+            _ => Err(lags()),
         }
-        _ => Err(lags()),
-    }
+    })
 }
 
 fn lags() -> ChangeError {

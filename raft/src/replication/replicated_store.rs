@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use tokio::time::sleep;
 use tracing::warn;
@@ -46,42 +47,48 @@ impl Clock for UnusedClock {
 impl ReplicatedStore {
     /// Opens a store with the number of shards that the node's cluster has. Until [`run`](Self::run) has started their Raft
     /// groups, the shards are as of their last checkpoints, and proposals wait.
-    pub async fn open(
-        disk: &(impl Disk + Clone),
+    pub fn open(
+        disk: Arc<dyn Disk>,
         options: Options,
         node: Arc<RaftNode>,
-    ) -> disk::Result<(Self, StoreHandle)> {
-        let options = Options { shards: node.membership().shards, ..options };
-        let groups = RaftGroups::new(&options, node.clone());
-        let record = node.file.as_ref().map(|file| file.record()).unwrap_or_default();
-        let first_membership = if record.lacks_first_replicas { record.membership } else { None };
-        let restored = read_restore_file(disk).await?;
-        let first_state = first_membership.map(|membership| match &restored {
-            Some(restored) => restored.first_metadata(membership),
-            None => ClusterMetadata::first(membership),
-        });
-        let to_create: Vec<_> =
-            if node.is_alone() { (0..options.shards).map(ShardId).collect() } else { Vec::new() };
-        let (store, handle, log, shards) =
-            Store::open(disk, options, groups.clone(), &to_create).await?;
-        release_leftovers(&handle).await;
-        let shards = groups.replicas.get_or_init(|| shards.into_iter().map(Arc::new).collect());
-        let mut replicas: Vec<_> = shards.iter().cloned().map(LocalReplica::Shard).collect();
-        if let Some(file) = &node.file {
-            let metadata = Content::Metadata(Box::new(first_state.clone().unwrap_or_default()));
-            let rule_states = restored.map(|restored| restored.rule_states).unwrap_or_default();
-            for first in [metadata, Content::RuleStates(rule_states)] {
-                let meta = MetadataReplica::open(
-                    node.clone(),
-                    file.disk.clone(),
-                    log.clone(),
-                    first,
-                    first_state.is_some(),
-                );
-                replicas.push(LocalReplica::Meta(Arc::new(meta.await?)));
+    ) -> BoxFuture<'static, disk::Result<(Self, StoreHandle)>> {
+        Box::pin(async move {
+            let options = Options { shards: node.membership().shards, ..options };
+            let groups = RaftGroups::new(&options, node.clone());
+            let record = node.file.as_ref().map(|file| file.record()).unwrap_or_default();
+            let first_membership =
+                if record.lacks_first_replicas { record.membership } else { None };
+            let restored = read_restore_file(&*disk).await?;
+            let first_state = first_membership.map(|membership| match &restored {
+                Some(restored) => restored.first_metadata(membership),
+                None => ClusterMetadata::first(membership),
+            });
+            let to_create: Vec<_> = if node.is_alone() {
+                (0..options.shards).map(ShardId).collect()
+            } else {
+                Vec::new()
+            };
+            let (store, handle, log, shards) =
+                Store::open(disk, options, groups.clone(), &to_create).await?;
+            release_leftovers(&handle).await;
+            let shards = groups.replicas.get_or_init(|| shards.into_iter().map(Arc::new).collect());
+            let mut replicas: Vec<_> = shards.iter().cloned().map(LocalReplica::Shard).collect();
+            if let Some(file) = &node.file {
+                let metadata = Content::Metadata(Box::new(first_state.clone().unwrap_or_default()));
+                let rule_states = restored.map(|restored| restored.rule_states).unwrap_or_default();
+                for first in [metadata, Content::RuleStates(rule_states)] {
+                    let meta = MetadataReplica::open(
+                        node.clone(),
+                        file.disk.clone(),
+                        log.clone(),
+                        first,
+                        first_state.is_some(),
+                    );
+                    replicas.push(LocalReplica::Meta(Arc::new(meta.await?)));
+                }
             }
-        }
-        Ok((ReplicatedStore { store, groups, replicas, log, first_state }, handle))
+            Ok((ReplicatedStore { store, groups, replicas, log, first_state }, handle))
+        })
     }
 
     /// Opens a store that belongs to no cluster, for tests and benchmarks. Its Raft groups have one member with a fixed id.
@@ -92,7 +99,7 @@ impl ReplicatedStore {
         let core = CoreOptions::default();
         let membership = Membership::first(1, core.member(), options.shards, core.settings);
         Self::open(
-            disk,
+            Arc::new(disk.clone()),
             options,
             RaftNode::new(1, core, membership, None, None, Arc::new(UnusedClock)),
         )
@@ -109,31 +116,33 @@ impl ReplicatedStore {
     }
 
     /// Runs until a shutdown is requested. Returns when other cores lead, and all data is written.
-    pub async fn run(self, shutdown: Shutdown) {
-        let ReplicatedStore { store, groups, replicas, first_state, .. } = self;
-        let (stop_store, store_stops) = Shutdown::channel();
-        let mut store = tokio::spawn(store.run(store_stops));
-        let replicate = Box::pin(async {
-            while let Some(state) = &first_state
-                && let Err(error) = create_first_replicas(&groups.node, &replicas, state).await
-            {
-                warn!(%error, "the Raft groups of the new cluster cannot be created; will retry");
-                sleep(RETRY_PAUSE).await;
-                if shutdown.is_requested() {
-                    return;
+    pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let ReplicatedStore { store, groups, replicas, first_state, .. } = self;
+            let (stop_store, store_stops) = Shutdown::channel();
+            let mut store = tokio::spawn(store.run(store_stops));
+            let replicate = Box::pin(async {
+                while let Some(state) = &first_state
+                    && let Err(error) = create_first_replicas(&groups.node, &replicas, state).await
+                {
+                    warn!(%error, "the Raft groups of the new cluster cannot be created; will retry");
+                    sleep(RETRY_PAUSE).await;
+                    if shutdown.is_requested() {
+                        return;
+                    }
                 }
+                run_replicas(&groups, replicas, shutdown).await;
+            });
+            tokio::select! {
+                // Without the store, nothing can be acknowledged.
+                ended = &mut store => panic!("the store has ended: {ended:?}"),
+                () = groups.node.follow_memberships() => {}
+                () = groups.send_heartbeats() => {}
+                () = replicate => {}
             }
-            run_replicas(&groups, replicas, shutdown).await;
-        });
-        tokio::select! {
-            // Without the store, nothing can be acknowledged.
-            ended = &mut store => panic!("the store has ended: {ended:?}"),
-            () = groups.node.follow_memberships() => {}
-            () = groups.send_heartbeats() => {}
-            () = replicate => {}
-        }
-        stop_store.send_replace(true);
-        store.await.expect("the store does not panic");
+            stop_store.send_replace(true);
+            store.await.expect("the store does not panic");
+        })
     }
 }
 

@@ -120,7 +120,7 @@ impl CoreSetup {
         };
         *lock(&machine.life) = Some(core.handle().clone());
         let ended = tokio::select! {
-            drained = Box::pin(core.run()) => drained.map(|()| lock(&self.config).is_in_use = false),
+            drained = core.run() => drained.map(|()| lock(&self.config).is_in_use = false),
             () = shutdown.requested() => Ok(()),
         };
         lock(&machine.life).take();
@@ -168,11 +168,7 @@ impl CoreSetup {
             }),
         });
         let usual = Environment::new(disk, Arc::new(self.clock.clone()));
-        Box::pin(Core::start(
-            Environment { identity: Some(identity), link, backup, ..usual },
-            options,
-        ))
-        .await
+        Core::start(Environment { identity: Some(identity), link, backup, ..usual }, options).await
     }
 
     fn options(

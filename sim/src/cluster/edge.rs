@@ -164,7 +164,7 @@ impl EdgeSetup {
         let (found, joined) =
             (|cores: &[CoreAddress]| link.set_addresses(addresses(cores)), admin.addresses());
         let ended: anyhow::Result<()> = tokio::select! {
-            () = Box::pin(edge.run(shutdown.clone())) => Ok(()),
+            () = edge.run(shutdown.clone()) => Ok(()),
             removed = shards.clone().keep_in_touch(handle.id(), handle.metrics().clone()) => Err(removed.into()),
             failed = renew_as_edge(&identity, &admin, &joined, shards.problem(), found) => Ok(failed?),
             () = follow_cores(&identity, shards.cores(), found) => unreachable!("`shards` has the sender"),

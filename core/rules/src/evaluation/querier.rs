@@ -104,12 +104,8 @@ impl Querier {
         let (source, params) = (WithResults { results, stored }, Params::default());
         loop {
             let running: RunningQuery<'_> = match steps {
-                Some(steps) => {
-                    Box::pin(self.engine.range(&source, &self.tenant, query, steps, &params))
-                }
-                None => {
-                    Box::pin(self.engine.instant(&source, &self.tenant, query, time_ms, &params))
-                }
+                Some(steps) => self.engine.range(&source, &self.tenant, query, steps, &params),
+                None => self.engine.instant(&source, &self.tenant, query, time_ms, &params),
             };
             match self.permits.run(&self.tenant, query, (self.wrap)(running)).await {
                 Err(Error::Source(SourceError::Store(_) | SourceError::Lost(_)))

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use tracing::{error, info};
@@ -49,12 +50,14 @@ struct Tasks {
 }
 
 impl EvaluatorService {
-    pub async fn run(self, shutdown: Shutdown) {
-        tokio::select! {
-            biased;
-            () = shutdown.requested() => {}
-            () = Box::pin(self.evaluate_while_leading()) => {}
-        }
+    pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = shutdown.requested() => {}
+                () = Box::pin(self.evaluate_while_leading()) => {}
+            }
+        })
     }
 
     async fn evaluate_while_leading(self) {

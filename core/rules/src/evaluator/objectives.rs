@@ -84,7 +84,7 @@ pub(super) async fn name_incidents(
         Reader { source, tenant: &tenant, naming, matchers, complete_to_ms: time_ms, warnings };
     let period = Period { start_ms: time_ms - INCIDENT_RANGE_MS, end_ms: time_ms };
     // The notifications must be sent even if the search fails or panics.
-    let search = AssertUnwindSafe(Box::pin(explain(&reader, None, period, None))).catch_unwind();
+    let search = AssertUnwindSafe(explain(&reader, None, period, None)).catch_unwind();
     let Ok(Ok(Ok(found))) = timeout(INCIDENT_TIMEOUT, search).await else {
         return;
     };

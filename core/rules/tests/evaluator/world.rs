@@ -136,7 +136,7 @@ impl World {
         let (stop, shutdown) = Shutdown::channel();
         let task = tokio::spawn(async move {
             tokio::select! {
-                ended = Box::pin(core.run()) => panic!("the core has ended: {ended:?}"),
+                ended = core.run() => panic!("the core has ended: {ended:?}"),
                 () = shutdown.requested() => {}
             }
             core.stop().await.expect("the core stops");
@@ -250,7 +250,7 @@ async fn start_core(disk: &MemoryDisk, clock: &Arc<TokioClock>, rules: &Options)
     let mut options = tributary_core::Options { rules: rules.clone(), ..Default::default() };
     options.member.shards = 1;
     let environment = Environment::new(disk.clone(), clock.clone());
-    Box::pin(Core::start(environment, options)).await.expect("the core starts")
+    Core::start(environment, options).await.expect("the core starts")
 }
 
 pub(crate) fn seconds(time_ms: i64) -> i64 {

@@ -53,7 +53,7 @@ impl World {
         options.member.shards = 1;
         let clock = Arc::new(ManualClock::at_ms(40 * DAY_MS));
         let environment = Environment::new(disk.clone(), clock);
-        let core = Box::pin(Core::start(environment, options)).await.expect("succeeds");
+        let core = Core::start(environment, options).await.expect("succeeds");
         World { core, disk, bucket, batches, files_written: 0 }
     }
 

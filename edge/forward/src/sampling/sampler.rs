@@ -58,16 +58,18 @@ impl Sampler {
 
     /// Runs until a shutdown is requested and the queue has what all edges have kept by then.
     /// Spans that still wait stay on disk.
-    pub async fn run(mut self, shutdown: Shutdown) {
-        let mut finished = Box::pin(self.handle.finish(shutdown));
-        loop {
-            tokio::select! {
-                biased;
-                Some(task) = self.new_tasks.recv() => self.running.push(tokio::spawn(task)),
-                Some(ended) = self.running.next() => panic!("a sampler has ended: {ended:?}"),
-                () = &mut finished => return,
+    pub fn run(mut self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let mut finished = Box::pin(self.handle.finish(shutdown));
+            loop {
+                tokio::select! {
+                    biased;
+                    Some(task) = self.new_tasks.recv() => self.running.push(tokio::spawn(task)),
+                    Some(ended) = self.running.next() => panic!("a sampler has ended: {ended:?}"),
+                    () = &mut finished => return,
+                }
             }
-        }
+        })
     }
 }
 

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use tributary_journal::disk::{self, DiskError, KeyRange, KeyValue};
 use tributary_model::{
     Family, Field, Group, GroupId, Labels, METRIC_NAME, Naming, SeriesId, Tenant,
@@ -171,32 +172,40 @@ impl View {
         Ok(found)
     }
 
-    async fn matching(&self, deletion: &DeleteRequest) -> disk::Result<DeleteCommand> {
-        let DeleteRequest { id, tenant, groups, naming, series, range } = deletion;
-        let TimeRange { from_ms, to_ms } = *range;
-        let mut of_groups = Vec::new();
-        // A group without data since the day before may still have samples in the range.
-        let day_before_ms = from_ms.saturating_sub(DAY_MS);
-        if let Some(matchers) = groups {
-            let matchers: Vec<_> = matchers.iter().collect();
-            let found = self.find_groups(tenant, &matchers, naming, day_before_ms, to_ms).await?;
-            let of_labels =
-                matchers.iter().copied().filter(|matcher| matcher.name() != METRIC_NAME);
-            let matches =
-                |group: &Group| Matcher::all_match(of_labels.clone(), &naming.labels(group));
-            of_groups.extend(found.iter().filter(|(_, group)| matches(group)).map(|(id, _)| *id));
-        }
-        let matchers: Vec<_> = series.iter().collect();
-        let counters = self.find_otlp_counters(tenant, &matchers, (day_before_ms, to_ms)).await?;
-        merge_ids(&mut of_groups, counters.into_iter().map(|(id, _)| id).collect());
-        let series = self.find_series(tenant, &matchers, from_ms, to_ms).await?;
-        let series = series.into_keys().collect();
-        Ok(DeleteCommand {
-            id: *id,
-            tenant: tenant.clone(),
-            groups: of_groups,
-            series,
-            range: *range,
+    fn matching<'a>(
+        &'a self,
+        deletion: &'a DeleteRequest,
+    ) -> BoxFuture<'a, disk::Result<DeleteCommand>> {
+        Box::pin(async move {
+            let DeleteRequest { id, tenant, groups, naming, series, range } = deletion;
+            let TimeRange { from_ms, to_ms } = *range;
+            let mut of_groups = Vec::new();
+            // A group without data since the day before may still have samples in the range.
+            let day_before_ms = from_ms.saturating_sub(DAY_MS);
+            if let Some(matchers) = groups {
+                let matchers: Vec<_> = matchers.iter().collect();
+                let found =
+                    self.find_groups(tenant, &matchers, naming, day_before_ms, to_ms).await?;
+                let of_labels =
+                    matchers.iter().copied().filter(|matcher| matcher.name() != METRIC_NAME);
+                let matches =
+                    |group: &Group| Matcher::all_match(of_labels.clone(), &naming.labels(group));
+                of_groups
+                    .extend(found.iter().filter(|(_, group)| matches(group)).map(|(id, _)| *id));
+            }
+            let matchers: Vec<_> = series.iter().collect();
+            let counters =
+                self.find_otlp_counters(tenant, &matchers, (day_before_ms, to_ms)).await?;
+            merge_ids(&mut of_groups, counters.into_iter().map(|(id, _)| id).collect());
+            let series = self.find_series(tenant, &matchers, from_ms, to_ms).await?;
+            let series = series.into_keys().collect();
+            Ok(DeleteCommand {
+                id: *id,
+                tenant: tenant.clone(),
+                groups: of_groups,
+                series,
+                range: *range,
+            })
         })
     }
 
