@@ -51,8 +51,8 @@ build: ## build the release binary; FEATURES= leaves Kafka out, which saves a mi
 	    cargo build $(CARGO_FLAGS) --release -p tributary-node --features "$(FEATURES)"
 
 optimised: ## build for benchmarks and long suites: as `make build`, but incrementally and without Kafka
-	@.ci/setup; $(WITH_ENV); CARGO_PROFILE_RELEASE_INCREMENTAL=true cargo build $(CARGO_FLAGS) --release $(OPTIMISED) \
-	    $(addprefix --bin ,$(PROGRAMS)) --target-dir "$$CARGO_TARGET_DIR/optimised"
+	@.ci/setup; $(WITH_ENV); CARGO_PROFILE_RELEASE_INCREMENTAL=true CARGO_PROFILE_RELEASE_CODEGEN_UNITS=256 \
+	    cargo build $(CARGO_FLAGS) --release $(OPTIMISED) $(addprefix --bin ,$(PROGRAMS)) --target-dir "$$CARGO_TARGET_DIR/optimised"
 
 install: build ## install the release binary: BIN=/usr/local/bin
 	@$(WITH_ENV); install "$$CARGO_TARGET_DIR/release/tributary" "$(BIN)"; \
