@@ -1,8 +1,9 @@
 //! The metrics of an edge. Each edge has its own, even if two run in one process.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tributary_journal::log::Damage;
 use tributary_proto::{Histogram, Metric, ShardId, metric_specs, metrics};
 use tributary_receivers::ReceiverMetrics;
@@ -197,7 +198,7 @@ pub(crate) struct UnackedSince(Mutex<BTreeMap<ShardId, i64>>);
 impl UnackedSince {
     /// `ended_ms`: `None` if the batch does not state when its windows ended.
     pub(crate) fn set(&self, shard: ShardId, ended_ms: Option<i64>, now_ms: i64) {
-        let mut shards = self.0.lock().expect("nothing panics while it is held");
+        let mut shards = self.0.lock();
         match ended_ms {
             Some(ended_ms) => drop(shards.insert(shard, ended_ms.min(now_ms))),
             None => drop(shards.entry(shard).or_insert(now_ms)),
@@ -205,11 +206,11 @@ impl UnackedSince {
     }
 
     pub(crate) fn clear(&self, shard: ShardId) {
-        self.0.lock().expect("nothing panics while it is held").remove(&shard);
+        self.0.lock().remove(&shard);
     }
 
     pub(crate) fn oldest_ms(&self) -> Option<i64> {
-        self.0.lock().expect("nothing panics while it is held").values().min().copied()
+        self.0.lock().values().min().copied()
     }
 }
 

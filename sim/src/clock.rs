@@ -1,6 +1,7 @@
 //! A node's wall clock: the simulated time with a constant skew, which sometimes jumps by minutes.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tributary_proto::Clock;
 
@@ -37,7 +38,7 @@ impl SteppingClock {
     /// Makes the clock jump to this offset from the simulated time.
     pub(crate) fn step_to(&self, off_ms: i64) {
         let said_ms = self.now_ms();
-        let mut inner = self.locked();
+        let mut inner = self.inner.lock();
         inner.steps.push(Step { at_ms: now_ms(), said_ms });
         inner.off_ms = off_ms;
     }
@@ -45,19 +46,15 @@ impl SteppingClock {
     /// The highest time that the clock has shown since a moment of simulated time.
     pub(crate) fn furthest_ms_since(&self, moment_ms: i64) -> i64 {
         let now_ms = self.now_ms();
-        let inner = self.locked();
+        let inner = self.inner.lock();
         let steps = inner.steps.iter().filter(|step| step.at_ms >= moment_ms);
         steps.map(|step| step.said_ms).fold(now_ms, i64::max)
-    }
-
-    fn locked(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("nothing panics while it is held")
     }
 }
 
 impl Clock for SteppingClock {
     fn now_ns(&self) -> u64 {
-        let inner = self.locked();
+        let inner = self.inner.lock();
         now_ns().saturating_add_signed((inner.skew_ms + inner.off_ms) * 1_000_000)
     }
 }

@@ -2,16 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::{Targets, filter_fn};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{fmt, registry};
-
-use crate::lock;
 
 /// A part of each line.
 pub const RARE_PATHS: &[&str] = &[
@@ -75,7 +73,7 @@ impl<S: Subscriber> Layer<S> for Reached {
             }
             let message = format!("{value:?}");
             for path in RARE_PATHS.iter().filter(|path| message.contains(**path)) {
-                if lock(&self.0).insert(path) {
+                if self.0.lock().insert(path) {
                     println!("reached {path}");
                 }
             }

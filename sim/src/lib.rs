@@ -40,7 +40,3 @@ pub use coverage::RARE_PATHS;
 pub use execution::{Run, run};
 pub use plan::{Fault, Plan};
 pub use scripts::{SCRIPTS, Script};
-
-fn lock<T>(value: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    value.lock().expect("a panic ends the run")
-}

@@ -1,12 +1,12 @@
 //! Runs many seeds, reports what they have reached, and shrinks the first one that fails.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Instant, UNIX_EPOCH};
 
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
+use parking_lot::Mutex;
 use tributary_sim::{InjectedBug, RARE_PATHS, SCRIPTS};
 
 use crate::arguments::Arguments;
@@ -87,7 +87,7 @@ fn jobs(arguments: &Arguments, start: u64) -> impl Iterator<Item = Job> {
 fn run_all(jobs: impl Iterator<Item = Job> + Send, keeps_going: bool) -> Result<Vec<Outcome>> {
     let (jobs, has_failed) = (Mutex::new(jobs), AtomicBool::new(false));
     let run_next = || {
-        let job = jobs.lock().expect("nothing panics while it is held").next()?;
+        let job = jobs.lock().next()?;
         if !keeps_going && has_failed.load(Ordering::Relaxed) {
             return None;
         }

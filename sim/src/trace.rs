@@ -1,8 +1,9 @@
 //! The trace of a run's events, which is always hashed, and printed on request.
 
 use std::fmt::Display;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -27,7 +28,7 @@ impl Trace {
     /// Records an event. Its text must not depend on memory addresses or on the order of a hash map.
     pub(crate) fn event(&self, event: impl Display) {
         let line = format!("{:>12.6} {event}", self.began.elapsed().as_secs_f64());
-        let mut inner = self.inner.lock().expect("nothing panics while it is held");
+        let mut inner = self.inner.lock();
         inner.hash.update(line.as_bytes());
 
         if inner.print {
@@ -43,6 +44,6 @@ impl Trace {
 
     /// The hash of the events so far.
     pub(crate) fn digest(&self) -> u64 {
-        self.inner.lock().expect("nothing panics while it is held").hash.digest()
+        self.inner.lock().hash.digest()
     }
 }

@@ -1,8 +1,9 @@
 //! The state that all handlers share.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tributary_access::Access;
 use tributary_control::{Control, EdgeRegistry};
 use tributary_journal::disk::real::RealDisk;

@@ -1,10 +1,11 @@
 //! The backup of a core: its tasks, and what an operator asks of it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 use tributary_link::pki::CertificateAuthority;
@@ -104,7 +105,11 @@ impl Backups {
 
     /// Why a task of the backup fails on this core, as long as one does.
     pub fn problem(&self) -> Option<String> {
-        self.problems().iter().next().map(|(task, problem)| format!("cannot {task}: {problem}"))
+        self.problems
+            .lock()
+            .iter()
+            .next()
+            .map(|(task, problem)| format!("cannot {task}: {problem}"))
     }
 
     async fn upload(&self) {
@@ -161,10 +166,6 @@ impl Backups {
     fn task(&self, name: &'static str, longest_pause: Duration) -> Task<'_> {
         let now = Instant::now();
         Task { backups: self, name, pause: FIRST_PAUSE, longest_pause, began: now, log_at: now }
-    }
-
-    fn problems(&self) -> MutexGuard<'_, BTreeMap<&'static str, String>> {
-        self.problems.lock().expect("nothing panics while it is held")
     }
 
     fn bucket(&self) -> Option<&Bucket> {
@@ -274,7 +275,7 @@ impl Task<'_> {
         let name = self.name;
         match round {
             Ok(interval) => {
-                if backups.problems().remove(name).is_some() {
+                if backups.problems.lock().remove(name).is_some() {
                     info!("this core can {name} again");
                 }
                 self.pause = FIRST_PAUSE;
@@ -285,7 +286,7 @@ impl Task<'_> {
                 let text = Vec::from_iter(error.to_string().split_whitespace().map(str::to_owned))
                     .join(" ");
                 let problem = String::from_iter(text.chars().take(MAX_PROBLEM_CHARACTERS));
-                let is_new = backups.problems().insert(name, problem.clone()).is_none();
+                let is_new = backups.problems.lock().insert(name, problem.clone()).is_none();
                 if is_new || Instant::now() >= self.log_at {
                     warn!("this core cannot {name}, and keeps trying: {problem}");
                     self.log_at = Instant::now() + LOG_EVERY;

@@ -6,10 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 use tributary_access::RegistryChange;
@@ -141,7 +142,7 @@ impl UsageService {
             |(name, limit): &(&Tenant, u64)| usage.groups.get(name.as_str()) >= Some(limit);
         let tenants: BTreeSet<_> =
             limits.into_iter().filter(is_full).map(|(name, _)| name.clone()).collect();
-        *self.counted_groups.lock().expect("nothing panics while it is held") = usage.groups;
+        *self.counted_groups.lock() = usage.groups;
         if tenants == tenant_registry.full_tenants {
             return;
         }
@@ -160,7 +161,7 @@ impl UsageService {
         if self.cluster.leader(RaftGroupId::METADATA) != Some(self.cluster.id()) {
             return metrics;
         }
-        let counted = self.counted_groups.lock().expect("nothing panics while it is held");
+        let counted = self.counted_groups.lock();
         for (tenant, spec) in &self.cluster.access().tenant_registry().tenants {
             let tenant = tenant.as_str();
             let limits = spec.limits.by_name();

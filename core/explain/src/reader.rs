@@ -1,8 +1,8 @@
 //! Reads exact counts from all shards.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use tributary_model::{Family, Labels, METRIC_NAME, Metric, NESTED, Naming, Tenant};
 use tributary_query::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SeriesSource, SourceError,
@@ -143,11 +143,11 @@ impl Reader<'_> {
     }
 
     pub(crate) fn warn(&self, warnings: Vec<String>) {
-        self.warnings.lock().expect("nothing panics while it is held").extend(warnings);
+        self.warnings.lock().extend(warnings);
     }
 
     pub fn into_warnings(self) -> Vec<String> {
-        self.warnings.into_inner().expect("nothing panics while it is held").into_iter().collect()
+        self.warnings.into_inner().into_iter().collect()
     }
 
     pub(crate) fn service_of(&self, labels: &Labels) -> String {

@@ -1,6 +1,5 @@
-use std::sync::Mutex;
-
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_otlp::json_to_protobuf;
@@ -20,7 +19,7 @@ struct Server {
 #[async_trait]
 impl Exporter for Server {
     async fn export(&self, request: &Export) -> Outcome {
-        if *self.is_down.lock().unwrap() {
+        if *self.is_down.lock() {
             return Outcome::Unavailable {
                 cause: Cause::Connection,
                 reason: "it is down".into(),
@@ -31,7 +30,7 @@ impl Exporter for Server {
         if request.body.windows(6).any(|word| word == b"poison") {
             return Outcome::Rejected { reason: "poison".into() };
         }
-        self.accepted.lock().unwrap().push(request.clone());
+        self.accepted.lock().push(request.clone());
         Outcome::Accepted { rejected: 0, reason: String::new() }
     }
 }
@@ -42,14 +41,13 @@ impl Server {
     }
 
     async fn come_up(&self) {
-        *self.is_down.lock().unwrap() = false;
+        *self.is_down.lock() = false;
         settle().await;
     }
 
     fn items(&self) -> u64 {
         self.accepted
             .lock()
-            .unwrap()
             .iter()
             .map(|request| count_items(request.signal, &request.body).unwrap())
             .sum()
@@ -190,9 +188,8 @@ async fn requests_of_one_tenant_are_joined_and_a_rejected_one_is_dropped_alone()
         running.send(tenant, text).await.unwrap();
     }
     settle().await;
-    let tenants = Vec::from_iter(
-        server.accepted.lock().unwrap().iter().map(|request| request.tenant.to_string()),
-    );
+    let tenants =
+        Vec::from_iter(server.accepted.lock().iter().map(|request| request.tenant.to_string()));
     assert_eq!(
         (tenants.join(""), server.items(), running.dropped("rejected")),
         ("abb".into(), 4, 1)
@@ -213,12 +210,7 @@ async fn gzip_goes_on_byte_for_byte_and_is_never_joined() {
     }
     settle().await;
     let bodies = Vec::from_iter(
-        server
-            .accepted
-            .lock()
-            .unwrap()
-            .iter()
-            .map(|request| (request.is_gzip, request.body.clone())),
+        server.accepted.lock().iter().map(|request| (request.is_gzip, request.body.clone())),
     );
     assert_eq!(bodies, vec![(true, compressed.body); 2]);
 }

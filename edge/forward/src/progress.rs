@@ -1,9 +1,9 @@
 //! How far a destination has come, and what has become of its items. It outlives changes of the destination's settings.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{info, warn};
 use tributary_journal::log::Index;
@@ -87,32 +87,32 @@ impl Progress {
     }
 
     pub(crate) fn position(&self) -> Index {
-        self.state().position
+        self.state.lock().position
     }
 
     /// The first entry that is neither done nor in flight.
     pub(crate) fn unread(&self) -> Index {
-        let state = self.state();
+        let state = self.state.lock();
         state.in_flight.back().map_or(state.position, |batch| batch.end)
     }
 
     /// Forgets the batches of an earlier sender, and returns the entry at which the next one begins. The queue begins at `first`.
     pub(crate) fn restart(&self, first: Index) -> Index {
-        let in_flight = std::mem::take(&mut self.state().in_flight);
+        let in_flight = std::mem::take(&mut self.state.lock().in_flight);
         let lost =
             in_flight.iter().filter(|batch| batch.end <= first).map(|batch| batch.items).sum();
         self.count_dropped(DropReason::QueueFull, lost, "the queue has reached forwarding.limit");
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.problem = None;
         state.position
     }
 
     pub(crate) fn begin_batch(&self, batch: InFlight) {
-        self.state().in_flight.push_back(batch);
+        self.state.lock().in_flight.push_back(batch);
     }
 
     pub(crate) fn finish_oldest_batch(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.position = state.in_flight.pop_front().map_or(state.position, |batch| batch.end);
     }
 
@@ -122,7 +122,7 @@ impl Progress {
 
     pub(crate) fn count_dropped(&self, reason: DropReason, items: u64, detail: &str) {
         self.dropped[reason as usize].add(items);
-        if items > 0 && !matches!(reason, DropReason::Filtered) && self.state().may_warn() {
+        if items > 0 && !matches!(reason, DropReason::Filtered) && self.state.lock().may_warn() {
             let (destination, reason) = (&self.name, REASONS[reason as usize]);
             warn!(destination, reason, items, "items are not forwarded: {detail}");
         }
@@ -130,7 +130,7 @@ impl Progress {
 
     /// Why the destination's data waits, if it does.
     pub(crate) fn problem(&self) -> Option<String> {
-        self.state().problem.clone()
+        self.state.lock().problem.clone()
     }
 
     pub(crate) fn count_failure(&self, cause: Cause) {
@@ -138,7 +138,7 @@ impl Progress {
     }
 
     pub(crate) fn report_failure(&self, reason: String, detail: &str) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if !state.has_warned_of_problem && state.may_warn() {
             state.has_warned_of_problem = true;
             warn!(
@@ -150,7 +150,7 @@ impl Progress {
     }
 
     pub(crate) fn report_recovery(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.problem = None;
         if std::mem::take(&mut state.has_warned_of_problem) {
             info!(destination = self.name, "a destination takes data again");
@@ -159,7 +159,7 @@ impl Progress {
 
     pub(crate) fn collect(&self, now_ms: i64) -> Vec<Metric> {
         let labels = &[self.name.as_str()];
-        let oldest_ms = self.state().in_flight.iter().find_map(|batch| batch.arrival_ms);
+        let oldest_ms = self.state.lock().in_flight.iter().find_map(|batch| batch.arrival_ms);
         let age_s = oldest_ms.map_or(0, |oldest_ms| (now_ms - oldest_ms).max(0) as u64 / 1000);
         let mut metrics = vec![
             UP.of(labels, self.problem().is_none().into()),
@@ -170,10 +170,6 @@ impl Progress {
         metrics.extend(DROPPED.read_each(labels, &self.dropped));
         metrics.extend(FAILURES.read_each(labels, &self.failures));
         metrics
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nothing panics while it is held")
     }
 }
 

@@ -1,8 +1,8 @@
 //! The errors that Kafka's client reports in the background. Its requests themselves only time out.
 
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tributary_forward::Cause;
 
@@ -28,20 +28,16 @@ pub struct LastError(Mutex<Option<(ClientError, Instant)>>);
 impl LastError {
     /// Returns the error, unless it has expired.
     pub fn get(&self) -> Option<ClientError> {
-        let (error, at) = self.lock().clone()?;
+        let (error, at) = self.0.lock().clone()?;
         (error.is_reported_once || at.elapsed() < ERROR_VALID).then_some(error)
     }
 
     pub fn set(&self, error: ClientError) {
-        *self.lock() = Some((error, Instant::now()));
+        *self.0.lock() = Some((error, Instant::now()));
     }
 
     pub(crate) fn clear(&self) {
-        *self.lock() = None;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<(ClientError, Instant)>> {
-        self.0.lock().expect("nothing panics while it is held")
+        *self.0.lock() = None;
     }
 }
 

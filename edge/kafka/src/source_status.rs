@@ -1,7 +1,6 @@
 //! What the client and the reader of a source report: its lag, its problems and its rebalances.
 
-use std::sync::{Mutex, MutexGuard};
-
+use parking_lot::{Mutex, MutexGuard};
 use tributary_proto::{Counter, Metric};
 
 use crate::last_error::LastError;
@@ -41,7 +40,7 @@ impl SourceStatus {
 
     /// Why the edge takes no messages now.
     pub(crate) fn refusal(&self) -> MutexGuard<'_, Option<String>> {
-        self.refusal.lock().expect("nothing panics while it is held")
+        self.refusal.lock()
     }
 
     pub fn collect(&self) -> Vec<Metric> {

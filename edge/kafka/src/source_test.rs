@@ -1,10 +1,9 @@
 //! Tests of the reader between a topic in memory and a real edge. Time is simulated.
 
-use std::sync::{Mutex, MutexGuard};
-
 use async_trait::async_trait;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
+use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -29,12 +28,12 @@ async fn offset_is_committed_only_when_the_journal_has_the_message() {
     let kafka = Kafka::with_spans([&["a", "b"], &["c"]]);
     let mut node = Node::open(&kafka, &MemoryDisk::new(), Tenant::default()).await;
     settle().await;
-    assert_eq!(kafka.lock().positions, [Some(2), Some(1)], "the messages were read");
-    assert_eq!(kafka.lock().committed, [0, 0]);
+    assert_eq!(kafka.0.lock().positions, [Some(2), Some(1)], "the messages were read");
+    assert_eq!(kafka.0.lock().committed, [0, 0]);
 
     node.run_edge();
     settle().await;
-    assert_eq!(kafka.lock().committed, [2, 1]);
+    assert_eq!(kafka.0.lock().committed, [2, 1]);
     assert_eq!(node.counted(), ["a", "b", "c"]);
     assert_eq!(node.status.metrics.accepted.get(), 3);
 }
@@ -49,12 +48,12 @@ async fn messages_wait_in_kafka_while_the_journal_cannot_sync() {
     settle().await;
     kafka.produce(0, request("b"));
     settle().await;
-    assert_eq!(kafka.lock().committed, [0, 0]);
+    assert_eq!(kafka.0.lock().committed, [0, 0]);
     assert!(node.status.problem().is_some_and(|problem| problem.contains("journal")));
 
     disk.clear_faults();
     settle().await;
-    assert_eq!(kafka.lock().committed, [2, 0]);
+    assert_eq!(kafka.0.lock().committed, [2, 0]);
     assert_eq!(node.counted(), ["a", "b"]);
     assert_eq!(node.status.problem(), None);
 }
@@ -63,7 +62,7 @@ async fn messages_wait_in_kafka_while_the_journal_cannot_sync() {
 async fn refused_message_holds_back_only_the_rest_of_its_partition() {
     let kafka = Kafka::default();
     let node = Node::start(&kafka, &MemoryDisk::new()).await;
-    *node.recorder.refused.lock().unwrap() = Some("b");
+    *node.recorder.refused.lock() = Some("b");
     kafka.produce(0, request("a"));
     // This message is not joined with others, so "a" is a request of its own.
     kafka.produce(0, truncated());
@@ -71,12 +70,12 @@ async fn refused_message_holds_back_only_the_rest_of_its_partition() {
     kafka.produce(0, request("c"));
     kafka.produce(1, request("d"));
     settle().await;
-    assert_eq!(kafka.lock().committed, [2, 1]);
+    assert_eq!(kafka.0.lock().committed, [2, 1]);
     assert_eq!(node.counted(), ["a", "d"]);
 
-    *node.recorder.refused.lock().unwrap() = None;
+    *node.recorder.refused.lock() = None;
     settle().await;
-    assert_eq!(kafka.lock().committed, [4, 1]);
+    assert_eq!(kafka.0.lock().committed, [4, 1]);
     assert_eq!(node.counted(), ["a", "b", "c", "d"]);
     assert_eq!(node.status.metrics.rejected.get(), 1);
 }
@@ -90,7 +89,7 @@ async fn malformed_messages_are_skipped_and_their_neighbours_count_once() {
         kafka.produce(0, body);
     }
     let node = Node::start(&kafka, &MemoryDisk::new()).await;
-    assert_eq!(kafka.lock().committed, [5, 0]);
+    assert_eq!(kafka.0.lock().committed, [5, 0]);
     assert_eq!(node.counted(), ["a", "b", "c"]);
     assert_eq!(node.status.metrics.accepted.get(), 3);
     assert_eq!(node.status.metrics.rejected.get(), 2);
@@ -103,7 +102,7 @@ async fn messages_of_an_unknown_tenant_wait() {
     let mut node = Node::open(&kafka, &MemoryDisk::new(), Tenant::new("new").unwrap()).await;
     node.run_edge();
     settle().await;
-    assert_eq!(kafka.lock().committed, [0, 0]);
+    assert_eq!(kafka.0.lock().committed, [0, 0]);
     assert!(node.counted().is_empty());
     assert!(node.status.problem().is_some_and(|problem| problem.contains("tenant")));
 }
@@ -111,18 +110,18 @@ async fn messages_of_an_unknown_tenant_wait() {
 #[tokio::test(start_paused = true)]
 async fn after_a_crash_messages_in_the_journal_are_committed_and_not_counted_again() {
     let kafka = Kafka::with_spans([&["a", "b"], &["c"]]);
-    kafka.lock().loses_commits = true;
+    kafka.0.lock().loses_commits = true;
     let disk = MemoryDisk::new();
     let node = Node::start(&kafka, &disk).await;
     assert_eq!(node.counted(), ["a", "b", "c"]);
     node.crash(&disk).await;
 
-    kafka.lock().loses_commits = false;
+    kafka.0.lock().loses_commits = false;
     kafka.produce(0, request("d"));
     let node = Node::start(&kafka, &disk).await;
     assert_eq!(node.counted(), ["d"]);
     assert_eq!(node.status.metrics.repeated.get(), 3);
-    assert_eq!(kafka.lock().committed, [3, 1]);
+    assert_eq!(kafka.0.lock().committed, [3, 1]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -131,12 +130,12 @@ async fn after_a_crash_messages_that_missed_the_journal_are_counted() {
     let disk = MemoryDisk::new();
     let node = Node::open(&kafka, &disk, Tenant::default()).await;
     settle().await;
-    assert_eq!(kafka.lock().positions[0], Some(2), "the messages were read");
+    assert_eq!(kafka.0.lock().positions[0], Some(2), "the messages were read");
     node.crash(&disk).await;
 
     let node = Node::start(&kafka, &disk).await;
     assert_eq!(node.counted(), ["a", "b"]);
-    assert_eq!(kafka.lock().committed, [2, 0]);
+    assert_eq!(kafka.0.lock().committed, [2, 0]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -145,12 +144,12 @@ async fn topic_that_was_created_again_is_read_from_its_start() {
     let disk = MemoryDisk::new();
     Node::start(&kafka, &disk).await.crash(&disk).await;
 
-    let time_ms = kafka.lock().time_ms;
-    *kafka.lock() = Topic { time_ms, ..Topic::default() };
+    let time_ms = kafka.0.lock().time_ms;
+    *kafka.0.lock() = Topic { time_ms, ..Topic::default() };
     kafka.produce(0, request("c"));
     let node = Node::start(&kafka, &disk).await;
     assert_eq!(node.counted(), ["c"]);
-    assert_eq!(kafka.lock().committed, [1, 0]);
+    assert_eq!(kafka.0.lock().committed, [1, 0]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -160,25 +159,25 @@ async fn messages_read_before_a_rebalance_are_left_to_the_new_owner_of_their_par
     kafka.produce(0, request("revoked"));
     kafka.produce(1, request("a"));
     kafka.produce(1, request("b"));
-    kafka.lock().rebalance = Some(Rebalance { after_messages: 2, is_assigned: [false, true] });
+    kafka.0.lock().rebalance = Some(Rebalance { after_messages: 2, is_assigned: [false, true] });
     settle().await;
     assert_eq!(node.counted(), ["a", "b"]);
-    assert_eq!(kafka.lock().committed, [0, 2]);
+    assert_eq!(kafka.0.lock().committed, [0, 2]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn messages_that_a_rebalance_delivers_again_count_once() {
     let kafka = Kafka::with_spans([&["a", "b"], &[]]);
-    kafka.lock().loses_commits = true;
+    kafka.0.lock().loses_commits = true;
     let node = Node::start(&kafka, &MemoryDisk::new()).await;
 
-    kafka.lock().loses_commits = false;
-    kafka.lock().rebalance = Some(Rebalance::ALL);
+    kafka.0.lock().loses_commits = false;
+    kafka.0.lock().rebalance = Some(Rebalance::ALL);
     kafka.produce(0, request("c"));
     settle().await;
     assert_eq!(node.counted(), ["a", "b", "c"]);
     assert_eq!(node.status.metrics.repeated.get(), 2);
-    assert_eq!(kafka.lock().committed, [3, 0]);
+    assert_eq!(kafka.0.lock().committed, [3, 0]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -205,7 +204,7 @@ async fn shutdown_closes_the_consumer_and_does_not_wait_for_silent_brokers() {
     node.stop.send_replace(true);
     let reader = timeout(2 * CLOSE_TIMEOUT, node.tasks.join_next()).await;
     reader.expect("the reader ends").unwrap().unwrap();
-    assert!(kafka.lock().is_closing);
+    assert!(kafka.0.lock().is_closing);
 }
 
 /// An edge and the reader of its source.
@@ -258,7 +257,7 @@ impl Node {
             status: status.clone(),
             sink: SourceSink { id, edge: recorder.clone(), access, counted },
         };
-        kafka.lock().rebalance = Some(Rebalance::ALL);
+        kafka.0.lock().rebalance = Some(Rebalance::ALL);
         let (stop, shutdown) = Shutdown::channel();
         let mut tasks = JoinSet::new();
         tasks.spawn(reader.run(shutdown));
@@ -278,7 +277,7 @@ impl Node {
 
     /// The sorted names of the spans in all requests that the edge has accepted since its start.
     fn counted(&self) -> Vec<String> {
-        let mut names = self.recorder.names.lock().unwrap().clone();
+        let mut names = self.recorder.names.lock().clone();
         names.sort();
         names
     }
@@ -302,13 +301,13 @@ impl Consumer for Recorder {
         let decoded = ExportTraceServiceRequest::decode(request.body.clone()).unwrap_or_default();
         let scopes = decoded.resource_spans.into_iter().flat_map(|block| block.scope_spans);
         let names = Vec::from_iter(scopes.flat_map(|scope| scope.spans).map(|span| span.name));
-        let refused = *self.refused.lock().unwrap();
+        let refused = *self.refused.lock();
         Box::pin(async move {
             if names.iter().any(|name| Some(name.as_str()) == refused) {
                 return Err(IngestError::Overload { waiting_bytes: 0 });
             }
             let partial = self.edge.consume(request).await?;
-            self.names.lock().unwrap().extend(names);
+            self.names.lock().extend(names);
             Ok(partial)
         })
     }
@@ -364,7 +363,7 @@ impl Kafka {
     }
 
     fn produce(&self, partition: usize, body: Bytes) {
-        let mut topic = self.lock();
+        let mut topic = self.0.lock();
         topic.time_ms += 1;
         let message = KafkaMessage {
             topic: TOPIC.into(),
@@ -374,10 +373,6 @@ impl Kafka {
             body,
         };
         topic.messages[partition].push(message);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Topic> {
-        self.0.lock().unwrap()
     }
 }
 
@@ -389,7 +384,7 @@ struct Member {
 
 impl Member {
     fn poll(&self) -> Option<KafkaMessage> {
-        let topic = &mut *self.kafka.lock();
+        let topic = &mut *self.kafka.0.lock();
         if let Some(due) = topic.rebalance.take_if(|next| next.after_messages == 0) {
             topic.positions = [0, 1].map(|at| due.is_assigned[at].then_some(topic.committed[at]));
             self.status.record_rebalance(topic.positions.iter().flatten().count());
@@ -416,7 +411,7 @@ impl KafkaConsumer for Member {
     }
 
     fn commit(&self, _: &str, partition: i32, next: u64) -> Result<(), KafkaError> {
-        let mut topic = self.kafka.lock();
+        let mut topic = self.kafka.0.lock();
         if !topic.loses_commits {
             topic.committed[partition as usize] = next;
         }
@@ -424,12 +419,12 @@ impl KafkaConsumer for Member {
     }
 
     fn seek(&self, _: &str, partition: i32, offset: u64) -> Result<(), KafkaError> {
-        self.kafka.lock().positions[partition as usize] = Some(offset);
+        self.kafka.0.lock().positions[partition as usize] = Some(offset);
         Ok(())
     }
 
     async fn close(self: Box<Self>) {
-        self.kafka.lock().is_closing = true;
+        self.kafka.0.lock().is_closing = true;
         std::future::pending::<()>().await;
     }
 }

@@ -16,11 +16,10 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak,
-};
+use std::sync::{Arc, Weak};
 
 use hashbrown::HashTable;
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tributary_model::codec::{Reader, Writer};
 use tributary_model::{Family, Group, GroupId, Labels, NESTED, Tenant};
 
@@ -193,11 +192,11 @@ impl GroupTable {
     }
 
     pub fn generation(&self) -> Generation {
-        self.current().clone()
+        self.generation.lock().clone()
     }
 
     pub fn read(&self) -> Definitions<'_> {
-        Definitions(self.reading())
+        Definitions(self.table.read())
     }
 
     /// Limits the memory of the groups. `other_bytes` is what they take outside the table, in totals and open windows.
@@ -208,17 +207,17 @@ impl GroupTable {
 
     /// Changes the limits of tenants. They apply only to new groups.
     pub fn set_tenant_limits(&self, limits: TenantLimits) {
-        self.writing().tenant_limits = limits;
+        self.table.write().tenant_limits = limits;
     }
 
     /// The memory that the table uses, in bytes.
     pub fn bytes(&self) -> usize {
-        self.reading().bytes()
+        self.table.read().bytes()
     }
 
     /// The number of active groups.
     pub fn len(&self) -> usize {
-        self.reading().by_id.len()
+        self.table.read().by_id.len()
     }
 
     pub fn is_empty(&self) -> bool {
@@ -232,7 +231,7 @@ impl GroupTable {
         wanted: impl Iterator<Item = (GroupId, &'a [u8])>,
         mut found: impl FnMut(usize, Interned),
     ) {
-        let mut table = self.writing();
+        let mut table = self.table.write();
         let tenant_at = table.tenant(tenant);
         let capacity = self.capacity();
         for (at, (id, encoded)) in wanted.enumerate() {
@@ -247,7 +246,7 @@ impl GroupTable {
         tenant: &Tenant,
         wanted: &[(GroupId, Vec<u8>)],
     ) -> Option<Vec<Interned>> {
-        let mut table = self.writing();
+        let mut table = self.table.write();
         let tenant_at = table.tenant(tenant);
         let (missing, capacity) =
             (wanted.iter().filter(|(id, _)| table.find(*id).is_none()), self.capacity());
@@ -272,7 +271,7 @@ impl GroupTable {
         wanted: impl Iterator<Item = (GroupId, &'a [u8])>,
         mut found: impl FnMut(usize, Interned),
     ) {
-        let mut table = self.writing();
+        let mut table = self.table.write();
         let tenant_at = table.tenant(tenant);
         for (at, (id, encoded)) in wanted.enumerate() {
             found(at, table.find_or_add(tenant_at, id, encoded));
@@ -281,17 +280,18 @@ impl GroupTable {
 
     /// Makes the group of a request active again if it was retired meanwhile, and returns its current index.
     pub fn revive(&self, slot: GroupIndex) -> GroupIndex {
-        self.writing().revive(slot)
+        self.table.write().revive(slot)
     }
 
     /// Retires all groups that `is_used` returns false for, and returns how many.
     pub fn retire(&self, mut is_used: impl FnMut(GroupIndex) -> bool) -> usize {
-        let mut table = self.writing();
+        let mut table = self.table.write();
         table.free_retired();
         let slots = table.retire(&mut is_used);
         let retired = slots.len();
         if retired > 0 {
-            let generation = std::mem::replace(&mut *self.current(), Generation(Arc::default()));
+            let generation =
+                std::mem::replace(&mut *self.generation.lock(), Generation(Arc::default()));
             table.retired.push(RetiredGroups { generation, slots });
         }
         retired
@@ -303,19 +303,6 @@ impl GroupTable {
             bytes: self.limit_bytes.load(Relaxed),
             other_bytes: self.other_bytes.load(Relaxed),
         }
-    }
-
-    fn current(&self) -> MutexGuard<'_, Generation> {
-        self.generation.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    // A poisoned lock can be used: each step keeps the table consistent, so a panic loses at most one index.
-    fn reading(&self) -> RwLockReadGuard<'_, Table> {
-        self.table.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn writing(&self) -> RwLockWriteGuard<'_, Table> {
-        self.table.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -9,8 +9,9 @@
 
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_receivers::IngestError;
@@ -65,7 +66,7 @@ impl Dedup {
 
     /// Looks up a fingerprint, and registers it if it is new.
     pub(crate) fn register(&self, fingerprint: Fingerprint, now: Uptime) -> Registration {
-        let mut shared = self.lock();
+        let mut shared = self.shared.lock();
         match shared.table.lookup_or_register(fingerprint, now) {
             LookupResult::New => {
                 let dedup = self.clone();
@@ -78,12 +79,12 @@ impl Dedup {
 
     /// Whether a request with this fingerprint was accepted within the time in which retries are recognised.
     pub(crate) fn is_known(&self, fingerprint: Fingerprint, now: Uptime) -> bool {
-        self.lock().table.lookup(fingerprint, now).is_some()
+        self.shared.lock().table.lookup(fingerprint, now).is_some()
     }
 
     /// Makes room in the index for this many further entries, to save time when they are added.
     pub(crate) fn reserve(&self, entries: u64) {
-        self.lock().table.reserve(entries);
+        self.shared.lock().table.reserve(entries);
     }
 
     /// Adds the requests that an earlier process recorded, in the recorded order.
@@ -91,58 +92,58 @@ impl Dedup {
         if injected_bugs::is(InjectedBug::FingerprintsForgotten) {
             return;
         }
-        let mut shared = self.lock();
+        let mut shared = self.shared.lock();
         recorded.iter().for_each(|entry| shared.table.remember(*entry));
     }
 
     /// The highest uptime seen so far. After a replay, the running time continues from it.
     pub(crate) fn latest(&self) -> Uptime {
-        self.lock().table.latest()
+        self.shared.lock().table.latest()
     }
 
     /// The uptime of the oldest entry. The log need not keep older ones.
     pub(crate) fn oldest(&self) -> Uptime {
-        self.lock().table.oldest()
+        self.shared.lock().table.oldest()
     }
 
     /// The index of the next completed request. If it is noted with a journal record, all requests before that record
     /// have a lower index.
     pub(crate) fn end(&self) -> HistoryIndex {
-        self.lock().table.end()
+        self.shared.lock().table.end()
     }
 
     /// The entries of this range that still exist. Callers limit the range, since all entries are copied.
     pub(crate) fn entries(&self, range: Range<HistoryIndex>) -> Vec<AnsweredRequest> {
-        self.lock().table.entries(range).collect()
+        self.shared.lock().table.entries(range).collect()
     }
 
     /// This lets entries expire too, so that requests which are rejected for lack of room make
     /// room.
     pub(crate) fn occupancy(&self, now: Uptime) -> Occupancy {
-        self.lock().table.occupancy(now)
+        self.shared.lock().table.occupancy(now)
     }
 
     pub(crate) fn len(&self) -> u64 {
-        self.lock().table.len()
+        self.shared.lock().table.len()
     }
 
     #[cfg(test)]
     pub(crate) fn in_flight(&self) -> usize {
-        self.lock().table.in_flight()
+        self.shared.lock().table.in_flight()
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.lock().table.bytes()
+        self.shared.lock().table.bytes()
     }
 
     /// Number of responses that were evicted before they expired.
     pub(crate) fn evicted(&self) -> u64 {
-        self.lock().table.evicted()
+        self.shared.lock().table.evicted()
     }
 
     fn finish(&self, outcome: Outcome, change: impl FnOnce(&mut DedupTable) -> Fingerprint) {
         let woken = {
-            let mut shared = self.lock();
+            let mut shared = self.shared.lock();
             let fingerprint = change(&mut shared.table);
             let woken = shared.waiters.remove(&fingerprint).unwrap_or_default();
             shared.waiting -= woken.len();
@@ -152,11 +153,6 @@ impl Dedup {
             // The client may have hung up.
             let _ = waiter.send(outcome.clone());
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, DedupState> {
-        // A panic while the lock is held is a bug in the table. It must not fail all other requests.
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -196,7 +196,7 @@ async fn retries_over_many_connections_count_each_body_once() {
                                 drop(registered);
                                 continue;
                             }
-                            counted.lock().unwrap().push(body);
+                            counted.lock().push(body);
                             registered.complete(NOW, answer);
                             break answer;
                         }
@@ -208,7 +208,7 @@ async fn retries_over_many_connections_count_each_body_once() {
     }
     let all = tokio::time::timeout(Duration::from_secs(60), clients.join_all());
     all.await.expect("no client waits forever");
-    let mut counted = std::mem::take(&mut *counted.lock().unwrap());
+    let mut counted = std::mem::take(&mut *counted.lock());
     counted.sort_unstable();
     assert_eq!(counted, (0..BODIES).collect::<Vec<_>>());
     assert_eq!((dedup.in_flight(), dedup.len()), (0, BODIES));

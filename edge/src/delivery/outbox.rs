@@ -16,10 +16,11 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use parking_lot::Mutex;
 use tracing::{error, warn};
 use tributary_journal::disk::Files;
 use tributary_journal::encode_message;
@@ -91,7 +92,7 @@ impl Outbox {
         for shard in outbox.shards() {
             // Damage may have shortened the stream.
             let cursor = outbox.saved_cursor(shard).0.min(outbox.bounds(shard).end);
-            lock(&outbox.acked).insert(shard, cursor);
+            outbox.acked.lock().insert(shard, cursor);
         }
         Ok((service, outbox))
     }
@@ -167,12 +168,12 @@ impl Outbox {
     /// The messages that wait for a shard.
     pub(crate) fn waiting(&self, shard: ShardId) -> Range<Index> {
         let Range { start, end } = self.bounds(shard);
-        lock(&self.acked).get(&shard).copied().unwrap_or_default().max(start)..end
+        self.acked.lock().get(&shard).copied().unwrap_or_default().max(start)..end
     }
 
     /// The acknowledged messages that are still here.
     pub(crate) fn kept(&self, shard: ShardId) -> Range<Index> {
-        let purged = lock(&self.purged).get(&shard).copied().unwrap_or_default();
+        let purged = self.purged.lock().get(&shard).copied().unwrap_or_default();
         purged.max(self.bounds(shard).start)..self.waiting(shard).start
     }
 
@@ -194,7 +195,7 @@ impl Outbox {
         next: Index,
         timeline: Timeline,
     ) -> Result<(), StreamError> {
-        lock(&self.acked).insert(shard, next);
+        self.acked.lock().insert(shard, next);
         if next.0.is_multiple_of(SAVE_CURSOR_EVERY) {
             self.save_cursor(shard, timeline).await?;
         }
@@ -230,7 +231,7 @@ impl Outbox {
         if next <= self.kept(shard).start {
             return Ok(());
         }
-        lock(&self.purged).insert(shard, next);
+        self.purged.lock().insert(shard, next);
         self.streams.purge_lazily(stream(shard), next).await
     }
 
@@ -285,10 +286,6 @@ impl Outbox {
     fn bounds(&self, shard: ShardId) -> Range<Index> {
         self.streams.reader().bounds(stream(shard)).unwrap_or_default()
     }
-}
-
-fn lock(indexes: &Mutex<BTreeMap<ShardId, Index>>) -> MutexGuard<'_, BTreeMap<ShardId, Index>> {
-    indexes.lock().expect("nothing panics while it is held")
 }
 
 fn stream(shard: ShardId) -> StreamId {

@@ -1,12 +1,13 @@
 //! A cluster as an edge sees it: its shards, its tenants and API keys, and the addresses of its cores.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::TryFutureExt;
+use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -222,7 +223,7 @@ impl RemoteShards {
 
     fn ack_of(&self, shard: ShardId, answer: CommandAnswer) -> Result<Ack, ProposeError> {
         let progress = answer.progress.map(|progress| (shard, progress));
-        self.progress.lock().expect("nothing panics while it is held").extend(progress);
+        self.progress.lock().extend(progress);
         answer.into_ack(shard)
     }
 
@@ -300,12 +301,7 @@ impl Shards for RemoteShards {
     fn progress(&self, shard: ShardId) -> ShardProgress {
         // Without a response, nothing counts as backed up.
         let unknown = ShardProgress { timeline: 0, entries: u64::MAX, backed_up: Some(0) };
-        self.progress
-            .lock()
-            .expect("nothing panics while it is held")
-            .get(&shard)
-            .copied()
-            .unwrap_or(unknown)
+        self.progress.lock().get(&shard).copied().unwrap_or(unknown)
     }
 }
 

@@ -1,9 +1,9 @@
 //! Tests of a sender against a shard with scripted responses, on paused time.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Mutex;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::link::ShardProgress;
@@ -33,12 +33,12 @@ impl Shards for ScriptedShard {
 
     async fn propose(&self, shard: ShardId, message: ProducerMessage) -> Answer {
         assert_eq!(shard, SHARD);
-        self.proposed.lock().unwrap().push((self.began.elapsed().as_millis(), message));
-        self.answers.lock().unwrap().pop_front().unwrap_or(Ok(Ack::Applied))
+        self.proposed.lock().push((self.began.elapsed().as_millis(), message));
+        self.answers.lock().pop_front().unwrap_or(Ok(Ack::Applied))
     }
 
     fn progress(&self, _: ShardId) -> ShardProgress {
-        *self.progress.lock().unwrap()
+        *self.progress.lock()
     }
 }
 
@@ -97,7 +97,7 @@ impl Running {
     async fn finish(self) -> (Vec<(u128, ProducerMessage)>, Arc<EdgeMetrics>) {
         drop(self.latest);
         self.sender.await.expect("the sender does not panic");
-        (std::mem::take(&mut *self.shards.proposed.lock().unwrap()), self.metrics)
+        (std::mem::take(&mut *self.shards.proposed.lock()), self.metrics)
     }
 }
 
@@ -206,7 +206,7 @@ async fn an_edge_whose_producer_was_closed_ends() {
     let sender = run([batch(1), batch(2)], [Ok(Ack::ProducerClosed)]).await;
     sender.closed.notified().await;
     tokio::time::sleep(Duration::from_secs(60)).await;
-    assert_eq!(sender.shards.proposed.lock().unwrap().len(), 1);
+    assert_eq!(sender.shards.proposed.lock().len(), 1);
     assert_eq!(sender.outbox.waiting(SHARD), Index(0)..Index(2));
 }
 
@@ -233,7 +233,7 @@ async fn a_gap_is_declared_for_batches_that_damage_has_lost() {
 async fn messages_that_are_not_in_the_backup_are_sent_again_to_a_new_timeline() {
     let sender = run([batch(1), batch(2)], []).await;
     let answer_with = |timeline, backed_up| {
-        *sender.shards.progress.lock().unwrap() =
+        *sender.shards.progress.lock() =
             ShardProgress { timeline, entries: 10, backed_up: Some(backed_up) };
     };
     let send_watermark = async |watermark_ms| {
@@ -241,7 +241,7 @@ async fn messages_that_are_not_in_the_backup_are_sent_again_to_a_new_timeline() 
             latest.watermark = Some(Watermark { after: Seq(2), watermark_ms });
         });
         tokio::time::sleep(Duration::from_secs(1)).await;
-        messages(std::mem::take(&mut *sender.shards.proposed.lock().unwrap()))
+        messages(std::mem::take(&mut *sender.shards.proposed.lock()))
     };
     answer_with(0, 9);
     send_watermark(100_000).await;
@@ -249,12 +249,7 @@ async fn messages_that_are_not_in_the_backup_are_sent_again_to_a_new_timeline() 
 
     // The restored shard has the first batch, and no longer knows its digest.
     answer_with(1, 0);
-    sender
-        .shards
-        .answers
-        .lock()
-        .unwrap()
-        .extend([Ok(Ack::OutOfSequence(Seq(2))), Ok(Ack::DigestMismatch)]);
+    sender.shards.answers.lock().extend([Ok(Ack::OutOfSequence(Seq(2))), Ok(Ack::DigestMismatch)]);
     let watermark =
         ProducerMessage::Watermark { producer: producer(), after: Seq(2), watermark_ms: 110_000 };
     assert_eq!(send_watermark(110_000).await, [watermark.clone(), batch(1), batch(2), watermark]);

@@ -4,10 +4,11 @@
 //! them opens a bundle, which the others join within a few milliseconds.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tributary_link::Link;
 use tributary_proto::link::{CommandAnswer, Watermarks};
@@ -53,7 +54,7 @@ impl WatermarkBundles {
             tokio::spawn(self.clone().send_bundle(key.clone()));
             Vec::new()
         };
-        self.lock().entry(key).or_insert_with_key(open_bundle).push(BundledShard {
+        self.open.lock().entry(key).or_insert_with_key(open_bundle).push(BundledShard {
             shard,
             after,
             answer,
@@ -63,7 +64,7 @@ impl WatermarkBundles {
 
     async fn send_bundle(self: Arc<Self>, key: BundleKey) {
         tokio::time::sleep(GATHER_TIME).await;
-        let bundle = self.lock().remove(&key).unwrap_or_default();
+        let bundle = self.open.lock().remove(&key).unwrap_or_default();
         let request = Watermarks {
             cluster: key.cluster,
             edge: key.producer.edge.0.to_vec().into(),
@@ -78,9 +79,5 @@ impl WatermarkBundles {
             // The shard's sender may have stopped.
             let _ = bundled.answer.send(answer.map_err(ToString::to_string));
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<BundleKey, Vec<BundledShard>>> {
-        self.open.lock().expect("nothing panics while it is held")
     }
 }

@@ -1,5 +1,6 @@
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 
+use parking_lot::Mutex;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::{BootId, EdgeId};
 use tributary_raft::ReplicatedStore;
@@ -19,7 +20,7 @@ struct ResendingClock {
 impl Clock for ResendingClock {
     fn now_ns(&self) -> u64 {
         if let Some(handle) = self.handle.get() {
-            let mut second = self.second.lock().unwrap();
+            let mut second = self.second.lock();
             assert!(second.is_none(), "a duplicate does not read the clock");
             *second = Some(handle.begin(empty(), Default::default()));
         }
@@ -45,7 +46,7 @@ async fn two_empty_requests_at_once_both_succeed() {
     assert!(clock.handle.set(handle.clone()).is_ok());
 
     assert_eq!(handle.ingest(empty()).await, Ok(TraceAnswer::default()));
-    let second = clock.second.lock().unwrap().take().unwrap();
+    let second = clock.second.lock().take().unwrap();
     assert!(matches!(second, IngestStage::Duplicate(_)), "it waits for the first");
     assert_eq!(handle.answer(second).await, Ok(TraceAnswer::default()));
     assert_eq!(handle.metrics().receivers.refused_journal.get(), 0);

@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tributary_otlp::pod::{Pod, PodKey};
@@ -105,13 +106,13 @@ impl Pods {
             return;
         }
         if timeout(WAIT_FOR_POD, table.wait_for(is_settled)).await.is_err() {
-            let mut strangers = self.strangers.lock().expect("nothing panics while it is held");
+            let mut strangers = self.strangers.lock();
             strangers.insert(ip, Instant::now());
         }
     }
 
     fn is_stranger(&self, ip: IpAddr) -> bool {
-        let mut strangers = self.strangers.lock().expect("nothing panics while it is held");
+        let mut strangers = self.strangers.lock();
         strangers.retain(|_, since| since.elapsed() < REMEMBER_STRANGER);
         let is_known = strangers.get_mut(&ip).map(|since| *since = Instant::now()).is_some();
         is_known || strangers.len() >= MAX_STRANGERS

@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::{Mutex, RwLock};
 use tributary_access::{
     Access, Account, Limits, MetricRules, OverLimit, QueueShare, TenantRegistry, Volume,
 };
@@ -92,13 +93,7 @@ impl Tenants {
 
     pub(crate) fn get(&self, tenant: &Tenant) -> Arc<EdgeTenant> {
         let tenant_registry = self.access.tenant_registry();
-        let found = self
-            .known
-            .read()
-            .expect("nothing panics while it is held")
-            .by_name
-            .get(tenant)
-            .cloned();
+        let found = self.known.read().by_name.get(tenant).cloned();
         found
             .filter(|found| found.version >= tenant_registry.version)
             .unwrap_or_else(|| self.update(tenant, &tenant_registry))
@@ -106,7 +101,7 @@ impl Tenants {
 
     #[cold]
     fn update(&self, tenant: &Tenant, tenant_registry: &TenantRegistry) -> Arc<EdgeTenant> {
-        let mut known = self.known.write().expect("nothing panics while it is held");
+        let mut known = self.known.write();
         if tenant_registry.version > known.version {
             known.version = tenant_registry.version;
             self.groups.set_tenant_limits(group_limits(tenant_registry));
@@ -151,7 +146,7 @@ impl Tenants {
         let refuse = |what| Err(tenant.account.refuse(what, SHARE_RETRY_S));
         let (end, bytes) = (self.journal_end.load(Relaxed), self.metrics.journal_bytes.get());
         let fingerprints = self.dedup.occupancy(self.running.now());
-        let mut shares = tenant.shares();
+        let mut shares = tenant.shares.lock();
         if !shares.journal.has_room(end, bytes, self.journal_limit_bytes) {
             return refuse("has filled its share of the edge's journal");
         }
@@ -177,7 +172,7 @@ impl Tenants {
             return;
         }
         let fingerprints = self.dedup.occupancy(self.running.now());
-        let mut shares = tenant.shares();
+        let mut shares = tenant.shares.lock();
         shares.journal.add(bytes, end, self.journal_limit_bytes);
         if volume == Volume::Spans {
             shares.fingerprints.add(1, fingerprints.end + 1, fingerprints.capacity);
@@ -193,10 +188,6 @@ impl EdgeTenant {
                 &self.walkers.config.external,
             )
         })
-    }
-
-    fn shares(&self) -> MutexGuard<'_, Shares> {
-        self.shares.lock().expect("nothing panics while it is held")
     }
 }
 

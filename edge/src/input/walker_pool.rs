@@ -1,7 +1,8 @@
 //! A pool of walkers, which decode and count requests. It grows to the number of requests that are decoded at once.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tributary_otlp::{Config, GroupTable, Walker};
 
 pub(crate) struct WalkerPool {
@@ -19,16 +20,11 @@ impl WalkerPool {
 
     /// Lends a walker to `walk`. After a panic the walker does not return to the pool, since its state may be invalid.
     pub(crate) fn with_walker<T>(&self, walk: impl FnOnce(&mut Walker) -> T) -> T {
-        let idle = self.lock().pop();
+        let idle = self.idle.lock().pop();
         let mut walker = idle
             .unwrap_or_else(|| Walker::new(self.config.clone(), self.groups.clone(), self.seed));
         let walked = walk(&mut walker);
-        self.lock().push(walker);
+        self.idle.lock().push(walker);
         walked
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<Walker>> {
-        // A panic cannot leave the list half changed.
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

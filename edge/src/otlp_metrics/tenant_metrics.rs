@@ -1,8 +1,8 @@
 //! What an edge keeps for the OTLP metrics of one tenant.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use tributary_model::{Labels, OtlpMetrics};
 use tributary_otlp::metrics::Translator;
 use xxhash_rust::xxh3::xxh3_64;
@@ -25,8 +25,7 @@ impl TenantMetrics {
 
     /// Whether a metric's metadata needs a sample now. It then counts as having one.
     pub(super) fn is_due(&self, metric: &str, now_ms: i64) -> bool {
-        let (period, described) =
-            &mut *self.described.lock().expect("nothing panics while it is held");
+        let (period, described) = &mut *self.described.lock();
         if std::mem::replace(period, now_ms / DESCRIBE_EVERY_MS) != *period {
             described.clear();
         }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
 use http::HeaderMap;
+use parking_lot::RwLock;
 use tokio::sync::watch;
 use tributary_model::Tenant;
 use tributary_proto::node::TenantUse;
@@ -94,12 +95,10 @@ impl Access {
     }
 
     pub fn account(&self, tenant: &Tenant) -> Arc<Account> {
-        if let Some(account) =
-            self.accounts.read().expect("nothing panics while it is held").get(tenant)
-        {
+        if let Some(account) = self.accounts.read().get(tenant) {
             return account.clone();
         }
-        let mut accounts = self.accounts.write().expect("nothing panics while it is held");
+        let mut accounts = self.accounts.write();
         accounts
             .entry(tenant.clone())
             .or_insert_with(|| Arc::new(Account::new(tenant.clone())))
@@ -108,7 +107,7 @@ impl Access {
 
     /// The use of each tenant that has any, by name.
     pub fn current_use(&self) -> BTreeMap<String, TenantUse> {
-        let accounts = self.accounts.read().expect("nothing panics while it is held");
+        let accounts = self.accounts.read();
         let all =
             accounts.iter().map(|(tenant, account)| (tenant.to_string(), account.current_use()));
         all.filter(|(_, used)| *used != TenantUse::default()).collect()
@@ -116,7 +115,7 @@ impl Access {
 
     pub fn collect(&self) -> Vec<Metric> {
         let version = REGISTRY_VERSION.of(&[], self.tenant_registry().version as f64);
-        let accounts = self.accounts.read().expect("nothing panics while it is held");
+        let accounts = self.accounts.read();
         accounts.values().flat_map(|account| account.collect()).chain([version]).collect()
     }
 }

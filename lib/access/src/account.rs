@@ -1,8 +1,9 @@
 //! The resources that one tenant uses in one process.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::sync::{Arc, Mutex, MutexGuard};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use tracing::warn;
 use tributary_model::{Limit, LimitExceeded, SeriesId, Tenant};
@@ -85,24 +86,24 @@ impl Account {
     /// Counts samples, data points or log records that are not stored, and logs each reason once a
     /// minute. The client gets the message too, but may not show it.
     pub fn reject(&self, reason: &'static str, count: u64, message: &str) {
-        if lock(&self.rejections).add(reason, count, Instant::now()) {
+        if self.rejections.lock().add(reason, count, Instant::now()) {
             warn!(tenant = %self.tenant, reason, count, "data was rejected: {message}");
         }
     }
 
     /// Forgets the series that have become idle, and returns the number of active ones. Call it before each request.
     pub fn count_active_series(&self) -> usize {
-        lock(&self.active_series).advance_to(Instant::now())
+        self.active_series.lock().advance_to(Instant::now())
     }
 
     /// Checks that a series is active, or that the tenant may have one more. Returns whether it is new.
     pub fn admit_series(&self, id: SeriesId, limit: Limit) -> Result<bool, LimitExceeded> {
-        lock(&self.active_series).admit(id, limit)
+        self.active_series.lock().admit(id, limit)
     }
 
     /// Takes back the new series of a request of which nothing is stored.
     pub fn forget_series(&self, ids: impl IntoIterator<Item = SeriesId>) {
-        ids.into_iter().for_each(|id| lock(&self.active_series).forget(id));
+        ids.into_iter().for_each(|id| self.active_series.lock().forget(id));
     }
 
     pub fn add(&self, volume: Volume, amount: u64) {
@@ -115,7 +116,7 @@ impl Account {
             spans_per_second: self.rate(Volume::Spans).per_second(now),
             samples_per_second: self.rate(Volume::Samples).per_second(now),
             running_queries: self.running_queries.get(),
-            rejected: lock(&self.rejections).recent(now),
+            rejected: self.rejections.lock().recent(now),
         }
     }
 
@@ -132,17 +133,13 @@ impl Account {
         if active_series > 0 {
             all.push(ACTIVE_SERIES.of(&[tenant], active_series as f64));
         }
-        for (reason, count) in lock(&self.rejections).totals() {
+        for (reason, count) in self.rejections.lock().totals() {
             all.push(REJECTED.of(&[tenant, reason], count as f64));
         }
         all
     }
 
     fn rate(&self, volume: Volume) -> MutexGuard<'_, Rate> {
-        lock(&self.rates[volume as usize])
+        self.rates[volume as usize].lock()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("nothing panics while it is held")
 }

@@ -19,9 +19,10 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tributary_model::Tenant;
@@ -92,7 +93,7 @@ impl ConnectionSlots {
             is_evicted: AtomicBool::new(false),
             evicted: Notify::new(),
         });
-        let mut table = self.lock();
+        let mut table = self.0.lock();
         let number = table.next;
         table.next += 1;
         table.by_number.insert(number, activity.clone());
@@ -101,7 +102,7 @@ impl ConnectionSlots {
 
     /// Tells one connection to close. Returns false if none is evictable.
     pub fn evict(&self, evictable: Evictable) -> bool {
-        let table = self.lock();
+        let table = self.0.lock();
         let staying = table.by_number.values().filter(|one| !one.is_evicted.load(Relaxed));
         // Each tenant is read once, since a request may set it meanwhile.
         let open = Vec::from_iter(staying.map(|one| (one.tenant.get(), one)));
@@ -119,12 +120,6 @@ impl ConnectionSlots {
         chosen.is_evicted.store(true, Relaxed);
         chosen.evicted.notify_one();
         true
-    }
-
-    fn lock(&self) -> MutexGuard<'_, SlotTable> {
-        // A panic cannot leave the table inconsistent: each change is a single insertion or
-        // removal.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -145,7 +140,7 @@ impl Deref for ConnectionSlot {
 
 impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        self.slots.lock().by_number.remove(&self.number);
+        self.slots.0.lock().by_number.remove(&self.number);
     }
 }
 

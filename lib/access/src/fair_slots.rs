@@ -1,8 +1,9 @@
 //! A number of slots that are shared fairly among tenants.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use tributary_model::Tenant;
 
@@ -79,7 +80,7 @@ impl FairSlots {
         share: Share,
         push: fn(&mut VecDeque<Waiter>, Waiter),
     ) -> oneshot::Receiver<Slot> {
-        let ((send, receive), mut state) = (oneshot::channel(), self.lock());
+        let ((send, receive), mut state) = (oneshot::channel(), self.0.lock());
         let new = TenantQueue { held: 0, share, served: state.clock, waiting: VecDeque::new() };
         let queue = state.tenants.entry(tenant.clone()).or_insert(new);
         queue.share = share;
@@ -112,10 +113,6 @@ impl FairSlots {
         drop(state);
         granted.into_iter().for_each(|(waiter, slot)| drop(waiter.send(slot)));
     }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("nothing panics while it is held")
-    }
 }
 
 const ANSWERED: &str = "a waiter stays in its queue until it has a slot";
@@ -136,7 +133,7 @@ impl Slot {
     /// Lets waiting tenants go first, and takes a slot again ahead of this tenant's other requests.
     pub async fn pass(self) -> Slot {
         let (send, receive) = oneshot::channel();
-        self.slots.lock().queue_of(&self.tenant).waiting.push_front(send);
+        self.slots.0.lock().queue_of(&self.tenant).waiting.push_front(send);
         drop(self);
         receive.await.expect(ANSWERED)
     }
@@ -144,7 +141,7 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let mut state = self.slots.lock();
+        let mut state = self.slots.0.lock();
         state.free += 1;
         state.clock += 1;
         // A tenant that has begun to wait meanwhile comes first.
@@ -191,14 +188,14 @@ mod tests {
             let (slot, order) = (slots.enqueue(&tenant(name), Share::All), order.clone());
             waiting.spawn(async move {
                 let _slot = slot.await;
-                order.lock().unwrap().push_str(name);
+                order.lock().push_str(name);
             });
         }
         drop(slots.enqueue(&tenant("gives-up"), Share::All));
         first = first.pass().await;
-        assert_eq!(*order.lock().unwrap(), "bc", "the tenant's own requests still wait");
+        assert_eq!(*order.lock(), "bc", "the tenant's own requests still wait");
         drop(first);
         waiting.join_all().await;
-        assert_eq!(*order.lock().unwrap(), "bcbaaa");
+        assert_eq!(*order.lock(), "bcbaaa");
     }
 }

@@ -1,9 +1,10 @@
 //! The certificates that a running node uses.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tributary_access::Fingerprint;
 use tributary_admin_proto::NodeCredentials;
 use tributary_journal::disk::Files;
@@ -95,7 +96,7 @@ impl NodeIdentity {
     }
 
     pub fn credentials(&self) -> NodeCredentials {
-        self.record().credentials.clone().expect("the node has joined")
+        self.record.lock().credentials.clone().expect("the node has joined")
     }
 
     /// The CA with its private key. Only a core has that.
@@ -105,11 +106,11 @@ impl NodeIdentity {
 
     /// Whether this core has created the CA, and its cluster may not exist yet or lack an operator key.
     pub fn is_bootstrapping(&self) -> bool {
-        self.record().is_bootstrapping
+        self.record.lock().is_bootstrapping
     }
 
     pub async fn finish_bootstrap(&self) -> Result<()> {
-        self.record().is_bootstrapping = false;
+        self.record.lock().is_bootstrapping = false;
         self.save().await
     }
 
@@ -121,13 +122,13 @@ impl NodeIdentity {
 
     /// Changes the credentials for this run, and then saves them for later ones.
     pub(crate) async fn update(&self, change: impl FnOnce(&mut NodeCredentials)) -> Result<()> {
-        change(self.record().credentials.as_mut().expect("the node has joined"));
+        change(self.record.lock().credentials.as_mut().expect("the node has joined"));
         self.save().await
     }
 
     async fn save(&self) -> Result<()> {
         let files = self.files.lock().await;
-        let record = self.record().clone();
+        let record = self.record.lock().clone();
         record.save(&**files).await
     }
 
@@ -145,10 +146,6 @@ impl NodeIdentity {
     pub fn is_renewal_overdue(&self) -> bool {
         let (remaining_s, lifetime_s) = self.remaining_and_lifetime_s();
         4 * remaining_s <= lifetime_s
-    }
-
-    fn record(&self) -> MutexGuard<'_, IdentityRecord> {
-        self.record.lock().expect("nothing panics while it is held")
     }
 }
 

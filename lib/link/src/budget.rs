@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use quinn::Connection;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -66,7 +67,7 @@ impl Budget {
             connection.set_receive_window(u32::MAX.into());
             return PeerBudget::new(POOL_BYTES, Semaphore::MAX_PERMITS, self.of_cores.clone());
         }
-        let mut edges = self.edges.lock().expect("nothing panics while it is held");
+        let mut edges = self.edges.lock();
         edges.retain(|_, budget| budget.strong_count() > 0);
         let known = edges.get(&peer.to_string()).and_then(Weak::upgrade);
         let budget = known
@@ -84,7 +85,7 @@ impl PeerBudget {
     }
 
     fn add_connection(&self, new: &Connection) {
-        let mut open = self.connections.lock().expect("nothing panics while it is held");
+        let mut open = self.connections.lock();
         open.retain(|connection| connection.close_reason().is_none());
         open.push_back(new.clone());
         if open.len() > MAX_CONNECTIONS

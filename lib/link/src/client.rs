@@ -1,10 +1,11 @@
 //! The client of the link: it sends requests to cores, and checks their responses.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use quinn::{Connection, Endpoint};
 use thiserror::Error;
 use tokio::time::timeout;
@@ -110,7 +111,7 @@ impl Link {
     /// Replaces the addresses, unless there are none. An open connection stays until it fails.
     pub fn set_addresses(&self, addresses: Vec<String>) {
         if !addresses.is_empty() {
-            lock(&self.state).addresses = addresses;
+            self.state.lock().addresses = addresses;
         }
     }
 
@@ -122,13 +123,13 @@ impl Link {
     /// Changes to a core that is preferred to the current one, if such a core accepts the request `probe`.
     pub async fn return_to_preferred<R: Request>(&self, probe: R) {
         let preferred = {
-            let state = lock(&self.state);
+            let state = self.state.lock();
             state.addresses[..state.position()].to_vec()
         };
         let Ok(open) = open_any(&self.endpoint, &self.identity, &preferred).await else { return };
         let answer = self.exchange(&open, probe.clone().into(), Bytes::new()).await;
         if answer.is_ok_and(|answer| probe.check(answer).is_some()) {
-            lock(&self.state).use_connection(open);
+            self.state.lock().use_connection(open);
         }
     }
 
@@ -209,7 +210,7 @@ impl Link {
 
     /// Sends later requests to the next core, unless another request did so already.
     fn leave(&self, failed: &OpenConnection) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let id = failed.connection.stable_id();
         if state.connection.take_if(|known| known.connection.stable_id() == id).is_some() {
             state.current = state.addresses[(state.position() + 1) % state.addresses.len()].clone();
@@ -221,9 +222,9 @@ impl Link {
             if let Some(open) = self.open_connection() {
                 return Ok(open);
             }
-            let failures = lock(&self.state).failures;
+            let failures = self.state.lock().failures;
             let connecting = self.connecting.clone().lock_owned().await;
-            if self.open_connection().is_none() && lock(&self.state).failures == failures {
+            if self.open_connection().is_none() && self.state.lock().failures == failures {
                 let attempt = self.connect();
                 // This goes on if the caller gives up: the next one finds the connection, instead of making another.
                 let attempted = tokio::spawn(async move {
@@ -232,7 +233,7 @@ impl Link {
                 });
                 attempted.await.expect("connecting does not panic");
             }
-            let state = lock(&self.state);
+            let state = self.state.lock();
             state.connection.clone().ok_or_else(|| LinkError::Unreachable {
                 address: state.addresses[state.position()].clone(),
                 reason: state.last_failure.clone(),
@@ -245,13 +246,13 @@ impl Link {
         let (endpoint, identity) = (self.endpoint.clone(), self.identity.clone());
         let state = self.state.clone();
         let addresses = {
-            let state = lock(&state);
+            let state = state.lock();
             let (earlier, later) = state.addresses.split_at(state.position());
             [later, earlier].concat()
         };
         async move {
             let connected = open_any(&endpoint, &identity, &addresses).await;
-            let mut state = lock(&state);
+            let mut state = state.lock();
             match connected {
                 Ok(open) => {
                     state.use_connection(open);
@@ -268,7 +269,7 @@ impl Link {
 
     /// After a renewal, new requests get a new connection, and the old one ends with its last request.
     fn open_connection(&self) -> Option<OpenConnection> {
-        let open = lock(&self.state).connection.clone()?;
+        let open = self.state.lock().connection.clone()?;
         let is_usable = open.connection.close_reason().is_none()
             && open.certificate == self.identity.validity();
         is_usable.then_some(open)
@@ -283,8 +284,4 @@ async fn open_any(
     let (certificate, client) = (identity.validity(), identity.client_config());
     let (position, connection) = connect_to_any(endpoint, &client, addresses).await?;
     Ok(OpenConnection { address: addresses[position].clone(), connection, certificate })
-}
-
-fn lock(state: &Mutex<LinkState>) -> MutexGuard<'_, LinkState> {
-    state.lock().expect("no code panics while it holds the lock")
 }

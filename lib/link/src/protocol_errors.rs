@@ -1,9 +1,10 @@
 //! Responses that the protocol does not allow. Each one is a bug, or comes from a node of another
 //! release.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::error;
 use tributary_proto::{Metric, metric_specs};
@@ -31,7 +32,7 @@ const LOG_EVERY: Duration = Duration::from_secs(10);
 impl ProtocolErrors {
     /// Records that the core at `address` has violated the protocol.
     pub fn report(&self, address: &str, what: &str) {
-        let mut reported = self.lock();
+        let mut reported = self.0.lock();
         reported.count += 1;
         reported.first.get_or_insert_with(|| format!("{address}: {what}"));
         if reported.logged_at.is_none_or(|at| at.elapsed() >= LOG_EVERY) {
@@ -46,14 +47,10 @@ impl ProtocolErrors {
 
     /// The description of the first error, if there was one.
     pub fn first(&self) -> Option<String> {
-        self.lock().first.clone()
+        self.0.lock().first.clone()
     }
 
     pub fn collect(&self) -> Vec<Metric> {
-        vec![ERRORS.of(&[], self.lock().count as f64)]
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Reported> {
-        self.0.lock().expect("no code panics while it holds the lock")
+        vec![ERRORS.of(&[], self.0.lock().count as f64)]
     }
 }

@@ -2,12 +2,13 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use quinn::{
     Connection, ConnectionError, Endpoint, Incoming, RecvStream, SendStream, TransportErrorCode,
 };
@@ -228,7 +229,7 @@ impl Shared {
     }
 
     fn log_refusal(&self, address: SocketAddr, reason: &str) {
-        let mut logged = self.logged.lock().expect("no code panics while it holds the lock");
+        let mut logged = self.logged.lock();
         if logged.is_none_or(|last| last.elapsed() >= LOG_EVERY) {
             *logged = Some(Instant::now());
             warn!(%address, "refused a connection: {reason}");

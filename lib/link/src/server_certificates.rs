@@ -1,7 +1,8 @@
 //! The certificates of the TCP ports.
 
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -20,14 +21,13 @@ pub struct ServerCertificates {
 impl ServerCertificates {
     /// Sets the certificate of the cluster's CA. Both texts are PEM, and the chain ends with the CA's certificate.
     pub fn set_of_cluster(&self, chain: &str, key: &str) -> Result<(), IdentityError> {
-        *self.of_cluster.write().expect("nothing panics while it is held") =
-            Some(parse(chain, key)?);
+        *self.of_cluster.write() = Some(parse(chain, key)?);
         Ok(())
     }
 
     /// Sets the operator's own certificate. All clients get it, except those that ask for the cluster's own names.
     pub fn set_of_files(&self, chain: &str, key: &str) -> Result<(), IdentityError> {
-        *self.of_files.write().expect("nothing panics while it is held") = Some(parse(chain, key)?);
+        *self.of_files.write() = Some(parse(chain, key)?);
         Ok(())
     }
 }
@@ -41,9 +41,8 @@ fn parse(chain: &str, key: &str) -> Result<Arc<CertifiedKey>, IdentityError> {
 
 impl ResolvesServerCert for ServerCertificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let [of_cluster, of_files] = [&self.of_cluster, &self.of_files].map(|certificate| {
-            certificate.read().expect("nothing panics while it is held").clone()
-        });
+        let [of_cluster, of_files] =
+            [&self.of_cluster, &self.of_files].map(|certificate| certificate.read().clone());
         let is_from_cluster = matches!(hello.server_name(), Some(CORE_DNS_NAME | NODE_DNS_NAME));
         if is_from_cluster { of_cluster } else { of_files.or(of_cluster) }
     }

@@ -1,8 +1,9 @@
 //! A node's certificate, its private key, and the CA that it trusts.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use quinn::congestion::BbrConfig;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::crypto::CryptoProvider;
@@ -127,18 +128,18 @@ impl Identity {
         if new.name != self.name {
             return Err(IdentityError::OtherName { own: self.name.clone(), new: new.name.clone() });
         }
-        let credentials = new.credentials().clone();
-        *self.credentials() = credentials;
+        let credentials = new.credentials.lock().clone();
+        *self.credentials.lock() = credentials;
         Ok(())
     }
 
     pub fn validity(&self) -> Validity {
-        self.credentials().validity
+        self.credentials.lock().validity
     }
 
     /// The hash of the node's public key.
     pub fn key(&self) -> Fingerprint {
-        self.credentials().key
+        self.credentials.lock().key
     }
 
     pub fn name(&self) -> &PeerName {
@@ -147,19 +148,15 @@ impl Identity {
 
     /// The configuration of an endpoint that accepts connections.
     pub fn server_config(&self) -> quinn::ServerConfig {
-        let mut server = self.credentials().server.clone();
+        let mut server = self.credentials.lock().server.clone();
         server.transport_config(self.transport.clone());
         server
     }
 
     pub(crate) fn client_config(&self) -> quinn::ClientConfig {
-        let mut client = self.credentials().client.clone();
+        let mut client = self.credentials.lock().client.clone();
         client.transport_config(self.transport.clone());
         client
-    }
-
-    fn credentials(&self) -> MutexGuard<'_, Credentials> {
-        self.credentials.lock().expect("no code panics while it holds the lock")
     }
 }
 

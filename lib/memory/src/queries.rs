@@ -12,9 +12,10 @@ use std::cell::RefCell;
 use std::pin::Pin;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64};
-use std::sync::{Arc, LazyLock, Mutex, OnceLock, Weak};
+use std::sync::{Arc, LazyLock, OnceLock, Weak};
 use std::task::{Context, Poll};
 
+use parking_lot::Mutex;
 use tributary_access::{FairSlots, Share, Slot};
 use tributary_journal::disk::real::BlockingRead;
 use tributary_model::Tenant;
@@ -46,7 +47,7 @@ pub fn is_short_for_query(limit_bytes: usize) -> bool {
         Some(tenant) if query.lock.get().is_none() => tenant,
         _ => return all > limit_bytes,
     };
-    let holder = LOCK_HOLDER.lock().expect("nothing panics while it is held").upgrade();
+    let holder = LOCK_HOLDER.lock().upgrade();
     let of_holder = holder.map_or(0, |holder| holder.bytes.load(Relaxed).max(0) as usize);
     if all.saturating_sub(of_holder) <= shared && all <= limit_bytes {
         return false;
@@ -60,7 +61,7 @@ pub fn is_short_for_query(limit_bytes: usize) -> bool {
 
 impl QueryMemory {
     fn hold_lock(self: &Arc<Self>, lock: Slot) {
-        *LOCK_HOLDER.lock().expect("nothing panics while it is held") = Arc::downgrade(self);
+        *LOCK_HOLDER.lock() = Arc::downgrade(self);
         self.lock.get_or_init(|| lock);
     }
 }

@@ -1,8 +1,9 @@
 //! The health of each component of a node, and whether the node is stopping.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tributary_proto::Clock;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -85,7 +86,7 @@ impl Health {
         match (self.is_stopping(), self.is_starting()) {
             (true, _) => Some("the node is stopping, or has left its cluster".into()),
             (_, true) => Some("the node is starting: see its log".into()),
-            _ => lock(&self.shared.awaited).values().next().cloned(),
+            _ => self.shared.awaited.lock().values().next().cloned(),
         }
     }
 
@@ -93,7 +94,7 @@ impl Health {
     pub fn watch(&self, name: &str, check: impl Fn() -> ComponentHealth + Send + 'static) {
         let (name, since_ms) = (name.to_owned(), self.now_ms());
         let (check, health) = (Box::new(check), ComponentHealth::Ok);
-        lock(&self.shared.components).push(WatchedComponent { name, check, health, since_ms });
+        self.shared.components.lock().push(WatchedComponent { name, check, health, since_ms });
     }
 
     /// Reports the node as stopping from now on, so that load balancers send it no more requests.
@@ -116,7 +117,7 @@ impl Health {
     /// Checks all components, and returns them in the order in which they were added.
     pub(super) fn check(&self) -> Vec<ComponentStatus> {
         let now_ms = self.now_ms();
-        let mut components = lock(&self.shared.components);
+        let mut components = self.shared.components.lock();
         let check = |component: &mut WatchedComponent| {
             let health = (component.check)();
             if health != component.health {
@@ -138,19 +139,14 @@ pub struct NotReady {
 
 impl NotReady {
     pub fn set_reason(&self, reason: String) {
-        lock(&self.health.shared.awaited).insert(self.component, reason);
+        self.health.shared.awaited.lock().insert(self.component, reason);
     }
 }
 
 impl Drop for NotReady {
     fn drop(&mut self) {
-        lock(&self.health.shared.awaited).remove(self.component);
+        self.health.shared.awaited.lock().remove(self.component);
     }
-}
-
-/// Ignores poisoning: the list and its entries change in one step, so a panic leaves them valid.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -13,6 +13,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http::{StatusCode, Uri};
+use parking_lot::Mutex;
 use reqwest::{Body, RequestBuilder};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
@@ -20,8 +21,6 @@ use tributary_config::Alertmanager;
 use tributary_http_client::{self as http_client, describe};
 use tributary_link::ClientTls;
 use tributary_rules::{AlertmanagerClient, AlertmanagerTarget, Delivery};
-
-use super::lock;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -66,7 +65,7 @@ impl AlertmanagerClient for Client {
         if addresses.iter().any(SocketAddr::is_ipv4) {
             addresses.retain(SocketAddr::is_ipv4);
         }
-        lock(&self.clients).retain(|address, _| addresses.contains(address));
+        self.clients.lock().retain(|address, _| addresses.contains(address));
         Ok(addresses)
     }
 
@@ -108,7 +107,7 @@ impl Client {
             std::fs::read_to_string(file).with_context(|| format!("cannot read {file}"))
         };
         let Alertmanager { url, username, password_file, token_file, ca_file, .. } = &self.config;
-        let client = match lock(&self.clients).entry(address) {
+        let client = match self.clients.lock().entry(address) {
             Entry::Occupied(known) => known.get().clone(),
             Entry::Vacant(new) => {
                 let builder = http_client::builder(

@@ -7,7 +7,4 @@ mod remote_write;
 pub(crate) use client::{alertmanager_target, alerts_url};
 pub(crate) use files::ConfiguredFiles;
 
-fn lock<T>(value: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    value.lock().expect("nothing panics while it is held")
-}
 pub(crate) use remote_write::remote_write_target;

@@ -1,7 +1,8 @@
 //! The metrics of all components of a node.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use tributary_proto::Metric;
 
 /// Collects the metrics of a node's components. Clones share their components.
@@ -26,12 +27,12 @@ impl Registry {
         let labels = labels.iter().map(|&(name, value)| (name, value.to_owned())).collect();
         let collector = Collector { labels, collect: Box::new(collect) };
         // Ignore poisoning: the list is only extended, so a panic leaves it valid.
-        self.collectors.write().unwrap_or_else(PoisonError::into_inner).push(collector);
+        self.collectors.write().push(collector);
     }
 
     /// The metrics of all components, in the order in which these were added.
     pub fn collect(&self) -> Vec<Metric> {
-        let collectors = self.collectors.read().unwrap_or_else(PoisonError::into_inner);
+        let collectors = self.collectors.read();
         let mut metrics = Vec::new();
         for collector in collectors.iter() {
             for mut metric in (collector.collect)() {

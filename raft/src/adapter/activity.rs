@@ -1,8 +1,8 @@
 //! The recent activity of a Raft group, as seen by this core.
 
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 #[derive(Debug, Default)]
@@ -42,15 +42,15 @@ impl Activity {
 
 impl LastSeen {
     pub(crate) fn record(&self) {
-        *self.lock() = Some(Instant::now());
+        *self.0.lock() = Some(Instant::now());
     }
 
     pub(crate) fn clear(&self) {
-        *self.lock() = None;
+        *self.0.lock() = None;
     }
 
     pub(crate) fn at(&self) -> Option<Instant> {
-        *self.lock()
+        *self.0.lock()
     }
 
     pub(crate) fn is_within(&self, limit: Duration) -> bool {
@@ -59,9 +59,5 @@ impl LastSeen {
 
     pub(crate) fn is_recent(&self) -> bool {
         self.is_within(RECENT)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.0.lock().expect("nothing panics while it is held")
     }
 }

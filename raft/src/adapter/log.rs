@@ -6,12 +6,13 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogIdOptionExt, LogState, OptionalSend, RaftLogReader};
+use parking_lot::{Mutex, MutexGuard};
 use tracing::warn;
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{StreamError, StreamId, StreamsHandle};
@@ -102,7 +103,7 @@ impl RaftLog {
     }
 
     pub(crate) fn index(&self) -> MutexGuard<'_, LogIndex> {
-        self.index.lock().expect("nothing panics while it is held")
+        self.index.lock()
     }
 
     /// Writes until it succeeds, unless trying again does not help: openraft ends after any error.

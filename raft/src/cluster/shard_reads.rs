@@ -2,12 +2,13 @@
 //! respond.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::join_all;
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use tracing::instrument;
 use tributary_proto::link::{ReadOutcome, ReadShards, ShardList};
@@ -46,7 +47,7 @@ impl ShardReads {
     ) -> Vec<(u64, Vec<ShardId>)> {
         let now = Instant::now();
         let mut avoided: HashSet<u64> = {
-            let mut avoided = self.avoided.lock().expect("nothing panics while it is held");
+            let mut avoided = self.avoided.lock();
             avoided.retain(|_, until| *until > now);
             avoided.keys().copied().collect()
         };
@@ -82,7 +83,7 @@ impl ShardReads {
 
     fn avoid(&self, core: u64) {
         let until = Instant::now() + AVOIDED_FOR;
-        self.avoided.lock().expect("nothing panics while it is held").insert(core, until);
+        self.avoided.lock().insert(core, until);
     }
 }
 

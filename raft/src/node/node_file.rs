@@ -3,8 +3,9 @@
 //! A core draws its id when it starts with an empty folder. So a core whose disk was lost comes back with a new id: the others
 //! must not believe that it still has what it had acknowledged.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tributary_access::stored::Stored;
 use tributary_journal::disk::{self, Disk};
 use tributary_metadata::Membership;
@@ -43,7 +44,7 @@ impl NodeFile {
     }
 
     pub(crate) fn record(&self) -> NodeRecord {
-        self.lock().clone()
+        self.record.lock().clone()
     }
 
     /// Changes the file. `record` returns the change only once it is durable.
@@ -52,11 +53,7 @@ impl NodeFile {
         let mut record = self.record();
         change(&mut record);
         self.disk.replace(NODE_FILE, record.encode()).await?;
-        *self.lock() = record;
+        *self.record.lock() = record;
         Ok(())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, NodeRecord> {
-        self.record.lock().expect("nothing panics while it is held")
     }
 }

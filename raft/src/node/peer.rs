@@ -1,9 +1,10 @@
 //! Another core of the cluster: the links to it, and what its responses to heartbeats say about it.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tributary_link::{Link, LinkError};
 use tributary_proto::link::{HeartbeatAnswer, Request};
@@ -61,31 +62,31 @@ impl Peer {
         request: R,
         bulk: Bytes,
     ) -> Result<R::Answer, LinkError> {
-        let route = lock(&self.route).clone();
+        let route = self.route.lock().clone();
         route.links[traffic as usize].ask(request, bulk).await
     }
 
     /// Sends later requests to this address. A wrong address does no harm, since only this id
     /// responds to them.
     pub(crate) fn set_address(&self, address: &str) {
-        let mut route = lock(&self.route);
+        let mut route = self.route.lock();
         if route.address != address {
             *route = Route::new(self.id, address, &self.links);
         }
     }
 
     pub(crate) fn round_trip(&self) -> Option<Duration> {
-        lock(&self.route).links[Traffic::Control as usize].round_trip()
+        self.route.lock().links[Traffic::Control as usize].round_trip()
     }
 
     pub(crate) fn note_answer(&self, answer: &HeartbeatAnswer) {
         let HeartbeatAnswer { now_ms, is_low_on_space, is_stopping, .. } = *answer;
-        *lock(&self.report) =
+        *self.report.lock() =
             Some(PeerReport { at: Instant::now(), now_ms, is_low_on_space, is_stopping });
     }
 
     pub(crate) fn report(&self) -> Option<PeerReport> {
-        *lock(&self.report)
+        *self.report.lock()
     }
 
     /// Returns the time since the core last responded to this process.
@@ -100,8 +101,4 @@ impl Route {
             .map(|timeout| links.to(address, timeout).only_to(id));
         Arc::new(Route { address: address.to_owned(), links })
     }
-}
-
-fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
-    value.lock().expect("nothing panics while it is held")
 }

@@ -1,11 +1,12 @@
 //! This core as a node of Raft groups: its id, the cluster's membership, and the other cores.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
@@ -121,13 +122,13 @@ impl RaftNode {
     /// How long another core may be silent. An overloaded core allows more: it may be late itself, and elections would add to
     /// its load.
     pub(crate) fn election_timeout(&self) -> Duration {
-        let (lag, _) = *self.lag.lock().expect("nothing panics while it is held");
+        let (lag, _) = *self.lag.lock();
         self.membership().settings.election_timeout().max(WAITS_PER_HEARTBEAT * lag)
     }
 
     /// Takes note that a task has woken this much too late.
     pub(crate) fn note_lag(&self, lag: Duration) {
-        let (longest, at) = &mut *self.lag.lock().expect("nothing panics while it is held");
+        let (longest, at) = &mut *self.lag.lock();
         if lag < MAX_LAG && (lag > *longest || at.elapsed() > LAG_MEMORY) {
             *longest = lag;
             *at = Instant::now();
@@ -194,7 +195,7 @@ impl RaftNode {
     fn update_peers(&self, membership: &Membership) {
         let Some(links) = &self.links else { return };
         let before = self.membership();
-        let mut peers = self.lock_peers();
+        let mut peers = self.peers.lock();
         peers.retain(|id, _| membership.cores.contains_key(id));
         for (id, core) in membership.cores.iter().filter(|(id, _)| **id != self.id) {
             let peer =
@@ -209,11 +210,11 @@ impl RaftNode {
 /// The other cores.
 impl RaftNode {
     pub(crate) fn peers(&self) -> Vec<Arc<Peer>> {
-        self.lock_peers().values().cloned().collect()
+        self.peers.lock().values().cloned().collect()
     }
 
     pub(crate) fn peer(&self, core: u64) -> Result<Arc<Peer>, ReplicationError> {
-        let peer = self.lock_peers().get(&core).cloned();
+        let peer = self.peers.lock().get(&core).cloned();
         peer.ok_or(ReplicationError::UnknownCore(core))
     }
 
@@ -262,9 +263,5 @@ impl RaftNode {
         if let Some(links) = &self.links {
             links.protocol_errors.report(&self.membership().name(core), what);
         }
-    }
-
-    fn lock_peers(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Peer>>> {
-        self.peers.lock().expect("nothing panics while it is held")
     }
 }

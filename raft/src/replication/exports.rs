@@ -1,11 +1,12 @@
 //! The exports from which other members copy the replicas of this core.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::LogIdOptionExt;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::warn;
 use tributary_proto::ShardId;
@@ -90,11 +91,11 @@ impl ReplicaExports {
         // The task continues if the member gives up, so that no partial export is left.
         let exported = tokio::spawn(async move {
             let _turn = turn;
-            if lock(&exports).remove(&name).is_some() {
+            if exports.lock().remove(&name).is_some() {
                 release(&store, &name).await;
             }
             let manifest = store.export(&name, &[shard]).await?;
-            lock(&exports).insert(name.clone(), Instant::now());
+            exports.lock().insert(name.clone(), Instant::now());
             tokio::spawn(release_unused(store, exports, name));
             Ok((manifest.parts[0].entries, manifest.text().into()))
         });
@@ -106,14 +107,14 @@ impl ReplicaExports {
         shard: ShardId,
         ReadFile { export, file, .. }: ReadFile,
     ) -> Result<Bytes, CopyError> {
-        *lock(&self.exports).get_mut(&export).ok_or(CopyError::ExportGone)? = Instant::now();
+        *self.exports.lock().get_mut(&export).ok_or(CopyError::ExportGone)? = Instant::now();
         let read = self.store.read_export(&export, shard).await?;
         let content = read(file).await.map_err(ExportError::Disk)?;
         content.ok_or(CopyError::UnknownFile)
     }
 
     pub(crate) async fn release(&self, name: &str) {
-        if lock(&self.exports).remove(name).is_some() {
+        if self.exports.lock().remove(name).is_some() {
             let (store, name) = (self.store.clone(), name.to_owned());
             // The task continues if the member gives up.
             let _ = tokio::spawn(async move { release(&store, &name).await }).await;
@@ -136,15 +137,11 @@ async fn release(store: &StoreHandle, name: &str) {
     }
 }
 
-fn lock(exports: &Exports) -> MutexGuard<'_, HashMap<String, Instant>> {
-    exports.lock().expect("nothing panics while it is held")
-}
-
 async fn release_unused(store: StoreHandle, exports: Exports, name: String) {
     loop {
-        let Some(last) = lock(&exports).get(&name).copied() else { return };
+        let Some(last) = exports.lock().get(&name).copied() else { return };
         if last.elapsed() >= UNUSED {
-            lock(&exports).remove(&name);
+            exports.lock().remove(&name);
             return release(&store, &name).await;
         }
         sleep_until(last + UNUSED).await;

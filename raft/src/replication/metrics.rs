@@ -1,10 +1,10 @@
 //! What the Raft groups of a core report about themselves.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
 use openraft::LogIdOptionExt;
 use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
 use tributary_proto::{Metric, metric_specs, metrics};
 
 use crate::node::raft_node::RaftNode;
@@ -46,8 +46,7 @@ metric_specs! {
 
 impl ReplicationMetrics {
     pub(crate) fn count_request(&self, kind: &'static str) {
-        *self.requests.lock().expect("nothing panics while it is held").entry(kind).or_default() +=
-            1;
+        *self.requests.lock().entry(kind).or_default() += 1;
     }
 
     pub(crate) fn collect(&self, node: &RaftNode, shards: &[RaftGroup]) -> Vec<Metric> {
@@ -68,7 +67,7 @@ impl ReplicationMetrics {
             |shard: &&RaftGroup| !node.is_alone() && !shard.activity.majority.is_recent();
         let membership = node.membership();
         let others = membership.staying().filter(|(id, _)| *id != node.id);
-        let requests = self.requests.lock().expect("nothing panics while it is held").clone();
+        let requests = self.requests.lock().clone();
         let bytes_to_copy: u64 = shards.iter().map(|shard| shard.bytes_to_copy.get()).sum();
         let mut metrics = self.read(&[]);
         metrics.extend([

@@ -26,7 +26,7 @@ impl RaftGroup {
     pub(crate) async fn propose(&self, content: Bytes) -> Result<AppliedEntry, ReplicationError> {
         let proposed = timeout(PROPOSE_TIMEOUT, self.propose_until_applied(content)).await;
         if let Ok(Ok(entry)) = &proposed {
-            let mut latest = self.proposed.lock().expect("nothing panics while it is held");
+            let mut latest = self.proposed.lock();
             *latest = (*latest).max((Timeline::of_term(entry.term), entry.index + 1));
         }
         proposed.unwrap_or_else(|_| {

@@ -1,9 +1,10 @@
 //! One Raft group as this core knows it, whether or not the core has a replica.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
 use tributary_metadata::RaftGroupId;
@@ -157,7 +158,7 @@ impl RaftGroup {
     }
 
     pub(super) fn heard(&self) -> MutexGuard<'_, Heard> {
-        self.heard.lock().expect("nothing panics while it is held")
+        self.heard.lock()
     }
 
     pub(crate) async fn answer_append(

@@ -118,8 +118,7 @@ impl RaftGroups {
 
     /// Returns a shard's progress as of this core's latest proposal.
     pub(crate) fn progress(&self, shard: ShardId) -> ShardProgress {
-        let (timeline, entries) =
-            *self.of(shard).proposed.lock().expect("nothing panics while it is held");
+        let (timeline, entries) = *self.of(shard).proposed.lock();
         ShardProgress {
             timeline: timeline.0,
             entries,

@@ -2,9 +2,10 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use madsim::rand::{Rng, thread_rng};
+use parking_lot::Mutex;
 use tributary_edge::{EdgeHandle, TraceAnswer, TraceRequest};
 use tributary_forward::Forwarding;
 use tributary_model::{Encoding, Signal, Tenant};
@@ -12,7 +13,6 @@ use tributary_receivers::{Consumed, Consumer, ExportRequest, IngestError};
 
 use crate::bug::InjectedBug;
 use crate::cluster::Life;
-use crate::lock;
 use crate::traffic::Sent;
 
 pub(super) struct Front {
@@ -68,7 +68,7 @@ async fn ingest(life: &Life, request: TraceRequest) -> Result<TraceAnswer, Inges
     let forwarding = Forwarding { next: counting.clone(), ..forwarding.clone() };
     forwarding.consume(request.clone()).await?;
     destination.expect(&request.tenant, &request.body);
-    Ok(*lock(&counting.answer))
+    Ok(*counting.answer.lock())
 }
 
 /// A consumer that wraps the edge and keeps its `TraceAnswer`, which has more detail than the OTLP
@@ -90,7 +90,7 @@ impl Consumer for Counting {
     fn consume(&self, ExportRequest { tenant, encoding, body, .. }: ExportRequest) -> Consumed<'_> {
         Box::pin(async move {
             let answer = self.edge.ingest(TraceRequest { tenant, encoding, body }).await?;
-            *lock(&self.answer) = answer;
+            *self.answer.lock() = answer;
             Ok(None)
         })
     }

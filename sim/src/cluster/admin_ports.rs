@@ -20,7 +20,6 @@ use tributary_proto::{Clock, SystemClock};
 
 use super::surroundings::Surroundings;
 use crate::disk::SimDisk;
-use crate::lock;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
 
@@ -31,7 +30,7 @@ pub(super) struct AdminPorts {
 
 impl AdminPorts {
     pub(super) fn addresses(&self) -> Vec<String> {
-        lock(&self.surroundings.admin_ports).iter().map(|core| core.name.clone()).collect()
+        self.surroundings.admin_ports.lock().iter().map(|core| core.name.clone()).collect()
     }
 
     /// Reads a node's identity. At its first start, the node joins with its token, or bootstraps the cluster if it has none.
@@ -88,7 +87,7 @@ impl AdminPorts {
         F: Future<Output = Result<NodeCredentials, ControlError>> + Send + 'static,
     {
         let (network, mut cores) =
-            (&self.surroundings.network, lock(&self.surroundings.admin_ports).clone());
+            (&self.surroundings.network, self.surroundings.admin_ports.lock().clone());
         cores.retain(|core| addresses.contains(&core.name));
         for core in cores {
             sleep(2 * network.latency).await;

@@ -1,8 +1,9 @@
 //! A machine for a core, and the process that runs on it.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tributary_backup::{Restore, RestoreTarget};
 use tributary_core::{Core, CoreError, CoreHandle, Environment, LinkPort, Options};
@@ -21,7 +22,7 @@ use crate::bug::InjectedBug;
 use crate::clock::SteppingClock;
 use crate::disk::SimDisk;
 use crate::plan::Fault;
-use crate::{invariants, lock, network};
+use crate::{invariants, network};
 
 pub(crate) struct CoreNode {
     pub(crate) machine: Arc<Machine<CoreHandle>>,
@@ -81,12 +82,12 @@ impl CoreNode {
                 Box::pin(shared.clone().run(machine, disk, shutdown))
             }),
         );
-        lock(&setup.surroundings.admin_ports).push(machine.clone());
+        setup.surroundings.admin_ports.lock().push(machine.clone());
         CoreNode { machine, setup }
     }
 
     pub(crate) fn is_in_use(&self) -> bool {
-        lock(&self.setup.config).is_in_use
+        self.setup.config.lock().is_in_use
     }
 
     /// The parts of a core that has to be running.
@@ -102,7 +103,7 @@ impl CoreSetup {
         disk: SimDisk,
         shutdown: Shutdown,
     ) -> anyhow::Result<()> {
-        if !lock(&self.config).is_in_use {
+        if !self.config.lock().is_in_use {
             return Ok(());
         }
         let _lock = DataDir::take(&disk).await?;
@@ -113,17 +114,17 @@ impl CoreSetup {
         let mut core = match started {
             // The core was killed after it had left the cluster, but before its process ended.
             Err(CoreError::Membership(MembershipError::Drained)) => {
-                lock(&self.config).is_in_use = false;
+                self.config.lock().is_in_use = false;
                 return Ok(());
             }
             started => started?,
         };
-        *lock(&machine.life) = Some(core.handle().clone());
+        *machine.life.lock() = Some(core.handle().clone());
         let ended = tokio::select! {
-            drained = core.run() => drained.map(|()| lock(&self.config).is_in_use = false),
+            drained = core.run() => drained.map(|()| self.config.lock().is_in_use = false),
             () = shutdown.requested() => Ok(()),
         };
-        lock(&machine.life).take();
+        machine.life.lock().take();
         core.stop().await?;
         Ok(ended?)
     }
@@ -133,7 +134,7 @@ impl CoreSetup {
         machine: &Arc<Machine<CoreHandle>>,
         disk: SimDisk,
     ) -> Result<Core, CoreError> {
-        let (surroundings, config) = (self.surroundings.clone(), lock(&self.config).clone());
+        let (surroundings, config) = (self.surroundings.clone(), self.config.lock().clone());
         let admin = AdminPorts { surroundings: surroundings.clone(), caller: machine.ip };
         let (backup, mut ca) = (surroundings.backup(), None);
         if config.restores

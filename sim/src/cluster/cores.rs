@@ -14,7 +14,6 @@ use tributary_proto::DAY_MS;
 use super::core::CoreNode;
 use super::surroundings::Surroundings;
 use crate::clock::now_ms;
-use crate::lock;
 use crate::plan::Plan;
 use crate::random::{any_of, between};
 use crate::trace::Trace;
@@ -50,7 +49,7 @@ impl Cores {
     where
         F: Future<Output: Send + 'static> + Send + 'static,
     {
-        any_of(self.in_use().filter(|core| lock(&core.machine.life).is_some()))?
+        any_of(self.in_use().filter(|core| core.machine.life.lock().is_some()))?
             .machine
             .call(work)
             .await
@@ -92,8 +91,8 @@ impl Cores {
     pub(crate) async fn install(&self, core: &CoreNode, token: Option<JoinToken>) {
         core.machine.lose_power();
         core.machine.disk.erase().await;
-        lock(&core.setup.config).token = token;
-        lock(&core.setup.config).is_in_use = true;
+        core.setup.config.lock().token = token;
+        core.setup.config.lock().is_in_use = true;
         self.update_peers();
         core.machine.come_up();
     }
@@ -102,7 +101,7 @@ impl Cores {
     /// addresses, and no other core is used any more.
     pub(crate) async fn restore(&self, cores: &[CoreNode]) {
         for core in &self.all {
-            lock(&core.setup.config).is_in_use = false;
+            core.setup.config.lock().is_in_use = false;
         }
         for (position, core) in cores.iter().enumerate() {
             let token = if position == 0 {
@@ -111,8 +110,8 @@ impl Cores {
                 Some(self.token_for(&core.machine.name, true).await)
             };
             let _reserved = core.machine.reserved.lock().await;
-            lock(&core.setup.config).restores = true;
-            lock(&core.setup.config).address.set_port(between(7000..8000) as u16);
+            core.setup.config.lock().restores = true;
+            core.setup.config.lock().address.set_port(between(7000..8000) as u16);
             self.install(core, token).await;
         }
     }
@@ -120,8 +119,8 @@ impl Cores {
     /// Lists the present addresses in the configuration of all cores.
     pub(crate) fn update_peers(&self) {
         let addresses =
-            Vec::from_iter(self.in_use().map(|core| lock(&core.setup.config).address.to_string()));
-        self.all.iter().for_each(|core| lock(&core.setup.config).peers.clone_from(&addresses));
+            Vec::from_iter(self.in_use().map(|core| core.setup.config.lock().address.to_string()));
+        self.all.iter().for_each(|core| core.setup.config.lock().peers.clone_from(&addresses));
     }
 
     pub(crate) async fn status(&self) -> Option<StatusAnswer> {

@@ -1,16 +1,15 @@
 //! A server to which an edge forwards. It is slow, and fails before or after it has taken a request.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 
 use async_trait::async_trait;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, Span};
+use parking_lot::Mutex;
 use prost::Message;
 use tributary_forward::{Cause, Export, Exporter, Outcome};
 use tributary_model::Tenant;
 
-use crate::lock;
 use crate::random::{one_in, pause};
 
 /// The blocks of a request's resources, each with its tenant. Joining and splitting leave these as they are.
@@ -25,11 +24,11 @@ pub(crate) struct SimDestination {
 impl SimDestination {
     /// Notes a request that the edge has acknowledged to its client.
     pub(crate) fn expect(&self, tenant: &Tenant, body: &[u8]) {
-        lock(&self.acknowledged).extend(blocks(tenant, body));
+        self.acknowledged.lock().extend(blocks(tenant, body));
     }
 
     pub(crate) fn received_spans(&self) -> Vec<Span> {
-        let received = lock(&self.received);
+        let received = self.received.lock();
         let blocks = received
             .iter()
             .map(|(_, block)| ResourceSpans::decode(&block[..]).expect("it is valid"));
@@ -38,7 +37,7 @@ impl SimDestination {
 
     /// The number of acknowledged blocks that have not arrived.
     pub(crate) fn missing(&self) -> usize {
-        lock(&self.acknowledged).difference(&lock(&self.received)).count()
+        self.acknowledged.lock().difference(&self.received.lock()).count()
     }
 }
 
@@ -48,7 +47,7 @@ impl Exporter for SimDestination {
         pause(0..if one_in(10) { 5_000 } else { 50 }).await;
         let fails = one_in(4);
         if !fails || one_in(2) {
-            lock(&self.received).extend(blocks(&request.tenant, &request.body));
+            self.received.lock().extend(blocks(&request.tenant, &request.body));
         }
         if fails {
             return Outcome::Unavailable {

@@ -28,7 +28,7 @@ use crate::clock::{self, SteppingClock};
 use crate::disk::SimDisk;
 use crate::oracle::{FUTURE_S, LATENESS_S};
 use crate::random::between;
-use crate::{invariants, lock, network};
+use crate::{invariants, network};
 
 pub(crate) const GRACE: Duration = Duration::from_secs(3);
 /// The limit is small, so that a stalled disk causes rejected requests.
@@ -159,7 +159,7 @@ impl EdgeSetup {
         let forwarding = self.destination.clone().map(|destination| (forwarding, destination));
         let forwarder =
             tokio::spawn(forwarder.run(sampler.run(shutdown.clone()), shutdown.clone()));
-        *lock(&machine.life) =
+        *machine.life.lock() =
             Some(Life { handle: handle.clone(), forwarding, access, producer, began_ms });
         let (found, joined) =
             (|cores: &[CoreAddress]| link.set_addresses(addresses(cores)), admin.addresses());

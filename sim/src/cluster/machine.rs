@@ -1,12 +1,13 @@
 //! A machine that runs an edge or a core: how its process starts, ends and is killed.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
 use madsim::runtime::Handle;
 use madsim::task::{NodeId, spawn_local};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tributary_core::CoreError;
@@ -15,7 +16,6 @@ use tributary_raft::MembershipError;
 
 use crate::bucket::UNREACHABLE;
 use crate::disk::SimDisk;
-use crate::lock;
 use crate::random::{between, one_in, one_of};
 
 /// The longest wait for a disk to reach the step at which the outage begins.
@@ -97,7 +97,7 @@ impl<L: Clone + Send + 'static> Machine<L> {
 
     /// `None` unless the process has started and still runs.
     pub(crate) fn life(&self) -> Option<L> {
-        lock(&self.life).clone()
+        self.life.lock().clone()
     }
 
     pub(crate) fn exit(&self) -> Option<Exit> {
@@ -192,7 +192,7 @@ impl<L: Clone + Send + 'static> Machine<L> {
     fn kill(&self, exit: Exit) {
         if self.exit().is_none() {
             Handle::current().kill(self.node);
-            lock(&self.life).take();
+            self.life.lock().take();
             self.exit.send_replace(Some((exit, Instant::now())));
         }
     }

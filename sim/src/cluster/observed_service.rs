@@ -21,7 +21,6 @@ use tributary_proto::{
 use super::machine::Machine;
 use super::surroundings::Surroundings;
 use crate::bug::InjectedBug;
-use crate::lock;
 
 /// The service of production, behind a front that sees all responses.
 pub(super) struct ObservedService {
@@ -47,7 +46,7 @@ impl LinkService for ObservedService {
     }
 
     async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> AnswerKind {
-        if lock(&self.surroundings.lost_requests)([peer.name.short(), &self.machine.name], &request)
+        if self.surroundings.lost_requests.lock()([peer.name.short(), &self.machine.name], &request)
         {
             return AnswerKind::Unavailable("the request was lost".into());
         }
@@ -68,7 +67,7 @@ impl ObservedService {
         tokio::spawn(async move {
             let peer =
                 PeerIdentity { name: PeerName::Core("probe".into()), key: Fingerprint([0; 32]) };
-            while lock(&probed.machine.life).is_none() {
+            while probed.machine.life.lock().is_none() {
                 sleep(Duration::from_millis(5)).await;
             }
             loop {

@@ -1,7 +1,8 @@
 //! The environment that all nodes of a run share.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tributary_backup::{Bucket, EncryptionKey};
 use tributary_core::CoreHandle;
 use tributary_proto::link::RequestKind;

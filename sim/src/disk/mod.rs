@@ -3,12 +3,13 @@
 //!
 //! Without latency a crash would never interrupt an operation. See also [`Trap`].
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use madsim::rand::{Rng, thread_rng};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_journal::disk::{Disk, Families, File, Files, Lock, Result};
@@ -76,7 +77,7 @@ impl SimDisk {
 
     /// Whether an injected fault of the disk can explain a failure since that time.
     pub(crate) fn was_troubled_since(&self, then: Instant) -> bool {
-        match *self.health.lock().expect("nothing panics while it is held") {
+        match *self.health.lock() {
             Health::AlwaysWell => false,
             Health::Troubled => true,
             Health::WellSince(end) => end >= then,
@@ -92,7 +93,7 @@ impl SimDisk {
     }
 
     fn set_health(&self, health: Health) {
-        *self.health.lock().expect("nothing panics while it is held") = health;
+        *self.health.lock() = health;
     }
 
     /// Whether a file's sync does nothing.
@@ -118,7 +119,7 @@ impl SimDisk {
     async fn spin(&self) {
         let mut rng = thread_rng();
         let ms = if rng.gen_ratio(1, 50) { 100 } else { rng.gen_range(1..=6) };
-        let added_ms = rng.gen_range(0..=*crate::lock(&self.slowness_ms));
+        let added_ms = rng.gen_range(0..=*self.slowness_ms.lock());
         tokio::time::sleep(Duration::from_millis(ms + added_ms)).await;
     }
 }

@@ -5,9 +5,10 @@
 //! what is written there rarely is met too. The chosen step never returns, and the task that set
 //! the trap is notified and crashes the node.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 #[derive(Clone, Default)]
@@ -29,7 +30,7 @@ impl Trap {
     /// Sets the trap, and waits until the node is stopped at the `steps`-th step under a path,
     /// counted from one.
     pub(crate) async fn set(&self, steps: u64, under: &'static str) {
-        *self.inner.under.lock().expect("nothing panics while it is held") = under;
+        *self.inner.under.lock() = under;
         self.inner.sprung.store(false, Ordering::Relaxed);
         self.inner.steps_left.store(steps, Ordering::Relaxed);
         // A notification of an earlier trap may still be there.
@@ -43,7 +44,7 @@ impl Trap {
     }
 
     pub(super) async fn step(&self, path: &str) {
-        let under = *self.inner.under.lock().expect("nothing panics while it is held");
+        let under = *self.inner.under.lock();
         if !path.starts_with(under) {
             return;
         }

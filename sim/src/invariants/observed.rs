@@ -1,8 +1,9 @@
 //! Records all responses of the shards, which later responses and views must not contradict.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tributary_link::ProtocolErrors;
 use tributary_model::DeltaSet;
 use tributary_proto::{Ack, DeltaBatch, ProducerId, ProducerMessage, ProposeError, Seq, ShardId};
@@ -70,13 +71,13 @@ impl Observed {
     }
 
     pub(crate) fn is_closed(&self, shard: ShardId, entry: &ProducerMessage) -> bool {
-        self.locked().closed.contains(&(shard, entry.producer()))
+        self.inner.lock().closed.contains(&(shard, entry.producer()))
     }
 
     /// Whether a shard has acknowledged this batch before.
     pub(crate) fn is_counted(&self, message: &ProducerMessage) -> bool {
         let ProducerMessage::Batch(batch) = message else { return false };
-        self.locked().counted.contains(&(batch.shard, batch.producer, batch.seq))
+        self.inner.lock().counted.contains(&(batch.shard, batch.producer, batch.seq))
     }
 
     /// Records and checks a response. `was_closed`: whether the shard had closed the producer
@@ -97,7 +98,7 @@ impl Observed {
             if self.is_damaged { Ok(()) } else { never_forked::check(shard, entry, answer) };
         let checked =
             forked.and_then(|()| closed_stays_closed::check(was_closed, shard, entry, answer));
-        let mut inner = self.locked();
+        let mut inner = self.inner.lock();
         if let Err(violation) = checked
             && !self.restores
         {
@@ -109,38 +110,34 @@ impl Observed {
     }
 
     pub(crate) fn known(&self) -> BTreeSet<(ShardId, ProducerId)> {
-        self.locked().known.clone()
+        self.inner.lock().known.clone()
     }
 
     pub(crate) fn closed(&self) -> BTreeSet<(ShardId, ProducerId)> {
-        self.locked().closed.clone()
+        self.inner.lock().closed.clone()
     }
 
     pub(crate) fn acked(&self) -> BTreeMap<ShardId, Tally> {
-        self.locked().acked.clone()
+        self.inner.lock().acked.clone()
     }
 
     pub(crate) fn report(&self, violation: Violation) {
-        self.locked().violation.get_or_insert(violation);
+        self.inner.lock().violation.get_or_insert(violation);
     }
 
     pub(crate) fn tell_damage(&self) {
-        self.locked().damage_told = true;
+        self.inner.lock().damage_told = true;
     }
 
     /// Whether acked spans may be missing.
     pub(crate) fn is_damage_told(&self) -> bool {
-        self.locked().damage_told
+        self.inner.lock().damage_told
     }
 
     /// The first violation that was observed.
     pub(crate) fn check(&self) -> Result<(), Violation> {
         protocol_is_kept::check(&self.protocol_errors)?;
-        self.locked().violation.clone().map_or(Ok(()), Err)
-    }
-
-    fn locked(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("nothing panics while it is held")
+        self.inner.lock().violation.clone().map_or(Ok(()), Err)
     }
 }
 

@@ -9,9 +9,10 @@
 //! - An entry is committed only when another member has it, and no later leader has a different entry at its index.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tributary_proto::Timeline;
 use tributary_proto::link::{
     AnswerKind, AppendEntries, AppendOutcome, EntryId, RequestKind, RequestVote, Vote, VoteAnswer,
@@ -66,7 +67,7 @@ impl RaftHistory {
         request: &RequestKind,
         bulk: &Bytes,
     ) -> Result<Promise, Violation> {
-        let mut groups = self.lock();
+        let mut groups = self.0.lock();
         let key = match request {
             RequestKind::AppendEntries(append) => {
                 let key = key(append.raft_group, append.vote);
@@ -93,7 +94,7 @@ impl RaftHistory {
         request: &RequestKind,
         answer: &AnswerKind,
     ) -> Result<(), Violation> {
-        let mut groups = self.lock();
+        let mut groups = self.0.lock();
         let (group, promise) = match (request, answer) {
             (RequestKind::AppendEntries(append), AnswerKind::AppendEntries(answer))
                 if matches!(answer.outcome, Some(AppendOutcome::Appended(_))) =>
@@ -136,7 +137,7 @@ impl RaftHistory {
 
     /// Releases a core from its promises, since its disk has lost data that was synced.
     pub(crate) fn forget(&self, core: u64) {
-        self.lock().values_mut().for_each(|group| _ = group.promises.remove(&core));
+        self.0.lock().values_mut().for_each(|group| _ = group.promises.remove(&core));
     }
 
     /// Requests that change nothing, and whose responses show the vote and the last entry of a
@@ -147,11 +148,7 @@ impl RaftHistory {
             vote: Some(Vote { term: timeline.first_term(), ..Vote::default() }),
             ..RequestVote::default()
         };
-        self.lock().keys().copied().map(probe).map(RequestKind::RequestVote).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(u32, Timeline), Group>> {
-        self.0.lock().expect("nothing panics while it is held")
+        self.0.lock().keys().copied().map(probe).map(RequestKind::RequestVote).collect()
     }
 }
 

@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use serde_json::Value;
 use tributary_core::CoreHandle;
 use tributary_model::{Tenant, rfc3339};
@@ -18,7 +19,6 @@ use tributary_rules::{AlertmanagerClient, AlertmanagerTarget, Delivery};
 
 use super::{Violation, violated};
 use crate::clock::now_ms;
-use crate::lock;
 
 const NAME: &str = "rules are evaluated once";
 
@@ -67,7 +67,7 @@ impl AlertmanagerClient for Delivered {
         if !may_send.await {
             return Delivery::Failed("the body was not sent".into());
         }
-        let mut received = lock(&self.0);
+        let mut received = self.0.lock();
         for alert in serde_json::from_slice::<Vec<Value>>(&body).expect("a list of alerts") {
             let time_ms =
                 |field: &str| alert[field].as_str().and_then(rfc3339::parse).expect("a time");
@@ -119,7 +119,7 @@ pub(crate) async fn rules_run_once(
         }
     }
     let mut resolved = BTreeMap::new();
-    for ReceivedAlert { starts_ms, ends_ms, is_resolved } in lock(&delivered.0).iter() {
+    for ReceivedAlert { starts_ms, ends_ms, is_resolved } in delivered.0.lock().iter() {
         let was_resolved = resolved.insert(*starts_ms, *is_resolved).unwrap_or(false);
         let has_its_times = starts_ms % PERIOD_MS == FIRING_MS.start
             && (!is_resolved || ends_ms - starts_ms == FIRING_MS.end - FIRING_MS.start);

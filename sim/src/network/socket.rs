@@ -4,16 +4,16 @@ use std::fmt;
 use std::io::{self, IoSliceMut};
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncTimer, AsyncUdpSocket, Endpoint, EndpointConfig, ServerConfig, UdpPoller};
 
 use super::inbox::{Datagram, Inbox};
 use super::switch::Network;
-use crate::lock;
 
 /// Opens an endpoint, whose tasks run on the calling node.
 pub(crate) fn endpoint(
@@ -113,7 +113,7 @@ impl AsyncUdpSocket for SimSocket {
         buffers: &mut [IoSliceMut<'_>],
         metas: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
-        let Datagram { from, content, .. } = ready!(lock(&self.inbox).poll_next(context));
+        let Datagram { from, content, .. } = ready!(self.inbox.lock().poll_next(context));
         buffers[0][..content.len()].copy_from_slice(&content);
         metas[0] = RecvMeta::default();
         metas[0].addr = from;

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::inbox::{Datagram, Inbox};
-use crate::lock;
 use crate::random::between;
 
 #[derive(Default)]
@@ -28,21 +28,21 @@ impl Network {
 
     /// Whether a message that is sent now arrives.
     pub(crate) fn delivers(&self, from: IpAddr, to: IpAddr) -> bool {
-        !lock(&self.blocked).contains(&(from, to)) && between(0..100) >= *lock(&self.loss_percent)
+        !self.blocked.lock().contains(&(from, to)) && between(0..100) >= *self.loss_percent.lock()
     }
 
     /// The new socket replaces that of an earlier process.
     pub(super) fn bind(&self, address: SocketAddr) -> Arc<Mutex<Inbox>> {
         let inbox = Arc::default();
-        lock(&self.sockets).insert(address, Arc::downgrade(&inbox));
+        self.sockets.lock().insert(address, Arc::downgrade(&inbox));
         inbox
     }
 
     pub(super) fn send(&self, from: SocketAddr, to: SocketAddr, content: &[u8]) {
         if self.delivers(from.ip(), to.ip())
-            && let Some(inbox) = lock(&self.sockets).get(&to).and_then(Weak::upgrade)
+            && let Some(inbox) = self.sockets.lock().get(&to).and_then(Weak::upgrade)
         {
-            lock(&inbox).push(Datagram {
+            inbox.lock().push(Datagram {
                 arrives: Instant::now() + self.latency,
                 from,
                 content: content.into(),

@@ -12,7 +12,6 @@ use crate::clock::LONGEST_STEP_S;
 use crate::cluster::{CoreNode, Machine, Outage};
 use crate::disk::{FINGERPRINTS, JOURNAL, Trouble};
 use crate::invariants::{self, RECOVERY, Violation};
-use crate::lock;
 use crate::plan::Fault;
 use crate::random::{between, fault_time, one_in, one_of, pause};
 
@@ -72,9 +71,9 @@ pub(super) async fn slow_disk(world: &World) {
     let (machine, time, ms) =
         (&one_of(world.cores.in_use()).machine, fault_time(), one_of([50, 500, 8_000]));
     world.trace.fault(format_args!("{}: syncs take up to {ms} ms for {time:?}", machine.name));
-    *lock(&machine.disk.slowness_ms) = ms;
+    *machine.disk.slowness_ms.lock() = ms;
     sleep(time).await;
-    *lock(&machine.disk.slowness_ms) = 0;
+    *machine.disk.slowness_ms.lock() = 0;
 }
 
 pub(super) async fn fail_core_disk(world: &World) {

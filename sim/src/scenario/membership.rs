@@ -7,7 +7,6 @@ use tributary_admin_proto::{CorePhase, StatusAnswer};
 
 use super::world::World;
 use crate::cluster::CoreNode;
-use crate::lock;
 use crate::random::{any_of, between, one_in, one_of};
 
 const LOG: &str = "log";
@@ -39,7 +38,7 @@ pub(super) async fn resize(world: &World) {
     {
         world.trace.fault(format_args!("{name} gets a new address"));
         machine.lose_power();
-        lock(&setup.config).address.set_port(between(7000..8000) as u16);
+        setup.config.lock().address.set_port(between(7000..8000) as u16);
         cores.update_peers();
         machine.come_up();
     }
@@ -93,7 +92,7 @@ pub(super) async fn lose(world: &World) {
 
 /// Waits until the others replace a core. If they are not set to do that by themselves, an operator removes it.
 async fn replace(world: &World, core: &CoreNode) {
-    lock(&core.setup.config).is_in_use = false;
+    core.setup.config.lock().is_in_use = false;
     let is_member = |status: StatusAnswer| {
         status.cores.iter().any(|known| {
             known.name == core.machine.name && known.phase() != CorePhase::BeingReplaced

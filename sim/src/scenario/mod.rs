@@ -23,7 +23,6 @@ use tokio::time::{sleep, sleep_until};
 
 use self::world::World;
 use crate::invariants::{Violation, violated};
-use crate::lock;
 use crate::plan::{Fault, Plan};
 use crate::random::pause;
 use crate::trace::Trace;
@@ -50,7 +49,7 @@ pub(crate) async fn run(plan: Plan, trace: Trace) -> Result<(), Violation> {
 async fn storm(world: &Rc<World>) -> Result<(), Violation> {
     let (plan, network) = (&world.plan, &world.cores.surroundings.network);
     let clients = spawn_local(world.clients.clone().send_on_and_on());
-    *lock(&network.loss_percent) = plan.faults.get(&Fault::PacketLoss).copied().unwrap_or(0);
+    *network.loss_percent.lock() = plan.faults.get(&Fault::PacketLoss).copied().unwrap_or(0);
     let loops = plan
         .faults
         .iter()
@@ -58,7 +57,7 @@ async fn storm(world: &Rc<World>) -> Result<(), Violation> {
     let loops = Vec::from_iter(loops);
     sleep_until(world.calm_at).await;
     clients.abort();
-    *lock(&network.loss_percent) = 0;
+    *network.loss_percent.lock() = 0;
     try_join_all(loops).await.expect("a panic ends the run");
     world.check()
 }

@@ -3,7 +3,6 @@
 use tokio::time::sleep;
 
 use super::world::World;
-use crate::lock;
 use crate::random::{between, fault_time, one_in, one_of};
 
 pub(super) async fn partition(world: &World) {
@@ -24,12 +23,12 @@ pub(super) async fn partition(world: &World) {
     for ((_, own), (_, other)) in
         side.iter().flat_map(|own| others.iter().map(move |other| (*own, *other)))
     {
-        lock(blocked).extend((!sends).then_some((own, other)));
-        lock(blocked).extend((!receives).then_some((other, own)));
+        blocked.lock().extend((!sends).then_some((own, other)));
+        blocked.lock().extend((!receives).then_some((other, own)));
     }
     let [side, others] =
         [side, others].map(|nodes| Vec::from_iter(nodes.into_iter().map(|(name, _)| name)));
     world.trace.fault(format_args!("{side:?} {verb} {others:?} for {time:?}"));
     sleep(time).await;
-    lock(blocked).clear();
+    blocked.lock().clear();
 }

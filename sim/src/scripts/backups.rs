@@ -9,7 +9,6 @@ use tributary_proto::ShardId;
 use super::steps::until;
 use crate::clock::now_ms;
 use crate::cluster::{CoreNode, Cores, Exit};
-use crate::lock;
 
 async fn await_backup(core: &CoreNode) {
     let now_ms = now_ms();
@@ -42,7 +41,7 @@ pub(super) async fn old_cores_that_still_run_are_fenced_off_by_a_restore(cores: 
     let (old_core, backed_up) =
         (old.handle(), || old.handle().cluster.metadata().backup.shards[&0].entries);
     // The new cores ask their own cluster first, since the old one does not know their tokens.
-    lock(&cores.surroundings.admin_ports).rotate_left(3);
+    cores.surroundings.admin_ports.lock().rotate_left(3);
     cores.restore(new).await;
     cores.send(4..=4).await;
     cores.agree_on(4).await;

@@ -12,7 +12,6 @@ use tributary_store::View;
 
 use super::steps::{raft_group_of, until};
 use crate::cluster::{Cores, Exit, Outage};
-use crate::lock;
 
 pub(super) async fn one_core_grows_to_four_and_is_drained(cores: &Cores) {
     let [first, ..] = &cores.all;
@@ -66,7 +65,7 @@ pub(super) async fn a_core_is_not_removed_while_it_runs_or_is_needed(cores: &Cor
 pub(super) async fn all_cores_get_new_addresses_at_once(cores: &Cores) {
     for core in cores.in_use() {
         core.machine.lose_power();
-        lock(&core.setup.config).address.set_port(7000);
+        core.setup.config.lock().address.set_port(7000);
     }
     cores.update_peers();
     cores.in_use().for_each(|core| core.machine.come_up());
@@ -105,11 +104,11 @@ pub(super) async fn a_build_that_does_not_read_the_level_joins_nothing(cores: &C
     let [first, _, third, fourth, ..] = &cores.all;
     third.machine.go_down(Outage::Stop).await;
     let token = cores.token_for("core-4", true).await;
-    lock(&fourth.setup.config).token = Some(token);
+    fourth.setup.config.lock().token = Some(token);
     let newest = Levels::SUPPORTED.newest;
     for (level, fault) in [(newest - 1, "too old"), (newest + 1, "too new")] {
         for core in [third, fourth] {
-            lock(&core.setup.config).levels = Levels { oldest: level, newest: level };
+            core.setup.config.lock().levels = Levels { oldest: level, newest: level };
             core.is_refused(fault).await;
         }
     }

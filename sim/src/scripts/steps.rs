@@ -13,7 +13,7 @@ use tributary_proto::{Ack, ShardId};
 use tributary_store::StoreHandle;
 
 use crate::cluster::{CoreNode, Cores, Exit, RequestFilter};
-use crate::{invariants, lock};
+use crate::invariants;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 const SOUND: &str = "the disk is sound";
@@ -41,7 +41,7 @@ impl Cores {
     }
 
     pub(super) fn lose(&self, requests: RequestFilter) {
-        *lock(&self.surroundings.lost_requests) = requests;
+        *self.surroundings.lost_requests.lock() = requests;
     }
 
     /// Sends the batches with these numbers to all shards, through any core, until they are acknowledged.
@@ -85,7 +85,7 @@ impl CoreNode {
 
     /// Starts the core, which has to end with an error that contains `reason`.
     pub(super) async fn is_refused(&self, reason: &str) {
-        lock(&self.setup.config).is_in_use = true;
+        self.setup.config.lock().is_in_use = true;
         self.machine.come_up();
         let exit = self.machine.await_exit().await;
         assert!(matches!(&exit, Exit::Failed(error) if error.contains(reason)), "{exit:?}");

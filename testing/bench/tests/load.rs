@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Bytes;
@@ -18,6 +18,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
 use opentelemetry_proto::tonic::collector::trace::v1::{
     ExportTracePartialSuccess, ExportTraceServiceRequest, ExportTraceServiceResponse,
 };
+use parking_lot::Mutex;
 use prost::Message;
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
@@ -45,7 +46,7 @@ struct Seen {
 impl Receiver {
     /// Whether the receiver accepts the request.
     fn accepts(&self, request: &ExportTraceServiceRequest) -> bool {
-        let mut seen = self.seen.lock().unwrap();
+        let mut seen = self.seen.lock();
         seen.calls += 1;
         let takes = !(self.busy && seen.calls.is_multiple_of(3));
         let body = request.encode_to_vec();
@@ -140,7 +141,7 @@ async fn load(to: SocketAddr, flags: &str) -> Report {
 /// Checks that the receiver accepted what the loader reports, by service and in total, and nothing
 /// twice.
 fn check(receiver: &Receiver, report: &Report) {
-    let seen = receiver.seen.lock().unwrap();
+    let seen = receiver.seen.lock();
     let mut services = BTreeMap::<String, u64>::new();
     let mut sum_us = 0;
     let mut ids = BTreeSet::new();
@@ -193,7 +194,7 @@ async fn a_request_that_was_refused_comes_again_with_the_same_bytes() {
         let report =
             load(at, &format!("--seconds 60 --requests 60 --protocol {protocol} {flags}")).await;
         check(&receiver, &report);
-        let seen = receiver.seen.lock().unwrap();
+        let seen = receiver.seen.lock();
         let taken: BTreeSet<_> = seen.taken.iter().collect();
         assert!(seen.refused.iter().all(|body| taken.contains(body)));
         assert_eq!(report.retries, seen.refused.len() as u64);
@@ -260,7 +261,7 @@ async fn a_request_on_a_broken_connection_is_unknown_and_the_next_connects_again
         assert!((1..=2).contains(&report.unknown_requests), "{report:?}");
         assert_eq!(report.acked_requests + report.unknown_requests, 100);
         assert_eq!(report.tally.count, 50 * report.acked_requests);
-        let taken = receiver.seen.lock().unwrap().taken.len() as u64;
+        let taken = receiver.seen.lock().taken.len() as u64;
         assert!((report.acked_requests..=100).contains(&taken), "{taken} taken, {report:?}");
     }
 }

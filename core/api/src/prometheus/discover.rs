@@ -6,11 +6,11 @@
 
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
+use parking_lot::Mutex;
 use tributary_model::Labels;
 use tributary_query::json::Metric;
 use tributary_query::parse_selectors;
@@ -72,14 +72,14 @@ impl<T: Ord> DistinctValues<T> {
     where
         T: Borrow<B>,
     {
-        let mut items = self.0.lock().expect("not poisoned: no holder panics");
+        let mut items = self.0.lock();
         if !items.contains(item) {
             items.insert(item.to_owned());
         }
     }
 
     fn into_items(self) -> Vec<T> {
-        self.0.into_inner().expect("not poisoned: no holder panics").into_iter().collect()
+        self.0.into_inner().into_iter().collect()
     }
 }
 

@@ -3,9 +3,9 @@
 //! The metadata of span metrics follows from their naming. That of other metrics is stored once a day as series.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 
 use axum::response::Response;
+use parking_lot::Mutex;
 use serde::Serialize;
 use tributary_model::{Labels, METRIC_NAME, Metadata};
 use tributary_query::source::Selection;
@@ -51,14 +51,14 @@ pub(crate) async fn metadata(api: TenantApi, parameters: Parameters) -> Result<R
     };
     let stored = Mutex::new(BTreeSet::new());
     let collect = |labels: &Labels| {
-        stored.lock().expect("not poisoned: no holder panics").extend(Metadata::of(labels));
+        stored.lock().extend(Metadata::of(labels));
     };
     let warnings = api.source().labels(&selection, &collect).await?;
     let of_spans = api.storage().naming.metadata().into_iter();
     let of_spans =
         of_spans.filter(|metadata| metric_name.is_none_or(|name| name == metadata.metric));
     let mut by_metric = BTreeMap::<String, Vec<MetadataEntry>>::new();
-    let mut all = stored.into_inner().expect("not poisoned: no holder panics");
+    let mut all = stored.into_inner();
     all.extend(of_spans);
     for Metadata { metric, kind, help, unit } in all {
         if limit > 0 && by_metric.len() == limit && !by_metric.contains_key(&metric) {

@@ -10,13 +10,14 @@
 //! queue slot until its response is sent, so these slots also bound the memory of forms and of
 //! responses that clients do not read.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Bytes, HttpBody, to_bytes};
 use axum::http::header;
 use axum::response::Response;
 use futures::stream;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tributary_access::Access;
 use tributary_access::Account;
@@ -58,7 +59,7 @@ pub(crate) struct Admitted {
 impl Admitted {
     /// A large query gives its running slot back, since large queries have slots of their own.
     pub(crate) fn release_slot(&self) {
-        drop(self.running.lock().expect("nothing panics while it is held").take());
+        drop(self.running.lock().take());
     }
 }
 

@@ -6,7 +6,7 @@
 //! from here.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -15,6 +15,7 @@ use axum::http::{Method, header, response};
 use axum::middleware::Next;
 use axum::response::Response;
 use futures::{StreamExt, stream};
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
 use tributary_access::Caller;
@@ -98,7 +99,7 @@ impl SharedAnswers {
             Some(answer) => answer.finished.elapsed() < question.max_age,
             None => Arc::strong_count(place) > 1,
         };
-        let mut all = self.0.lock().expect("nothing panics while it is held");
+        let mut all = self.0.lock();
         if let Some(place) = all.get(&question).filter(|place| is_current(&question, place)) {
             return Some(place.clone());
         }

@@ -76,7 +76,7 @@ impl LogUploads {
             );
             runs.extend((!run.records.is_empty()).then_some(run));
         }
-        *uploader.stranded.lock().expect("nothing panics while it is held") = stranded;
+        *uploader.stranded.lock() = stranded;
         if !runs.is_empty() {
             let bytes = runs.iter().flat_map(|run| &run.records).map(bytes::Bytes::len).sum();
             let object = off_runtime_if_large(bytes, || log_object::encode(&runs));

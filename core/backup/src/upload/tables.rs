@@ -78,7 +78,7 @@ fn due(uploader: &Uploader, shard: ShardId) -> Option<Timeline> {
 }
 
 fn is_stranded(uploader: &Uploader, shard: ShardId) -> bool {
-    uploader.stranded.lock().expect("nothing panics while it is held").contains(&shard)
+    uploader.stranded.lock().contains(&shard)
 }
 
 async fn upload(
@@ -120,7 +120,7 @@ async fn upload(
     uploader
         .confirm(id, BackupChange::TablesUploaded { shard: shard.0, tables, skips_log })
         .await?;
-    if uploader.stranded.lock().expect("nothing panics while it is held").remove(&shard) {
+    if uploader.stranded.lock().remove(&shard) {
         warn!(
             shard = shard.0,
             "the log was purged before it was uploaded, so the backup goes on with new tables"

@@ -1,8 +1,8 @@
 //! The state that the upload tasks of a core share.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use tracing::warn;
 use tributary_link::pki::CertificateAuthority;
 use tributary_metadata::{BackupChange, MetadataCommand};

@@ -4,11 +4,11 @@
 //! have their decisions on disk, and publish them again when another relay responds.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::time::{Instant, timeout};
 use tributary_metadata::{RaftGroupId, id_text};
@@ -96,15 +96,11 @@ impl RelayService {
     }
 
     pub(crate) fn expire(&self) {
-        self.relay().expire();
+        self.relay.lock().expire();
     }
 
     pub(crate) fn metric(&self) -> Metric {
-        self.relay().metric()
-    }
-
-    fn relay(&self) -> MutexGuard<'_, Relay> {
-        self.relay.lock().expect("nothing panics while it is held")
+        self.relay.lock().metric()
     }
 
     pub(crate) async fn share_at_leader(
@@ -129,7 +125,7 @@ impl RelayService {
         let tenant = tenant.ok_or(RelayError::UnknownTenant)?;
         let wait =
             registry.sampling(&tenant).map_or(Duration::ZERO, |sampling| sampling.wait.get());
-        Ok(self.relay().share(tenant, request, wait))
+        Ok(self.relay.lock().share(tenant, request, wait))
     }
 }
 

@@ -1,8 +1,8 @@
 //! The reports that edges have sent since this node started.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use tributary_admin_proto::EdgeStatus;
 use tributary_proto::EdgeId;
 use tributary_proto::link::NodeUsage;
@@ -35,7 +35,7 @@ impl EdgeReports {
 
     /// Returns all reports. Other cores ask for them, since each edge reports to only one core.
     pub(crate) fn all(&self) -> Vec<EdgeStatus> {
-        let reports = self.by_edge.lock().expect("nothing panics while it is held");
+        let reports = self.by_edge.lock();
         let status = |(id, report): (&EdgeId, &EdgeReport)| EdgeStatus {
             id: id.to_string(),
             reported_ms: Some(report.at_ms),
@@ -50,7 +50,7 @@ impl EdgeReports {
 
     /// Returns the tenants' usage on the connected edges.
     pub(crate) fn usage(&self) -> Vec<NodeUsage> {
-        let reports = self.by_edge.lock().expect("nothing panics while it is held");
+        let reports = self.by_edge.lock();
         let recent = reports.iter().filter(|(_, report)| self.is_recent(report));
         recent
             .map(|(id, report)| NodeUsage { id: id.to_string(), tenants: report.tenants.clone() })
@@ -64,7 +64,7 @@ impl EdgeReports {
     /// Returns whether the edge was unreachable before.
     pub(crate) fn add(&self, edge: EdgeId, report: EdgeReport) -> bool {
         let report = EdgeReport { at_ms: self.cluster.now_ms(), ..report };
-        let mut reports = self.by_edge.lock().expect("nothing panics while it is held");
+        let mut reports = self.by_edge.lock();
         let before = reports.insert(edge, report);
         before.is_none_or(|before| !self.is_recent(&before))
     }

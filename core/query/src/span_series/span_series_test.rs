@@ -1,8 +1,7 @@
 //! Tests with a real store on an in-memory disk: batches are sent to it, and series are read.
 
-use std::sync::Mutex;
-
 use bytes::Bytes;
+use parking_lot::Mutex;
 use prost::Message;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{
@@ -207,10 +206,10 @@ async fn shards_of_other_nodes_are_part_of_each_answer() {
     let visited = async |source: &SpanSeries| {
         let seen = Mutex::new(std::collections::BTreeSet::new());
         let visit = |labels: &Labels| {
-            seen.lock().expect("no panics").insert(labels.clone());
+            seen.lock().insert(labels.clone());
         };
         source.labels(&selection, &visit).await.expect("answers");
-        seen.into_inner().expect("no panics")
+        seen.into_inner()
     };
     assert_eq!(visited(&split).await, visited(&source).await);
     let exemplars = split.exemplars(&selection).await.expect("answers");
@@ -368,9 +367,9 @@ async fn groups_without_retained_data_have_no_series() {
 
 async fn labels_of(source: &SpanSeries, selection: &Selection) -> Vec<Labels> {
     let found = Mutex::new(Vec::new());
-    let visit = |labels: &Labels| found.lock().expect("no test panics here").push(labels.clone());
+    let visit = |labels: &Labels| found.lock().push(labels.clone());
     source.labels(selection, &visit).await.expect("answers");
-    found.into_inner().expect("no test panics here")
+    found.into_inner()
 }
 
 #[tokio::test]

@@ -9,8 +9,9 @@ mod encoding;
 pub(crate) mod remote_write_target;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use thiserror::Error;
 use tracing::error;
 use tributary_metadata::{DocumentChanges, Documents, MetadataCommand, RuleChange};
@@ -315,7 +316,7 @@ impl Rules {
             tenants.into_iter().chain(Kind::File.all(&state.rule_files).map(|(tenant, ..)| tenant));
         let tenants = BTreeSet::from_iter(tenants.filter(|tenant| !tenant.is_system()));
         let inputs = CatalogueInputs { files: state.rule_files.clone(), tenants };
-        let mut known = self.catalogue.lock().expect("nothing panics while it is held");
+        let mut known = self.catalogue.lock();
         if known.0 != inputs {
             let files = self.texts(&inputs).into_iter().map(|((tenant, name), text)| {
                 let is_same = |file: &&Arc<CatalogueFile>| {

@@ -1,10 +1,11 @@
 //! Runs the queries of rules.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use tributary_model::{Labels, Tenant};
@@ -40,7 +41,7 @@ impl Permits {
     }
 
     async fn run<T>(&self, tenant: &Tenant, query: &str, running: impl Future<Output = T>) -> T {
-        let slow = || self.slow.lock().expect("nothing panics while it is held");
+        let slow = || self.slow.lock();
         let hash = xxh3_64_with_seed(query.as_bytes(), xxh3_64(tenant.as_str().as_bytes()));
         let was_slow = slow().contains(&hash);
         let _of_slow = if was_slow { Some(self.of_slow.acquire().await) } else { None };

@@ -7,12 +7,13 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::{AbortHandle, abortable, join_all};
 use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::Notify;
 use tokio::time::sleep;
@@ -21,7 +22,7 @@ use tributary_model::{Labels, Tenant, rfc3339};
 use tributary_proto::{Metric, metrics};
 
 use super::notification::Notification;
-use super::role::{RoleCheck, lock};
+use super::role::RoleCheck;
 use crate::cluster::Options;
 use crate::cluster::alertmanager_target::AlertmanagerTarget;
 use crate::cluster::remote_write_target::Delivery;
@@ -107,7 +108,7 @@ impl Alertmanagers {
         for notification in notifications {
             let (labels, alert) = self.encode(notification);
             for target in self.targets.iter().filter(|target| target.takes(&notification.tenant)) {
-                let queues = lock(&target.queues);
+                let queues = target.queues.lock();
                 let full = queues.values().filter(|queue| !queue.push(role, &labels, &alert));
                 target.metrics.dropped.add(full.count() as u64 + u64::from(queues.is_empty()));
             }
@@ -148,7 +149,7 @@ impl Target {
                 Some(_aborted) = deliveries.next() => continue,
             };
             if let Ok(addresses) = &found {
-                let mut queues = lock(&self.queues);
+                let mut queues = self.queues.lock();
                 queues.retain(|address, _| addresses.contains(address));
                 running
                     .extract_if(.., |address, _| !addresses.contains(address))
@@ -232,7 +233,7 @@ type Encoded = (Labels, Arc<str>);
 impl Queue {
     /// Returns false if there is no room.
     fn push(&self, role: &Arc<dyn RoleCheck>, labels: &Labels, alert: &Arc<str>) -> bool {
-        let mut waiting = lock(&self.waiting);
+        let mut waiting = self.waiting.lock();
         if waiting.role.as_ref().is_none_or(|role| role.has_ended()) {
             *waiting = Waiting { role: Some(role.clone()), ..Waiting::default() };
         }
@@ -248,7 +249,7 @@ impl Queue {
 
     /// The alerts of the next request. They stay in the queue until they are removed.
     fn peek(&self) -> Option<(Arc<dyn RoleCheck>, Vec<Encoded>)> {
-        let waiting = lock(&self.waiting);
+        let waiting = self.waiting.lock();
         if waiting.alerts.is_empty() {
             return None;
         }
@@ -266,7 +267,7 @@ impl Queue {
 
     /// Removes alerts, unless a newer notification has replaced them.
     fn remove(&self, alerts: &[Encoded]) {
-        let mut waiting = lock(&self.waiting);
+        let mut waiting = self.waiting.lock();
         for (labels, alert) in alerts {
             if waiting.alerts.get(labels).is_some_and(|latest| Arc::ptr_eq(latest, alert)) {
                 waiting.alerts.remove(labels);

@@ -38,7 +38,7 @@ struct Request {
 #[async_trait]
 impl AlertmanagerClient for Server {
     async fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
-        let ports = lock(&self.ports).clone().ok_or(io::ErrorKind::NotFound)?;
+        let ports = self.ports.lock().clone().ok_or(io::ErrorKind::NotFound)?;
         Ok(ports.into_iter().map(|port| SocketAddr::from(([127, 0, 0, 1], port))).collect())
     }
 
@@ -54,8 +54,8 @@ impl AlertmanagerClient for Server {
         }
         let port = address.port();
         let alerts = serde_json::from_slice(&body).unwrap();
-        lock(&self.requests).push(Request { port, at: Instant::now(), bytes: body.len(), alerts });
-        let fault = lock(&self.faults).get(&port).cloned();
+        self.requests.lock().push(Request { port, at: Instant::now(), bytes: body.len(), alerts });
+        let fault = self.faults.lock().get(&port).cloned();
         match fault {
             None => Delivery::Accepted,
             Some(Some(response)) => response,
@@ -74,19 +74,19 @@ impl Server {
     }
 
     fn fail(&self, port: u16) {
-        lock(&self.faults).insert(port, Some(Delivery::Failed("it is down".into())));
+        self.faults.lock().insert(port, Some(Delivery::Failed("it is down".into())));
     }
 
     fn hang(&self, port: u16) {
-        lock(&self.faults).insert(port, None);
+        self.faults.lock().insert(port, None);
     }
 
     fn heal(&self) {
-        lock(&self.faults).clear();
+        self.faults.lock().clear();
     }
 
     fn take_requests(&self, port: u16) -> Vec<Request> {
-        lock(&self.requests).extract_if(.., |request| request.port == port).collect()
+        self.requests.lock().extract_if(.., |request| request.port == port).collect()
     }
 
     /// Returns a text such as `a=1 b=2` for each request to a port since the last call.
@@ -221,7 +221,7 @@ async fn rejected_alerts_are_dropped_and_do_not_hold_up_later_ones() {
     for response in [Delivery::Rejected("invalid".into()), Delivery::TooLarge("too large".into())] {
         let server = Server::on(&[1]);
         let sender = Sender::start(&server).await;
-        lock(&server.faults).insert(1, Some(response));
+        server.faults.lock().insert(1, Some(response));
         sender.notify(&[alert("a", "1"), alert("b", "1")]);
         sleep(MOMENT).await;
         server.heal();
@@ -279,8 +279,8 @@ async fn full_queue_drops_new_alerts_but_takes_changes_of_those_that_wait() {
     sleep(MOMENT).await;
     assert_eq!(server.take(1), ["a=new b=1 c=1 e=1"]);
     assert_eq!(sender.counters(), [4, 0, 1]);
-    let queues = lock(&sender.alertmanagers.targets[0].queues);
-    assert!(queues.values().all(|queue| lock(&queue.waiting).bytes == 0));
+    let queues = sender.alertmanagers.targets[0].queues.lock();
+    assert!(queues.values().all(|queue| queue.waiting.lock().bytes == 0));
 }
 
 #[tokio::test(start_paused = true)]
@@ -300,7 +300,7 @@ async fn alerts_are_dropped_until_the_name_has_an_address() {
     let server = Arc::new(Server::default());
     let sender = Sender::start(&server).await;
     sender.notify(&[alert("a", "1")]);
-    *lock(&server.ports) = Some(vec![1]);
+    *server.ports.lock() = Some(vec![1]);
     sleep(RETRY_BACKOFF).await;
     sender.notify(&[alert("b", "1")]);
     sleep(MOMENT).await;
@@ -312,14 +312,14 @@ async fn alerts_are_dropped_until_the_name_has_an_address() {
 async fn addresses_follow_the_name_and_stay_while_it_cannot_be_resolved() {
     let server = Server::on(&[1]);
     let sender = Sender::start(&server).await;
-    *lock(&server.ports) = None;
+    *server.ports.lock() = None;
     sleep(RESOLVE_EVERY).await;
     server.fail(1);
     sender.notify(&[alert("a", "1")]);
     sleep(MOMENT).await;
     assert_eq!(server.take(1), ["a=1"]);
 
-    *lock(&server.ports) = Some(vec![2]);
+    *server.ports.lock() = Some(vec![2]);
     sleep(RESOLVE_EVERY).await;
     server.take(1);
     sender.notify(&[alert("b", "1")]);
@@ -367,5 +367,5 @@ async fn shutdown_cancels_requests_and_retries() {
     drop(sender.alertmanagers);
     assert_eq!(Arc::strong_count(&server), 1, "no task has kept the client");
     sleep(RESOLVE_EVERY).await;
-    assert_eq!(lock(&server.requests).len(), 2);
+    assert_eq!(server.requests.lock().len(), 2);
 }

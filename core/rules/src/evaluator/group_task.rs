@@ -18,7 +18,7 @@ use super::metrics::GroupMetrics;
 use super::notification::take_due;
 use super::objectives::name_incidents;
 use super::readiness::{Absent, PATIENCE_MS};
-use super::role::{Deposed, RoleCheck, lock};
+use super::role::{Deposed, RoleCheck};
 use crate::cluster::backfill::{Backfill, RuleFilter};
 use crate::cluster::catalogue::ScheduledGroup;
 use crate::cluster::document::pack;
@@ -66,7 +66,7 @@ impl GroupTask {
         let saved = context.rules.saved_state(&scheduled).inspect_err(|error| {
             let ScheduledGroup { tenant, file, group, .. } = &*scheduled;
             error!(%tenant, file, group = group.name, "{error}");
-            *lock(&context.metrics.lost_states).entry(tenant.clone()).or_default() =
+            *context.metrics.lost_states.lock().entry(tenant.clone()).or_default() =
                 context.now_ms();
         });
         let evaluation = GroupEvaluation::new(saved.unwrap_or_default());
@@ -394,7 +394,7 @@ impl GroupTask {
             failing,
             seconds: state.seconds,
         };
-        lock(&self.context.metrics.groups).insert(key.clone(), metrics);
+        self.context.metrics.groups.lock().insert(key.clone(), metrics);
         let recent = self.recent.iter().map(|(_, results)| results.clone()).collect();
         let position = Position {
             until_ms: self.next_ms() - 1,
@@ -409,7 +409,7 @@ impl GroupTask {
     async fn remove(mut self) -> Result<(), Deposed> {
         let (key, time_ms) =
             (self.scheduled.key.clone(), self.next_ms().min(self.context.now_ms()));
-        lock(&self.context.metrics.groups).remove(&key);
+        self.context.metrics.groups.lock().remove(&key);
         self.context.positions.send_modify(|positions| drop(positions.remove(&key)));
         self.evaluation.remove_rules(|_| true, time_ms, &mut self.results);
         // A rule group that was renamed or moved continues with the same series.

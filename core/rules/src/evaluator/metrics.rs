@@ -1,13 +1,13 @@
 //! The metrics of the evaluator.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tributary_model::Tenant;
 use tributary_proto::{Metric, metric_specs, metrics};
 
 use super::remote_write::TargetMetrics;
-use super::role::lock;
 use crate::cluster::catalogue::ScheduledGroup;
 use crate::cluster::document::Key;
 
@@ -61,10 +61,10 @@ impl RuleMetrics {
     pub fn collect(&self, now_ms: i64) -> Vec<Metric> {
         let mut all = self.read(&[]);
         all.extend(
-            lock(&self.targets).iter().flat_map(|(name, target)| target.collect(name, now_ms)),
+            self.targets.lock().iter().flat_map(|(name, target)| target.collect(name, now_ms)),
         );
-        let mut unreadable = lock(&self.unreadable).clone();
-        let lost_states = lock(&self.lost_states).clone().into_iter();
+        let mut unreadable = self.unreadable.lock().clone();
+        let lost_states = self.lost_states.lock().clone().into_iter();
         unreadable.extend(
             lost_states
                 .filter(|(_, at_ms)| now_ms - at_ms < LOST_STATE_MS)
@@ -76,7 +76,7 @@ impl RuleMetrics {
                 .chunk_by(PartialEq::eq)
                 .map(|of_tenant| UNREADABLE.of(&[of_tenant[0].as_str()], of_tenant.len() as f64)),
         );
-        for GroupMetrics { scheduled, due_ms, failing, seconds } in lock(&self.groups).values() {
+        for GroupMetrics { scheduled, due_ms, failing, seconds } in self.groups.lock().values() {
             let ScheduledGroup { tenant, file, group, .. } = &**scheduled;
             let labels = &[tenant.as_str(), file, &group.name];
             let behind = (now_ms - due_ms).max(0) as f64 / 1000.0;

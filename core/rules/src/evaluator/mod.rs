@@ -28,7 +28,7 @@ use self::context::Context;
 use self::group_task::GroupTask;
 pub use self::metrics::RuleMetrics;
 use self::remote_write::{TargetTask, forget_removed_targets};
-use self::role::{Deposed, Role, RoleCheck, lock};
+use self::role::{Deposed, Role, RoleCheck};
 use crate::cluster::Rules;
 use crate::cluster::document::{Key, Kind};
 
@@ -96,7 +96,7 @@ impl Tasks {
             !Arc::ptr_eq(&std::mem::replace(known, catalogue.clone()), &catalogue)
         });
         let unreadable = context.rules.all_unreadable().into_iter().map(|(tenant, _)| tenant);
-        *lock(&context.metrics.unreadable) = unreadable.collect();
+        *context.metrics.unreadable.lock() = unreadable.collect();
         self.running.retain(|key, task| match task.now_or_never() {
             None => true,
             Some(ended) => {
@@ -144,8 +144,8 @@ impl Drop for Tasks {
         self.context.role.end();
         self.running.values().for_each(JoinHandle::abort);
         self.context.metrics.is_evaluator.set(0);
-        lock(&self.context.metrics.groups).clear();
-        lock(&self.context.metrics.unreadable).clear();
-        lock(&self.context.metrics.targets).clear();
+        self.context.metrics.groups.lock().clear();
+        self.context.metrics.unreadable.lock().clear();
+        self.context.metrics.targets.lock().clear();
     }
 }

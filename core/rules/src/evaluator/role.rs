@@ -1,11 +1,12 @@
 //! The role of the evaluator. Everything that it changes carries its epoch, and is rejected once
 //! another core has a higher one.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::join_all;
+use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -90,12 +91,12 @@ impl Role {
     /// Saves states, together with those of other tasks.
     pub(super) async fn save(&self, states: DocumentChanges) -> Result<(), Deposed> {
         let keys = Vec::from_iter(states.keys().cloned());
-        lock(&self.0.unsaved).extend(states);
+        self.0.unsaved.lock().extend(states);
         let _turn = self.0.proposing.lock().await;
-        while keys.iter().any(|key| lock(&self.0.unsaved).contains_key(key)) {
+        while keys.iter().any(|key| self.0.unsaved.lock().contains_key(key)) {
             let (mut entry, mut bytes) = (DocumentChanges::new(), 0);
             while bytes < ENTRY_BYTES
-                && let Some((key, state)) = { lock(&self.0.unsaved).pop_first() }
+                && let Some((key, state)) = { self.0.unsaved.lock().pop_first() }
             {
                 bytes += key.len() + state.as_ref().map_or(0, bytes::Bytes::len);
                 entry.insert(key, state);
@@ -197,7 +198,7 @@ impl Role {
             self.end();
             return Err(Deposed);
         }
-        *lock(&self.0.confirmed) = Some(began);
+        *self.0.confirmed.lock() = Some(began);
         Ok(())
     }
 }
@@ -206,7 +207,7 @@ impl Role {
 impl RoleCheck for Role {
     async fn is_held(&self) -> bool {
         while !self.has_ended() {
-            if lock(&self.0.confirmed).is_some_and(|confirmed| confirmed.elapsed() < LEASE) {
+            if self.0.confirmed.lock().is_some_and(|confirmed| confirmed.elapsed() < LEASE) {
                 return true;
             }
             // Over a high-latency link, the confirmation itself takes longer than the lease.
@@ -221,8 +222,4 @@ impl RoleCheck for Role {
     fn has_ended(&self) -> bool {
         *self.0.has_ended.borrow() || self.0.cluster.rule_states().evaluator != self.0.evaluator
     }
-}
-
-pub(super) fn lock<T>(value: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    value.lock().expect("nothing panics while it is held")
 }

@@ -14,12 +14,13 @@ mod work;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 
 use gotmpl::Value;
 use gotmpl::parse::Node;
+use parking_lot::Mutex;
 use tributary_model::{Labels, Limit};
 use tributary_query::Sample;
 
@@ -136,7 +137,7 @@ impl Template {
         let (outcome, work) =
             work::measured(|| template.execute_template_fmt(&mut expanded, NAME, &data));
         answers.work.fetch_add(work, Relaxed);
-        match (needed.lock().expect("nothing panics while it is held").take(), outcome) {
+        match (needed.lock().take(), outcome) {
             (Some(query), _) => Expansion::NeedsQuery(query),
             (None, Ok(())) => Expansion::Text(expanded.0),
             (None, Err(error)) => {
@@ -179,7 +180,7 @@ fn bind(
     let query = move |arguments: &[Value]| {
         let [query] = functions::texts("query", arguments)?;
         let Some(answer) = answers.by_query.get(query) else {
-            *needed.lock().expect("nothing panics while it is held") = Some(query.into());
+            *needed.lock() = Some(query.into());
             return Err(fail("the query has not run yet"));
         };
         answer.clone().map_err(fail)

@@ -2,11 +2,12 @@
 #![allow(clippy::unwrap_used, reason = "these are tests")]
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tributary_access::{Access, Limits};
 use tributary_edge::remote_write::{Format, SeriesChecks, decode};
 use tributary_model::{HaLabels, Point, SeriesId, Tenant};
@@ -36,7 +37,7 @@ struct Server {
 impl RemoteWriteClient for Server {
     async fn send(&self, body: Bytes) -> Delivery {
         tokio::time::sleep(Duration::from_millis(5)).await;
-        if *self.is_down.lock().unwrap() {
+        if *self.is_down.lock() {
             return Delivery::Failed("it is down".into());
         }
         let account = Access::default().account(&Tenant::default());
@@ -50,8 +51,7 @@ impl RemoteWriteClient for Server {
         )
         .unwrap()
         .samples;
-        let (mut samples, mut requests) =
-            (self.samples.lock().unwrap(), self.requests.lock().unwrap());
+        let (mut samples, mut requests) = (self.samples.lock(), self.requests.lock());
         let last_ms = |id| samples.get(&id).and_then(|points| points.last()).map(|point| point.0);
         if !self.is_lenient && request.rows().any(|row| last_ms(row.id) >= Some(row.points[0].0)) {
             return Delivery::Rejected("out of order sample".into());
@@ -111,7 +111,7 @@ async fn assert_all_is_sent(world: &World, server: &Server, until_s: i64) {
             .iter()
             .map(|series| (SeriesId::of(&tenant, &series.labels), series.points().collect())),
     );
-    let mut sent = server.samples.lock().unwrap().clone();
+    let mut sent = server.samples.lock().clone();
     sent.values_mut().for_each(|points| points.retain(|point| point.0 <= end));
     assert_eq!(sent, stored);
 }
@@ -122,7 +122,7 @@ async fn no_sample_is_missing_after_lost_answers_a_late_edge_and_new_evaluators(
     let mut world = world_with(&server, Duration::ZERO).await;
     for end_s in (10..=900).step_by(10).filter(|end_s| !(300..350).contains(end_s)) {
         deliver(&mut world, if end_s == 350 { 300 } else { end_s }, end_s).await;
-        *server.is_down.lock().unwrap() = (500..650).contains(&end_s);
+        *server.is_down.lock() = (500..650).contains(&end_s);
         if end_s % 130 == 0 {
             world.stop_evaluator().await;
             world.until(end_s + 3).await;
@@ -141,11 +141,10 @@ async fn what_a_crashed_server_has_lost_is_sent_again() {
         deliver(&mut world, end_s, end_s).await;
         // No request fails: the server is back from its crash at once.
         match end_s {
-            200 => on_disk = server.samples.lock().unwrap().clone(),
-            240 => assert_ne!(
-                std::mem::replace(&mut *server.samples.lock().unwrap(), on_disk.clone()),
-                on_disk
-            ),
+            200 => on_disk = server.samples.lock().clone(),
+            240 => {
+                assert_ne!(std::mem::replace(&mut *server.samples.lock(), on_disk.clone()), on_disk)
+            }
             _ => {}
         }
     }

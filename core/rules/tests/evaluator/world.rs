@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -70,7 +71,7 @@ impl AlertmanagerClient for Sent {
             let ends_ms = rfc3339::parse(&alert.ends_at).expect("a time");
             let ended = (ends_ms <= self.1.now_ms()).then(|| seconds(ends_ms));
             let notified = (seconds(starts_ms), ended, alert.annotations.to_string());
-            self.0.lock().expect("no panics").push(notified);
+            self.0.lock().push(notified);
         }
         Delivery::Accepted
     }
@@ -240,7 +241,7 @@ impl World {
 
     /// The notifications since the last call, without repetitions.
     pub(crate) fn notified(&self) -> Notified {
-        let mut all = std::mem::take(&mut *self.sent.0.lock().expect("no panics"));
+        let mut all = std::mem::take(&mut *self.sent.0.lock());
         all.dedup();
         all
     }

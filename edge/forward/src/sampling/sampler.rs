@@ -1,12 +1,13 @@
 //! Runs a sampler for each tenant that has policies, a sampled destination and spans.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
@@ -134,12 +135,7 @@ impl SamplerHandle {
             }
             sampler
         };
-        self.tenants
-            .lock()
-            .expect("nothing panics while it is held")
-            .entry(tenant.clone())
-            .or_insert_with(start)
-            .clone()
+        self.tenants.lock().entry(tenant.clone()).or_insert_with(start).clone()
     }
 
     async fn finish(&self, shutdown: Shutdown) {
@@ -162,6 +158,6 @@ impl SamplerHandle {
     }
 
     fn all(&self) -> Vec<Arc<TenantSampler>> {
-        self.tenants.lock().expect("nothing panics while it is held").values().cloned().collect()
+        self.tenants.lock().values().cloned().collect()
     }
 }

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
+use parking_lot::Mutex;
 use prost::Message;
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -115,17 +116,11 @@ impl World {
     async fn arrived_after(&self, seconds: u64) -> Vec<(u64, String)> {
         sleep(Duration::from_secs(seconds)).await;
         let number = |span: &Span| u64::from_be_bytes(*span.trace_id.first_chunk().unwrap());
-        self.sampled
-            .0
-            .lock()
-            .unwrap()
-            .drain(..)
-            .map(|span| (number(&span), span.trace_state))
-            .collect()
+        self.sampled.0.lock().drain(..).map(|span| (number(&span), span.trace_state)).collect()
     }
 
     fn set_answer(&self, answer: Option<SharedDecisions>) {
-        *self.answer.lock().unwrap() = answer;
+        *self.answer.lock() = answer;
     }
 }
 
@@ -172,8 +167,8 @@ impl Consumer for World {
 #[async_trait]
 impl DecisionRelay for World {
     async fn share(&self, request: ShareDecisions) -> Result<SharedDecisions, String> {
-        let answer = self.answer.lock().unwrap().clone().ok_or("it is down")?;
-        self.published.lock().unwrap().extend(Decision::decode_all(&request.decisions));
+        let answer = self.answer.lock().clone().ok_or("it is down")?;
+        self.published.lock().extend(Decision::decode_all(&request.decisions));
         Ok(answer)
     }
 }
@@ -182,7 +177,7 @@ impl DecisionRelay for World {
 impl Exporter for Server {
     async fn export(&self, request: &Export) -> Outcome {
         let blocks = ExportTraceServiceRequest::decode(&*request.body).unwrap().resource_spans;
-        self.0.lock().unwrap().extend(
+        self.0.lock().extend(
             blocks.into_iter().flat_map(|block| block.scope_spans).flat_map(|scope| scope.spans),
         );
         Outcome::Accepted { rejected: 0, reason: String::new() }
@@ -234,10 +229,7 @@ async fn each_span_is_sent_once_and_as_soon_as_a_policy_keeps_its_trace() {
     // The decision still holds, and the first span of trace 2 has expired.
     edge.send("a", [spans(1..2), failed(2..3)].concat()).await.unwrap();
     assert_eq!(world.arrived_after(400).await, with_state([1, 2], "ot=th:0"));
-    assert_eq!(
-        (edge.metric("memory_bytes"), world.unsampled.0.lock().unwrap().len()),
-        (vec![0.0], 112)
-    );
+    assert_eq!((edge.metric("memory_bytes"), world.unsampled.0.lock().len()), (vec![0.0], 112));
 }
 
 #[tokio::test(start_paused = true)]
@@ -278,10 +270,7 @@ async fn an_edge_that_was_down_for_longer_than_the_wait_follows_the_decisions_th
         ..Default::default()
     }));
     assert_eq!(world.arrived_after(100).await, with_state([2], "ot=th:0"));
-    assert_eq!(
-        (edge.metric("alone"), &world.published.lock().unwrap()[..]),
-        (vec![0.0], &[own][..])
-    );
+    assert_eq!((edge.metric("alone"), &world.published.lock()[..]), (vec![0.0], &[own][..]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -297,7 +286,6 @@ async fn many_decisions_are_published_in_parts_and_again_for_a_new_relay() {
             world
                 .published
                 .lock()
-                .unwrap()
                 .drain(..)
                 .map(|decision| decision.trace)
                 .eq((0..25_000).map(trace))

@@ -1,9 +1,10 @@
 //! The sampler of one tenant: its state, and the writer of its waiting log.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, OnceCell, mpsc, oneshot};
 use tokio::time::Instant;
@@ -144,7 +145,7 @@ impl TenantSampler {
 
     /// The tenant's policies, or the last ones that it has had.
     pub(super) fn policies(&self) -> Arc<Policies> {
-        let mut known = self.policies.lock().expect("nothing panics while it is held");
+        let mut known = self.policies.lock();
         let registry = self.environment.options.access.tenant_registry();
         if let Some(changed) =
             registry.sampling(&self.tenant).filter(|latest| **latest != known.config)
@@ -220,7 +221,7 @@ impl TenantSampler {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nothing panics while it is held")
+        self.state.lock()
     }
 
     fn append(

@@ -1,10 +1,11 @@
 //! A core in memory that checks batch numbers as a shard does. Tests can copy its state and make its shards fail.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use tributary_model::DeltaSet;
 use tributary_proto::{
     Ack, Digest, ProducerId, ProducerMessage, ProposeError, Seq, ShardId, Shards,
@@ -60,16 +61,16 @@ impl Core {
     }
 
     pub(crate) fn held(&self) -> CoreState {
-        self.held.lock().expect("nothing panics while it is held").clone()
+        self.held.lock().clone()
     }
 
     pub(crate) fn set_availability(&self, shard: usize, availability: Availability) {
-        self.availability.lock().expect("nothing panics while it is held")[shard] = availability;
+        self.availability.lock()[shard] = availability;
     }
 
     /// Producers that a shard waits for.
     pub(crate) fn live(&self) -> Vec<ProducerId> {
-        let held = self.held.lock().expect("nothing panics while it is held");
+        let held = self.held.lock();
         let live = held.producers.iter().filter(|(_, known)| !known.closed);
         live.map(|((producer, _), _)| *producer).collect()
     }
@@ -84,13 +85,11 @@ impl Shards for Link {
     async fn propose(&self, shard: ShardId, entry: ProducerMessage) -> Result<Ack, ProposeError> {
         tokio::task::yield_now().await;
         let away = || ProposeError::Unavailable { shard, reason: "the test says so".into() };
-        let availability = self.core.availability.lock().expect("nothing panics while it is held")
-            [usize::from(shard.0)];
+        let availability = self.core.availability.lock()[usize::from(shard.0)];
         if availability == Availability::Down || !self.is_up.load(Ordering::Relaxed) {
             return Err(away());
         }
-        let answer =
-            self.core.held.lock().expect("nothing panics while it is held").apply(shard, &entry);
+        let answer = self.core.held.lock().apply(shard, &entry);
         if availability == Availability::LosesAnswers { Err(away()) } else { Ok(answer) }
     }
 }

@@ -1,11 +1,12 @@
 //! A real store as the core of the edges.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use tributary_model::DeltaSet;
 use tributary_proto::{Ack, ProducerId, ProducerMessage, ProposeError, ShardId, Shards};
 use tributary_raft::ReplicatedStore;
@@ -40,7 +41,7 @@ impl Core {
 
     /// What has been proposed while the core was available, in order.
     pub(crate) fn proposed(&self) -> Vec<Proposal> {
-        self.proposed.lock().expect("not poisoned").clone()
+        self.proposed.lock().clone()
     }
 
     /// The content of all shards together.
@@ -78,7 +79,7 @@ impl Shards for Core {
         if self.is_silent.load(Relaxed) {
             return Err(ProposeError::Unavailable { shard, reason: "the test says so".into() });
         }
-        self.proposed.lock().expect("not poisoned").push((shard, entry.clone()));
+        self.proposed.lock().push((shard, entry.clone()));
         self.store.propose(shard, entry).await
     }
 }

@@ -1,10 +1,11 @@
 //! Workers that take a request, send it until it gets a response, and put it back.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::Context;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 use tributary_test_client::{self as client, Channel, Credentials};
@@ -82,7 +83,7 @@ impl Prepared {
         }
         let (seconds, cpu_seconds) =
             (began.elapsed().as_secs_f64(), cpu::of_process()? - cpu_before);
-        let mut state = run.state();
+        let mut state = run.state.lock();
         Ok(state.report(generator.catalogue(), seconds, cpu_seconds))
     }
 }
@@ -112,19 +113,15 @@ struct Outcome {
     errors: BTreeMap<String, u64>,
 }
 
-impl Run {
-    fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+impl Run {}
 
 async fn worker(run: Arc<Run>, channel: Arc<Channel>) -> anyhow::Result<()> {
     while let Some(due) = run.pace.next().await {
-        let taken = run.state().supply.take(now_ns()?);
+        let taken = run.state.lock().supply.take(now_ns()?);
         let sending = taken.context("there are fewer prepared requests than workers")?;
         let since = due.since();
         let answer = send(&run, &channel, &sending).await;
-        run.state().record_outcome(sending, answer, since.elapsed());
+        run.state.lock().record_outcome(sending, answer, since.elapsed());
     }
     Ok(())
 }
@@ -133,7 +130,7 @@ async fn worker(run: Arc<Run>, channel: Arc<Channel>) -> anyhow::Result<()> {
 async fn send(run: &Run, channel: &Channel, sending: &Sending) -> Answer {
     let mut pause = FIRST_PAUSE;
     loop {
-        run.state().outcome.sent_bytes += sending.body.framed.len() as u64;
+        run.state.lock().outcome.sent_bytes += sending.body.framed.len() as u64;
         let answer = timeout_at(run.give_up, channel.export(&sending.body))
             .await
             .map_or_else(|_| Answer::Unknown("no answer came".into()), Answer::of);
@@ -144,7 +141,7 @@ async fn send(run: &Run, channel: &Channel, sending: &Sending) -> Answer {
         }
         sleep(wait).await;
         pause = (pause * 2).min(LONGEST_PAUSE);
-        run.state().outcome.retries += 1;
+        run.state.lock().outcome.retries += 1;
     }
 }
 

@@ -1,9 +1,10 @@
 //! The memory and the CPU time of a process, read from `/proc`.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use parking_lot::Mutex;
 use rustix::param::clock_ticks_per_second;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::task::JoinHandle;
@@ -76,7 +77,7 @@ impl Watch {
             loop {
                 due.tick().await;
                 let Ok(memory) = process.memory() else { return };
-                into.lock().unwrap_or_else(PoisonError::into_inner).push((Instant::now(), memory));
+                into.lock().push((Instant::now(), memory));
             }
         });
         Watch { seen, looking }
@@ -84,7 +85,7 @@ impl Watch {
 
     /// Returns the maximum of each value since `since`.
     pub(super) fn most_since(&self, since: Instant) -> Memory {
-        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let seen = self.seen.lock();
         let since = seen.iter().filter(|(at, _)| *at >= since).map(|(_, memory)| memory);
         since.fold(Memory::default(), |most, memory| Memory {
             resident: most.resident.max(memory.resident),

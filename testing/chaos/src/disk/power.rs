@@ -8,8 +8,8 @@
 //! step and never sees an error. Afterwards its last calls end with EIO.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::sync::Notify;
@@ -73,7 +73,7 @@ impl Power {
     /// Locks the state for reading, which also works while the power is off.
     pub(super) fn look(&self) -> MutexGuard<'_, State> {
         // A thread that panicked was serving one call; the volume has no half-done state.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Locks the state for a change to `path`. Waits while the power is held.
@@ -91,7 +91,7 @@ impl Power {
             }
         }
         while state.supply == Supply::Held {
-            state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+            self.changed.wait(&mut state);
         }
         if state.supply == Supply::On { Ok(state) } else { Err(Dark) }
     }

@@ -1,7 +1,6 @@
 //! Answers the requests of other nodes about shards of this one.
 
-use std::sync::Mutex;
-
+use parking_lot::Mutex;
 use prost::Message;
 use tributary_model::Labels;
 use tributary_model::codec::DecodeError;
@@ -69,9 +68,9 @@ impl SpanSeries {
             request::Kind::Labels(request) => {
                 let request = request.try_into().map_err(invalid)?;
                 let labels = Mutex::new(Vec::new());
-                let visit = |found: &Labels| labels.lock().expect("no panics").push(found.clone());
+                let visit = |found: &Labels| labels.lock().push(found.clone());
                 let mut part = self.read_views(&views, &request, Some(&visit)).await?;
-                part.labels = labels.into_inner().expect("no panics");
+                part.labels = labels.into_inner();
                 answers::write_labels(&part)
             }
             request::Kind::Exemplars(request) => {

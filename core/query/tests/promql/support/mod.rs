@@ -2,9 +2,10 @@
 
 pub(crate) mod conformance;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use tributary_model::Labels;
 use tributary_query::source::{Selection, Series, SeriesSet, SeriesSource, SourceError, TimeMs};
 use tributary_store::Matcher;
@@ -32,7 +33,7 @@ impl MemorySource {
     }
 
     pub(crate) fn add_series(&self, series: Series) {
-        self.series.lock().expect("no panic").push(series);
+        self.series.lock().push(series);
     }
 }
 
@@ -40,7 +41,7 @@ impl MemorySource {
 impl SeriesSource for MemorySource {
     async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
         let mut set = SeriesSet::default();
-        for series in self.series.lock().expect("no panic").iter() {
+        for series in self.series.lock().iter() {
             let labels = &series.labels;
             if !Matcher::all_match(&selection.matchers, labels) {
                 continue;

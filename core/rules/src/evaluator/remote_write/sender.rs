@@ -1,15 +1,15 @@
 //! Sends series to a target, until it has accepted or rejected each of them.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 use tributary_prometheus::{SeriesPoints, encode_write_request};
 
 use super::metrics::TargetMetrics;
 use crate::cluster::remote_write_target::{Delivery, RemoteWriteTarget};
-use crate::evaluator::role::lock;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
@@ -72,7 +72,7 @@ impl Sender {
     }
 
     fn log(&self, problem: &str) {
-        let mut logged = lock(&self.logged);
+        let mut logged = self.logged.lock();
         if logged.is_none_or(|at| at.elapsed() >= LOG_EVERY) {
             *logged = Some(Instant::now());
             warn!(

@@ -16,7 +16,7 @@ use crate::cluster::document::{Key, Kind, pack, unpack};
 use crate::cluster::remote_write_target::{RemoteWriteTarget, TargetPosition};
 use crate::definition::Rule;
 use crate::evaluator::context::Context;
-use crate::evaluator::role::{Deposed, lock};
+use crate::evaluator::role::Deposed;
 
 /// How often samples are sent. Data is read this long after it was found to be complete, so that all replicas have it.
 const SEND_EVERY: Duration = Duration::from_secs(10);
@@ -62,7 +62,7 @@ impl TargetTask {
         });
         let metrics = Arc::new(TargetMetrics::default());
         metrics.sent_until_ms.set(position.sent_ms as u64);
-        lock(&context.metrics.targets).insert(target.name.clone(), metrics.clone());
+        context.metrics.targets.lock().insert(target.name.clone(), metrics.clone());
         let (sender, unsettled) = (Sender::new(target, metrics), VecDeque::new());
         let mut task = TargetTask { context, sender, key, position, unsettled, chunk_ms: 60_000 };
         if !task.sender.target.resend.is_zero() {

@@ -1,8 +1,9 @@
 //! The background tasks of one HTTP/1 connection.
 
 use std::mem;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -25,7 +26,7 @@ impl Tasks {
             let _ = done.send(catch_panic(task).await);
         };
         {
-            let mut tasks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut tasks = self.0.lock();
             // A long-lived connection runs many tasks: remove those that have ended.
             while tasks.try_join_next().is_some() {}
             tasks.spawn(task);
@@ -34,7 +35,7 @@ impl Tasks {
     }
 
     pub(crate) async fn join(self) {
-        let mut tasks = mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut tasks = mem::take(&mut *self.0.lock());
         while tasks.join_next().await.is_some() {}
     }
 }

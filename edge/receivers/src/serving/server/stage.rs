@@ -1,7 +1,8 @@
 //! The stage of an HTTP/1 connection: idle, reading a request's head, or handling a request.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::serving::options::Timeouts;
@@ -32,31 +33,27 @@ impl Stage {
 
     /// Records that bytes were read.
     pub(crate) fn bytes_read(&self) {
-        let mut since = self.lock();
+        let mut since = self.0.lock();
         if let Since::Idle(_) = *since {
             *since = Since::Head(Instant::now());
         }
     }
 
     pub(crate) fn request_started(&self) {
-        *self.lock() = Since::Request;
+        *self.0.lock() = Since::Request;
     }
 
     pub(crate) fn response_sent(&self) {
-        *self.lock() = Since::Idle(Instant::now());
+        *self.0.lock() = Since::Idle(Instant::now());
     }
 
     /// When the current wait times out. `None` during a request.
     pub(crate) fn deadline(&self, timeouts: &Timeouts) -> Option<(Instant, ExpiredWait)> {
-        let (since, timeout, expired) = match *self.lock() {
+        let (since, timeout, expired) = match *self.0.lock() {
             Since::Idle(since) => (since, timeouts.idle, ExpiredWait::Idle),
             Since::Head(since) => (since, timeouts.header, ExpiredWait::Head),
             Since::Request => return None,
         };
         Some((since.checked_add(timeout)?, expired))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Since> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,12 +1,12 @@
 //! Exports families of the in-memory disk to files, and loads them from such files.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tributary_model::codec::{DecodeError, Reader, Writer};
 
 use super::contents::FileContents;
-use super::locked;
 use super::tables::Tables;
 use super::tree::{FolderRef, Node, Tree, fault};
 use crate::disk::{DiskError, ErrorKind, KeyValue, Result};
@@ -47,7 +47,7 @@ pub(super) fn load(
     dir: &str,
     names: &[&'static str],
 ) -> Result<()> {
-    if locked(folder).tables.is_some() {
+    if folder.lock().tables.is_some() {
         return Ok(());
     }
     let corrupt = |reason: String| DiskError::new(ErrorKind::Corrupt, dir, "open families", reason);
@@ -60,7 +60,7 @@ pub(super) fn load(
         let known = names.iter().find(|known| **known == name);
         let known =
             known.ok_or_else(|| corrupt(format!("family {name} is not in the list of names")))?;
-        let rows = rows(locked(&contents).bytes());
+        let rows = rows(contents.lock().bytes());
         tables.fill(known, rows.map_err(|error| corrupt(format!("{file}: {error}")))?);
         loaded.push(file);
     }
@@ -70,7 +70,7 @@ pub(super) fn load(
     if loaded.len() < names.len() {
         return Err(corrupt("some of its files are missing".into()));
     }
-    locked(folder).tables = Some(Arc::new(Mutex::new(tables)));
+    folder.lock().tables = Some(Arc::new(Mutex::new(tables)));
     for file in loaded {
         tree.set(folder, &file, None, None);
     }

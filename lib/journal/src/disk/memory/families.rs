@@ -1,12 +1,13 @@
 //! Ordered families of the in-memory disk.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 
 use super::faults::Operation;
 use super::tables::Tables;
-use super::{DiskState, MemoryDisk, exported, locked, refusal};
+use super::{DiskState, MemoryDisk, exported, refusal};
 use crate::disk::{
     Batch, DiskError, ErrorKind, Families, FamilyId, KeyRange, KeyValue, Op, Result, Snapshot,
 };
@@ -45,8 +46,8 @@ fn open(state: &mut DiskState, dir: &str, names: Names) -> Result<Arc<Mutex<Tabl
     let folder = state.tree.make(dir)?;
     state.tree.make_path_durable(dir)?;
     exported::load(&mut state.tree, &folder, dir, names)?;
-    let tables = Arc::clone(locked(&folder).tables.get_or_insert_default());
-    let mut inner = locked(&tables);
+    let tables = Arc::clone(folder.lock().tables.get_or_insert_default());
+    let mut inner = tables.lock();
     if inner.is_open {
         return refuse(ErrorKind::Locked, "already open");
     }
@@ -78,7 +79,7 @@ impl Families for MemoryFamilies {
                     op;
                 check(dir, names, *family)?;
             }
-            locked(tables).write(names, batch);
+            tables.lock().write(names, batch);
             Ok(())
         })
         .await
@@ -91,14 +92,14 @@ impl Families for MemoryFamilies {
             if !state.has_room() {
                 return Err(refusal(ErrorKind::Full, Operation::Flush, dir));
             }
-            locked(tables).flush();
+            tables.lock().flush();
             Ok(())
         })
         .await
     }
 
     fn snapshot(&self) -> Arc<dyn Snapshot> {
-        let at = locked(&self.opened.tables).snapshot();
+        let at = self.opened.tables.lock().snapshot();
         Arc::new(MemorySnapshot { opened: Arc::clone(&self.opened), at })
     }
 
@@ -106,7 +107,7 @@ impl Families for MemoryFamilies {
         self.flush().await?;
         let tables = &self.opened.tables;
         let export = |state: &mut DiskState| {
-            let files = exported::files(&locked(tables));
+            let files = exported::files(&tables.lock());
             let bytes: usize = files.iter().map(|(_, bytes)| bytes.len()).sum();
             if bytes as u64 > state.room() {
                 return Err(refusal(ErrorKind::Full, Operation::Name, dir));
@@ -140,7 +141,7 @@ impl MemorySnapshot {
         let OpenFamilies { disk, dir, names, tables } = &*self.opened;
         disk.act(Operation::Read, dir, |_| {
             check(dir, names, family)?;
-            Ok(read(&locked(tables), names[family]))
+            Ok(read(&tables.lock(), names[family]))
         })
         .await
     }
@@ -154,7 +155,7 @@ fn can_flush(state: &mut DiskState, dir: &str) -> bool {
 /// Fails if this call has an injected error, or if an earlier flush or write failed. A full disk is
 /// not remembered as a failure.
 fn check_failures(tables: &Mutex<Tables>, dir: &str, refused: Option<DiskError>) -> Result<()> {
-    let mut tables = locked(tables);
+    let mut tables = tables.lock();
     if let Some(error) = refused {
         tables.has_failed |= error.kind != ErrorKind::Full;
         return Err(error);
@@ -177,15 +178,15 @@ fn check(dir: &str, names: Names, family: FamilyId) -> Result<()> {
 impl Drop for MemorySnapshot {
     fn drop(&mut self) {
         let OpenFamilies { disk, tables, .. } = &*self.opened;
-        disk.release(|_| locked(tables).release(self.at));
+        disk.release(|_| tables.lock().release(self.at));
     }
 }
 
 impl Drop for OpenFamilies {
     fn drop(&mut self) {
         self.disk.release(|state| {
-            let can_flush = locked(&self.tables).is_flushed() || can_flush(state, &self.dir);
-            locked(&self.tables).close(can_flush);
+            let can_flush = self.tables.lock().is_flushed() || can_flush(state, &self.dir);
+            self.tables.lock().close(can_flush);
         });
     }
 }

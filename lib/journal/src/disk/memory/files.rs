@@ -1,15 +1,16 @@
 //! Files, names and locks of the in-memory disk.
 
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::contents::FileContents;
 use super::faults::Operation;
 use super::tree::{FolderRef, Node, Tree, fault};
-use super::{MemoryDisk, locked, refusal};
+use super::{MemoryDisk, refusal};
 use crate::disk::{DiskError, ErrorKind, File, Files, Lock, Result};
 
 struct MemoryFile {
@@ -43,9 +44,7 @@ impl Files for MemoryDisk {
 
     async fn read(&self, path: &str) -> Result<Option<Bytes>> {
         self.act(Operation::Read, path, |state| match state.tree.find(path)? {
-            Some(Node::File(contents)) => {
-                Ok(Some(Bytes::copy_from_slice(locked(&contents).bytes())))
-            }
+            Some(Node::File(contents)) => Ok(Some(Bytes::copy_from_slice(contents.lock().bytes()))),
             Some(Node::Folder(_)) => Err(fault(path, "read", "is a folder")),
             None => Ok(None),
         })
@@ -170,13 +169,13 @@ impl Files for MemoryDisk {
 #[async_trait]
 impl File for MemoryFile {
     fn len(&self) -> u64 {
-        locked(&self.contents).len()
+        self.contents.lock().len()
     }
 
     async fn append(&self, bytes: Bytes) -> Result<()> {
         self.disk
             .act_or_fail(Operation::Append, &self.path, |state, refused| {
-                let mut contents = locked(&self.contents);
+                let mut contents = self.contents.lock();
                 if let Some(error) = refused {
                     contents.append(&bytes[..bytes.len() / 2]);
                     return Err(error);
@@ -184,7 +183,7 @@ impl File for MemoryFile {
                 // `room` locks every file, so this lock must be released first.
                 drop(contents);
                 let room = state.room();
-                contents = locked(&self.contents);
+                contents = self.contents.lock();
                 if room < bytes.len() as u64 {
                     contents.append(&bytes[..room as usize]);
                     return Err(refusal(ErrorKind::Full, Operation::Append, &self.path));
@@ -198,7 +197,7 @@ impl File for MemoryFile {
     async fn sync(&self) -> Result<()> {
         self.disk
             .act_or_fail(Operation::Sync, &self.path, |_, refused| {
-                let mut contents = locked(&self.contents);
+                let mut contents = self.contents.lock();
                 match refused {
                     None => contents.sync(),
                     Some(_) => contents.sync_failed(),
@@ -211,7 +210,7 @@ impl File for MemoryFile {
     async fn rewrite(&self, offset: u64) -> Result<()> {
         self.disk
             .act(Operation::Append, &self.path, |_| {
-                locked(&self.contents).rewrite(offset);
+                self.contents.lock().rewrite(offset);
                 Ok(())
             })
             .await
@@ -220,7 +219,7 @@ impl File for MemoryFile {
     async fn truncate(&self, len: u64) -> Result<()> {
         self.disk
             .act(Operation::Truncate, &self.path, |_| {
-                locked(&self.contents).truncate(len);
+                self.contents.lock().truncate(len);
                 Ok(())
             })
             .await
@@ -229,7 +228,7 @@ impl File for MemoryFile {
     async fn read_at(&self, offset: u64, len: usize) -> Result<Bytes> {
         self.disk
             .act(Operation::Read, &self.path, |_| {
-                Ok(Bytes::copy_from_slice(locked(&self.contents).read(offset, len)))
+                Ok(Bytes::copy_from_slice(self.contents.lock().read(offset, len)))
             })
             .await
     }
@@ -260,8 +259,8 @@ fn folder(tree: &Tree, dir: &str, doing: &'static str) -> Result<FolderRef> {
 
 /// Removes everything from a folder, one name after another: a crash may keep a part.
 fn empty(tree: &mut Tree, folder: &FolderRef) {
-    if let Some(tables) = &locked(folder).tables {
-        locked(tables).is_torn = true;
+    if let Some(tables) = &folder.lock().tables {
+        tables.lock().is_torn = true;
     }
     for (name, node) in tree.names(folder) {
         if let Node::Folder(below) = node {

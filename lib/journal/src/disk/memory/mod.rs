@@ -19,10 +19,11 @@
 
 use std::collections::BTreeSet;
 use std::future::Future;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use async_trait::async_trait;
 use faults::Faults;
+use parking_lot::Mutex;
 use rng::SeededRng;
 use tables::Tables;
 use tokio::task::yield_now;
@@ -41,7 +42,6 @@ mod tables;
 mod tree;
 
 pub use faults::{Fault, Operation};
-use tree::locked;
 
 #[derive(Clone)]
 pub struct MemoryDisk {
@@ -67,7 +67,7 @@ impl MemoryDisk {
 
     /// Simulates a power failure. The seed decides which unsynced data is left.
     pub fn crash(&self, seed: u64) {
-        let mut state = locked(&self.state);
+        let mut state = self.state.lock();
         let mut rng = SeededRng::new(seed);
         state.tree.crash(&mut rng);
         state.end_incarnation(&mut rng);
@@ -75,13 +75,13 @@ impl MemoryDisk {
 
     /// Simulates the end of the process, while the machine keeps running.
     pub fn kill(&self, seed: u64) {
-        locked(&self.state).end_incarnation(&mut SeededRng::new(seed));
+        self.state.lock().end_incarnation(&mut SeededRng::new(seed));
     }
 
     /// A handle for the restarted node.
     #[must_use]
     pub fn reopen(&self) -> Self {
-        let incarnation = locked(&self.state).incarnation;
+        let incarnation = self.state.lock().incarnation;
         MemoryDisk { state: Arc::clone(&self.state), incarnation }
     }
 
@@ -91,21 +91,21 @@ impl MemoryDisk {
 
     /// Injects an error. It stays injected after a crash.
     pub fn fail(&self, fault: Fault) {
-        locked(&self.state).faults.inject(fault);
+        self.state.lock().faults.inject(fault);
     }
 
     pub fn clear_faults(&self) {
-        locked(&self.state).faults.clear();
+        self.state.lock().faults.clear();
     }
 
     /// Sets the size of the disk in bytes; `Some(0)` is a full disk. An append that does not fit
     /// writes as much as fits, and fails.
     pub fn set_capacity(&self, bytes: Option<u64>) {
-        locked(&self.state).capacity = bytes;
+        self.state.lock().capacity = bytes;
     }
 
     pub fn used_bytes(&self) -> u64 {
-        locked(&self.state).tree.used()
+        self.state.lock().tree.used()
     }
 
     /// Runs one operation: yields, acts under the lock unless the handle is fenced off, and yields
@@ -131,7 +131,7 @@ impl MemoryDisk {
     ) -> Result<T> {
         yield_now().await;
         let answer = {
-            let mut state = locked(&self.state);
+            let mut state = self.state.lock();
             if state.incarnation != self.incarnation {
                 return Err(gone(path));
             }
@@ -144,7 +144,7 @@ impl MemoryDisk {
 
     /// Acts unless the handle is fenced off. For guards that are dropped.
     fn release(&self, act: impl FnOnce(&mut DiskState)) {
-        let mut state = locked(&self.state);
+        let mut state = self.state.lock();
         if state.incarnation == self.incarnation {
             act(&mut state);
         }
@@ -155,7 +155,7 @@ impl DiskState {
     fn end_incarnation(&mut self, rng: &mut SeededRng) {
         self.tables.retain(|tables| match tables.upgrade() {
             Some(tables) => {
-                locked(&tables).crash(rng);
+                tables.lock().crash(rng);
                 true
             }
             None => false,

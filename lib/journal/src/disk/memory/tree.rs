@@ -5,7 +5,9 @@
 //! keep both the old and the new name, but never loses both.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::contents::FileContents;
 use super::rng::SeededRng;
@@ -58,7 +60,7 @@ impl Tree {
             let Node::Folder(folder) = node else {
                 return Ok(None);
             };
-            match locked(&folder).now.get(part) {
+            match folder.lock().now.get(part) {
                 Some(next) => node = next.clone(),
                 None => return Ok(None),
             }
@@ -80,14 +82,14 @@ impl Tree {
     }
 
     pub(super) fn names(&self, folder: &FolderRef) -> Vec<(String, Node)> {
-        locked(folder).now.iter().map(|(name, node)| (name.clone(), node.clone())).collect()
+        folder.lock().now.iter().map(|(name, node)| (name.clone(), node.clone())).collect()
     }
 
     /// Creates the folder `path`, with all missing folders above it.
     pub(super) fn make(&mut self, path: &str) -> Result<FolderRef> {
         let mut folder = Arc::clone(&self.root);
         for part in parts(path)? {
-            let there = locked(&folder).now.get(part).cloned();
+            let there = folder.lock().now.get(part).cloned();
             folder = match there {
                 Some(Node::Folder(next)) => next,
                 Some(Node::File(_)) => return Err(fault(path, "make folder", "not a folder")),
@@ -106,7 +108,7 @@ impl Tree {
         let mut folder = Arc::clone(&self.root);
         for part in parts(path)? {
             self.make_durable(&folder, part, u64::MAX);
-            let next = locked(&folder).now.get(part).cloned();
+            let next = folder.lock().now.get(part).cloned();
             match next {
                 Some(Node::Folder(next)) => folder = next,
                 _ => break,
@@ -123,7 +125,7 @@ impl Tree {
         needs: Option<ChangeRef>,
     ) -> ChangeRef {
         self.changes += 1;
-        let mut inner = locked(folder);
+        let mut inner = folder.lock();
         match &to {
             Some(node) => inner.now.insert(name.to_owned(), node.clone()),
             None => inner.now.remove(name),
@@ -203,7 +205,7 @@ impl Tree {
 
 impl Change {
     fn apply(&self) {
-        let mut folder = locked(&self.folder);
+        let mut folder = self.folder.lock();
         match &self.to {
             Some(node) => folder.durable.insert(self.name.clone(), node.clone()),
             None => folder.durable.remove(&self.name),
@@ -213,26 +215,26 @@ impl Change {
 
 fn crash_folder(folder: &FolderRef, rng: &mut SeededRng) {
     let nodes: Vec<Node> = {
-        let mut folder = locked(folder);
+        let mut folder = folder.lock();
         folder.now = folder.durable.clone();
         folder.now.values().cloned().collect()
     };
     for node in nodes {
         match node {
-            Node::File(contents) => locked(&contents).crash(rng),
+            Node::File(contents) => contents.lock().crash(rng),
             Node::Folder(folder) => crash_folder(&folder, rng),
         }
     }
 }
 
 fn used(folder: &FolderRef) -> u64 {
-    let folder = locked(folder);
-    let tables = folder.tables.as_ref().map_or(0, |tables| locked(tables).bytes());
+    let folder = folder.lock();
+    let tables = folder.tables.as_ref().map_or(0, |tables| tables.lock().bytes());
     let below: u64 = folder
         .now
         .values()
         .map(|node| match node {
-            Node::File(contents) => locked(contents).len(),
+            Node::File(contents) => contents.lock().len(),
             Node::Folder(folder) => used(folder),
         })
         .sum();
@@ -249,9 +251,4 @@ fn parts(path: &str) -> Result<Vec<&str>> {
 
 pub(super) fn fault(path: &str, doing: &'static str, reason: &str) -> DiskError {
     DiskError::new(ErrorKind::Io, path, doing, reason)
-}
-
-/// Locks a mutex, even a poisoned one: no change under a lock can panic half way.
-pub(super) fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

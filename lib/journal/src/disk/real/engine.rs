@@ -1,7 +1,8 @@
 //! The RocksDB options of all databases on this disk, and the resources that they share.
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::Mutex;
 use rocksdb::{
     BlockBasedOptions, Cache, DB, DBCompressionType, Env, InfoLogger, LogLevel,
     Options as DbOptions, WriteBufferManager,
@@ -41,14 +42,14 @@ impl Engine {
     }
 
     pub(super) fn opened(&self, db: &Arc<DB>) {
-        let mut databases = self.databases.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut databases = self.databases.lock();
         databases.retain(|db| db.strong_count() > 0);
         databases.push(Arc::downgrade(db));
     }
 
     /// The databases that are open.
     pub(super) fn databases(&self) -> Vec<Arc<DB>> {
-        let databases = self.databases.lock().unwrap_or_else(PoisonError::into_inner);
+        let databases = self.databases.lock();
         databases.iter().filter_map(Weak::upgrade).collect()
     }
 

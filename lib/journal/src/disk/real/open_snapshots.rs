@@ -4,7 +4,8 @@
 //! their rows. But snapshots from before the delete still need these rows.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::Mutex;
 
 #[derive(Default)]
 pub(super) struct OpenSnapshots(Mutex<Counts>);
@@ -18,20 +19,16 @@ struct Counts {
 }
 
 impl OpenSnapshots {
-    fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Registers a snapshot that is about to be taken. Returns the value to pass to `close`.
     pub(super) fn open(&self) -> u64 {
-        let mut counts = self.counts();
+        let mut counts = self.0.lock();
         let deletes = counts.deletes;
         *counts.snapshots.entry(deletes).or_default() += 1;
         deletes
     }
 
     pub(super) fn close(&self, deletes: u64) {
-        let mut counts = self.counts();
+        let mut counts = self.0.lock();
         if let Some(snapshots) = counts.snapshots.get_mut(&deletes) {
             *snapshots -= 1;
             if *snapshots == 0 {
@@ -42,12 +39,12 @@ impl OpenSnapshots {
 
     /// Notes that a batch deleted ranges.
     pub(super) fn note_delete(&self) {
-        self.counts().deletes += 1;
+        self.0.lock().deletes += 1;
     }
 
     /// Whether an open snapshot may still read deleted rows.
     pub(super) fn may_see_deleted(&self) -> bool {
-        let counts = self.counts();
+        let counts = self.0.lock();
         counts.snapshots.first_key_value().is_some_and(|(first, _)| *first < counts.deletes)
     }
 }

@@ -1,9 +1,10 @@
 //! Reads streams while other tasks write to them.
 
 use std::ops::Range;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::records::item::{HEAD_BYTES, Item};
 use super::records::location::RecordLocation;
@@ -34,11 +35,11 @@ impl Shared {
     }
 
     pub(super) fn read(&self) -> RwLockReadGuard<'_, StreamsState> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        self.0.read()
     }
 
     pub(super) fn write(&self) -> RwLockWriteGuard<'_, StreamsState> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+        self.0.write()
     }
 }
 

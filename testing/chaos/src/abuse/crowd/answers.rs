@@ -1,10 +1,11 @@
 //! Counts the responses that the hostile clients got, by kind of abuse.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use parking_lot::Mutex;
 use tokio::time::timeout;
 use tributary_test_client::{Body, Channel, Status};
 
@@ -45,12 +46,8 @@ impl Answers {
 
     /// Formats the counts as one line, for the parent process.
     pub(super) fn line(&self) -> String {
-        let counted = &self.lock().counted;
+        let counted = &self.0.lock().counted;
         serde_json::to_value(counted).expect("texts and numbers are JSON").to_string()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -73,14 +70,14 @@ impl AnswersOf {
     }
 
     pub(super) fn add(&self, answer: impl Into<String>, times: u64) {
-        let mut state = self.all.lock();
+        let mut state = self.all.0.lock();
         let of_kind = state.counted.entry(self.kind.name().to_owned()).or_default();
         *of_kind.entry(answer.into()).or_default() += times;
     }
 
     /// Counts one more open connection.
     pub(super) fn open(&self) -> Open {
-        let mut state = self.all.lock();
+        let mut state = self.all.0.lock();
         let State { counted, open } = &mut *state;
         let open = open.entry(self.kind.name()).or_default();
         *open += 1;
@@ -94,7 +91,7 @@ impl AnswersOf {
 impl Drop for Open {
     fn drop(&mut self) {
         let AnswersOf { all, kind } = &self.0;
-        *all.lock().open.entry(kind.name()).or_default() -= 1;
+        *all.0.lock().open.entry(kind.name()).or_default() -= 1;
     }
 }
 
