@@ -44,7 +44,7 @@ pub use departure::{LeaveError, leave};
 pub use edge::{BootIdentity, Edge};
 pub use error::EdgeError;
 pub use exemplars::ExemplarTraces;
-pub use input::answer::TraceAnswer;
+pub use input::answer::TraceResponse;
 pub use input::ingest::{EdgeHandle, Sample, SampleDelivery, TraceRequest};
 pub use input::pods::{PodTable, Pods};
 pub use metrics::EdgeMetrics;

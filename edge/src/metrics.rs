@@ -8,7 +8,7 @@ use tributary_journal::log::Damage;
 use tributary_proto::{Histogram, Metric, ShardId, metric_specs, metrics};
 use tributary_receivers::ReceiverMetrics;
 
-use crate::input::answer::TraceAnswer;
+use crate::input::answer::TraceResponse;
 
 metrics! {
     #[derive(Debug, Default)]
@@ -175,7 +175,7 @@ pub(crate) struct RequestCounts {
     pub(crate) invalid_numbers: u64,
     /// Spans in an unusual protobuf encoding.
     pub(crate) slow: u64,
-    pub(crate) answer: TraceAnswer,
+    pub(crate) answer: TraceResponse,
 }
 
 /// The time from the first attempt to send a message until a shard has acknowledged it.

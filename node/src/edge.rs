@@ -40,7 +40,7 @@ use crate::{forwarding, inputs, levels, self_metrics};
 
 /// The timeout for a core's response. A core reports an unavailable shard much sooner, so only one
 /// that hangs reaches it.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The flushes of all edges are spread over this many milliseconds, or over a tenth of a window if that is less.
 const FLUSH_SPREAD_MS: u64 = 1000;
 
@@ -270,7 +270,7 @@ async fn link_to_cores(
         endpoint,
         identity.link.clone(),
         addresses,
-        ANSWER_TIMEOUT,
+        RESPONSE_TIMEOUT,
         errors.clone(),
     ));
     process.registry().add(&[], move || errors.collect());

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use tributary_client::placeholders::fill_in;
 use tributary_config::{Config, Destination, InitialOffset, Kafka, MessageEncoding, Source};
 use tributary_edge::EdgeHandle;
-use tributary_forward::{Exporter, Forwarding};
+use tributary_forward::{Exporter, ForwardingConsumer};
 use tributary_kafka::{
     Brokers, ExporterOptions, KafkaError, Sasl, SourceOptions, SourceReader, SourceSink, librdkafka,
 };
@@ -41,7 +41,7 @@ pub(crate) fn check_sources(config: &Config) -> Result<()> {
 pub(crate) fn start_sources(
     process: &mut Process,
     edge: &EdgeHandle,
-    forwarding: &Forwarding,
+    forwarding: &ForwardingConsumer,
 ) -> Result<()> {
     for (name, source) in process.config().sources.clone() {
         let sink = SourceSink {

@@ -91,7 +91,7 @@ impl RemoteWrite {
     }
 }
 
-type Refusal = (StatusCode, String);
+type Rejection = (StatusCode, String);
 
 /// The numbers of floats, histograms and exemplars that a sender need not repeat.
 type Written = [u64; 3];
@@ -140,7 +140,7 @@ impl RemoteWrite {
         format: Format,
         is_import: bool,
         body: Body,
-    ) -> Result<(Written, Result<StatusCode, Refusal>), Refusal> {
+    ) -> Result<(Written, Result<StatusCode, Rejection>), Rejection> {
         let bad = |reason: String| (StatusCode::BAD_REQUEST, reason);
         let waiting = self.waiting.try_acquire(tenant, Share::AtMost(MAX_WAITING));
         let _waiting = waiting.ok_or_else(|| {

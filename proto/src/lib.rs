@@ -46,7 +46,7 @@ pub use message::{Ack, DeltaBatch, ProducerMessage, ProposeError};
 pub use metric::{Counter, Distribution, Gauge, Instrument, Metric, MetricSample, MetricValue};
 pub use metric_spec::{Breakdown, MetricKind, MetricSpec};
 pub use off_runtime::{off_runtime, off_runtime_if_large, poll_off_runtime};
-pub use other_nodes::{FoundNodes, NodeAnswer, OtherNodes};
+pub use other_nodes::{FoundNodes, NodeResponse, OtherNodes};
 pub use shards::Shards;
 pub use shutdown::Shutdown;
 pub use timeline::Timeline;

@@ -26,7 +26,7 @@ pub trait OtherNodes: Send + Sync {
 
 #[derive(Debug, Default)]
 pub struct FoundNodes {
-    pub parts: Vec<NodeAnswer>,
+    pub parts: Vec<NodeResponse>,
     /// The shards for which no node has responded.
     pub missing: Vec<ShardId>,
     /// Why.
@@ -35,7 +35,7 @@ pub struct FoundNodes {
 
 /// The response of a node about some shards.
 #[derive(Debug)]
-pub struct NodeAnswer {
+pub struct NodeResponse {
     pub node: u64,
     pub shards: Vec<ShardId>,
     pub answer: Bytes,

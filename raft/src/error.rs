@@ -7,7 +7,7 @@ use tokio::task::JoinError;
 use tributary_journal::disk::DiskError;
 use tributary_journal::log::streams::StreamError;
 use tributary_link::LinkError;
-use tributary_metadata::{RaftGroupId, Refusal, id_text};
+use tributary_metadata::{RaftGroupId, Rejection, id_text};
 use tributary_model::codec::DecodeError;
 
 /// The request may or may not have taken effect, and can be repeated.
@@ -28,7 +28,7 @@ pub enum ReplicationError {
     Stopping,
 
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Refused(#[from] Rejection),
     #[error(transparent)]
     Decode(#[from] DecodeError),
     #[error("the request lacks the sender's vote")]

@@ -9,7 +9,7 @@ use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
 use prost::Message;
-use tributary_edge::TraceAnswer;
+use tributary_edge::TraceResponse;
 use tributary_model::Tenant;
 use tributary_oracle::WINDOW_MS;
 
@@ -35,16 +35,16 @@ pub(crate) struct Sent {
 impl Sent {
     /// The correct responses to the first attempt. There are several if the response depends on the
     /// edge's clock.
-    pub(crate) fn possible_answers(&self) -> Vec<TraceAnswer> {
+    pub(crate) fn possible_answers(&self) -> Vec<TraceResponse> {
         let of = |limits| self.spans.iter().filter(|span| span.limits == limits).count() as u64;
         let accepted = of(Limits::Within);
         let late = of(Limits::TooLate);
         let future = of(Limits::TooFarAhead);
         match of(Limits::Borderline) {
-            0 => vec![TraceAnswer { accepted, late, future }],
+            0 => vec![TraceResponse { accepted, late, future }],
             borderline => vec![
-                TraceAnswer { accepted: accepted + borderline, late, future },
-                TraceAnswer { accepted, late: late + borderline, future },
+                TraceResponse { accepted: accepted + borderline, late, future },
+                TraceResponse { accepted, late: late + borderline, future },
             ],
         }
     }

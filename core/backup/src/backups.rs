@@ -28,10 +28,10 @@ use crate::upload::verify::Upkeep;
 
 /// The backoff after a failed round. It doubles with each further failure, up to a limit for each
 /// task.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The maximum backoff of the tasks whose rounds are expensive.
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 const LOG_EVERY: Duration = Duration::from_secs(300);
@@ -118,7 +118,7 @@ impl Backups {
             let (mut uploads, mut task) =
                 (LogUploads::default(), self.task("upload the log", uploader.options.every));
             loop {
-                task.pause_after(uploads.round(uploader).await).await;
+                task.back_off_after(uploads.round(uploader).await).await;
             }
         };
         let metadata = async {
@@ -127,20 +127,20 @@ impl Backups {
                 self.task("upload the cluster metadata", uploader.options.every),
             );
             loop {
-                task.pause_after(uploads.round(uploader).await).await;
+                task.back_off_after(uploads.round(uploader).await).await;
             }
         };
         let tables = async {
-            let mut task = self.task("upload tables", LONGEST_PAUSE);
+            let mut task = self.task("upload tables", MAX_BACKOFF);
             loop {
-                task.pause_after(tables::round(uploader).await).await;
+                task.back_off_after(tables::round(uploader).await).await;
             }
         };
         let upkeep = async {
             let (mut upkeep, mut task) =
-                (Upkeep::default(), self.task("verify the backup", LONGEST_PAUSE));
+                (Upkeep::default(), self.task("verify the backup", MAX_BACKOFF));
             loop {
-                task.pause_after(upkeep.round(uploader).await).await;
+                task.back_off_after(upkeep.round(uploader).await).await;
             }
         };
         tokio::join!(Box::pin(log), Box::pin(metadata), Box::pin(tables), Box::pin(upkeep));
@@ -148,7 +148,7 @@ impl Backups {
 
     async fn rebuild(&self) {
         let (cluster, mut repairs, mut task) =
-            (&self.cluster, Repairs::default(), self.task("rebuild a shard", LONGEST_PAUSE));
+            (&self.cluster, Repairs::default(), self.task("rebuild a shard", MAX_BACKOFF));
         loop {
             let round = async {
                 if self.uploader.is_some() {
@@ -159,13 +159,20 @@ impl Backups {
                 }
                 Ok(LOOK_EVERY)
             };
-            task.pause_after(round.await).await;
+            task.back_off_after(round.await).await;
         }
     }
 
     fn task(&self, name: &'static str, longest_pause: Duration) -> Task<'_> {
         let now = Instant::now();
-        Task { backups: self, name, pause: FIRST_PAUSE, longest_pause, began: now, log_at: now }
+        Task {
+            backups: self,
+            name,
+            backoff: INITIAL_BACKOFF,
+            longest_pause,
+            began: now,
+            log_at: now,
+        }
     }
 
     fn bucket(&self) -> Option<&Bucket> {
@@ -262,7 +269,7 @@ struct Task<'a> {
     backups: &'a Backups,
     /// The task's name in errors. It continues the sentence "This core cannot …".
     name: &'static str,
-    pause: Duration,
+    backoff: Duration,
     longest_pause: Duration,
     began: Instant,
     log_at: Instant,
@@ -270,7 +277,7 @@ struct Task<'a> {
 
 impl Task<'_> {
     /// A round that succeeds returns the time from its beginning to that of the next one.
-    async fn pause_after(&mut self, round: Result<Duration>) {
+    async fn back_off_after(&mut self, round: Result<Duration>) {
         let backups = self.backups;
         let name = self.name;
         match round {
@@ -278,7 +285,7 @@ impl Task<'_> {
                 if backups.problems.lock().remove(name).is_some() {
                     info!("this core can {name} again");
                 }
-                self.pause = FIRST_PAUSE;
+                self.backoff = INITIAL_BACKOFF;
                 sleep_until(self.began + interval).await;
             }
             Err(error) => {
@@ -291,8 +298,8 @@ impl Task<'_> {
                     warn!("this core cannot {name}, and keeps trying: {problem}");
                     self.log_at = Instant::now() + LOG_EVERY;
                 }
-                sleep(self.pause).await;
-                self.pause = (2 * self.pause).min(self.longest_pause);
+                sleep(self.backoff).await;
+                self.backoff = (2 * self.backoff).min(self.longest_pause);
             }
         }
         self.began = Instant::now();

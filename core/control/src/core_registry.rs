@@ -3,7 +3,7 @@
 use tracing::{info, warn};
 use tributary_link::PeerIdentity;
 use tributary_link::pki::PeerName;
-use tributary_metadata::{MetadataCommand, RaftGroupId, Refusal, id_text, is_majority};
+use tributary_metadata::{MetadataCommand, RaftGroupId, Rejection, id_text, is_majority};
 use tributary_proto::link::Join;
 use tributary_raft::{ChangeError, Cluster};
 
@@ -22,12 +22,12 @@ impl CoreRegistry {
         let id = self.find_core(core)?;
         // The cores are asked, since one that has just joined or started has answered no heartbeat.
         if !self.cluster.answers(id).await {
-            return Err(Refusal::DrainedCoreDown(core.into()).into());
+            return Err(Rejection::DrainedCoreDown(core.into()).into());
         }
         let membership = self.cluster.membership();
         for other in membership.staying().map(|(other, _)| other).collect::<Vec<_>>() {
             if !force && !self.cluster.answers(other).await {
-                return Err(Refusal::OtherCoreDown(membership.name(other)).into());
+                return Err(Rejection::OtherCoreDown(membership.name(other)).into());
             }
         }
         self.cluster.change(MetadataCommand::DrainCore { id, force }).await?;
@@ -62,7 +62,7 @@ impl CoreRegistry {
         let member = member.filter(|member| {
             peer.name == PeerName::Core(member.name.clone()) && member.key == peer.key.to_string()
         });
-        let member = member.ok_or_else(|| Refusal::OtherIdentity(peer.name.clone()))?;
+        let member = member.ok_or_else(|| Rejection::OtherIdentity(peer.name.clone()))?;
         // A request that cannot succeed now must not stay in the log: the earlier core may be back
         // by the time it is applied.
         self.cluster.change(MetadataCommand::Barrier).await?;
@@ -70,7 +70,7 @@ impl CoreRegistry {
             self.cluster.membership().id_of(&member.name).filter(|earlier| *earlier != id)
         {
             if self.cluster.answers(earlier).await {
-                return Err(Refusal::CoreNameInUse(member.name).into());
+                return Err(Rejection::CoreNameInUse(member.name).into());
             }
             if is_heard(&self.status.get().await, earlier) {
                 return Err(ControlError::Unavailable(
@@ -108,12 +108,12 @@ impl CoreRegistry {
 
     /// Checks that no core hears this one, and that each of its Raft groups has a majority without
     /// it.
-    async fn check_removable(&self, id: u64) -> Result<(), Refusal> {
+    async fn check_removable(&self, id: u64) -> Result<(), Rejection> {
         let status = self.status.get().await;
         let metadata = self.cluster.metadata();
         let name = self.cluster.membership().name(id);
         if is_heard(&status, id) || self.cluster.answers(id).await {
-            return Err(Refusal::CoreRunning(name));
+            return Err(Rejection::CoreRunning(name));
         }
         for shard in status.raft_groups() {
             let group = RaftGroupId(shard.shard);
@@ -125,13 +125,13 @@ impl CoreRegistry {
                 placement.voters.contains(&id) && !is_majority(&placement.voters, works)
             }) {
                 let shortage = shard.shortage.clone();
-                return Err(Refusal::NeededForMajority { group, core: name, shortage });
+                return Err(Rejection::NeededForMajority { group, core: name, shortage });
             }
         }
         Ok(())
     }
 
-    fn find_core(&self, wanted: &str) -> Result<u64, Refusal> {
+    fn find_core(&self, wanted: &str) -> Result<u64, Rejection> {
         let membership = self.cluster.membership();
         let name = match PeerName::parse_unchecked(wanted) {
             Some(PeerName::Core(name)) => name,
@@ -139,7 +139,7 @@ impl CoreRegistry {
         };
         let any =
             membership.cores.iter().find(|(id, core)| core.name == name || id_text(**id) == name);
-        let unknown = || Refusal::UnknownCore(wanted.into());
+        let unknown = || Rejection::UnknownCore(wanted.into());
         membership.id_of(&name).or(any.map(|(id, _)| *id)).ok_or_else(unknown)
     }
 }

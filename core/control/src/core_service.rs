@@ -7,7 +7,9 @@ use bytes::Bytes;
 use prost::Message;
 use tributary_access::stored::Stored;
 use tributary_link::{LinkService, PeerIdentity};
-use tributary_proto::link::{AnswerKind, FollowerState, HeartbeatAnswer, RequestKind, ShardList};
+use tributary_proto::link::{
+    FollowerState, HeartbeatResponse, RequestKind, ResponseKind, ShardList,
+};
 use tributary_raft::{MembershipError, ReplicaService, ShardReader};
 
 use crate::control::Control;
@@ -30,7 +32,7 @@ impl LinkService for CoreService {
         !peer.name.is_core() && self.edge_service(peer).is_removed()
     }
 
-    async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> AnswerKind {
+    async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> ResponseKind {
         self.control.cluster.count_request(&request);
         let edges = self.edge_service(peer);
         let answer = match request {
@@ -42,7 +44,7 @@ impl LinkService for CoreService {
                 edges.share_decisions(request).await
             }
             _ if !peer.name.is_core() => {
-                Ok(AnswerKind::Rejected(format!("{} is not a core", peer.name)))
+                Ok(ResponseKind::Rejected(format!("{} is not a core", peer.name)))
             }
             request if self.is_revoked(peer) => Ok(self.answer_removed_core(&request)),
             request => Ok(self.answer_core(peer, request, bulk).await),
@@ -61,25 +63,25 @@ impl CoreService {
         peer: &PeerIdentity,
         request: RequestKind,
         bulk: Bytes,
-    ) -> AnswerKind {
+    ) -> ResponseKind {
         let Control { cluster, cores, edges, relay, status, usage, .. } = &*self.control;
         match request {
             RequestKind::Join(request) => match Box::pin(cores.join(peer, request)).await {
-                Ok(()) => AnswerKind::Join(cluster.membership().encode()),
-                Err(ControlError::Refused(reason)) => AnswerKind::Rejected(reason.to_string()),
+                Ok(()) => ResponseKind::Join(cluster.membership().encode()),
+                Err(ControlError::Refused(reason)) => ResponseKind::Rejected(reason.to_string()),
                 Err(error) => unavailable(error),
             },
             RequestKind::ShareDecisions(request) => {
-                relay.share_here(request).map_or_else(unavailable, AnswerKind::ShareDecisions)
+                relay.share_here(request).map_or_else(unavailable, ResponseKind::ShareDecisions)
             }
             RequestKind::Status(_) => {
-                AnswerKind::Status(status.own_status().await.encode_to_vec().into())
+                ResponseKind::Status(status.own_status().await.encode_to_vec().into())
             }
             RequestKind::Usage(request) => {
-                usage.own_usage(&request).await.map_or_else(unavailable, AnswerKind::Usage)
+                usage.own_usage(&request).await.map_or_else(unavailable, ResponseKind::Usage)
             }
             RequestKind::CloseEdges(request) => match edges.close_here(&request.ids).await {
-                Ok(shards) => AnswerKind::CloseEdges(ShardList { shards }),
+                Ok(shards) => ResponseKind::CloseEdges(ShardList { shards }),
                 Err(error) => unavailable(error),
             },
             request => self.replicas.answer(request, bulk).await.unwrap_or_else(unavailable),
@@ -96,19 +98,19 @@ impl CoreService {
     }
 
     /// A core whose registration was removed gets only the membership, from which it learns of its removal.
-    fn answer_removed_core(&self, request: &RequestKind) -> AnswerKind {
+    fn answer_removed_core(&self, request: &RequestKind) -> ResponseKind {
         let RequestKind::Heartbeat(heartbeat) = request else {
-            return AnswerKind::Rejected(MembershipError::Removed.to_string());
+            return ResponseKind::Rejected(MembershipError::Removed.to_string());
         };
-        AnswerKind::Heartbeat(HeartbeatAnswer {
+        ResponseKind::Heartbeat(HeartbeatResponse {
             followers: vec![FollowerState::Missing.into(); heartbeat.leaderships.len()],
             membership: self.control.cluster.membership().encode(),
             now_ms: self.control.cluster.now_ms(),
-            ..HeartbeatAnswer::default()
+            ..HeartbeatResponse::default()
         })
     }
 }
 
-fn unavailable(reason: impl ToString) -> AnswerKind {
-    AnswerKind::Unavailable(reason.to_string())
+fn unavailable(reason: impl ToString) -> ResponseKind {
+    ResponseKind::Unavailable(reason.to_string())
 }

@@ -2,7 +2,7 @@
 
 use thiserror::Error;
 use tributary_link::pki::{PeerName, PkiError};
-use tributary_metadata::{LockRefusal, Refusal};
+use tributary_metadata::{LockRejection, Rejection};
 use tributary_model::Tenant;
 use tributary_raft::ChangeError;
 use tributary_rules::RulesError;
@@ -18,7 +18,7 @@ pub enum ControlError {
     #[error("{0}")]
     Unavailable(String),
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Refused(#[from] Rejection),
     #[error(transparent)]
     Rules(#[from] RulesError),
     #[error(transparent)]
@@ -60,7 +60,9 @@ impl ControlError {
             self,
             Self::NotACore
                 | Self::Pki(PkiError::Proof)
-                | Self::Refused(Refusal::Join(_) | Refusal::Lock(LockRefusal::HasFailed { .. }))
+                | Self::Refused(
+                    Rejection::Join(_) | Rejection::Lock(LockRejection::HasFailed { .. })
+                )
         )
     }
 

@@ -12,7 +12,7 @@ use tributary_admin_proto::{
 };
 use tributary_identity::issue_credentials;
 use tributary_link::pki::{CertificateAuthority, PeerName, PublicKey};
-use tributary_metadata::{Applicant, JoinRefusal, MetadataCommand, Refusal, Token};
+use tributary_metadata::{Applicant, JoinRejection, MetadataCommand, Rejection, Token};
 use tributary_proto::node::KeyProof;
 use tributary_raft::Cluster;
 
@@ -25,10 +25,10 @@ use crate::tokens::check_location_and_hosts;
 /// A name leaves room for the suffix that makes it unique.
 const MAX_WANTED_NAME_BYTES: usize = 54;
 /// The least time between two entries that callers without a known token or key cause.
-const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
 /// The lifetime of the token for a node that its platform has vouched for.
 const VOUCHED_TOKEN_MS: i64 = 60_000;
-const REMOVED: ControlError = ControlError::Refused(Refusal::Join(JoinRefusal::Removed));
+const REMOVED: ControlError = ControlError::Refused(Rejection::Join(JoinRejection::Removed));
 
 pub struct Registrations {
     cluster: Cluster,
@@ -177,7 +177,7 @@ impl Registrations {
         if registrations.of_key(&applicant.key).is_some() {
             return Ok(());
         }
-        let (name, token) = registrations.admit(&applicant).map_err(Refusal::Join)?;
+        let (name, token) = registrations.admit(&applicant).map_err(Rejection::Join)?;
         if token.is_for_any_region() {
             self.check_choices(&applicant).map_err(ControlError::Invalid)?;
         }
@@ -226,7 +226,7 @@ impl Registrations {
         let asked = Instant::now();
         let mut caught_up = self.caught_up.lock().await;
         if caught_up.is_none_or(|began| began < asked) {
-            sleep(CATCH_UP_PAUSE).await;
+            sleep(CATCH_UP_INTERVAL).await;
             let began = Instant::now();
             self.cluster.change(MetadataCommand::Barrier).await?;
             *caught_up = Some(began);

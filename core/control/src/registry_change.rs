@@ -15,7 +15,7 @@ use crate::status::ClusterStatus;
 
 /// How long the response to a change of the tenant registry waits for the running nodes.
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(2);
-const SPREAD_PAUSE: Duration = Duration::from_millis(20);
+const SPREAD_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Changes the tenant registry, waits until the running nodes use the change, and names all nodes that do not.
 pub(crate) async fn change_registry(
@@ -40,6 +40,6 @@ pub(crate) async fn change_registry(
                 behind: behind.into_iter().map(|(name, ..)| name).collect(),
             });
         }
-        sleep(SPREAD_PAUSE).await;
+        sleep(SPREAD_POLL_INTERVAL).await;
     }
 }

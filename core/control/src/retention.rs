@@ -28,14 +28,14 @@ use tributary_store::{RetentionCutoffs, SetRetention, ShardCommand, View};
 
 const ROUND_EVERY: Duration = Duration::from_secs(3600);
 /// The backoff before the next round if a shard did not respond.
-const RETRY_PAUSE: Duration = Duration::from_secs(60);
+const RETRY_BACKOFF: Duration = Duration::from_secs(60);
 /// If the clock is further ahead of the latest data than this, it may be wrong. A node may have been stopped for a
 /// week.
 const MAX_CLOCK_LEAD_MS: i64 = 7 * DAY_MS;
 /// If the clock gains more than this between two rounds, it may be wrong.
 const MAX_CLOCK_JUMP_MS: i64 = DAY_MS;
 /// The delay before the other cores are asked again.
-const AGREEMENT_PAUSE: Duration = Duration::from_secs(5);
+const AGREEMENT_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// How long closed producers are remembered. An edge may be offline for this long and then deliver data of its earlier
 /// processes.
 const PRODUCER_RETENTION_MS: i64 = 400 * DAY_MS;
@@ -77,8 +77,11 @@ impl RetentionTask {
                     sleep(CLOCK_CORRECTION_TIME).await;
                     continue;
                 }
-                let pause =
-                    if self.run_round(&policies, now_ms).await { ROUND_EVERY } else { RETRY_PAUSE };
+                let pause = if self.run_round(&policies, now_ms).await {
+                    ROUND_EVERY
+                } else {
+                    RETRY_BACKOFF
+                };
                 let _ = timeout(pause, self.await_other_policies(&policies)).await;
             }
         });
@@ -96,7 +99,7 @@ impl RetentionTask {
             if is_current && let Some(now_ms) = self.cluster.agreed_now_ms() {
                 return (self.policies(), now_ms);
             }
-            sleep(AGREEMENT_PAUSE).await;
+            sleep(AGREEMENT_POLL_INTERVAL).await;
         }
     }
 

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use tributary_admin_proto::StatusAnswer;
-use tributary_metadata::{ClusterMetadata, MetadataCommand, Refusal, SkippedEntry, id_text};
+use tributary_admin_proto::StatusResponse;
+use tributary_metadata::{ClusterMetadata, MetadataCommand, Rejection, SkippedEntry, id_text};
 use tributary_proto::ShardId;
 use tributary_raft::{ChangeError, Cluster};
 
@@ -23,7 +23,7 @@ impl ShardRepairs {
         let status = self.status.get().await;
         let replicas = &status.shards[usize::from(shard)].replicas;
         if replicas.iter().any(|replica| replica.entries > index) {
-            return Err(Refusal::EntryApplied { shard, index }.into());
+            return Err(Rejection::EntryApplied { shard, index }.into());
         }
         let metadata = self.cluster.metadata();
         let membership = self.cluster.membership();
@@ -32,12 +32,12 @@ impl ShardRepairs {
         let mut voters = placement.iter().flat_map(|placement| &placement.voters);
         if let Some(away) = voters.find(|core| !has_answered(**core) && !membership.is_lost(**core))
         {
-            return Err(Refusal::ReplicaDown(membership.name(*away)).into());
+            return Err(Rejection::ReplicaDown(membership.name(*away)).into());
         }
         let mut stopped = replicas.iter().filter_map(|replica| replica.stopped_at);
         let entry = stopped
             .find(|entry| entry.index == index)
-            .ok_or(Refusal::NotStopped { shard, index })?;
+            .ok_or(Rejection::NotStopped { shard, index })?;
         let entry = SkippedEntry { shard, index, hash: entry.hash };
         self.cluster.change(MetadataCommand::SkipEntry(entry)).await
     }
@@ -57,7 +57,7 @@ impl ShardRepairs {
         for number in shards {
             let shard = self.cluster.shard(number)?;
             let timeline = state.membership.timeline_of(shard.0).next();
-            let timeline = timeline.ok_or(Refusal::TooManyRebuilds(shard.0))?;
+            let timeline = timeline.ok_or(Rejection::TooManyRebuilds(shard.0))?;
             orders.insert(shard.0, (timeline, self.choose_core(shard, &state, &status, force)?));
         }
         let mut cores = BTreeMap::new();
@@ -80,12 +80,12 @@ impl ShardRepairs {
         &self,
         shard: ShardId,
         state: &ClusterMetadata,
-        status: &StatusAnswer,
+        status: &StatusResponse,
         force: bool,
-    ) -> Result<u64, Refusal> {
+    ) -> Result<u64, Rejection> {
         let of_shard = &status.shards[usize::from(shard.0)];
         if !force && has_majority(of_shard, &state.membership) {
-            return Err(Refusal::ShardWorks(shard.0));
+            return Err(Rejection::ShardWorks(shard.0));
         }
         let survivors = of_shard.replicas.iter().filter(|replica| replica.failure.is_empty());
         let survivor = survivors.max_by_key(|replica| replica.entries).and_then(|replica| {
@@ -94,7 +94,7 @@ impl ShardRepairs {
         let is_backed_up =
             state.membership.backup_url().is_some() && state.backup.shards.contains_key(&shard.0);
         if !force && survivor.is_none() && !is_backed_up {
-            return Err(Refusal::NothingToRebuildFrom(shard.0));
+            return Err(Rejection::NothingToRebuildFrom(shard.0));
         }
         let wanted = self
             .cluster

@@ -2,9 +2,9 @@
 
 use tracing::{info, warn};
 use tributary_admin_proto::json::is_healthy;
-use tributary_admin_proto::{NodeRelease, ReportReleaseRequest, RolloutStatus, StatusAnswer};
+use tributary_admin_proto::{NodeRelease, ReportReleaseRequest, RolloutStatus, StatusResponse};
 use tributary_link::pki::PeerName;
-use tributary_metadata::{LockRefusal, MetadataCommand, Refusal, RolloutChange, archive_of};
+use tributary_metadata::{LockRejection, MetadataCommand, Rejection, RolloutChange, archive_of};
 use tributary_raft::{ChangeError, Cluster};
 
 use crate::error::ControlError;
@@ -18,7 +18,7 @@ const MAX_REASON_CHARS: usize = 300;
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UpgradeWait {
     #[error(transparent)]
-    Lock(LockRefusal),
+    Lock(LockRejection),
     #[error(
         "a core is unreachable or a shard is under-replicated, as 'tributary ctl status' shows"
     )]
@@ -104,7 +104,7 @@ impl Upgrades {
                 info!(%node, release, "a node has acquired the upgrade lock");
                 Ok(None)
             }
-            Err(ChangeError::Refused(Refusal::Lock(refusal))) => wait_or_fail(refusal),
+            Err(ChangeError::Refused(Rejection::Lock(refusal))) => wait_or_fail(refusal),
             Err(error) => Err(error.into()),
         }
     }
@@ -149,14 +149,14 @@ impl Upgrades {
     }
 }
 
-fn wait_or_fail(refusal: LockRefusal) -> Result<Option<UpgradeWait>, ControlError> {
+fn wait_or_fail(refusal: LockRejection) -> Result<Option<UpgradeWait>, ControlError> {
     match refusal {
-        LockRefusal::HasFailed { .. } => Err(Refusal::Lock(refusal).into()),
+        LockRejection::HasFailed { .. } => Err(Rejection::Lock(refusal).into()),
         _ => Ok(Some(UpgradeWait::Lock(refusal))),
     }
 }
 
-fn has_caught_up(status: &StatusAnswer, name: &str) -> bool {
+fn has_caught_up(status: &StatusResponse, name: &str) -> bool {
     status.cores.iter().filter(|core| core.name == name).any(|core| {
         let replicas = status.shards.iter().flat_map(|shard| &shard.replicas);
         let current = replicas.filter(|replica| replica.node == core.node && replica.is_current);

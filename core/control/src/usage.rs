@@ -17,7 +17,7 @@ use tributary_access::RegistryChange;
 use tributary_journal::disk::DiskError;
 use tributary_metadata::{MetadataCommand, RaftGroupId, id_text};
 use tributary_model::Tenant;
-use tributary_proto::link::{NodeUsage, Usage, UsageAnswer};
+use tributary_proto::link::{NodeUsage, Usage, UsageResponse};
 use tributary_proto::node::TenantUse;
 use tributary_proto::{Metric, metric_specs};
 use tributary_raft::Cluster;
@@ -89,8 +89,8 @@ impl UsageService {
         usage
     }
 
-    pub(crate) async fn own_usage(&self, request: &Usage) -> Result<UsageAnswer, DiskError> {
-        let mut answer = UsageAnswer { nodes: self.reports.usage(), ..UsageAnswer::default() };
+    pub(crate) async fn own_usage(&self, request: &Usage) -> Result<UsageResponse, DiskError> {
+        let mut answer = UsageResponse { nodes: self.reports.usage(), ..UsageResponse::default() };
         answer.nodes.push(NodeUsage {
             id: id_text(self.cluster.id()),
             tenants: self.cluster.access().current_use(),

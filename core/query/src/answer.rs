@@ -7,7 +7,7 @@ use tributary_model::{Labels, NativeHistogram, Point, SampleValue};
 use crate::source::TimeMs;
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct QueryAnswer {
+pub struct QueryResult {
     pub value: Value,
     /// Problems because of which the result may be wrong or incomplete; sorted.
     pub warnings: Vec<String>,

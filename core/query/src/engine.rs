@@ -14,7 +14,7 @@ use tributary_model::{Labels, Tenant};
 use tributary_store::Matcher;
 
 use crate::annotations::Annotations;
-use crate::answer::{QueryAnswer, RangeSeries, Sample, Value};
+use crate::answer::{QueryResult, RangeSeries, Sample, Value};
 use crate::error::Error;
 use crate::eval::{
     Computed, Evaluation, Frame, KeyOf, Meter, Outcome, Progress, Samples, Selected, is_stale,
@@ -59,7 +59,7 @@ impl Engine {
         query: &'a str,
         time: TimeMs,
         params: &'a Params,
-    ) -> BoxFuture<'a, Result<QueryAnswer, Error>> {
+    ) -> BoxFuture<'a, Result<QueryResult, Error>> {
         Box::pin(async move {
             let steps = Steps::instant(time);
             steps.check(self.options.max_points)?;
@@ -88,7 +88,7 @@ impl Engine {
         query: &'a str,
         steps: Steps,
         params: &'a Params,
-    ) -> BoxFuture<'a, Result<QueryAnswer, Error>> {
+    ) -> BoxFuture<'a, Result<QueryResult, Error>> {
         Box::pin(async move {
             steps.check(self.options.max_points)?;
             let expr = parse(query)?;
@@ -179,9 +179,9 @@ impl<'a> Work<'a> {
         Work { options, source, tenant, params, meter, slot: Mutex::default() }
     }
 
-    fn answer(&self, value: Value, notes: Annotations) -> QueryAnswer {
+    fn answer(&self, value: Value, notes: Annotations) -> QueryResult {
         let (warnings, infos) = notes.into_parts();
-        QueryAnswer { value, warnings, infos, samples: self.meter.counts() }
+        QueryResult { value, warnings, infos, samples: self.meter.counts() }
     }
 
     async fn evaluate(&self, plan: Plan, steps: Steps) -> Result<(Outcome, Annotations), Error> {

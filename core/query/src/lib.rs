@@ -6,7 +6,7 @@
 //! text ─parse─▶ syntax tree ─plan─▶ postfix program + selectors
 //!                                        │ fetch: SeriesSource, the only IO
 //!                                        ▼
-//!                       columns ─eval─▶ columns ─▶ QueryAnswer ─json─▶ what clients read
+//!                       columns ─eval─▶ columns ─▶ QueryResult ─json─▶ what clients read
 //! ```
 //!
 //! * Parsing rejects text that would overflow the stack of the underlying parser or make it panic (`parse`).
@@ -38,7 +38,7 @@ mod statistic_series;
 mod steps;
 mod syntax;
 
-pub use answer::{QueryAnswer, RangeSeries, Sample, SampleCounts, Value};
+pub use answer::{QueryResult, RangeSeries, Sample, SampleCounts, Value};
 pub use callees::{Callees, Node};
 pub use engine::{Engine, Params};
 pub use error::{Error, ErrorType};

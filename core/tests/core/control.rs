@@ -8,7 +8,7 @@ use tributary_control::ControlError;
 use tributary_core::Options;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_link::pki::NodeKey;
-use tributary_metadata::{JoinRefusal, Refusal, TokenFault};
+use tributary_metadata::{JoinRejection, Rejection, TokenFault};
 use tributary_model::Duration;
 use tributary_proto::testing::ManualClock;
 
@@ -27,7 +27,7 @@ async fn a_shorter_retention_needs_force_and_a_change_needs_the_latest_settings(
     ));
     settings.change(usual, shorter, true).await.unwrap();
     let stale = settings.change(usual, longer, false).await;
-    assert!(matches!(stale, Err(ControlError::Refused(Refusal::SettingsChanged))));
+    assert!(matches!(stale, Err(ControlError::Refused(Rejection::SettingsChanged))));
     settings.change(shorter, longer, false).await.unwrap();
     assert_eq!(settings.get(), longer);
 }
@@ -53,7 +53,8 @@ async fn a_token_expires_by_the_clock_of_the_core() {
         wanted_name: "eu".into(),
         ..JoinRequest::default()
     };
-    let expired = Refusal::Join(JoinRefusal::Token { fault: TokenFault::Expired, is_core: false });
+    let expired =
+        Rejection::Join(JoinRejection::Token { fault: TokenFault::Expired, is_core: false });
     let error = control.registrations.join(join).await.unwrap_err();
     assert!(
         error.is_denial() && matches!(error, ControlError::Refused(refusal) if refusal == expired)

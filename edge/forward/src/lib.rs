@@ -1,7 +1,7 @@
 //! Forwards OTLP requests to other servers, through a queue on disk.
 //!
 //! ```text
-//! receivers ─▶ Forwarding ─append, sync─▶ queue ─┬─▶ sender: join or edit, split ─▶ Exporter ─▶ destination
+//! receivers ─▶ consumer ──append, sync──▶ queue ─┬─▶ sender: join or edit, split ─▶ Exporter ─▶ destination
 //!                  │                             └─▶ sender ─▶ …
 //!                  └─ then, for traces and metrics ─▶ the consumer that counts and stores them
 //! ```
@@ -12,15 +12,15 @@
 //! A request is durable in the queue before the other consumer sees it. That consumer recognises retries, so in the other order a
 //! crash between the two would lose the request.
 //!
-//! - [`Forwarder`] owns the queue and runs the senders. [`Forwarding`] is the [`Consumer`](tributary_receivers::Consumer) in front of it.
+//! - [`ForwardingService`] owns the queue and runs the senders. [`ForwardingConsumer`] is the [`Consumer`](tributary_receivers::Consumer) in front of it.
 //! - [`Sampler`] holds traces back until it is known whether they are kept, and then appends them to the queue.
 //! - [`Exporter`] is the interface to the network.
 //! - `message` has the logic without IO: it edits and splits encoded messages without building them in memory.
 
 mod destination;
 mod entry;
-mod forwarder;
-mod forwarding;
+mod forwarding_consumer;
+mod forwarding_service;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod message;
@@ -30,8 +30,10 @@ mod sampling;
 mod sender;
 
 pub use destination::{Cause, Compression, Destination, Export, Exporter, Outcome};
-pub use forwarder::{Forwarder, ForwarderHandle, OpenError, Options, Undelivered};
-pub use forwarding::Forwarding;
+pub use forwarding_consumer::ForwardingConsumer;
+pub use forwarding_service::{
+    ForwardingHandle, ForwardingService, OpenError, Options, Undelivered,
+};
 pub use message::edits::{AttributeEdits, Edits};
 pub use message::filter::Filter;
 pub use sampling::{Sampler, SamplerHandle, SamplerOptions};
@@ -39,7 +41,7 @@ pub use sampling::{Sampler, SamplerHandle, SamplerOptions};
 /// The declarations of this crate's metrics.
 pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[
     progress::SPECS,
-    forwarder::SPECS,
+    forwarding_service::SPECS,
     sampling::metrics::SamplerMetrics::SPECS,
     sampling::tenant::SPECS,
 ];

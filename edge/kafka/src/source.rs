@@ -35,7 +35,7 @@ const ROUND_BYTES: usize = 8 << 20;
 const MESSAGE_BYTES: usize = 128;
 /// Messages of one partition are joined up to this size, so that they share a sync.
 const JOINED_BYTES: usize = 1 << 20;
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
@@ -102,7 +102,7 @@ impl SourceReader {
                 *status.refusal() = None;
             } else {
                 self.rewind(&round);
-                sleep(RETRY_PAUSE).await;
+                sleep(RETRY_BACKOFF).await;
             }
             if Instant::now() >= warn_next
                 && let Some(problem) = status.problem()
@@ -119,7 +119,7 @@ impl SourceReader {
     async fn read(&self) -> Round {
         let mut round = Round::new();
         let mut bytes = 0;
-        let mut next = timeout(RETRY_PAUSE, self.consumer.receive()).await.ok();
+        let mut next = timeout(RETRY_BACKOFF, self.consumer.receive()).await.ok();
         while let Some(received) = next {
             if let Some(message) = received {
                 self.status.last_error.clear();

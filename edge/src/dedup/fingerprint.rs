@@ -1,7 +1,7 @@
 //! The fingerprint of a request, and what is kept of a completed one.
 
 use super::Uptime;
-use crate::input::answer::TraceAnswer;
+use crate::input::answer::TraceResponse;
 
 /// A 128-bit hash of a request's tenant and decompressed body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -9,11 +9,11 @@ pub(crate) struct Fingerprint(pub(crate) u128);
 
 /// A request that was counted, and its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct AnsweredRequest {
+pub(crate) struct CompletedRequest {
     pub(crate) fingerprint: Fingerprint,
     /// The edge's uptime when the request arrived.
     pub(crate) uptime: Uptime,
-    pub(crate) answer: TraceAnswer,
+    pub(crate) answer: TraceResponse,
 }
 
 impl Fingerprint {

@@ -14,8 +14,8 @@
 use std::ops::Range;
 
 use super::pages::PagedQueue;
-use super::{AnsweredRequest, Fingerprint, Uptime};
-use crate::input::answer::TraceAnswer;
+use super::{CompletedRequest, Fingerprint, Uptime};
+use crate::input::answer::TraceResponse;
 
 /// The sequence number of an entry in the history. Numbers are never reused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,7 +26,7 @@ pub(super) struct History {
     key: u64,
     entries: PagedQueue<HistoryEntry>,
     heads: PagedQueue<Link>,
-    large: PagedQueue<TraceAnswer>,
+    large: PagedQueue<TraceResponse>,
 }
 
 // Packed to 36 bytes. Without this, the u128 would require an alignment of 16.
@@ -35,7 +35,7 @@ pub(super) struct History {
 struct HistoryEntry {
     fingerprint: u128,
     uptime: u64,
-    answer: PackedAnswer,
+    answer: PackedResponse,
     older: Link,
 }
 
@@ -45,7 +45,7 @@ struct Link(u32);
 
 /// A response: three counts of 21 bits each, or, if the highest bit is set, its number in `large`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct PackedAnswer(u64);
+struct PackedResponse(u64);
 
 impl History {
     pub(super) fn new(key: u64) -> Self {
@@ -69,7 +69,7 @@ impl History {
     }
 
     /// The entry with this fingerprint; the newest one if there are several.
-    pub(super) fn find(&self, fingerprint: Fingerprint) -> Option<AnsweredRequest> {
+    pub(super) fn find(&self, fingerprint: Fingerprint) -> Option<CompletedRequest> {
         let mut at = self.heads.get(self.bucket(fingerprint));
         while let Some(number) = self.number(at) {
             let entry = self.entries.get(number);
@@ -85,18 +85,18 @@ impl History {
     pub(super) fn entries(
         &self,
         range: Range<HistoryIndex>,
-    ) -> impl Iterator<Item = AnsweredRequest> {
+    ) -> impl Iterator<Item = CompletedRequest> {
         let kept = self.entries.kept();
         let numbers = range.start.0.max(kept.start)..range.end.0.min(kept.end);
         numbers.map(|number| self.unpack(&self.entries.get(number)))
     }
 
     /// Adds an entry, even if there is one with the same fingerprint.
-    pub(super) fn push(&mut self, new: AnsweredRequest) {
-        let AnsweredRequest { fingerprint, uptime, answer } = new;
+    pub(super) fn push(&mut self, new: CompletedRequest) {
+        let CompletedRequest { fingerprint, uptime, answer } = new;
         let bucket = self.bucket(fingerprint);
-        let answer = PackedAnswer::counts(answer)
-            .unwrap_or_else(|| PackedAnswer::large(self.large.push(answer)));
+        let answer = PackedResponse::counts(answer)
+            .unwrap_or_else(|| PackedResponse::large(self.large.push(answer)));
         let older = self.heads.get(bucket);
         let entry = HistoryEntry { fingerprint: fingerprint.0, uptime: uptime.0, answer, older };
         *self.heads.get_mut(bucket) = Link::to(self.entries.push(entry));
@@ -119,9 +119,9 @@ impl History {
     }
 
     /// Returns the number of bytes that a `push` with this response will allocate.
-    pub(super) fn bytes_to_push(&self, answer: TraceAnswer) -> usize {
+    pub(super) fn bytes_to_push(&self, answer: TraceResponse) -> usize {
         let large =
-            if PackedAnswer::counts(answer).is_none() { self.large.bytes_to_push() } else { 0 };
+            if PackedResponse::counts(answer).is_none() { self.large.bytes_to_push() } else { 0 };
         self.entries.bytes_to_push() + large
     }
 
@@ -192,13 +192,13 @@ impl History {
         (link != Link::NONE).then(|| first + u64::from(ahead))
     }
 
-    fn unpack(&self, entry: &HistoryEntry) -> AnsweredRequest {
+    fn unpack(&self, entry: &HistoryEntry) -> CompletedRequest {
         let answer = match entry.answer.as_large() {
             Some(number) => self.large.get(number),
             None => entry.answer.as_counts(),
         };
         let (fingerprint, uptime) = (Fingerprint(entry.fingerprint), Uptime(entry.uptime));
-        AnsweredRequest { fingerprint, uptime, answer }
+        CompletedRequest { fingerprint, uptime, answer }
     }
 }
 
@@ -217,27 +217,27 @@ pub(super) const ENTRY_BYTES: usize = size_of::<HistoryEntry>() + size_of::<Link
 /// Upper bound of the memory limit, in bytes: links can only distinguish this many entries.
 pub(super) const MAX_BYTES: usize = Link::BITS as usize * size_of::<HistoryEntry>();
 
-impl PackedAnswer {
+impl PackedResponse {
     const BITS: u32 = 21;
     const MASK: u64 = (1 << Self::BITS) - 1;
     const LARGE: u64 = 1 << 63;
 
-    fn counts(answer: TraceAnswer) -> Option<Self> {
-        let TraceAnswer { accepted, late, future } = answer;
+    fn counts(answer: TraceResponse) -> Option<Self> {
+        let TraceResponse { accepted, late, future } = answer;
         let fit = [accepted, late, future].iter().all(|count| *count <= Self::MASK);
-        fit.then_some(PackedAnswer(accepted | late << Self::BITS | future << (2 * Self::BITS)))
+        fit.then_some(PackedResponse(accepted | late << Self::BITS | future << (2 * Self::BITS)))
     }
 
     fn large(number: u64) -> Self {
-        PackedAnswer(Self::LARGE | number)
+        PackedResponse(Self::LARGE | number)
     }
 
     fn as_large(self) -> Option<u64> {
         (self.0 & Self::LARGE != 0).then_some(self.0 & !Self::LARGE)
     }
 
-    fn as_counts(self) -> TraceAnswer {
-        TraceAnswer {
+    fn as_counts(self) -> TraceResponse {
+        TraceResponse {
             accepted: self.0 & Self::MASK,
             late: self.0 >> Self::BITS & Self::MASK,
             future: self.0 >> (2 * Self::BITS) & Self::MASK,

@@ -6,9 +6,9 @@ use super::*;
 
 const KEY: u64 = 0x0123_4567_89ab_cdef;
 
-fn remembered(fingerprint: u128, uptime: u64, accepted: u64) -> AnsweredRequest {
-    let answer = TraceAnswer { accepted, late: accepted / 2, future: 7 };
-    AnsweredRequest { fingerprint: Fingerprint(fingerprint), uptime: Uptime(uptime), answer }
+fn remembered(fingerprint: u128, uptime: u64, accepted: u64) -> CompletedRequest {
+    let answer = TraceResponse { accepted, late: accepted / 2, future: 7 };
+    CompletedRequest { fingerprint: Fingerprint(fingerprint), uptime: Uptime(uptime), answer }
 }
 
 /// The length of each bucket's chain.
@@ -28,7 +28,7 @@ fn chains(history: &History) -> Vec<usize> {
     chains.iter().map(Vec::len).collect()
 }
 
-fn check(history: &History, model: &VecDeque<AnsweredRequest>) {
+fn check(history: &History, model: &VecDeque<CompletedRequest>) {
     let end = history.end();
     let first = HistoryIndex(end.0 - model.len() as u64);
     assert!(history.entries(first..end).eq(model.iter().copied()));
@@ -87,11 +87,11 @@ proptest! {
     #[test]
     fn an_answer_is_returned_exactly(accepted: u64, late: u64, future: u64, shift in 0..64) {
         for answer in [
-            TraceAnswer { accepted, late, future },
-            TraceAnswer { accepted: accepted >> shift, late: late >> shift, future: future >> shift },
+            TraceResponse { accepted, late, future },
+            TraceResponse { accepted: accepted >> shift, late: late >> shift, future: future >> shift },
         ] {
             let mut history = History::new(KEY);
-            history.push(AnsweredRequest { answer, ..remembered(1, 2, 0) });
+            history.push(CompletedRequest { answer, ..remembered(1, 2, 0) });
             prop_assert_eq!(history.find(Fingerprint(1)).map(|found| found.answer), Some(answer));
         }
     }
@@ -101,14 +101,16 @@ proptest! {
 fn only_large_answers_take_more_than_an_entry() {
     assert_eq!((size_of::<HistoryEntry>(), size_of::<Link>()), (36, 4));
     let most = (1 << 21) - 1;
-    let packed = TraceAnswer { accepted: most, late: most, future: most };
-    assert!(PackedAnswer::counts(packed).is_some_and(|packed| packed.as_counts() == packed_back()));
-    assert_eq!(PackedAnswer::counts(TraceAnswer { accepted: most + 1, ..packed }), None);
-    assert_eq!(PackedAnswer::counts(TraceAnswer { late: most + 1, ..packed }), None);
-    assert_eq!(PackedAnswer::counts(TraceAnswer { future: most + 1, ..packed }), None);
+    let packed = TraceResponse { accepted: most, late: most, future: most };
+    assert!(
+        PackedResponse::counts(packed).is_some_and(|packed| packed.as_counts() == packed_back())
+    );
+    assert_eq!(PackedResponse::counts(TraceResponse { accepted: most + 1, ..packed }), None);
+    assert_eq!(PackedResponse::counts(TraceResponse { late: most + 1, ..packed }), None);
+    assert_eq!(PackedResponse::counts(TraceResponse { future: most + 1, ..packed }), None);
 
-    fn packed_back() -> TraceAnswer {
-        TraceAnswer { accepted: 2_097_151, late: 2_097_151, future: 2_097_151 }
+    fn packed_back() -> TraceResponse {
+        TraceResponse { accepted: 2_097_151, late: 2_097_151, future: 2_097_151 }
     }
 }
 

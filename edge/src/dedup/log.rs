@@ -21,8 +21,8 @@ use tributary_journal::disk::Files;
 use tributary_journal::log::{self, Index, LogError, SegmentLog};
 use tributary_model::codec::{DecodeError, Reader, Writer};
 
-use super::{AnsweredRequest, Dedup, Fingerprint, Uptime};
-use crate::input::answer::TraceAnswer;
+use super::{CompletedRequest, Dedup, Fingerprint, Uptime};
+use crate::input::answer::TraceResponse;
 
 const PRODUCTION_SEGMENT_BYTES: u64 = 4 << 20;
 /// Size of a segment in bytes. It is small in the simulator, so that segments are deleted during a run.
@@ -98,7 +98,7 @@ impl FingerprintLog {
         &mut self,
         dir: &str,
         mut loaded: LoadSummary,
-        mut take: impl FnMut(Vec<AnsweredRequest>) + Send,
+        mut take: impl FnMut(Vec<CompletedRequest>) + Send,
     ) -> Result<LoadSummary, FingerprintLogError> {
         let mut reader = self.log.read_from(self.log.first_index());
         while let Some((at, bytes)) = reader.next().await? {
@@ -123,7 +123,7 @@ impl FingerprintLog {
     }
 
     /// Appends entries and syncs them. After an error some may be on disk; the same entries can be appended again.
-    pub(crate) async fn append(&mut self, entries: &[AnsweredRequest]) -> Result<(), LogError> {
+    pub(crate) async fn append(&mut self, entries: &[CompletedRequest]) -> Result<(), LogError> {
         for batch in entries.chunks(BATCH_RECORDS * RECORD_ENTRIES) {
             let records = batch.chunks(RECORD_ENTRIES);
             let written = self.log.append(records.clone().map(encode).collect()).await?;
@@ -147,16 +147,16 @@ impl FingerprintLog {
     }
 }
 
-fn newest_of(entries: &[AnsweredRequest]) -> Uptime {
+fn newest_of(entries: &[CompletedRequest]) -> Uptime {
     entries.iter().map(|entry| entry.uptime).max().unwrap_or_default()
 }
 
 /// Encodes entries. Each uptime is stored as the difference from the one before.
-fn encode(entries: &[AnsweredRequest]) -> Bytes {
+fn encode(entries: &[CompletedRequest]) -> Bytes {
     let mut w = Writer::new();
     w.u8(RECORD_V1);
     let mut before = Uptime::default();
-    for AnsweredRequest { fingerprint, uptime, answer } in entries {
+    for CompletedRequest { fingerprint, uptime, answer } in entries {
         w.fixed(fingerprint.0.to_le_bytes());
         w.signed(uptime.0.wrapping_sub(before.0) as i64);
         w.varint(answer.accepted);
@@ -167,7 +167,7 @@ fn encode(entries: &[AnsweredRequest]) -> Bytes {
     w.into_bytes().into()
 }
 
-fn decode(bytes: &[u8]) -> Result<Vec<AnsweredRequest>, DecodeError> {
+fn decode(bytes: &[u8]) -> Result<Vec<CompletedRequest>, DecodeError> {
     let mut r = Reader::new(bytes);
     match r.u8()? {
         RECORD_V1 => {}
@@ -178,8 +178,9 @@ fn decode(bytes: &[u8]) -> Result<Vec<AnsweredRequest>, DecodeError> {
     while !r.is_empty() {
         let fingerprint = Fingerprint(u128::from_le_bytes(r.fixed()?));
         let uptime = Uptime(before.0.wrapping_add(r.signed()? as u64));
-        let answer = TraceAnswer { accepted: r.varint()?, late: r.varint()?, future: r.varint()? };
-        entries.push(AnsweredRequest { fingerprint, uptime, answer });
+        let answer =
+            TraceResponse { accepted: r.varint()?, late: r.varint()?, future: r.varint()? };
+        entries.push(CompletedRequest { fingerprint, uptime, answer });
         before = uptime;
     }
     Ok(entries)

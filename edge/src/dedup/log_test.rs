@@ -11,22 +11,22 @@ use crate::dedup::{Dedup, Options, Registration};
 const DIR: &str = "edge/fingerprints";
 const SMALL: u64 = 4 << 10;
 
-fn entry(n: u64) -> AnsweredRequest {
-    let answer = TraceAnswer { accepted: n, late: n % 2, future: 0 };
-    AnsweredRequest {
+fn entry(n: u64) -> CompletedRequest {
+    let answer = TraceResponse { accepted: n, late: n % 2, future: 0 };
+    CompletedRequest {
         fingerprint: Fingerprint(u128::from(n) << 50),
         uptime: Uptime(n * 10),
         answer,
     }
 }
 
-fn entries(numbers: std::ops::Range<u64>) -> Vec<AnsweredRequest> {
+fn entries(numbers: std::ops::Range<u64>) -> Vec<CompletedRequest> {
     numbers.map(entry).collect()
 }
 
 async fn open(
     disk: &MemoryDisk,
-) -> Result<(FingerprintLog, Vec<AnsweredRequest>, LoadSummary), FingerprintLogError> {
+) -> Result<(FingerprintLog, Vec<CompletedRequest>, LoadSummary), FingerprintLogError> {
     let mut found = Vec::new();
     let files = Arc::new(disk.clone());
     let (mut log, damaged) = FingerprintLog::recover(files, DIR, SMALL).await?;
@@ -159,10 +159,10 @@ async fn an_undecodable_record_is_counted_and_a_newer_format_is_an_error() {
 
 #[test]
 fn the_encoding_does_not_change() {
-    let second = TraceAnswer { accepted: 300, late: 2, future: u64::MAX };
+    let second = TraceResponse { accepted: 300, late: 2, future: u64::MAX };
     let entries = [
-        AnsweredRequest { fingerprint: Fingerprint(0x0102), ..entry(1) },
-        AnsweredRequest { fingerprint: Fingerprint(u128::MAX), uptime: Uptime(9), answer: second },
+        CompletedRequest { fingerprint: Fingerprint(0x0102), ..entry(1) },
+        CompletedRequest { fingerprint: Fingerprint(u128::MAX), uptime: Uptime(9), answer: second },
     ];
     let hex = hex(&encode(&entries));
     assert_eq!(hex, PINNED);
@@ -184,10 +184,10 @@ const PINNED: &str = concat!(
 
 #[test]
 fn the_largest_entries_fit_a_record() {
-    let large = TraceAnswer { accepted: u64::MAX, late: u64::MAX, future: u64::MAX };
+    let large = TraceResponse { accepted: u64::MAX, late: u64::MAX, future: u64::MAX };
     let uptimes = [u64::MAX / 2 + 1, 0].map(Uptime);
     let entries: Vec<_> = (0..RECORD_ENTRIES)
-        .map(|n| AnsweredRequest { uptime: uptimes[n % 2], answer: large, ..entry(n as u64) })
+        .map(|n| CompletedRequest { uptime: uptimes[n % 2], answer: large, ..entry(n as u64) })
         .collect();
     let bytes = encode(&entries);
     assert!(

@@ -29,7 +29,7 @@ mod shared;
 mod table;
 mod uptime;
 
-pub(crate) use fingerprint::{AnsweredRequest, Fingerprint};
+pub(crate) use fingerprint::{CompletedRequest, Fingerprint};
 pub(crate) use history::HistoryIndex;
 pub(crate) use log::FingerprintLog;
 pub(crate) use shared::{Dedup, Outcome, Registration, RegistrationGuard};

@@ -17,15 +17,15 @@ use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_receivers::IngestError;
 
 use super::table::{DedupTable, LookupResult, Occupancy, Options};
-use super::{AnsweredRequest, Fingerprint, HistoryIndex, Uptime};
-use crate::input::answer::TraceAnswer;
+use super::{CompletedRequest, Fingerprint, HistoryIndex, Uptime};
+use crate::input::answer::TraceResponse;
 
 /// Maximum number of requests that wait for another one with the same content. Further ones must try again.
 const MAX_WAITERS: usize = 16 << 10;
 /// Approximate memory of a waiting request in bytes: its channel and its entry in the list.
 const WAITER_BYTES: usize = 256;
 
-pub(crate) type Outcome = Result<TraceAnswer, IngestError>;
+pub(crate) type Outcome = Result<TraceResponse, IngestError>;
 
 #[derive(Clone)]
 pub(crate) struct Dedup {
@@ -38,7 +38,7 @@ pub(crate) enum Registration {
     New(RegistrationGuard),
     /// The same request is being written to disk. The receiver gets its outcome, or a retryable error.
     InFlight(oneshot::Receiver<Outcome>),
-    Known(TraceAnswer),
+    Known(TraceResponse),
 }
 
 /// A registered fingerprint. It accompanies its request until that is on disk.
@@ -88,7 +88,7 @@ impl Dedup {
     }
 
     /// Adds the requests that an earlier process recorded, in the recorded order.
-    pub(crate) fn remember(&self, recorded: &[AnsweredRequest]) {
+    pub(crate) fn remember(&self, recorded: &[CompletedRequest]) {
         if injected_bugs::is(InjectedBug::FingerprintsForgotten) {
             return;
         }
@@ -113,7 +113,7 @@ impl Dedup {
     }
 
     /// The entries of this range that still exist. Callers limit the range, since all entries are copied.
-    pub(crate) fn entries(&self, range: Range<HistoryIndex>) -> Vec<AnsweredRequest> {
+    pub(crate) fn entries(&self, range: Range<HistoryIndex>) -> Vec<CompletedRequest> {
         self.shared.lock().table.entries(range).collect()
     }
 
@@ -158,17 +158,17 @@ impl Dedup {
 
 impl RegistrationGuard {
     /// Notes that the request is on disk, with this uptime and this response.
-    pub(crate) fn complete(mut self, uptime: Uptime, answer: TraceAnswer) {
+    pub(crate) fn complete(mut self, uptime: Uptime, answer: TraceResponse) {
         self.is_open = false;
         let fingerprint = self.fingerprint;
         self.dedup.finish(Ok(answer), |table| {
-            table.complete(AnsweredRequest { fingerprint, uptime, answer });
+            table.complete(CompletedRequest { fingerprint, uptime, answer });
             fingerprint
         });
     }
 
     /// Ends the registration of a request that needs no record. Waiting requests get its response.
-    pub(crate) fn dismiss(mut self, answer: TraceAnswer) {
+    pub(crate) fn dismiss(mut self, answer: TraceResponse) {
         self.unregister(Ok(answer));
     }
 

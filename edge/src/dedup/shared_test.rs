@@ -12,8 +12,8 @@ fn dedup() -> Dedup {
     Dedup::new(Options::default(), 7)
 }
 
-fn answer() -> TraceAnswer {
-    TraceAnswer { accepted: 3, late: 2, future: 1 }
+fn answer() -> TraceResponse {
+    TraceResponse { accepted: 3, late: 2, future: 1 }
 }
 
 fn new(dedup: &Dedup) -> RegistrationGuard {
@@ -103,8 +103,8 @@ async fn waiting_requests_get_the_same_error_if_it_is_retryable() {
 async fn a_request_without_spans_answers_waiting_requests_and_is_not_remembered() {
     let dedup = dedup();
     let (first, waits) = (new(&dedup), waiter(&dedup));
-    first.dismiss(TraceAnswer::default());
-    assert_eq!(outcome(waits).await, Ok(TraceAnswer::default()));
+    first.dismiss(TraceResponse::default());
+    assert_eq!(outcome(waits).await, Ok(TraceResponse::default()));
     assert_eq!((dedup.in_flight(), dedup.len()), (0, 0));
     drop(new(&dedup));
 }
@@ -180,7 +180,7 @@ async fn retries_over_many_connections_count_each_body_once() {
         let (dedup, counted) = (dedup.clone(), Arc::clone(&counted));
         clients.spawn(async move {
             for body in 0..BODIES {
-                let answer = TraceAnswer { accepted: body, late: 0, future: 0 };
+                let answer = TraceResponse { accepted: body, late: 0, future: 0 };
                 let mut tries = 0;
                 let answered = loop {
                     tries += 1;

@@ -18,8 +18,8 @@ use std::time::Duration;
 use hashbrown::HashTable;
 
 use super::history::{ENTRY_BYTES, History, MAX_BYTES};
-use super::{AnsweredRequest, Fingerprint, HistoryIndex, Uptime};
-use crate::input::answer::TraceAnswer;
+use super::{CompletedRequest, Fingerprint, HistoryIndex, Uptime};
+use crate::input::answer::TraceResponse;
 
 /// Maximum number of expired entries that a call removes. A call adds at most one entry, so they do not accumulate.
 const EXPIRED_PER_CALL: usize = 8;
@@ -45,7 +45,7 @@ pub(crate) enum LookupResult {
     /// The same request was registered before, and is not finished yet.
     InFlight,
     /// The same request was counted before, with this response.
-    Known(TraceAnswer),
+    Known(TraceResponse),
 }
 
 /// The occupancy of the table, in entries.
@@ -83,7 +83,11 @@ impl DedupTable {
         }
     }
 
-    pub(crate) fn lookup(&mut self, fingerprint: Fingerprint, now: Uptime) -> Option<TraceAnswer> {
+    pub(crate) fn lookup(
+        &mut self,
+        fingerprint: Fingerprint,
+        now: Uptime,
+    ) -> Option<TraceResponse> {
         self.advance_clock(now);
         self.history
             .find(fingerprint)
@@ -109,7 +113,7 @@ impl DedupTable {
     }
 
     /// Ends the registration of a request that was counted, and keeps its response.
-    pub(crate) fn complete(&mut self, request: AnsweredRequest) {
+    pub(crate) fn complete(&mut self, request: CompletedRequest) {
         self.unregister(request.fingerprint);
         self.remember(request);
     }
@@ -133,7 +137,7 @@ impl DedupTable {
     }
 
     /// Adds a request that was counted. It is ignored if it has expired or its fingerprint has a newer entry.
-    pub(crate) fn remember(&mut self, request: AnsweredRequest) {
+    pub(crate) fn remember(&mut self, request: CompletedRequest) {
         self.advance_clock(request.uptime);
         let known = self.history.find(request.fingerprint);
         if self.has_expired(request.uptime)
@@ -195,7 +199,7 @@ impl DedupTable {
     pub(crate) fn entries(
         &self,
         range: Range<HistoryIndex>,
-    ) -> impl Iterator<Item = AnsweredRequest> {
+    ) -> impl Iterator<Item = CompletedRequest> {
         self.history.entries(range)
     }
 

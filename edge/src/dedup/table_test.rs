@@ -10,25 +10,25 @@ const ROOMY: Options = Options { window: WINDOW, limit_bytes: 1 << 20 };
 /// Memory of an empty table in bytes: its first page of buckets, and the lists of pages.
 const BARE: usize = (16 << 10) + 256;
 
-fn answer(accepted: u64) -> TraceAnswer {
-    TraceAnswer { accepted, late: 1, future: accepted << 19 }
+fn answer(accepted: u64) -> TraceResponse {
+    TraceResponse { accepted, late: 1, future: accepted << 19 }
 }
 
-fn remembered(fingerprint: u128, uptime: u64, accepted: u64) -> AnsweredRequest {
+fn remembered(fingerprint: u128, uptime: u64, accepted: u64) -> CompletedRequest {
     let (fingerprint, uptime) = (Fingerprint(fingerprint), Uptime(uptime));
-    AnsweredRequest { fingerprint, uptime, answer: answer(accepted) }
+    CompletedRequest { fingerprint, uptime, answer: answer(accepted) }
 }
 
 /// A simple model of the table, to compare it with.
 #[derive(Default)]
 struct Model {
     latest: u64,
-    known: BTreeMap<u128, AnsweredRequest>,
+    known: BTreeMap<u128, CompletedRequest>,
     in_flight: BTreeSet<u128>,
 }
 
 impl Model {
-    fn is_young(&self, entry: &AnsweredRequest) -> bool {
+    fn is_young(&self, entry: &CompletedRequest) -> bool {
         Duration::from_millis(self.latest.saturating_sub(entry.uptime.0)) < WINDOW
     }
 
@@ -41,7 +41,7 @@ impl Model {
         }
     }
 
-    fn remember(&mut self, new: AnsweredRequest) {
+    fn remember(&mut self, new: CompletedRequest) {
         self.latest = self.latest.max(new.uptime.0);
         let known = self.known.get(&new.fingerprint.0);
         if self.is_young(&new) && known.is_none_or(|known| known.uptime < new.uptime) {
@@ -311,9 +311,9 @@ fn large_answers_count_against_the_limit() {
     let limit_bytes = 250_000;
     let mut table = DedupTable::new(Options { limit_bytes, ..ROOMY }, KEY);
     for n in 0..20_000 {
-        let large = TraceAnswer { accepted: u64::MAX - n, late: n, future: u64::MAX };
+        let large = TraceResponse { accepted: u64::MAX - n, late: n, future: u64::MAX };
         let (fingerprint, uptime) = (Fingerprint(n.into()), Uptime(0));
-        table.remember(AnsweredRequest { fingerprint, uptime, answer: large });
+        table.remember(CompletedRequest { fingerprint, uptime, answer: large });
         assert!(table.bytes() <= limit_bytes, "{}", table.bytes());
         assert_eq!(table.lookup_or_register(fingerprint, uptime), LookupResult::Known(large));
     }

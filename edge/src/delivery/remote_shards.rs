@@ -18,7 +18,7 @@ use tributary_journal::disk::{self, Files};
 use tributary_journal::encode_message;
 use tributary_link::{Link, LinkError};
 use tributary_proto::link::{
-    CommandAnswer, Hello, LINK_VERSION, Levels, Propose, ShardProgress, ShareDecisions,
+    CommandResponse, Hello, LINK_VERSION, Levels, Propose, ShardProgress, ShareDecisions,
     SharedDecisions, Watch, Welcome,
 };
 use tributary_proto::node::CoreAddress;
@@ -117,7 +117,7 @@ impl RemoteShards {
                 Ok(answer) => answer,
                 Err(LinkError::Rejected(reason)) => return Removed(reason),
                 Err(_) => {
-                    sleep(WATCH_PAUSE).await;
+                    sleep(WATCH_BACKOFF).await;
                     continue;
                 }
             };
@@ -221,7 +221,7 @@ impl RemoteShards {
         self.cores.subscribe()
     }
 
-    fn ack_of(&self, shard: ShardId, answer: CommandAnswer) -> Result<Ack, ProposeError> {
+    fn ack_of(&self, shard: ShardId, answer: CommandResponse) -> Result<Ack, ProposeError> {
         let progress = answer.progress.map(|progress| (shard, progress));
         self.progress.lock().extend(progress);
         answer.into_ack(shard)
@@ -258,7 +258,7 @@ impl RemoteShards {
                 warn!("no core takes this edge's counts; it keeps them on disk: {problem}");
             }
             self.problem.send_replace(Some(problem));
-            sleep(PAUSE).await;
+            sleep(CONNECT_BACKOFF).await;
         }
     }
 }
@@ -315,7 +315,7 @@ impl DecisionRelay for RemoteShards {
 /// The time between two reports.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
 /// The backoff between two attempts to reach a core.
-const PAUSE: Duration = Duration::from_secs(1);
+const CONNECT_BACKOFF: Duration = Duration::from_secs(1);
 /// The same for a `Watch`, which has to reach the next core well within two seconds.
-const WATCH_PAUSE: Duration = Duration::from_millis(250);
+const WATCH_BACKOFF: Duration = Duration::from_millis(250);
 const LOG_EVERY: Duration = Duration::from_secs(30);

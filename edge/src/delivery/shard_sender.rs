@@ -82,9 +82,9 @@ enum Delivery {
     Repeated,
 }
 
-/// The backoff before a message is resent. It doubles with each attempt, up to `LONGEST_PAUSE`.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+/// The backoff before a message is resent. It doubles with each attempt, up to `MAX_BACKOFF`.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
 /// How long a shard may be unavailable before it is logged. A new leader is elected within this time.
 const UNLOGGED: Duration = Duration::from_secs(5);
 const ASK_FOR_BACKUP_EVERY: Duration = Duration::from_secs(1);
@@ -249,7 +249,7 @@ impl ShardSender {
 
     /// Reads at least one record from `next` on. A record is `None` if it is damaged, or was evicted.
     async fn read(&mut self, next: Index) -> Vec<(Index, Option<Bytes>)> {
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = INITIAL_BACKOFF;
         loop {
             match self.outbox.read(self.shard, next).await {
                 Ok(records) => {
@@ -269,7 +269,7 @@ impl ShardSender {
                     warn!(shard = self.shard.0, %error, "the outbox cannot be read; will retry");
                 }
             }
-            back_off(&mut pause).await;
+            back_off(&mut backoff).await;
         }
     }
 
@@ -293,10 +293,10 @@ impl ShardSender {
     }
 
     async fn save_cursor(&self) {
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = INITIAL_BACKOFF;
         while let Err(error) = self.outbox.save_cursor(self.shard, self.timeline).await {
             warn!(shard = self.shard.0, %error, "the outbox could not be written; will retry");
-            back_off(&mut pause).await;
+            back_off(&mut backoff).await;
         }
     }
 
@@ -324,7 +324,7 @@ impl ShardSender {
     ) -> Result<(), TimelineChanged> {
         let is_batch = matches!(message, ProducerMessage::Batch(_));
         let (shard, producer) = (self.shard.0, message.producer());
-        let (mut pause, mut log_next) = (FIRST_PAUSE, Instant::now() + UNLOGGED);
+        let (mut backoff, mut log_next) = (INITIAL_BACKOFF, Instant::now() + UNLOGGED);
         let (began, mut is_rejected) = (Instant::now(), false);
         loop {
             let answer = self.shards.propose(self.shard, message.clone()).await;
@@ -405,7 +405,7 @@ impl ShardSender {
                 None => {}
             }
             self.metrics.proposals_retried.add(1);
-            back_off(&mut pause).await;
+            back_off(&mut backoff).await;
         }
     }
 
@@ -431,9 +431,9 @@ impl ShardSender {
     }
 }
 
-async fn back_off(pause: &mut Duration) {
-    tokio::time::sleep(*pause).await;
-    *pause = (*pause * 2).min(LONGEST_PAUSE);
+async fn back_off(backoff: &mut Duration) {
+    tokio::time::sleep(*backoff).await;
+    *backoff = (*backoff * 2).min(MAX_BACKOFF);
 }
 
 #[cfg(test)]

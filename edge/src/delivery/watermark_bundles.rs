@@ -11,7 +11,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tributary_link::Link;
-use tributary_proto::link::{CommandAnswer, Watermarks};
+use tributary_proto::link::{CommandResponse, Watermarks};
 use tributary_proto::{ProducerId, Seq, ShardId};
 
 /// The time for which a bundle stays open.
@@ -34,7 +34,7 @@ pub(crate) struct BundleKey {
 struct BundledShard {
     shard: ShardId,
     after: Seq,
-    answer: oneshot::Sender<Result<CommandAnswer, String>>,
+    answer: oneshot::Sender<Result<CommandResponse, String>>,
 }
 
 impl WatermarkBundles {
@@ -48,7 +48,7 @@ impl WatermarkBundles {
         key: BundleKey,
         shard: ShardId,
         after: Seq,
-    ) -> Result<CommandAnswer, String> {
+    ) -> Result<CommandResponse, String> {
         let (answer, answered) = oneshot::channel();
         let open_bundle = |key: &BundleKey| {
             tokio::spawn(self.clone().send_bundle(key.clone()));

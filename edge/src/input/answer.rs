@@ -4,7 +4,7 @@ use tributary_otlp::Walked;
 
 /// The outcome of the spans of an accepted request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct TraceAnswer {
+pub struct TraceResponse {
     pub accepted: u64,
     /// Spans that were dropped because they ended too long ago.
     pub late: u64,
@@ -12,8 +12,8 @@ pub struct TraceAnswer {
     pub future: u64,
 }
 
-impl TraceAnswer {
+impl TraceResponse {
     pub(crate) fn of(walked: &Walked) -> Self {
-        TraceAnswer { accepted: walked.accepted, late: walked.late, future: walked.future }
+        TraceResponse { accepted: walked.accepted, late: walked.late, future: walked.future }
     }
 }

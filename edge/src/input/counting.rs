@@ -11,7 +11,7 @@ use tributary_receivers::{
     Consumed, Consumer, Context, ExportRequest, IngestError, PartialSuccess,
 };
 
-use crate::input::answer::TraceAnswer;
+use crate::input::answer::TraceResponse;
 use crate::input::ingest::{EdgeHandle, Origin, TraceRequest, fingerprint};
 
 impl Consumer for EdgeHandle {
@@ -92,8 +92,8 @@ impl EdgeHandle {
         })
     }
 
-    fn partial_success(&self, answer: &TraceAnswer) -> Option<PartialSuccess> {
-        let TraceAnswer { late, future, .. } = *answer;
+    fn partial_success(&self, answer: &TraceResponse) -> Option<PartialSuccess> {
+        let TraceResponse { late, future, .. } = *answer;
         let config = &self.config;
         let late_text =
             || format!("{late} ended more than {} ago", Duration::from(config.max_span_age));

@@ -22,7 +22,7 @@ use crate::dedup::{
     Dedup, Fingerprint, Outcome, Registration, RegistrationGuard, RunningTime, Uptime,
 };
 use crate::exemplars::{ExemplarTraces, KeepTraces};
-use crate::input::answer::TraceAnswer;
+use crate::input::answer::TraceResponse;
 use crate::input::pods::Pods;
 use crate::input::tenants::{EdgeTenant, Tenants};
 use crate::journal::record::{Record, RequestHeader};
@@ -120,9 +120,9 @@ impl PendingRequest {
 #[must_use = "the request has no response yet"]
 pub(crate) enum IngestStage {
     Rejected(IngestError),
-    Answered(TraceAnswer),
+    Answered(TraceResponse),
     /// The record waits for the journal's next sync. Then the response is sent.
-    Queued(TraceAnswer, SyncReceiver),
+    Queued(TraceResponse, SyncReceiver),
     /// The same request is already in progress. This one gets the same response.
     Duplicate(oneshot::Receiver<Outcome>),
 }
@@ -172,7 +172,7 @@ impl EdgeHandle {
     }
 
     /// Counts a request. Once it has begun it is completed, even if the caller drops the future.
-    pub async fn ingest(&self, request: TraceRequest) -> Result<TraceAnswer, IngestError> {
+    pub async fn ingest(&self, request: TraceRequest) -> Result<TraceResponse, IngestError> {
         let stage = self.begin(request, Origin::default());
         self.answer(stage).await
     }
@@ -185,7 +185,7 @@ impl EdgeHandle {
     }
 
     /// Waits for the response to a request.
-    pub(crate) async fn answer(&self, stage: IngestStage) -> Result<TraceAnswer, IngestError> {
+    pub(crate) async fn answer(&self, stage: IngestStage) -> Result<TraceResponse, IngestError> {
         let answer = match stage {
             IngestStage::Rejected(error) => Err(error),
             IngestStage::Answered(answer) => Ok(answer),
@@ -250,7 +250,7 @@ impl EdgeHandle {
             Registration::InFlight(_) if injected_bugs::is(InjectedBug::WaiterAckedEarly) => {
                 let walked =
                     walk(&self.tenants.get(&request.tenant), &request, self.clock.now_ns(), None)?;
-                Ok(IngestStage::Answered(TraceAnswer::of(&walked)))
+                Ok(IngestStage::Answered(TraceResponse::of(&walked)))
             }
             Registration::InFlight(first) => Ok(IngestStage::Duplicate(first)),
             Registration::New(registered) => {
@@ -281,8 +281,8 @@ impl EdgeHandle {
                 }
             };
         drop(request);
-        let answer = TraceAnswer::of(&walked);
-        if answer == TraceAnswer::default() {
+        let answer = TraceResponse::of(&walked);
+        if answer == TraceResponse::default() {
             registered.dismiss(answer);
             self.metrics.requests_accepted.add(1);
             return Ok(IngestStage::Answered(answer));

@@ -45,9 +45,9 @@ async fn two_empty_requests_at_once_both_succeed() {
     let (_edge, handle) = opened.unwrap();
     assert!(clock.handle.set(handle.clone()).is_ok());
 
-    assert_eq!(handle.ingest(empty()).await, Ok(TraceAnswer::default()));
+    assert_eq!(handle.ingest(empty()).await, Ok(TraceResponse::default()));
     let second = clock.second.lock().take().unwrap();
     assert!(matches!(second, IngestStage::Duplicate(_)), "it waits for the first");
-    assert_eq!(handle.answer(second).await, Ok(TraceAnswer::default()));
+    assert_eq!(handle.answer(second).await, Ok(TraceResponse::default()));
     assert_eq!(handle.metrics().receivers.refused_journal.get(), 0);
 }

@@ -8,7 +8,7 @@ use tributary_proto::{BootId, EdgeId};
 
 use super::*;
 use crate::dedup::{Fingerprint, Uptime};
-use crate::input::answer::TraceAnswer;
+use crate::input::answer::TraceResponse;
 use crate::journal::record::RequestHeader;
 
 const SHARDS: u16 = 4;
@@ -62,7 +62,7 @@ fn deltas(spans: &[(&str, i64)]) -> RequestDeltas {
 }
 
 fn request(boot: u8, spans: &[(&str, i64)]) -> Record {
-    let answer = TraceAnswer { accepted: spans.len() as u64, late: 0, future: 0 };
+    let answer = TraceResponse { accepted: spans.len() as u64, late: 0, future: 0 };
     let header = RequestHeader {
         offset: None,
         producer: producer(boot),

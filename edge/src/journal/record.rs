@@ -22,7 +22,7 @@ use tributary_proto::{ProducerId, Seq, ShardId};
 use tributary_receivers::SourceOffset;
 
 use crate::dedup::{Fingerprint, Uptime};
-use crate::input::answer::TraceAnswer;
+use crate::input::answer::TraceResponse;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Record {
@@ -79,7 +79,7 @@ pub(crate) struct RequestHeader {
     pub(crate) arrival_ns: u64,
     /// The edge's running time when the request came. The fingerprint expires by it.
     pub(crate) uptime: Uptime,
-    pub(crate) answer: TraceAnswer,
+    pub(crate) answer: TraceResponse,
     pub(crate) offset: Option<SourceOffset>,
 }
 
@@ -256,7 +256,7 @@ impl RequestHeader {
         w.varint_u64(self.config.0);
         w.varint_u64(self.arrival_ns);
         w.varint_u64(self.uptime.0);
-        let TraceAnswer { accepted, late, future } = self.answer;
+        let TraceResponse { accepted, late, future } = self.answer;
         [accepted, late, future].into_iter().for_each(|spans| w.varint_u64(spans));
         self.offset.iter().for_each(|offset| offset.encode(w));
     }
@@ -269,7 +269,7 @@ impl RequestHeader {
             config: ConfigVersion(r.varint()?),
             arrival_ns: r.varint()?,
             uptime: Uptime(r.varint()?),
-            answer: TraceAnswer { accepted: r.varint()?, late: r.varint()?, future: r.varint()? },
+            answer: TraceResponse { accepted: r.varint()?, late: r.varint()?, future: r.varint()? },
             offset: (kind == REQUEST_WITH_OFFSET).then(|| SourceOffset::decode(r)).transpose()?,
         })
     }
@@ -423,7 +423,7 @@ mod tests {
             config: ConfigVersion(7),
             arrival_ns: 1_700_000_000_000_000_000,
             uptime: Uptime(5000),
-            answer: TraceAnswer { accepted: 1, late: 2, future: 300 },
+            answer: TraceResponse { accepted: 1, late: 2, future: 300 },
         };
         let mut deltas = RequestDeltas::new(LayoutId(1));
         let window = deltas.add_window(WindowEnd(10_000));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tracing::warn;
 use tributary_journal::log::{Index, Recovered, SegmentLog};
 
-use crate::dedup::{AnsweredRequest, Dedup};
+use crate::dedup::{CompletedRequest, Dedup};
 use crate::error::EdgeError;
 use crate::journal::journal_state::{FlushedBatches, JournalState};
 use crate::journal::record::{Record, RequestHeader};
@@ -36,7 +36,7 @@ pub(crate) async fn replay(
         let record = Record::decode(&bytes).map_err(|error| EdgeError::Record { at, error })?;
         if let Record::Request(request) = &record {
             let RequestHeader { fingerprint, uptime, answer, .. } = request.header;
-            dedup.remember(&[AnsweredRequest { fingerprint, uptime, answer }]);
+            dedup.remember(&[CompletedRequest { fingerprint, uptime, answer }]);
         }
         match journal_state.apply(at, record) {
             Ok(flushed) => replayed.unstored.extend(flushed.map(|flushed| (at, flushed))),

@@ -43,7 +43,7 @@ pub use rate::OverLimit;
 pub use secret::{Fingerprint, new_key, new_secret};
 pub use share::{QueueShare, fits_share};
 pub use tenant::{Limits, MetricRules, Retention, SeriesLimits, TenantSpec};
-pub use tenant_registry::{RegistryChange, RegistryRefusal, TenantRegistry};
+pub use tenant_registry::{RegistryChange, RegistryRejection, TenantRegistry};
 
 /// The declarations of this crate's metrics.
 pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[access::SPECS, account::SPECS];

@@ -46,7 +46,7 @@ pub enum RegistryChange {
 
 /// Why a change of the tenant registry is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum RegistryRefusal {
+pub enum RegistryRejection {
     #[error(
         "the tenant {name} has changed since revision {revision} was read: read it again with 'tributary ctl tenant get {name}', and repeat your change"
     )]
@@ -91,7 +91,7 @@ impl TenantRegistry {
     }
 
     /// An error is the reason why the change was rejected. The tenant registry is then unchanged.
-    pub fn apply(&mut self, change: RegistryChange) -> Result<(), RegistryRefusal> {
+    pub fn apply(&mut self, change: RegistryChange) -> Result<(), RegistryRejection> {
         let has_changed = match change {
             RegistryChange::PutTenant { name, spec } => self.put_tenant(name, *spec)?,
             RegistryChange::DeleteTenant { name } => self.delete_tenant(&name),
@@ -107,14 +107,14 @@ impl TenantRegistry {
         Ok(())
     }
 
-    fn put_tenant(&mut self, name: Tenant, spec: TenantSpec) -> Result<bool, RegistryRefusal> {
+    fn put_tenant(&mut self, name: Tenant, spec: TenantSpec) -> Result<bool, RegistryRejection> {
         let known = self.tenants.get(&name);
         let revision = known.map_or(0, |known| known.revision);
         if known == Some(&TenantSpec { revision, ..spec.clone() }) {
             return Ok(false);
         }
         if spec.revision != revision {
-            return Err(RegistryRefusal::StaleRevision { name, revision: spec.revision });
+            return Err(RegistryRejection::StaleRevision { name, revision: spec.revision });
         }
         // The cores count again soon. Until then, a limit that was raised should not reject groups.
         if known.is_some_and(|known| known.limits.groups != spec.limits.groups) {
@@ -144,25 +144,25 @@ impl TenantRegistry {
         fingerprint: Fingerprint,
         key: Key,
         replace: bool,
-    ) -> Result<bool, RegistryRefusal> {
+    ) -> Result<bool, RegistryRejection> {
         match self.keys.get(&fingerprint) {
             Some(known) if *known == key => return Ok(false),
             Some(known) if !(replace && known.name == key.name) => {
-                return Err(RegistryRefusal::KeyExists(known.name.clone()));
+                return Err(RegistryRejection::KeyExists(known.name.clone()));
             }
             Some(_) | None => {}
         }
         if let Role::Tenants { tenants, scopes } = &key.role {
             if let Some(unknown) = tenants.iter().find(|tenant| !self.has_tenant(tenant)) {
-                return Err(RegistryRefusal::UnknownTenant(unknown.clone()));
+                return Err(RegistryRejection::UnknownTenant(unknown.clone()));
             }
             if tenants.contains(&Tenant::system()) && scopes.iter().ne([&Scope::Read]) {
-                return Err(RegistryRefusal::SystemIsReadOnly);
+                return Err(RegistryRejection::SystemIsReadOnly);
             }
         }
         if let Some(namesake) = self.key_named(&key.name) {
             if !replace {
-                return Err(RegistryRefusal::KeyNameTaken(key.name));
+                return Err(RegistryRejection::KeyNameTaken(key.name));
             }
             self.keys.remove(&namesake);
         }

@@ -14,7 +14,7 @@ use tributary_link::ClientTls;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of bytes of a response that are kept.
-const MAX_ANSWER_BYTES: usize = 16 << 10;
+const MAX_RESPONSE_BYTES: usize = 16 << 10;
 
 /// The beginnings of the responses with which Go and NGINX reject plain HTTP on a TLS port, and
 /// VictoriaLogs and VictoriaMetrics reject an unknown path. Their status is 400.
@@ -107,7 +107,7 @@ pub async fn read(
     while let Some(frame) = body.frame().await {
         match frame?.into_data() {
             Ok(data) => {
-                bytes.extend_from_slice(&data[..data.len().min(MAX_ANSWER_BYTES - bytes.len())]);
+                bytes.extend_from_slice(&data[..data.len().min(MAX_RESPONSE_BYTES - bytes.len())]);
             }
             Err(frame) => head.headers.extend(frame.into_trailers().unwrap_or_default()),
         }

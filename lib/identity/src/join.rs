@@ -13,7 +13,7 @@ use crate::identity_record::IdentityRecord;
 use crate::registrar::{CallError, Registrar};
 use crate::token::{JoinToken, Role};
 
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
 pub struct JoinOptions {
@@ -90,6 +90,6 @@ pub async fn join(
             }
             Err(CallError::Unavailable(_)) => {}
         }
-        sleep(RETRY_PAUSE).await;
+        sleep(RETRY_BACKOFF).await;
     }
 }

@@ -10,7 +10,7 @@ use quinn::{Connection, Endpoint};
 use thiserror::Error;
 use tokio::time::timeout;
 use tributary_proto::link::{
-    AnswerKind, LinkAnswer, LinkRequest, MAX_ANSWER_BYTES, Request, RequestKind,
+    LinkRequest, LinkResponse, MAX_RESPONSE_BYTES, Request, RequestKind, ResponseKind,
 };
 
 use crate::connect::{connect_to_any, explain};
@@ -27,7 +27,7 @@ pub struct Link {
     state: Arc<Mutex<LinkState>>,
     /// Held while a connection is made, so that waiting requests share the attempt.
     connecting: Arc<tokio::sync::Mutex<()>>,
-    answer_timeout: Duration,
+    response_timeout: Duration,
     protocol_errors: ProtocolErrors,
 }
 
@@ -82,12 +82,12 @@ pub enum LinkError {
 }
 
 impl Link {
-    /// `addresses` must not be empty. `answer_timeout` is for a core that hangs: QUIC notices a dead one within seconds.
+    /// `addresses` must not be empty. `response_timeout` is for a core that hangs: QUIC notices a dead one within seconds.
     pub fn new(
         endpoint: Endpoint,
         identity: Identity,
         addresses: Vec<String>,
-        answer_timeout: Duration,
+        response_timeout: Duration,
         protocol_errors: ProtocolErrors,
     ) -> Self {
         assert!(!addresses.is_empty(), "a link needs an address");
@@ -97,7 +97,7 @@ impl Link {
             to: None,
             state: Arc::new(Mutex::new(LinkState { addresses, ..LinkState::default() })),
             connecting: Arc::default(),
-            answer_timeout,
+            response_timeout,
             protocol_errors,
         }
     }
@@ -136,14 +136,14 @@ impl Link {
     /// Sends a request and waits for the response. After an error the request may or may not have
     /// been carried out. The next request goes to the next core if this core gave no valid
     /// response, or pointed to the others.
-    pub async fn ask<R: Request>(&self, request: R, bulk: Bytes) -> Result<R::Answer, LinkError> {
+    pub async fn ask<R: Request>(&self, request: R, bulk: Bytes) -> Result<R::Response, LinkError> {
         let open = self.connection().await?;
         let kind: RequestKind = request.clone().into();
         let asked = kind.name();
         let outcome = match self.exchange(&open, kind, bulk).await {
-            Ok(AnswerKind::Unavailable(reason)) => return Err(LinkError::Unavailable(reason)),
-            Ok(AnswerKind::Rejected(reason)) => return Err(LinkError::Rejected(reason)),
-            Ok(AnswerKind::Elsewhere(reason)) => Err(LinkError::Unavailable(reason)),
+            Ok(ResponseKind::Unavailable(reason)) => return Err(LinkError::Unavailable(reason)),
+            Ok(ResponseKind::Rejected(reason)) => return Err(LinkError::Rejected(reason)),
+            Ok(ResponseKind::Elsewhere(reason)) => Err(LinkError::Unavailable(reason)),
             Ok(answer) => {
                 let got = answer.name();
                 let what =
@@ -167,11 +167,11 @@ impl Link {
         OpenConnection { address, connection, .. }: &'a OpenConnection,
         kind: RequestKind,
         bulk: Bytes,
-    ) -> BoxFuture<'a, Result<AnswerKind, LinkError>> {
+    ) -> BoxFuture<'a, Result<ResponseKind, LinkError>> {
         Box::pin(async move {
             let address = address.clone();
             let asked = kind.name();
-            let answer_timeout = self.answer_timeout;
+            let response_timeout = self.response_timeout;
             let exchange = async {
                 let (mut send, mut receive) = connection.open_bi().await?;
                 frame::write(&mut send, &LinkRequest { to: self.to, kind: Some(kind) }, bulk)
@@ -179,13 +179,13 @@ impl Link {
                 // A slow network may take longer for the request, but not the core for its response.
                 send.stopped().await.map_err(std::io::Error::other)?;
                 let answer = async {
-                    let lengths = frame::read_lengths(&mut receive, MAX_ANSWER_BYTES).await?;
-                    frame::read_content::<LinkAnswer>(&mut receive, lengths).await
+                    let lengths = frame::read_lengths(&mut receive, MAX_RESPONSE_BYTES).await?;
+                    frame::read_content::<LinkResponse>(&mut receive, lengths).await
                 };
-                timeout(answer_timeout, answer).await.map_err(std::io::Error::from)?
+                timeout(response_timeout, answer).await.map_err(std::io::Error::from)?
             };
             match exchange.await {
-                Ok((LinkAnswer { kind: Some(kind) }, _)) => Ok(kind),
+                Ok((LinkResponse { kind: Some(kind) }, _)) => Ok(kind),
                 Ok(_) => Err(self.protocol_error(
                     address,
                     format!("the answer to {asked} is of an unknown kind"),
@@ -195,7 +195,7 @@ impl Link {
                     Err(self.protocol_error(address, what))
                 }
                 Err(error) if error.kind() == std::io::ErrorKind::TimedOut => {
-                    Err(LinkError::Timeout { address, timeout: answer_timeout })
+                    Err(LinkError::Timeout { address, timeout: response_timeout })
                 }
                 Err(error) => {
                     // The reason for which the connection was closed says more than the broken stream.

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 use tributary_access::Fingerprint;
 use tributary_proto::Shutdown;
-use tributary_proto::link::{AnswerKind, LinkAnswer, LinkRequest, RequestKind};
+use tributary_proto::link::{LinkRequest, LinkResponse, RequestKind, ResponseKind};
 
 use crate::budget::{Budget, PeerBudget};
 use crate::frame;
@@ -50,7 +50,7 @@ pub trait LinkService: Send + Sync + 'static {
     }
 
     /// `bulk` is what followed the request.
-    async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> AnswerKind;
+    async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> ResponseKind;
 }
 
 pub struct LinkServer {
@@ -208,7 +208,7 @@ impl Shared {
             };
         let kind = match request.kind {
             _ if request.to.is_some_and(|to| to != self.service.core_id()) => {
-                AnswerKind::Elsewhere(
+                ResponseKind::Elsewhere(
                     "another core, or a new data folder, has its address now".into(),
                 )
             }
@@ -217,12 +217,12 @@ impl Shared {
                 // The peer no longer waits for the response.
                 _ = send.stopped() => return Ok(()),
             },
-            None => AnswerKind::Rejected(
+            None => ResponseKind::Rejected(
                 "this core does not know the request: run the same release on all nodes".into(),
             ),
         };
         drop((received, inflated));
-        frame::write(&mut send, &LinkAnswer { kind: Some(kind) }, Bytes::new()).await?;
+        frame::write(&mut send, &LinkResponse { kind: Some(kind) }, Bytes::new()).await?;
         // The stream is open until the peer has the whole response.
         let _ = send.stopped().await;
         Ok(())

@@ -12,7 +12,7 @@ use tributary_link::quinn::Endpoint;
 use tributary_link::{
     Identity, Link, LinkError, LinkServer, LinkService, PeerIdentity, ProtocolErrors,
 };
-use tributary_proto::link::{AnswerKind, Identify, ReadFile, RequestKind};
+use tributary_proto::link::{Identify, ReadFile, RequestKind, ResponseKind};
 use tributary_proto::{MetricValue, Shutdown};
 
 /// Responds to every request with a file that holds the peer's name, the name of the request and
@@ -25,8 +25,8 @@ impl LinkService for Echo {
         7
     }
 
-    async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> AnswerKind {
-        AnswerKind::ReadFile(format!("{} {} {}", peer.name, request.name(), bulk.len()).into())
+    async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> ResponseKind {
+        ResponseKind::ReadFile(format!("{} {} {}", peer.name, request.name(), bulk.len()).into())
     }
 }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use tributary_access::stored::Stored;
 
 use crate::cluster_metadata::ClusterMetadata;
-use crate::refusal::Refusal;
+use crate::rejection::Rejection;
 use crate::rule_states::RuleStates;
 
 /// The content of a Raft group after a number of entries, the last of which is from the leader `node` in `term`.
@@ -30,7 +30,7 @@ impl Checkpoint {
 
 impl Content {
     /// Applies an encoded command. Returns `None` if this build cannot read it.
-    pub fn apply(&mut self, command: &Bytes) -> Option<Result<(), Refusal>> {
+    pub fn apply(&mut self, command: &Bytes) -> Option<Result<(), Rejection>> {
         Some(match self {
             Content::Metadata(metadata) => metadata.apply(Stored::decode(command)?),
             Content::RuleStates(states) => states.apply(Stored::decode(command)?),

@@ -15,8 +15,8 @@ mod metadata_command;
 #[cfg(test)]
 mod metadata_command_test;
 mod raft_group_id;
-mod refusal;
 mod registrations;
+mod rejection;
 mod restored;
 mod rollout;
 mod rule_states;
@@ -29,14 +29,14 @@ pub use backup::{
 pub use checkpoint::{Checkpoint, Content};
 pub use cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
 pub use membership::{
-    Departure, Membership, Rebuild, ReplaceRefusal, SkippedEntry, id_text, newest_level,
+    Departure, Membership, Rebuild, ReplaceRejection, SkippedEntry, id_text, newest_level,
 };
 pub use metadata_command::MetadataCommand;
 pub use raft_group_id::RaftGroupId;
-pub use refusal::Refusal;
-pub use registrations::{Applicant, JoinRefusal, Registration, Registrations, Token, TokenFault};
+pub use registrations::{Applicant, JoinRejection, Registration, Registrations, Token, TokenFault};
+pub use rejection::Rejection;
 pub use restored::RestoredState;
-pub use rollout::{Installation, LockRefusal, Rollout, RolloutChange, UpgradeLock, archive_of};
+pub use rollout::{Installation, LockRejection, Rollout, RolloutChange, UpgradeLock, archive_of};
 pub use rule_states::{DocumentChanges, Documents, Evaluator, RuleChange, RuleStates};
 pub use settings::{RetentionPolicy, Settings};
 pub use topology::{Topology, is_majority};

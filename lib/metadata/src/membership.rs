@@ -71,7 +71,7 @@ pub enum Departure {
 
 /// Why the cluster does not replace a dead core by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ReplaceRefusal {
+pub enum ReplaceRejection {
     #[error("cluster.replace_after is off")]
     Off,
     #[error("fewer than three cores would remain")]
@@ -171,18 +171,18 @@ impl Membership {
         &self,
         dead: u64,
         is_up: impl Fn(u64) -> bool,
-    ) -> Result<(), ReplaceRefusal> {
+    ) -> Result<(), ReplaceRejection> {
         let others = || self.staying().filter(|(id, _)| *id != dead && is_up(*id));
         let zones: BTreeSet<_> = self.cores.values().map(|core| &core.zone).collect();
         let zones_left: BTreeSet<_> = others().map(|(_, core)| &core.zone).collect();
         if self.settings.replace_after().is_none() {
-            Err(ReplaceRefusal::Off)
+            Err(ReplaceRejection::Off)
         } else if others().count() < REPLICAS {
-            Err(ReplaceRefusal::TooFewCores)
+            Err(ReplaceRejection::TooFewCores)
         } else if zones_left.len() < zones.len().min(REPLICAS) {
-            Err(ReplaceRefusal::FewerZones)
+            Err(ReplaceRejection::FewerZones)
         } else if self.is_upgrading() {
-            Err(ReplaceRefusal::Upgrading)
+            Err(ReplaceRejection::Upgrading)
         } else {
             Ok(())
         }

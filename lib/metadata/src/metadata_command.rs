@@ -11,10 +11,10 @@ use tributary_ring::REPLICAS;
 
 use crate::backup::BackupChange;
 use crate::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
-use crate::membership::{Departure, Rebuild, ReplaceRefusal, SkippedEntry, newest_level};
+use crate::membership::{Departure, Rebuild, ReplaceRejection, SkippedEntry, newest_level};
 use crate::raft_group_id::RaftGroupId;
-use crate::refusal::Refusal;
-use crate::registrations::{Applicant, JoinRefusal, Token};
+use crate::registrations::{Applicant, JoinRejection, Token};
+use crate::rejection::Rejection;
 use crate::rollout::RolloutChange;
 use crate::rule_states::{DocumentChanges, Documents, put};
 use crate::settings::Settings;
@@ -116,7 +116,7 @@ pub enum MetadataCommand {
 }
 
 impl ClusterMetadata {
-    pub(crate) fn apply(&mut self, command: MetadataCommand) -> Result<(), Refusal> {
+    pub(crate) fn apply(&mut self, command: MetadataCommand) -> Result<(), Rejection> {
         let before = self.membership.clone();
         self.carry_out(command)?;
         self.forget_departed_cores();
@@ -125,7 +125,7 @@ impl ClusterMetadata {
         Ok(())
     }
 
-    fn carry_out(&mut self, command: MetadataCommand) -> Result<(), Refusal> {
+    fn carry_out(&mut self, command: MetadataCommand) -> Result<(), Rejection> {
         match command {
             MetadataCommand::Barrier => {}
             MetadataCommand::JoinEdge { id, member } => {
@@ -140,13 +140,13 @@ impl ClusterMetadata {
             MetadataCommand::RemoveEdges { ids } => self.edges.retain(|id, _| !ids.contains(id)),
             MetadataCommand::PutCore { id, member } => self.put_core(id, member)?,
             MetadataCommand::DrainCore { id, .. } if self.membership.is_lost(id) => {
-                return Err(Refusal::BeingReplaced);
+                return Err(Rejection::BeingReplaced);
             }
             MetadataCommand::DrainCore { id, .. }
                 if self.membership.departures.contains_key(&id) => {}
             MetadataCommand::DrainCore { id, force } => {
                 if !force && self.membership.staying().count() <= REPLICAS {
-                    return Err(Refusal::TooFewCores);
+                    return Err(Rejection::TooFewCores);
                 }
                 self.depart(id, Departure::Draining)?;
             }
@@ -177,7 +177,7 @@ impl ClusterMetadata {
             }
             MetadataCommand::ChangeSettings { from, to } => {
                 if ![&from, &to].contains(&&self.membership.settings) {
-                    return Err(Refusal::SettingsChanged);
+                    return Err(Rejection::SettingsChanged);
                 }
                 self.membership.settings = to;
             }
@@ -225,25 +225,25 @@ impl ClusterMetadata {
         }
     }
 
-    fn put_rule_files(&mut self, changes: DocumentChanges) -> Result<(), Refusal> {
+    fn put_rule_files(&mut self, changes: DocumentChanges) -> Result<(), Rejection> {
         let mut files = Documents::clone(&self.rule_files);
         put(&mut files, changes);
         if files.iter().map(|(key, file)| key.len() + file.len()).sum::<usize>()
             > MAX_RULE_FILES_BYTES
         {
-            return Err(Refusal::RuleFilesTooLarge { max_mib: MAX_RULE_FILES_BYTES >> 20 });
+            return Err(Rejection::RuleFilesTooLarge { max_mib: MAX_RULE_FILES_BYTES >> 20 });
         }
         self.rule_files = Arc::new(files);
         Ok(())
     }
 
-    fn join(&mut self, applicant: &Applicant) -> Result<(), Refusal> {
+    fn join(&mut self, applicant: &Applicant) -> Result<(), Rejection> {
         let Applicant { key, now_ms, .. } = applicant;
         if self.registrations.of_key(key).is_some() {
             return Ok(());
         }
         if self.membership.has_revoked(key) || self.registrations.ended.contains_key(key) {
-            return Err(JoinRefusal::Removed.into());
+            return Err(JoinRejection::Removed.into());
         }
         let (name, node) = Arc::make_mut(&mut self.registrations).use_token(applicant)?;
         if let Some(earlier) =
@@ -286,32 +286,32 @@ impl ClusterMetadata {
         &self,
         id: &str,
         EdgeMember { name, region, levels, .. }: &EdgeMember,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         if region.len() > MAX_REGION_BYTES {
-            return Err(Refusal::LongRegion { edge: name.clone(), max_bytes: MAX_REGION_BYTES });
+            return Err(Rejection::LongRegion { edge: name.clone(), max_bytes: MAX_REGION_BYTES });
         }
         match self.edges.get(id) {
             None if self.edges.values().filter(|edge| edge.name == *name).count()
                 >= MAX_FOLDERS_OF_EDGE =>
             {
-                Err(Refusal::TooManyFolders { edge: name.clone(), folders: MAX_FOLDERS_OF_EDGE })
+                Err(Rejection::TooManyFolders { edge: name.clone(), folders: MAX_FOLDERS_OF_EDGE })
             }
             Some(EdgeMember { name: owner, .. }) if owner != name => {
-                Err(Refusal::CopiedFolder { edge: name.clone(), owner: owner.clone() })
+                Err(Rejection::CopiedFolder { edge: name.clone(), owner: owner.clone() })
             }
             Some(_) | None => Ok(levels.check(name, self.membership.level)?),
         }
     }
 
-    fn put_core(&mut self, id: u64, member: CoreMember) -> Result<(), Refusal> {
+    fn put_core(&mut self, id: u64, member: CoreMember) -> Result<(), Rejection> {
         let membership = &mut self.membership;
         member.levels.unwrap_or_default().check(&member.name, membership.level)?;
         if membership.has_revoked(&member.key) {
-            return Err(Refusal::CoreRemoved(member.name));
+            return Err(Rejection::CoreRemoved(member.name));
         }
         if !membership.cores.contains_key(&id) {
             if membership.departures.contains_key(&id) {
-                return Err(Refusal::CoreLeft(member.name));
+                return Err(Rejection::CoreLeft(member.name));
             }
             if let Some(earlier) = membership.id_of(&member.name) {
                 membership.departures.insert(earlier, Departure::Lost);
@@ -327,7 +327,7 @@ impl ClusterMetadata {
         &self,
         dead: u64,
         is_up: impl Fn(u64) -> bool,
-    ) -> Result<(), ReplaceRefusal> {
+    ) -> Result<(), ReplaceRejection> {
         let membership = &self.membership;
         membership.may_replace(dead, is_up)?;
         if !membership.cores.keys().any(|id| membership.is_lost(*id)) {
@@ -340,12 +340,12 @@ impl ClusterMetadata {
                 && wanted[id].contains(&dead)
                 && !voters.contains(&dead)
         });
-        waits_for_dead.then_some(()).ok_or(ReplaceRefusal::OtherReplacement)
+        waits_for_dead.then_some(()).ok_or(ReplaceRejection::OtherReplacement)
     }
 
-    fn depart(&mut self, id: u64, departure: Departure) -> Result<(), Refusal> {
+    fn depart(&mut self, id: u64, departure: Departure) -> Result<(), Rejection> {
         if self.membership.staying().all(|(other, _)| other == id) {
-            return Err(Refusal::LastCore);
+            return Err(Rejection::LastCore);
         }
         if self.membership.cores.contains_key(&id) {
             self.membership.departures.insert(id, departure);
@@ -382,7 +382,7 @@ impl ClusterMetadata {
         }
     }
 
-    fn finish_upgrade(&mut self) -> Result<(), Refusal> {
+    fn finish_upgrade(&mut self) -> Result<(), Rejection> {
         let cores =
             self.membership.cores.values().map(|core| (core.name.clone(), newest_level(core)));
         let level = cores.clone().map(|(_, newest)| newest).max().unwrap_or_default();
@@ -391,7 +391,7 @@ impl ClusterMetadata {
         let outdated: Vec<_> =
             nodes.filter(|(_, newest)| *newest < level).map(|(name, _)| name).collect();
         if !outdated.is_empty() {
-            return Err(Refusal::NotUpgraded { level, nodes: outdated });
+            return Err(Rejection::NotUpgraded { level, nodes: outdated });
         }
         self.membership.level = self.membership.level.max(level);
         Ok(())

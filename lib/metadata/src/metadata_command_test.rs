@@ -2,7 +2,7 @@ use tributary_access::Fingerprint;
 use tributary_proto::link::{CoreMember, Levels};
 
 use super::cluster_metadata::{ClusterMetadata, EdgeMember};
-use super::membership::{Departure, Membership, ReplaceRefusal};
+use super::membership::{Departure, Membership, ReplaceRejection};
 use super::metadata_command::MetadataCommand;
 use super::metadata_command::MetadataCommand::*;
 use super::registrations::{Applicant, Token};
@@ -86,7 +86,7 @@ fn a_dead_core_is_replaced_only_where_that_is_safe() {
 #[test]
 fn two_dead_cores_of_one_zone_are_replaced_only_if_it_has_a_third() {
     let is_up = |id| id > 2;
-    assert_eq!(cluster("aabbcc").may_replace(1, is_up), Err(ReplaceRefusal::FewerZones));
+    assert_eq!(cluster("aabbcc").may_replace(1, is_up), Err(ReplaceRejection::FewerZones));
     let mut state = cluster("aaabbbccc");
     state.apply(ReplaceCore { id: 1 }).unwrap();
     assert_eq!(

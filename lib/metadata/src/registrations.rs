@@ -67,7 +67,7 @@ pub struct Applicant {
 
 /// Why a node cannot join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum JoinRefusal {
+pub enum JoinRejection {
     #[error("the token {fault}: make a new one with 'tributary ctl {} token'", if *is_core { "core" } else { "edge" })]
     Token { fault: TokenFault, is_core: bool },
     #[error("the name is taken: start the node with an empty data folder")]
@@ -97,9 +97,9 @@ impl Registrations {
     }
 
     /// Returns the name that an applicant would get, and its token.
-    pub fn admit(&self, applicant: &Applicant) -> Result<(PeerName, &Token), JoinRefusal> {
+    pub fn admit(&self, applicant: &Applicant) -> Result<(PeerName, &Token), JoinRejection> {
         let Applicant { key, is_core, wanted_name, now_ms, .. } = applicant;
-        let refusal = |fault| Err(JoinRefusal::Token { fault, is_core: *is_core });
+        let refusal = |fault| Err(JoinRejection::Token { fault, is_core: *is_core });
         let token = match self.tokens.get(&applicant.token) {
             None => return refusal(TokenFault::Unknown),
             Some(token) if token.is_for_cores != *is_core => return refusal(TokenFault::OtherRole),
@@ -113,7 +113,7 @@ impl Registrations {
         }
         let names = [wanted_name.clone(), format!("{wanted_name}-{key:.8}")].map(with_role);
         let free = names.into_iter().find(|name| !self.nodes.contains_key(name));
-        Ok((free.ok_or(JoinRefusal::NameTaken)?, token))
+        Ok((free.ok_or(JoinRejection::NameTaken)?, token))
     }
 
     /// A repeated command must not give back the uses that were taken meanwhile.
@@ -126,7 +126,7 @@ impl Registrations {
     pub(crate) fn use_token(
         &mut self,
         applicant: &Applicant,
-    ) -> Result<(PeerName, Registration), JoinRefusal> {
+    ) -> Result<(PeerName, Registration), JoinRejection> {
         let (name, token) = self.admit(applicant)?;
         let (location, hosts) = if token.is_for_any_region() {
             (&applicant.region, &applicant.hosts)

@@ -51,7 +51,7 @@ pub enum RolloutChange {
 
 /// Why a node cannot acquire the upgrade lock.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum LockRefusal {
+pub enum LockRejection {
     #[error(
         "release {release} has failed on {node} ({reason}), and is not tried again. 'tributary ctl upgrade retry' allows it"
     )]
@@ -76,7 +76,7 @@ impl Rollout {
         node: &PeerName,
         release: &str,
         now_ms: i64,
-    ) -> Result<(), LockRefusal> {
+    ) -> Result<(), LockRejection> {
         let relevant = || self.nodes.iter().filter(|(other, _)| other.is_core() || !node.is_core());
         for (other, installation) in relevant() {
             // Whatever the configuration of an edge is, it cannot get an archive that the cores have not got.
@@ -89,7 +89,7 @@ impl Rollout {
             if let Some((_, reason)) =
                 installation.failures.iter().find(|(failed, _)| is_same(failed))
             {
-                return Err(LockRefusal::HasFailed {
+                return Err(LockRejection::HasFailed {
                     release: release.into(),
                     node: other.clone(),
                     reason: reason.clone(),
@@ -98,19 +98,19 @@ impl Rollout {
         }
         for (other, installation) in relevant().filter(|(other, _)| *other != node) {
             if installation.lock_at(now_ms).is_some() {
-                return Err(LockRefusal::HeldBy(other.clone()));
+                return Err(LockRejection::HeldBy(other.clone()));
             }
             if other.is_core()
                 && !node.is_core()
                 && archive_of(&installation.release) != archive_of(release)
             {
-                return Err(LockRefusal::CoreNotUpgraded(other.clone()));
+                return Err(LockRejection::CoreNotUpgraded(other.clone()));
             }
         }
         Ok(())
     }
 
-    pub(crate) fn apply(&mut self, change: RolloutChange) -> Result<(), LockRefusal> {
+    pub(crate) fn apply(&mut self, change: RolloutChange) -> Result<(), LockRejection> {
         match change {
             RolloutChange::AcquireLock { node, release, now_ms } => {
                 self.check_lock(&node, &release, now_ms)?;
@@ -153,11 +153,11 @@ pub fn archive_of(release: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use super::LockRefusal::*;
+    use super::LockRejection::*;
     use super::*;
 
     impl Rollout {
-        fn take(&mut self, node: &str, release: &str, now_ms: i64) -> Result<(), LockRefusal> {
+        fn take(&mut self, node: &str, release: &str, now_ms: i64) -> Result<(), LockRejection> {
             self.apply(RolloutChange::AcquireLock {
                 node: name(node),
                 release: release.into(),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::refusal::Refusal;
+use crate::rejection::Rejection;
 
 pub type Documents = BTreeMap<Arc<str>, Bytes>;
 /// New documents by their keys. `None` deletes one.
@@ -42,7 +42,7 @@ pub enum RuleChange {
 }
 
 impl RuleStates {
-    pub(crate) fn apply(&mut self, change: RuleChange) -> Result<(), Refusal> {
+    pub(crate) fn apply(&mut self, change: RuleChange) -> Result<(), Rejection> {
         match change {
             RuleChange::Claim(claimant) if claimant.epoch > self.evaluator.epoch => {
                 self.evaluator = claimant;
@@ -50,7 +50,7 @@ impl RuleStates {
             RuleChange::Claim(other) | RuleChange::PutStates { evaluator: Some(other), .. }
                 if other != self.evaluator =>
             {
-                return Err(Refusal::OtherEvaluator);
+                return Err(Rejection::OtherEvaluator);
             }
             RuleChange::Claim(_) => {}
             RuleChange::PutStates { states, .. } => put(&mut self.states, states),

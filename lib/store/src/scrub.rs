@@ -63,7 +63,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(600);
 /// Failed attempts after which a shard is skipped until the next round.
 const TRIES: u32 = 10;
 /// The backoff after a failed attempt.
-const RETRY_PAUSE: Duration = Duration::from_secs(2);
+const RETRY_BACKOFF: Duration = Duration::from_secs(2);
 
 /// The content of the scrubber's file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -135,7 +135,7 @@ impl Scrubber {
                 Err(error) if failed < TRIES && !self.is_failed(shard) => {
                     warn!(shard, %error, "cannot read the shard's rows, will try again");
                     failed += 1;
-                    sleep(RETRY_PAUSE).await;
+                    sleep(RETRY_BACKOFF).await;
                 }
                 Err(error) => {
                     warn!(shard, %error, "cannot read the shard's rows, skipping the shard");

@@ -15,7 +15,7 @@ use crate::connect::connect;
 
 /// The timeout for a core's response. The core itself gives up earlier on a change that finds no
 /// majority.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
 
 pub struct GrpcRegistrar;
 
@@ -55,7 +55,7 @@ pub async fn call_any<A, F: Future<Output = Result<Response<A>, Status>>>(
                 continue;
             }
         };
-        match timeout(ANSWER_TIMEOUT, Box::pin(call(RegistrationClient::new(channel)))).await {
+        match timeout(RESPONSE_TIMEOUT, Box::pin(call(RegistrationClient::new(channel)))).await {
             Ok(Ok(answer)) => return Ok(answer.into_inner()),
             Ok(Err(status))
                 if matches!(status.code(), Code::PermissionDenied | Code::InvalidArgument) =>

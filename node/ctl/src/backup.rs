@@ -5,7 +5,7 @@ use clap::Subcommand;
 use serde_json::json;
 use tributary_admin_proto::json::backup_to_json;
 use tributary_admin_proto::{
-    BackupStatus, CreateBackupRequest, ListBackupsRequest, RestorablePeriod, StatusAnswer,
+    BackupStatus, CreateBackupRequest, ListBackupsRequest, RestorablePeriod, StatusResponse,
     VerifyBackupRequest,
 };
 use tributary_model::rfc3339;
@@ -87,7 +87,7 @@ async fn create(admin: AdminArgs) -> Result<()> {
 async fn verify(admin: AdminArgs) -> Result<()> {
     let round =
         admin.call(async |core| core.verify_backup(VerifyBackupRequest {}).await).await?.round;
-    let of = |status: &StatusAnswer| {
+    let of = |status: &StatusResponse| {
         status.backup.as_ref().and_then(|backup| backup.verification.clone())
     };
     let status = follow(&admin, |status| match of(status)? {
@@ -110,7 +110,7 @@ async fn verify(admin: AdminArgs) -> Result<()> {
     Ok(())
 }
 
-fn print_result(status: &StatusAnswer, output: Output, sentence: &str) {
+fn print_result(status: &StatusResponse, output: Output, sentence: &str) {
     match output {
         Output::Json => print_json(&json!(status.backup.as_ref().map(backup_to_json))),
         Output::Table => println!("{sentence}"),

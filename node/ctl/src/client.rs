@@ -17,14 +17,14 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 use tributary_access::Fingerprint;
 use tributary_admin_proto::admin_client::AdminClient;
-use tributary_admin_proto::{RegistryChanged, StatusAnswer, StatusRequest};
+use tributary_admin_proto::{RegistryChanged, StatusRequest, StatusResponse};
 use tributary_client::{connect, read_secret};
 use tributary_identity::{CA_FILE, OPERATOR_KEY_FILE, is_on_loopback};
 use tributary_link::pki::fingerprint_of;
 
 /// The timeout for a core's response. The core itself gives up earlier on a change that finds no
 /// majority.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
 pub(crate) const KEY_VARIABLE: &str = "TRIBUTARY_KEY";
 
 type Client = AdminClient<InterceptedService<Channel, SendKey>>;
@@ -76,7 +76,7 @@ impl Interceptor for SendKey {
 }
 
 impl AdminArgs {
-    pub(crate) async fn status(&self) -> Result<StatusAnswer> {
+    pub(crate) async fn status(&self) -> Result<StatusResponse> {
         self.call(async |core| core.status(StatusRequest {}).await).await
     }
 
@@ -108,7 +108,7 @@ impl AdminArgs {
         call: impl Future<Output = Result<Response<A>, Status>>,
     ) -> Result<A> {
         let address = self.address();
-        let answer = timeout(ANSWER_TIMEOUT, call).await;
+        let answer = timeout(RESPONSE_TIMEOUT, call).await;
         let answer = answer.map_err(|_| anyhow!("the core at {address} does not answer: it may still be waiting for its cluster, as its log would say"))?;
         answer.map(Response::into_inner).map_err(|status| match status.code() {
             Code::Cancelled | Code::Unknown | Code::Internal if status.metadata().is_empty() => anyhow!(

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use tokio::time::{Instant, sleep};
-use tributary_admin_proto::StatusAnswer;
+use tributary_admin_proto::StatusResponse;
 use tributary_admin_proto::json::{given, is_settled};
 
 use crate::client::{AdminArgs, Denied};
@@ -28,7 +28,7 @@ pub(crate) struct Backlog {
 }
 
 impl Backlog {
-    pub(crate) fn of(status: &StatusAnswer) -> Self {
+    pub(crate) fn of(status: &StatusResponse) -> Self {
         Backlog {
             shards: status.shards.iter().filter(|shard| !is_settled(shard)).count(),
             bytes: status.shards.iter().map(|shard| shard.bytes_to_copy).sum(),
@@ -45,8 +45,8 @@ impl Backlog {
 /// Prints the progress to standard error until the status meets a condition, and returns that status.
 pub(crate) async fn wait_until(
     admin: &AdminArgs,
-    is_done: impl Fn(&StatusAnswer) -> bool,
-) -> Result<StatusAnswer> {
+    is_done: impl Fn(&StatusResponse) -> bool,
+) -> Result<StatusResponse> {
     let (mut most, mut most_at) = (Backlog::default(), Instant::now());
     follow(admin, |status| {
         let backlog = Backlog::of(status);
@@ -77,8 +77,8 @@ pub(crate) async fn wait_until(
 /// Prints each new line that `progress` returns to standard error, until it returns none. Returns the last status.
 pub(crate) async fn follow(
     admin: &AdminArgs,
-    mut progress: impl FnMut(&StatusAnswer) -> Option<String>,
-) -> Result<StatusAnswer> {
+    mut progress: impl FnMut(&StatusResponse) -> Option<String>,
+) -> Result<StatusResponse> {
     let (mut printed, mut print_next) = (String::new(), Instant::now());
     loop {
         let status = once_reachable(UNREACHABLE_TIMEOUT, || admin.status()).await?;

@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use tributary_admin_proto::{
     ApplyRulesRequest, BackfillRequest, BackfillStatus, DeleteRulesRequest, GetRuleFileRequest,
-    ListRulesAnswer, RuleFile, RuleGap, RuleGroupStatus, RulesOfTenant,
+    ListRulesResponse, RuleFile, RuleGap, RuleGroupStatus, RulesOfTenant,
 };
 use tributary_model::rfc3339;
 use tributary_proto::{Clock, SystemClock};
@@ -110,7 +110,7 @@ pub(crate) async fn run(command: RuleCommand) -> Result<()> {
             print!("{lines}");
         }
         RuleCommand::List(of) => match (list(&of).await?, of.admin.output) {
-            (ListRulesAnswer { groups, backfills, unreadable }, Output::Json) => {
+            (ListRulesResponse { groups, backfills, unreadable }, Output::Json) => {
                 print_json(&json!({
                     "unreadable": unreadable,
                     "groups": Vec::from_iter(groups.iter().map(group_to_json)),
@@ -141,7 +141,7 @@ pub(crate) async fn run(command: RuleCommand) -> Result<()> {
     Ok(())
 }
 
-async fn list(TenantArgs { tenant, admin }: &TenantArgs) -> Result<ListRulesAnswer> {
+async fn list(TenantArgs { tenant, admin }: &TenantArgs) -> Result<ListRulesResponse> {
     admin.call(async |core| core.list_rules(RulesOfTenant { tenant: tenant.clone() }).await).await
 }
 
@@ -185,7 +185,7 @@ async fn backfill(
     Ok(())
 }
 
-fn print_list(ListRulesAnswer { groups, backfills, unreadable }: &ListRulesAnswer) {
+fn print_list(ListRulesResponse { groups, backfills, unreadable }: &ListRulesResponse) {
     let header = ["FILE", "GROUP", "RULES", "INTERVAL", "EVALUATED", "TOOK", "FIRING", "PENDING"]
         .map(str::to_owned);
     let row = |group: &RuleGroupStatus| {

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use tower::{BoxError, ServiceBuilder};
 use tributary_link::tcp::{ServerCertificate, verifier};
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Error)]
 pub enum ApiError {
@@ -26,7 +26,7 @@ pub enum ApiError {
     NotInPod(#[from] InClusterError),
     #[error("a request to the Kubernetes API has failed: {}", first_cause(.0))]
     Failed(Box<kube::Error>),
-    #[error("the Kubernetes API has not answered within {} s", ANSWER_TIMEOUT.as_secs())]
+    #[error("the Kubernetes API has not answered within {} s", RESPONSE_TIMEOUT.as_secs())]
     Timeout,
 }
 
@@ -62,6 +62,6 @@ fn verify(server: &ServerCertificate<'_>, file: &Path) -> Result<(), rustls::Err
 }
 
 pub(crate) async fn call<T>(request: impl Future<Output = kube::Result<T>>) -> Result<T, ApiError> {
-    let answer = timeout(ANSWER_TIMEOUT, Box::pin(request)).await;
+    let answer = timeout(RESPONSE_TIMEOUT, Box::pin(request)).await;
     answer.map_err(|_| ApiError::Timeout)?.map_err(|error| ApiError::Failed(error.into()))
 }

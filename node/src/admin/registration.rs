@@ -38,7 +38,7 @@ impl Registration for RegistrationService {
         answer(self.control.registrations.recover_key(request.into_inner()).await)
     }
 
-    async fn acquire_lock(&self, request: Request<AcquireLockRequest>) -> Answer<RolloutAnswer> {
+    async fn acquire_lock(&self, request: Request<AcquireLockRequest>) -> Answer<RolloutResponse> {
         let AcquireLockRequest { proof, release } = request.into_inner();
         let node = self.control.registrations.caller(proof, "AcquireLock", &release).await;
         answer(
@@ -49,7 +49,7 @@ impl Registration for RegistrationService {
     async fn report_release(
         &self,
         request: Request<ReportReleaseRequest>,
-    ) -> Answer<RolloutAnswer> {
+    ) -> Answer<RolloutResponse> {
         let mut request = request.into_inner();
         let proof = request.proof.take();
         let node =
@@ -65,6 +65,6 @@ impl Registration for RegistrationService {
     }
 }
 
-fn waiting(wait: Option<UpgradeWait>) -> RolloutAnswer {
-    RolloutAnswer { waiting_for: wait.map(|wait| wait.to_string()).unwrap_or_default() }
+fn waiting(wait: Option<UpgradeWait>) -> RolloutResponse {
+    RolloutResponse { waiting_for: wait.map(|wait| wait.to_string()).unwrap_or_default() }
 }

@@ -2,15 +2,15 @@
 
 use tonic::Status;
 use tributary_admin_proto::{
-    BackfillRequest, BackfillStatus, ListRulesAnswer, RuleGap, RuleGroupStatus,
+    BackfillRequest, BackfillStatus, ListRulesResponse, RuleGap, RuleGroupStatus,
 };
 use tributary_model::Tenant;
 use tributary_rules::{Backfill, Gap, GroupStatus, RuleFilter, Rules};
 
 use super::status::status;
 
-pub(super) fn list(rules: &Rules, tenant: &Tenant) -> ListRulesAnswer {
-    ListRulesAnswer {
+pub(super) fn list(rules: &Rules, tenant: &Tenant) -> ListRulesResponse {
+    ListRulesResponse {
         groups: rules.groups(tenant).into_iter().map(group_status).collect(),
         unreadable: rules.unreadable(tenant),
         backfills: rules

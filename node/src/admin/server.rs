@@ -43,22 +43,22 @@ pub(crate) struct AdminService {
 
 #[async_trait]
 impl Admin for AdminService {
-    async fn status(&self, _: Request<StatusRequest>) -> Answer<StatusAnswer> {
+    async fn status(&self, _: Request<StatusRequest>) -> Answer<StatusResponse> {
         Ok(Response::new(self.control.status.get().await))
     }
 
-    async fn list_edges(&self, _: Request<ListEdgesRequest>) -> Answer<ListEdgesAnswer> {
-        Ok(Response::new(ListEdgesAnswer { edges: self.control.edges.list().await }))
+    async fn list_edges(&self, _: Request<ListEdgesRequest>) -> Answer<ListEdgesResponse> {
+        Ok(Response::new(ListEdgesResponse { edges: self.control.edges.list().await }))
     }
 
-    async fn remove_edge(&self, request: Request<RemoveEdgeRequest>) -> Answer<RemoveEdgeAnswer> {
+    async fn remove_edge(&self, request: Request<RemoveEdgeRequest>) -> Answer<RemoveEdgeResponse> {
         let RemoveEdgeRequest { edge, force } = request.into_inner();
         answer(
             self.control
                 .edges
                 .remove(&edge, force)
                 .await
-                .map(|removed| RemoveEdgeAnswer { removed }),
+                .map(|removed| RemoveEdgeResponse { removed }),
         )
     }
 
@@ -73,22 +73,22 @@ impl Admin for AdminService {
         Ok(Response::new(LeavingCore { node }))
     }
 
-    async fn skip_entry(&self, request: Request<SkipEntryRequest>) -> Answer<SkipEntryAnswer> {
+    async fn skip_entry(&self, request: Request<SkipEntryRequest>) -> Answer<SkipEntryResponse> {
         let SkipEntryRequest { shard, index } = request.into_inner();
         self.control.repairs.skip_entry(shard, index).await.map_err(status)?;
-        Ok(Response::new(SkipEntryAnswer {}))
+        Ok(Response::new(SkipEntryResponse {}))
     }
 
     async fn rebuild_shards(
         &self,
         request: Request<RebuildShardsRequest>,
-    ) -> Answer<RebuildShardsAnswer> {
+    ) -> Answer<RebuildShardsResponse> {
         let RebuildShardsRequest { shards, force } = request.into_inner();
         let cores = self.control.repairs.rebuild(&shards, force).await;
-        answer(cores.map(|cores| RebuildShardsAnswer { cores }))
+        answer(cores.map(|cores| RebuildShardsResponse { cores }))
     }
 
-    async fn list_backups(&self, _: Request<ListBackupsRequest>) -> Answer<ListBackupsAnswer> {
+    async fn list_backups(&self, _: Request<ListBackupsRequest>) -> Answer<ListBackupsResponse> {
         backup_answer(self.backups.list().await.map(list_backups_answer))
     }
 
@@ -103,7 +103,7 @@ impl Admin for AdminService {
     async fn change_setting(
         &self,
         request: Request<ChangeSettingRequest>,
-    ) -> Answer<ChangeSettingAnswer> {
+    ) -> Answer<ChangeSettingResponse> {
         if !self.is_peer {
             return Err(Status::failed_precondition(
                 "'tributary dev' takes its settings from its configuration file: change them there",
@@ -113,14 +113,14 @@ impl Admin for AdminService {
         let from = self.control.settings.get();
         let to = change_setting(from, &name, &value).map_err(Status::invalid_argument)?;
         self.control.settings.change(from, to, force).await.map_err(status)?;
-        Ok(Response::new(ChangeSettingAnswer {}))
+        Ok(Response::new(ChangeSettingResponse {}))
     }
 
     async fn finish_upgrade(
         &self,
         _: Request<FinishUpgradeRequest>,
-    ) -> Answer<FinishUpgradeAnswer> {
-        answer(self.control.upgrades.finish().await.map(|level| FinishUpgradeAnswer { level }))
+    ) -> Answer<FinishUpgradeResponse> {
+        answer(self.control.upgrades.finish().await.map(|level| FinishUpgradeResponse { level }))
     }
 
     async fn get_rollout(&self, _: Request<GetRolloutRequest>) -> Answer<RolloutStatus> {
@@ -132,8 +132,8 @@ impl Admin for AdminService {
         Ok(Response::new(self.control.upgrades.status()))
     }
 
-    async fn list_tenants(&self, _: Request<ListTenantsRequest>) -> Answer<ListTenantsAnswer> {
-        Ok(Response::new(ListTenantsAnswer { tenants: self.control.tenants.list().await }))
+    async fn list_tenants(&self, _: Request<ListTenantsRequest>) -> Answer<ListTenantsResponse> {
+        Ok(Response::new(ListTenantsResponse { tenants: self.control.tenants.list().await }))
     }
 
     async fn get_tenant(&self, request: Request<GetTenantRequest>) -> Answer<TenantFile> {
@@ -160,8 +160,8 @@ impl Admin for AdminService {
         answer(self.control.tenants.delete(&request.get_ref().name).await)
     }
 
-    async fn list_keys(&self, _: Request<ListKeysRequest>) -> Answer<ListKeysAnswer> {
-        Ok(Response::new(ListKeysAnswer { keys: self.control.api_keys.list() }))
+    async fn list_keys(&self, _: Request<ListKeysRequest>) -> Answer<ListKeysResponse> {
+        Ok(Response::new(ListKeysResponse { keys: self.control.api_keys.list() }))
     }
 
     async fn create_key(&self, request: Request<CreateKeyRequest>) -> Answer<RegistryChanged> {
@@ -182,7 +182,7 @@ impl Admin for AdminService {
         Ok(Response::new(RulesChanged {}))
     }
 
-    async fn list_rules(&self, request: Request<RulesOfTenant>) -> Answer<ListRulesAnswer> {
+    async fn list_rules(&self, request: Request<RulesOfTenant>) -> Answer<ListRulesResponse> {
         Ok(Response::new(rules::list(&self.rules, &self.tenant(&request.get_ref().tenant)?)))
     }
 
@@ -227,14 +227,14 @@ impl Admin for AdminService {
         Ok(Response::new(Explanation { json: serde_json::json!(explanation).to_string() }))
     }
 
-    async fn list_tokens(&self, _: Request<ListTokensRequest>) -> Answer<ListTokensAnswer> {
-        Ok(Response::new(ListTokensAnswer { tokens: self.control.tokens.list() }))
+    async fn list_tokens(&self, _: Request<ListTokensRequest>) -> Answer<ListTokensResponse> {
+        Ok(Response::new(ListTokensResponse { tokens: self.control.tokens.list() }))
     }
 
     async fn create_token(
         &self,
         request: Request<CreateTokenRequest>,
-    ) -> Answer<CreateTokenAnswer> {
+    ) -> Answer<CreateTokenResponse> {
         let identity = if self.is_peer { self.identity.as_ref() } else { None };
         let Some(identity) = identity else {
             return Err(Status::failed_precondition(
@@ -242,7 +242,7 @@ impl Admin for AdminService {
             ));
         };
         let cores = self.control.tokens.create(request.into_inner()).await.map_err(status)?;
-        Ok(Response::new(CreateTokenAnswer {
+        Ok(Response::new(CreateTokenResponse {
             ca_sha256: identity.ca.to_string(),
             cores,
             archive: self.archive.describe(&self.cluster).await,
@@ -252,14 +252,14 @@ impl Admin for AdminService {
     async fn revoke_token(
         &self,
         request: Request<RevokeTokenRequest>,
-    ) -> Answer<RevokeTokenAnswer> {
+    ) -> Answer<RevokeTokenResponse> {
         self.control.tokens.revoke(&request.get_ref().id).await.map_err(status)?;
-        Ok(Response::new(RevokeTokenAnswer {}))
+        Ok(Response::new(RevokeTokenResponse {}))
     }
 
-    async fn get_ca(&self, _: Request<GetCaRequest>) -> Answer<GetCaAnswer> {
+    async fn get_ca(&self, _: Request<GetCaRequest>) -> Answer<GetCaResponse> {
         let identity = self.identity.as_ref().ok_or_else(|| status(ControlError::NoCa))?;
-        Ok(Response::new(GetCaAnswer { certificate: identity.credentials().ca }))
+        Ok(Response::new(GetCaResponse { certificate: identity.credentials().ca }))
     }
 }
 
@@ -295,12 +295,12 @@ impl AdminService {
     }
 }
 
-fn list_backups_answer(listing: BackupListing) -> ListBackupsAnswer {
+fn list_backups_answer(listing: BackupListing) -> ListBackupsResponse {
     let BackupListing { periods, bytes, objects } = listing;
     let periods = periods
         .iter()
         .map(|period| RestorablePeriod { from_ms: period.from_ms, to_ms: period.to_ms });
-    ListBackupsAnswer { periods: periods.collect(), bytes, objects }
+    ListBackupsResponse { periods: periods.collect(), bytes, objects }
 }
 
 /// The permission that each method requires. The registration methods check tokens and signatures themselves.

@@ -10,8 +10,8 @@ use tracing::warn;
 use tributary_config::{Config, WhenFull};
 use tributary_edge::EdgeHandle;
 use tributary_forward::{
-    Forwarder, ForwarderHandle, Forwarding, Options, Sampler, SamplerHandle, SamplerOptions,
-    Undelivered,
+    ForwardingConsumer, ForwardingHandle, ForwardingService, Options, Sampler, SamplerHandle,
+    SamplerOptions, Undelivered,
 };
 use tributary_proto::DecisionRelay;
 
@@ -34,7 +34,7 @@ pub(crate) async fn start(
     process: &mut Process,
     edge: EdgeHandle,
     relay: Arc<dyn DecisionRelay>,
-) -> Result<(Forwarding, Remainder)> {
+) -> Result<(ForwardingConsumer, Remainder)> {
     let (forwarder, handle, settings) = open_forwarder(process, false).await?;
     let (sampler, to_sampler) = open_sampler(process, handle.clone(), relay).await?;
     let remainder = Remainder::default();
@@ -73,7 +73,7 @@ pub(crate) async fn start(
     process.registry().add(&[], move || observed_sampler.collect());
     let context = edge.receiver_context();
     let next = Arc::new(edge);
-    Ok((Forwarding { forwarder: handle, sampler: to_sampler, next, context }, remainder))
+    Ok((ForwardingConsumer { forwarder: handle, sampler: to_sampler, next, context }, remainder))
 }
 
 /// Sends what the queue of a stopped node still holds, and the waiting spans of the traces that are kept by now.
@@ -87,7 +87,7 @@ pub(crate) async fn drain(process: &Process, relay: Arc<dyn DecisionRelay>) -> R
 
 async fn open_sampler(
     process: &Process,
-    forwarder: ForwarderHandle,
+    forwarder: ForwardingHandle,
     relay: Arc<dyn DecisionRelay>,
 ) -> Result<(Sampler, SamplerHandle)> {
     let config = &process.config().forwarding;
@@ -107,7 +107,7 @@ async fn open_sampler(
 async fn open_forwarder(
     process: &Process,
     is_draining: bool,
-) -> Result<(Forwarder, ForwarderHandle, Settings)> {
+) -> Result<(ForwardingService, ForwardingHandle, Settings)> {
     let config = process.config();
     let settings = Settings::read(&config.destinations)?;
     let options = Options {
@@ -118,9 +118,12 @@ async fn open_forwarder(
         shutdown_timeout: config.edge.shutdown.timeout.get() / if is_draining { 1 } else { 2 },
         needs_all_destinations: is_draining,
     };
-    let opened =
-        Box::pin(Forwarder::open(options, settings.destinations()?, process.folder().disk.clone()))
-            .await;
+    let opened = Box::pin(ForwardingService::open(
+        options,
+        settings.destinations()?,
+        process.folder().disk.clone(),
+    ))
+    .await;
     let (forwarder, handle) = opened.context("cannot open the forwarding queue")?;
     Ok((forwarder, handle, settings))
 }

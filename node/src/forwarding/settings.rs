@@ -11,7 +11,7 @@ use tracing::{info, warn};
 use tributary_client::placeholders::fill_in;
 use tributary_config::{Config, Destination, Kafka, Protocol};
 use tributary_exporter::{self as otlp, OtlpExporter};
-use tributary_forward::{Compression, Exporter, ForwarderHandle};
+use tributary_forward::{Compression, Exporter, ForwardingHandle};
 use tributary_link::ClientTls;
 use tributary_model::Tenant;
 
@@ -74,7 +74,7 @@ impl Settings {
     pub(super) async fn follow(
         mut self,
         file: PathBuf,
-        forwarder: ForwarderHandle,
+        forwarder: ForwardingHandle,
         is_invalid: Arc<AtomicBool>,
     ) {
         let (mut earlier, mut logged) = (None, None);

@@ -24,7 +24,7 @@ use tributary_link::pki::{PeerName, fingerprint_of};
 use crate::admin::status;
 use crate::health::NotReady;
 
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 const LOG_EVERY: Duration = Duration::from_secs(30);
 /// The interval at which a core checks whether the ConfigMap has been deleted.
 const PUBLISH_EVERY: Duration = Duration::from_secs(10);
@@ -67,7 +67,7 @@ pub(crate) async fn first_start(
             log_next = Instant::now() + LOG_EVERY;
             info!("this node cannot join yet, and keeps trying: {problem}");
         }
-        sleep(RETRY_PAUSE).await;
+        sleep(RETRY_BACKOFF).await;
     }
 }
 
@@ -98,7 +98,7 @@ pub(crate) async fn keep_ca_published(
             }
             Err(error) => warn!(%error, "the ConfigMap {name} cannot be checked; will retry"),
         }
-        sleep(if not_ready.is_some() { 4 * RETRY_PAUSE } else { PUBLISH_EVERY }).await;
+        sleep(if not_ready.is_some() { 4 * RETRY_BACKOFF } else { PUBLISH_EVERY }).await;
     }
 }
 

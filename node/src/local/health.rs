@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::PortArgs;
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 pub struct HealthArgs {
@@ -25,8 +25,9 @@ pub struct HealthArgs {
 
 pub async fn run(HealthArgs { strict, node }: HealthArgs) -> Result<()> {
     let address = node.ports()?.health.local();
-    let answer =
-        timeout(ANSWER_TIMEOUT, get_status(address)).await.unwrap_or_else(|late| Err(late.into()));
+    let answer = timeout(RESPONSE_TIMEOUT, get_status(address))
+        .await
+        .unwrap_or_else(|late| Err(late.into()));
     let status =
         answer.with_context(|| format!("no node answers on {address}: it is not running"))?;
     if status["healthy"] != true {

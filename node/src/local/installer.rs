@@ -11,7 +11,7 @@ use tonic::{Response, Status};
 use tributary_access::Fingerprint;
 use tributary_admin_proto::registration_client::RegistrationClient;
 use tributary_admin_proto::{
-    AcquireLockRequest, FindArchiveRequest, ReportReleaseRequest, RolloutAnswer,
+    AcquireLockRequest, FindArchiveRequest, ReportReleaseRequest, RolloutResponse,
 };
 use tributary_client::{ARCHIVE_PATH, call_any};
 use tributary_identity::{CallError, IdentityRecord};
@@ -122,7 +122,7 @@ pub async fn run(InstallerArgs { data, join, node, wait, step }: InstallerArgs) 
 }
 
 impl Cores {
-    async fn ask_until_granted<F: Future<Output = Result<Response<RolloutAnswer>, Status>>>(
+    async fn ask_until_granted<F: Future<Output = Result<Response<RolloutResponse>, Status>>>(
         &self,
         timeout: Duration,
         call: impl Fn(RegistrationClient<Channel>) -> F,

@@ -18,7 +18,7 @@ pub(super) struct MetricsPage {
     format: Format,
     lines: Lines,
     walk: GroupWalk,
-    /// Families that were not started yet.
+    /// Column families that were not started yet.
     families: vec::IntoIter<Family>,
     /// The current family.
     family: Option<Family>,

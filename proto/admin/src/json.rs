@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use ts_rs::TS;
 
-use crate::{BackupStatus, CoreStatus, EdgeStatus, ReplicaStatus, ShardStatus, StatusAnswer};
+use crate::{BackupStatus, CoreStatus, EdgeStatus, ReplicaStatus, ShardStatus, StatusResponse};
 
 #[derive(Serialize, TS)]
 pub struct ClusterSummary<'a> {
@@ -88,7 +88,7 @@ pub struct EdgeSummary<'a> {
     waiting_bytes: u64,
 }
 
-pub fn status_to_json(status: &StatusAnswer) -> ClusterSummary<'_> {
+pub fn status_to_json(status: &StatusResponse) -> ClusterSummary<'_> {
     ClusterSummary {
         cluster: &status.cluster,
         version: &status.version,
@@ -109,7 +109,7 @@ pub fn backup_to_json(backup: &BackupStatus) -> BackupSummary<'_> {
 }
 
 /// Whether all cores are up, none is leaving, and every replica is caught up and on its assigned core.
-pub fn is_healthy(status: &StatusAnswer) -> bool {
+pub fn is_healthy(status: &StatusResponse) -> bool {
     status.cores.iter().all(|core| core.is_up && core.phase().leaving().is_none())
         && status.raft_groups().all(is_settled)
 }
@@ -118,7 +118,7 @@ pub fn is_settled(shard: &ShardStatus) -> bool {
     shard.shortage.is_empty() && !shard.is_moving && !shard.leader.is_empty()
 }
 
-pub fn cores_to_json<'a>(status: &'a StatusAnswer) -> Vec<CoreSummary<'a>> {
+pub fn cores_to_json<'a>(status: &'a StatusResponse) -> Vec<CoreSummary<'a>> {
     let core = |core: &'a CoreStatus| {
         let round_trips =
             core.round_trips_us.iter().map(|(to, us)| (name(status, to), *us as f64 / 1000.0));
@@ -145,12 +145,12 @@ pub fn given(text: &str) -> Option<&str> {
 }
 
 /// The name of a core, or its id if it is unknown.
-pub fn name<'a>(status: &'a StatusAnswer, node: &'a str) -> &'a str {
+pub fn name<'a>(status: &'a StatusResponse, node: &'a str) -> &'a str {
     let core = status.cores.iter().find(|core| core.node == node);
     core.and_then(|core| given(&core.name)).unwrap_or(node)
 }
 
-pub fn shards_to_json<'a>(status: &'a StatusAnswer) -> Vec<ShardSummary<'a>> {
+pub fn shards_to_json<'a>(status: &'a StatusResponse) -> Vec<ShardSummary<'a>> {
     let replica = |replica: &'a ReplicaStatus| ReplicaSummary {
         node: &replica.node,
         name: name(status, &replica.node),

@@ -1,10 +1,10 @@
 //! A shard's acknowledgement in the form in which it travels.
 
-use crate::generated::link::v1::command_answer::Outcome;
-use crate::generated::link::v1::{CommandAnswer, Empty};
+use crate::generated::link::v1::command_response::Outcome;
+use crate::generated::link::v1::{CommandResponse, Empty};
 use crate::{Ack, ProposeError, Seq, ShardId};
 
-impl From<Result<Ack, ProposeError>> for CommandAnswer {
+impl From<Result<Ack, ProposeError>> for CommandResponse {
     fn from(answer: Result<Ack, ProposeError>) -> Self {
         let outcome = match answer {
             Ok(Ack::Applied) => Outcome::Applied(Empty {}),
@@ -15,11 +15,11 @@ impl From<Result<Ack, ProposeError>> for CommandAnswer {
             Err(ProposeError::Unavailable { reason, .. }) => Outcome::Unavailable(reason),
             Err(ProposeError::Malformed { reason, .. }) => Outcome::Malformed(reason),
         };
-        CommandAnswer { outcome: Some(outcome), progress: None }
+        CommandResponse { outcome: Some(outcome), progress: None }
     }
 }
 
-impl CommandAnswer {
+impl CommandResponse {
     /// Returns the response as `shard` gave it.
     pub fn into_ack(self, shard: ShardId) -> Result<Ack, ProposeError> {
         // `Request::check` lets no empty response pass.

@@ -12,13 +12,13 @@ const BYTES: Bytes = Bytes::from_static(&[5; 16]);
 /// A request with each form of response that it may get.
 struct Exchange {
     request: RequestKind,
-    answers: Vec<AnswerKind>,
-    allows: Box<dyn Fn(AnswerKind) -> bool>,
+    answers: Vec<ResponseKind>,
+    allows: Box<dyn Fn(ResponseKind) -> bool>,
 }
 
 fn exchange<A>(
     request: impl Request + 'static,
-    field: fn(A) -> AnswerKind,
+    field: fn(A) -> ResponseKind,
     answers: impl IntoIterator<Item = A>,
 ) -> Exchange {
     Exchange {
@@ -40,18 +40,18 @@ fn acks() -> [Result<Ack, ProposeError>; 7] {
     ]
 }
 
-fn lags_in(shards: &[u32]) -> ReadAnswer {
-    ReadAnswer { outcome: Some(ReadOutcome::LagsIn(ShardList { shards: shards.to_vec() })) }
+fn lags_in(shards: &[u32]) -> ReadResponse {
+    ReadResponse { outcome: Some(ReadOutcome::LagsIn(ShardList { shards: shards.to_vec() })) }
 }
 
 fn exchanges() -> Vec<Exchange> {
     let vote = Some(VOTE);
-    let commands = acks().map(CommandAnswer::from);
+    let commands = acks().map(CommandResponse::from);
     let hello = Hello { version: LINK_VERSION, edge: BYTES, ..Hello::default() };
-    let welcome = HelloAnswer { version: LINK_VERSION, cluster: BYTES, shards: 16, level: 2 };
+    let welcome = HelloResponse { version: LINK_VERSION, cluster: BYTES, shards: 16, level: 2 };
     let core = CoreMember { address: "a:7443".into(), name: "a".into(), ..Default::default() };
     let identity = CoreIdentity { node: 7, ..Default::default() };
-    let reads = [ReadAnswer { outcome: Some(ReadOutcome::Data(BYTES)) }, lags_in(&[3])];
+    let reads = [ReadResponse { outcome: Some(ReadOutcome::Data(BYTES)) }, lags_in(&[3])];
     let append =
         AppendEntries { raft_group: 3, vote, before: ENTRY, committed: None, lengths: vec![9] };
     let appended = [
@@ -59,67 +59,67 @@ fn exchanges() -> Vec<Exchange> {
         AppendOutcome::Conflict(Empty {}),
         AppendOutcome::HigherVote(VOTE),
     ]
-    .map(|outcome| AppendAnswer { outcome: Some(outcome) });
-    let voted = VoteAnswer { vote, is_granted: true, last: ENTRY };
+    .map(|outcome| AppendResponse { outcome: Some(outcome) });
+    let voted = RequestVoteResponse { vote, is_granted: true, last: ENTRY };
     let forwarded = [
         ForwardOutcome::Applied(AppliedEntry { index: 4, term: 2, commands: commands.to_vec() }),
         ForwardOutcome::NotLeader(Empty {}),
     ]
-    .map(|outcome| ForwardAnswer { outcome: Some(outcome) });
+    .map(|outcome| ForwardResponse { outcome: Some(outcome) });
     let caught_up = [
         CatchUpOutcome::CaughtUp(Empty {}),
         CatchUpOutcome::Waiting(Empty {}),
         CatchUpOutcome::HigherVote(VOTE),
     ]
-    .map(|outcome| CatchUpAnswer { outcome: Some(outcome) });
-    let exported = ExportAnswer { name: "e".into(), content: BYTES, vote, members: BYTES };
+    .map(|outcome| CatchUpResponse { outcome: Some(outcome) });
+    let exported = ExportResponse { name: "e".into(), content: BYTES, vote, members: BYTES };
     let file = ReadFile { shard: 3, export: "e".into(), file: "f".into() };
     let closed = ShardList { shards: vec![3] };
     let watermarks = Watermarks { shards: (0..7).collect(), ..Default::default() };
     let heartbeat = Heartbeat { leaderships: vec![LedGroup::default()], ..Default::default() };
     let followed =
-        HeartbeatAnswer { followers: vec![FollowerState::Current.into()], ..Default::default() };
+        HeartbeatResponse { followers: vec![FollowerState::Current.into()], ..Default::default() };
     vec![
-        exchange(hello, AnswerKind::Hello, [welcome]),
-        exchange(Propose { cluster: BYTES, shard: 3 }, AnswerKind::Propose, commands.clone()),
+        exchange(hello, ResponseKind::Hello, [welcome]),
+        exchange(Propose { cluster: BYTES, shard: 3 }, ResponseKind::Propose, commands.clone()),
         exchange(
             watermarks,
-            AnswerKind::Watermarks,
-            [WatermarksAnswer { answers: commands.to_vec() }],
+            ResponseKind::Watermarks,
+            [WatermarksResponse { answers: commands.to_vec() }],
         ),
-        exchange(Watch::default(), AnswerKind::Watch, [WatchAnswer::default()]),
+        exchange(Watch::default(), ResponseKind::Watch, [WatchResponse::default()]),
         exchange(
             ShareDecisions::default(),
-            AnswerKind::ShareDecisions,
+            ResponseKind::ShareDecisions,
             [SharedDecisions::default()],
         ),
-        exchange(Identify {}, AnswerKind::Identify, [identity]),
-        exchange(Status {}, AnswerKind::Status, [BYTES]),
-        exchange(ReadShards { shards: vec![2, 3] }, AnswerKind::ReadShards, reads),
-        exchange(CloseEdges { ids: vec!["07".into()] }, AnswerKind::CloseEdges, [closed]),
-        exchange(Delete { shard: 3 }, AnswerKind::Delete, commands),
-        exchange(Join { node: 7, member: Some(core) }, AnswerKind::Join, [BYTES]),
-        exchange(heartbeat, AnswerKind::Heartbeat, [followed]),
-        exchange(Usage::default(), AnswerKind::Usage, [UsageAnswer::default()]),
-        exchange(append, AnswerKind::AppendEntries, appended),
+        exchange(Identify {}, ResponseKind::Identify, [identity]),
+        exchange(Status {}, ResponseKind::Status, [BYTES]),
+        exchange(ReadShards { shards: vec![2, 3] }, ResponseKind::ReadShards, reads),
+        exchange(CloseEdges { ids: vec!["07".into()] }, ResponseKind::CloseEdges, [closed]),
+        exchange(Delete { shard: 3 }, ResponseKind::Delete, commands),
+        exchange(Join { node: 7, member: Some(core) }, ResponseKind::Join, [BYTES]),
+        exchange(heartbeat, ResponseKind::Heartbeat, [followed]),
+        exchange(Usage::default(), ResponseKind::Usage, [UsageResponse::default()]),
+        exchange(append, ResponseKind::AppendEntries, appended),
         exchange(
             RequestVote { raft_group: 3, vote, last: ENTRY, is_pre_vote: true },
-            AnswerKind::RequestVote,
+            ResponseKind::RequestVote,
             [voted],
         ),
-        exchange(Forward { raft_group: 0 }, AnswerKind::Forward, forwarded),
-        exchange(CatchUp { raft_group: 3, vote, entries: 9 }, AnswerKind::CatchUp, caught_up),
+        exchange(Forward { raft_group: 0 }, ResponseKind::Forward, forwarded),
+        exchange(CatchUp { raft_group: 3, vote, entries: 9 }, ResponseKind::CatchUp, caught_up),
         exchange(
             Export { raft_group: 3, node: 7, has_no_log: true },
-            AnswerKind::Export,
+            ResponseKind::Export,
             [exported],
         ),
-        exchange(file, AnswerKind::ReadFile, [BYTES, Bytes::new()]),
-        exchange(ReleaseExport { export: "e".into() }, AnswerKind::ReleaseExport, [Empty {}]),
-        exchange(ReplicaSize { shard: 3 }, AnswerKind::ReplicaSize, [0, 7]),
+        exchange(file, ResponseKind::ReadFile, [BYTES, Bytes::new()]),
+        exchange(ReleaseExport { export: "e".into() }, ResponseKind::ReleaseExport, [Empty {}]),
+        exchange(ReplicaSize { shard: 3 }, ResponseKind::ReplicaSize, [0, 7]),
         exchange(
             TransferLeadership { raft_group: 3, vote, last: ENTRY },
-            AnswerKind::TransferLeadership,
+            ResponseKind::TransferLeadership,
             [Empty {}],
         ),
     ]
@@ -133,15 +133,15 @@ fn assert_round_trip<M: Message + Default + PartialEq + std::fmt::Debug>(message
 fn every_request_and_answer_survives_the_wire() {
     let names: Vec<_> = exchanges().iter().map(|exchange| exchange.request.name()).collect();
     assert_eq!(names, RequestKind::NAMES, "each request needs an example");
-    let refusals = [AnswerKind::Unavailable, AnswerKind::Rejected, AnswerKind::Elsewhere];
+    let refusals = [ResponseKind::Unavailable, ResponseKind::Rejected, ResponseKind::Elsewhere];
     for Exchange { request, answers, .. } in exchanges() {
         assert_round_trip(LinkRequest { to: Some(7), kind: Some(request) });
         for answer in answers.into_iter().chain(refusals.map(|refusal| refusal("no".into()))) {
-            assert_round_trip(LinkAnswer { kind: Some(answer) });
+            assert_round_trip(LinkResponse { kind: Some(answer) });
         }
     }
     for ack in acks() {
-        assert_eq!(CommandAnswer::from(ack.clone()).into_ack(SHARD), ack);
+        assert_eq!(CommandResponse::from(ack.clone()).into_ack(SHARD), ack);
     }
 }
 
@@ -156,17 +156,17 @@ fn a_request_allows_its_own_answers_and_no_others() {
 
 #[test]
 fn no_request_allows_an_incomplete_answer() {
-    let entry = AppliedEntry { commands: vec![CommandAnswer::default()], ..Default::default() };
+    let entry = AppliedEntry { commands: vec![CommandResponse::default()], ..Default::default() };
     for answer in [
-        AnswerKind::Hello(HelloAnswer { cluster: BYTES, ..HelloAnswer::default() }),
-        AnswerKind::Propose(CommandAnswer::default()),
-        AnswerKind::Watermarks(WatermarksAnswer::default()),
-        AnswerKind::Heartbeat(HeartbeatAnswer::default()),
-        AnswerKind::ReadShards(lags_in(&[])),
-        AnswerKind::ReadShards(lags_in(&[9])),
-        AnswerKind::RequestVote(VoteAnswer::default()),
-        AnswerKind::Forward(ForwardAnswer { outcome: Some(ForwardOutcome::Applied(entry)) }),
-        AnswerKind::CatchUp(CatchUpAnswer::default()),
+        ResponseKind::Hello(HelloResponse { cluster: BYTES, ..HelloResponse::default() }),
+        ResponseKind::Propose(CommandResponse::default()),
+        ResponseKind::Watermarks(WatermarksResponse::default()),
+        ResponseKind::Heartbeat(HeartbeatResponse::default()),
+        ResponseKind::ReadShards(lags_in(&[])),
+        ResponseKind::ReadShards(lags_in(&[9])),
+        ResponseKind::RequestVote(RequestVoteResponse::default()),
+        ResponseKind::Forward(ForwardResponse { outcome: Some(ForwardOutcome::Applied(entry)) }),
+        ResponseKind::CatchUp(CatchUpResponse::default()),
     ] {
         assert!(
             exchanges().iter().all(|exchange| !(exchange.allows)(answer.clone())),

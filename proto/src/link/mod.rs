@@ -10,12 +10,12 @@ mod watermarks;
 
 use std::collections::BTreeMap;
 
-pub use crate::generated::link::v1::append_answer::Outcome as AppendOutcome;
-pub use crate::generated::link::v1::catch_up_answer::Outcome as CatchUpOutcome;
-pub use crate::generated::link::v1::forward_answer::Outcome as ForwardOutcome;
-pub use crate::generated::link::v1::link_answer::Kind as AnswerKind;
+pub use crate::generated::link::v1::append_response::Outcome as AppendOutcome;
+pub use crate::generated::link::v1::catch_up_response::Outcome as CatchUpOutcome;
+pub use crate::generated::link::v1::forward_response::Outcome as ForwardOutcome;
 pub use crate::generated::link::v1::link_request::Kind as RequestKind;
-pub use crate::generated::link::v1::read_answer::Outcome as ReadOutcome;
+pub use crate::generated::link::v1::link_response::Kind as ResponseKind;
+pub use crate::generated::link::v1::read_response::Outcome as ReadOutcome;
 pub use crate::generated::link::v1::*;
 pub use levels::UnfitBuild;
 pub use request::{Request, Welcome};
@@ -25,7 +25,7 @@ pub use request::{Request, Welcome};
 pub const LINK_VERSION: u32 = 13;
 
 /// The size of the largest response, in bytes.
-pub const MAX_ANSWER_BYTES: usize = 256 << 20;
+pub const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
 /// The cores of a cluster, by their ids.
 pub type Cores = BTreeMap<u64, CoreMember>;

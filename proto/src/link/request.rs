@@ -2,22 +2,22 @@
 
 use bytes::Bytes;
 
-use crate::generated::link::v1::link_answer::Kind as AnswerKind;
 use crate::generated::link::v1::link_request::Kind as RequestKind;
+use crate::generated::link::v1::link_response::Kind as ResponseKind;
 use crate::generated::link::v1::*;
 
 /// A request of the link. Its type determines the type of the response, so callers have no
 /// unexpected responses to handle.
 pub trait Request: Clone + Into<RequestKind> {
-    type Answer;
+    type Response;
 
     /// Returns the content of a response, or `None` if the protocol does not allow that response to
     /// this request.
-    fn check(&self, answer: AnswerKind) -> Option<Self::Answer>;
+    fn check(&self, answer: ResponseKind) -> Option<Self::Response>;
 }
 
 /// Implements [`Request`] for each line `Field(Request) -> Answer = check`. The matches in `name` have no default arm, so a
-/// field of `LinkRequest` or `LinkAnswer` that lacks its line does not compile.
+/// field of `LinkRequest` or `LinkResponse` that lacks its line does not compile.
 macro_rules! requests {
     ($($field:ident($request:ty) -> $answer:ty = |$asked:pat_param, $got:ident| $check:expr;)*) => {
         $(
@@ -28,11 +28,11 @@ macro_rules! requests {
             }
 
             impl Request for $request {
-                type Answer = $answer;
+                type Response = $answer;
 
-                fn check(&self, answer: AnswerKind) -> Option<$answer> {
+                fn check(&self, answer: ResponseKind) -> Option<$answer> {
                     match (self, answer) {
-                        ($asked, AnswerKind::$field($got)) => $check,
+                        ($asked, ResponseKind::$field($got)) => $check,
                         _ => None,
                     }
                 }
@@ -50,13 +50,13 @@ macro_rules! requests {
             }
         }
 
-        impl AnswerKind {
+        impl ResponseKind {
             pub fn name(&self) -> &'static str {
                 match self {
-                    AnswerKind::Unavailable(_) => "Unavailable",
-                    AnswerKind::Rejected(_) => "Rejected",
-                    AnswerKind::Elsewhere(_) => "Elsewhere",
-                    $(AnswerKind::$field(_) => stringify!($field),)*
+                    ResponseKind::Unavailable(_) => "Unavailable",
+                    ResponseKind::Rejected(_) => "Rejected",
+                    ResponseKind::Elsewhere(_) => "Elsewhere",
+                    $(ResponseKind::$field(_) => stringify!($field),)*
                 }
             }
         }
@@ -65,26 +65,26 @@ macro_rules! requests {
 
 requests! {
     Hello(Hello) -> Welcome = |_, answer| welcome(&answer);
-    Propose(Propose) -> CommandAnswer = |_, answer| answer.outcome.is_some().then_some(answer);
-    Watermarks(Watermarks) -> Vec<CommandAnswer> =
+    Propose(Propose) -> CommandResponse = |_, answer| answer.outcome.is_some().then_some(answer);
+    Watermarks(Watermarks) -> Vec<CommandResponse> =
         |request, answer| Some(answer.answers).filter(|answers| answers_each_shard(request, answers));
-    Watch(Watch) -> WatchAnswer = |_, answer| Some(answer);
+    Watch(Watch) -> WatchResponse = |_, answer| Some(answer);
     ShareDecisions(ShareDecisions) -> SharedDecisions = |_, answer| Some(answer);
     Identify(Identify) -> CoreIdentity = |_, answer| Some(answer);
     Status(Status) -> Bytes = |_, answer| Some(answer);
-    ReadShards(ReadShards) -> read_answer::Outcome =
+    ReadShards(ReadShards) -> read_response::Outcome =
         |request, answer| answer.outcome.filter(|outcome| names_requested_shards(request, outcome));
     CloseEdges(CloseEdges) -> Vec<u32> = |_, answer| Some(answer.shards);
-    Delete(Delete) -> CommandAnswer = |_, answer| answer.outcome.is_some().then_some(answer);
+    Delete(Delete) -> CommandResponse = |_, answer| answer.outcome.is_some().then_some(answer);
     Join(Join) -> Bytes = |_, answer| Some(answer);
-    Heartbeat(Heartbeat) -> HeartbeatAnswer =
+    Heartbeat(Heartbeat) -> HeartbeatResponse =
         |request, answer| (answer.followers().count() == request.leaderships.len()).then_some(answer);
-    Usage(Usage) -> UsageAnswer = |_, answer| Some(answer);
-    AppendEntries(AppendEntries) -> append_answer::Outcome = |_, answer| answer.outcome;
-    RequestVote(RequestVote) -> VoteAnswer = |_, answer| answer.vote.is_some().then_some(answer);
-    Forward(Forward) -> forward_answer::Outcome = |_, answer| answer.outcome.filter(has_no_empty_answer);
-    CatchUp(CatchUp) -> catch_up_answer::Outcome = |_, answer| answer.outcome;
-    Export(Export) -> ExportAnswer = |_, answer| answer.vote.is_some().then_some(answer);
+    Usage(Usage) -> UsageResponse = |_, answer| Some(answer);
+    AppendEntries(AppendEntries) -> append_response::Outcome = |_, answer| answer.outcome;
+    RequestVote(RequestVote) -> RequestVoteResponse = |_, answer| answer.vote.is_some().then_some(answer);
+    Forward(Forward) -> forward_response::Outcome = |_, answer| answer.outcome.filter(has_no_empty_answer);
+    CatchUp(CatchUp) -> catch_up_response::Outcome = |_, answer| answer.outcome;
+    Export(Export) -> ExportResponse = |_, answer| answer.vote.is_some().then_some(answer);
     ReadFile(ReadFile) -> Bytes = |_, answer| Some(answer);
     ReleaseExport(ReleaseExport) -> Empty = |_, answer| Some(answer);
     ReplicaSize(ReplicaSize) -> u64 = |_, answer| Some(answer);
@@ -100,24 +100,24 @@ pub struct Welcome {
     pub level: u32,
 }
 
-fn welcome(answer: &HelloAnswer) -> Option<Welcome> {
+fn welcome(answer: &HelloResponse) -> Option<Welcome> {
     let cluster = answer.cluster[..].try_into().ok()?;
     let shards = u16::try_from(answer.shards).ok().filter(|shards| *shards > 0)?;
     Some(Welcome { cluster, shards, level: answer.level })
 }
 
-fn answers_each_shard(request: &Watermarks, answers: &[CommandAnswer]) -> bool {
+fn answers_each_shard(request: &Watermarks, answers: &[CommandResponse]) -> bool {
     answers.len() == request.shards.len() && answers.iter().all(|answer| answer.outcome.is_some())
 }
 
 /// A core that rejects a read must name shards of the request, or it would be asked the same again
 /// and again.
-fn names_requested_shards(request: &ReadShards, outcome: &read_answer::Outcome) -> bool {
-    let read_answer::Outcome::LagsIn(ShardList { shards }) = outcome else { return true };
+fn names_requested_shards(request: &ReadShards, outcome: &read_response::Outcome) -> bool {
+    let read_response::Outcome::LagsIn(ShardList { shards }) = outcome else { return true };
     !shards.is_empty() && shards.iter().all(|shard| request.shards.contains(shard))
 }
 
-fn has_no_empty_answer(outcome: &forward_answer::Outcome) -> bool {
-    let forward_answer::Outcome::Applied(entry) = outcome else { return true };
+fn has_no_empty_answer(outcome: &forward_response::Outcome) -> bool {
+    let forward_response::Outcome::Applied(entry) = outcome else { return true };
     entry.commands.iter().all(|answer| answer.outcome.is_some())
 }

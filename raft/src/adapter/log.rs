@@ -28,7 +28,7 @@ use crate::adapter::types::{
 use crate::node::raft_node::RaftNode;
 
 /// How long to wait before a failed write is tried again. Meanwhile the replica takes no entries.
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 #[derive(Clone)]
 pub(crate) struct RaftLog {
@@ -123,7 +123,7 @@ impl RaftLog {
                     if matches!(error, StreamError::Full { .. }) {
                         self.make_room().await;
                     }
-                    tokio::time::sleep(RETRY_PAUSE).await;
+                    tokio::time::sleep(RETRY_BACKOFF).await;
                 }
                 written => break written,
             }

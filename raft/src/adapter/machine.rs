@@ -36,7 +36,7 @@ pub(crate) struct Machine {
 
 /// The backoff before `apply` retries after an open shard has rejected entries, as it does when it
 /// has no room.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 impl Machine {
     fn snapshot(&self) -> Snapshot {
@@ -67,7 +67,7 @@ impl Machine {
                     responses.extend(answers);
                 }
                 Err(_) if shard.is_current(self.log.stream) => {
-                    tokio::time::sleep(RETRY_PAUSE).await;
+                    tokio::time::sleep(RETRY_BACKOFF).await;
                 }
                 // The shard is closed or has a different log now. openraft starts again once the shard is open.
                 Err(error) => return Err(self.error(&error.to_string())),

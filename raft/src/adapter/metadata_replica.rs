@@ -11,7 +11,7 @@ use tributary_access::stored::Stored;
 use tributary_journal::disk::{self, Disk};
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{MetadataKey, StreamId, StreamsHandle};
-use tributary_metadata::{Checkpoint, Content, RaftGroupId, Refusal};
+use tributary_metadata::{Checkpoint, Content, RaftGroupId, Rejection};
 use tributary_store::{Leader, LogPosition, ReplicaState};
 
 use crate::adapter::types::{Entry, Proposal, leader_of};
@@ -34,7 +34,7 @@ pub(crate) struct MetadataReplica {
     pub(crate) state: watch::Sender<Option<ReplicaState>>,
     applied: Mutex<Checkpoint>,
     /// The outcomes of the latest entries, by their indexes. All replicas compute the same ones, so none is sent over the link.
-    outcomes: Mutex<BTreeMap<u64, Result<(), Refusal>>>,
+    outcomes: Mutex<BTreeMap<u64, Result<(), Rejection>>>,
 }
 
 impl MetadataReplica {
@@ -120,7 +120,7 @@ impl MetadataReplica {
     }
 
     /// The outcome of an entry, if this replica has applied it lately.
-    pub(crate) async fn outcome(&self, index: u64) -> Option<Result<(), Refusal>> {
+    pub(crate) async fn outcome(&self, index: u64) -> Option<Result<(), Rejection>> {
         self.outcomes.lock().await.remove(&index)
     }
 

@@ -16,8 +16,8 @@ use openraft::{EmptyNode, LogIdOptionExt, OptionalSend, RaftNetworkFactory, Raft
 use tokio::time::sleep;
 use tributary_metadata::RaftGroupId;
 use tributary_proto::link::{
-    self, AppendAnswer, AppendEntries, AppendOutcome, CatchUp, CatchUpOutcome, Empty, EntryId,
-    Request, RequestVote, TransferLeadership, VoteAnswer,
+    self, AppendEntries, AppendOutcome, AppendResponse, CatchUp, CatchUpOutcome, Empty, EntryId,
+    Request, RequestVote, RequestVoteResponse, TransferLeadership,
 };
 
 use crate::adapter::activity::Activity;
@@ -29,7 +29,7 @@ use crate::node::peer::Traffic;
 use crate::node::raft_node::RaftNode;
 
 /// The time between two questions whether a member has caught up.
-const CATCH_UP_PAUSE: Duration = Duration::from_millis(200);
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The network of one Raft group.
 pub(crate) struct Network {
@@ -193,7 +193,7 @@ impl MemberClient {
                 CatchUpOutcome::HigherVote(higher) => return Ok(higher),
                 CatchUpOutcome::Waiting(_) => {}
             }
-            sleep(CATCH_UP_PAUSE).await;
+            sleep(CATCH_UP_INTERVAL).await;
         }
     }
 
@@ -202,7 +202,7 @@ impl MemberClient {
         traffic: Traffic,
         request: R,
         bulk: Bytes,
-    ) -> Result<R::Answer, Unreachable<TypeConfig>> {
+    ) -> Result<R::Response, Unreachable<TypeConfig>> {
         self.node.ask(self.member, traffic, request, bulk).await.map_err(unreachable)
     }
 }
@@ -217,7 +217,7 @@ pub(crate) async fn answer_append(
     activity: &Activity,
     append: AppendEntries,
     bulk: Bytes,
-) -> Result<AppendAnswer, ReplicationError> {
+) -> Result<AppendResponse, ReplicationError> {
     let request = read_append(&append, bulk).ok_or(ReplicationError::MalformedEntries)?;
     let outcome = match raft.append_entries(request).await.map_err(ReplicationError::raft)? {
         Ok(_) => {
@@ -229,14 +229,14 @@ pub(crate) async fn answer_append(
         Err(AppendError::Conflict { .. }) => AppendOutcome::Conflict(Empty {}),
         Err(AppendError::HigherVote(vote)) => AppendOutcome::HigherVote(vote_to_wire(&vote)),
     };
-    Ok(AppendAnswer { outcome: Some(outcome) })
+    Ok(AppendResponse { outcome: Some(outcome) })
 }
 
 /// Hands the request of a candidate to openraft.
 pub(crate) async fn answer_vote(
     raft: &Raft,
     request: RequestVote,
-) -> Result<VoteAnswer, ReplicationError> {
+) -> Result<RequestVoteResponse, ReplicationError> {
     let asked = VoteRequest::new(required_vote(request.vote)?, request.last.map(id_from_wire));
     let voted = if request.is_pre_vote {
         raft.pre_vote(asked).await
@@ -247,7 +247,7 @@ pub(crate) async fn answer_vote(
         raft.vote(VoteRequest { leadership_transfer_from, ..asked }).await
     };
     let voted = voted.map_err(ReplicationError::raft)?;
-    Ok(VoteAnswer {
+    Ok(RequestVoteResponse {
         vote: Some(vote_to_wire(&voted.vote)),
         is_granted: voted.vote_granted,
         last: voted.last_log_id.map(id_to_wire),

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tributary_access::Access;
 use tributary_metadata::{
-    ClusterMetadata, Membership, MetadataCommand, RaftGroupId, Refusal, RuleChange, RuleStates,
+    ClusterMetadata, Membership, MetadataCommand, RaftGroupId, Rejection, RuleChange, RuleStates,
     Topology,
 };
 use tributary_proto::link::{Identify, Request, RequestKind, ShardProgress};
@@ -119,7 +119,7 @@ impl Cluster {
     }
 
     /// Changes the cluster metadata as soon as a majority takes part, however long that takes.
-    pub async fn change_eventually(&self, command: MetadataCommand) -> Result<(), Refusal> {
+    pub async fn change_eventually(&self, command: MetadataCommand) -> Result<(), Rejection> {
         self.groups.change_state_eventually(&command).await
     }
 
@@ -129,7 +129,10 @@ impl Cluster {
     }
 
     /// Changes the states of rules as soon as a majority takes part.
-    pub async fn change_rule_states_eventually(&self, command: &RuleChange) -> Result<(), Refusal> {
+    pub async fn change_rule_states_eventually(
+        &self,
+        command: &RuleChange,
+    ) -> Result<(), Rejection> {
         self.groups.change_rule_states_eventually(command).await
     }
 }
@@ -137,9 +140,9 @@ impl Cluster {
 /// The Raft groups and their local replicas.
 impl Cluster {
     /// Checks the number of a shard that a request names.
-    pub fn shard(&self, number: u32) -> Result<ShardId, Refusal> {
+    pub fn shard(&self, number: u32) -> Result<ShardId, Rejection> {
         let shard = u16::try_from(number).ok().filter(|shard| *shard < self.store.shards());
-        shard.map(ShardId).ok_or(Refusal::UnknownShard(number))
+        shard.map(ShardId).ok_or(Rejection::UnknownShard(number))
     }
 
     /// The newest leader of a Raft group of which this core has heard. That leader may be gone.
@@ -275,7 +278,7 @@ impl Cluster {
         &self,
         core: u64,
         request: R,
-    ) -> Result<R::Answer, ReplicationError> {
+    ) -> Result<R::Response, ReplicationError> {
         self.node.ask(core, Traffic::Bulk, request, Bytes::new()).await
     }
 

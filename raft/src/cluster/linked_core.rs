@@ -17,12 +17,12 @@ use tributary_link::pki::PeerName;
 use tributary_link::{LinkError, LinkService, PeerIdentity};
 use tributary_metadata::{Departure, Membership, RestoredState};
 use tributary_proto::Clock;
-use tributary_proto::link::{AnswerKind, CoreIdentity, Join, RequestKind};
+use tributary_proto::link::{CoreIdentity, Join, RequestKind, ResponseKind};
 use tributary_store::Store;
 
 use crate::adapter::metadata_replica::{METADATA_FILE, RULE_STATES_FILE};
 use crate::cluster::membership_error::MembershipError;
-use crate::node::core_links::{ANSWER_TIMEOUT, CoreLinks};
+use crate::node::core_links::{CoreLinks, RESPONSE_TIMEOUT};
 use crate::node::node_file::{NODE_FILE, NodeFile, NodeRecord};
 use crate::node::options::CoreOptions;
 use crate::node::raft_node::RaftNode;
@@ -30,7 +30,7 @@ use crate::node::restore_file::{RESTORE_FILE, read_restore_file};
 
 const STARTING: &str = "this core is starting";
 /// The backoff between two attempts to join, and the interval between two log lines about them.
-const JOIN_PAUSE: Duration = Duration::from_millis(200);
+const JOIN_BACKOFF: Duration = Duration::from_millis(200);
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
 /// Serves other nodes as soon as the core listens. Until its data is open, it only identifies
@@ -178,7 +178,7 @@ impl LinkedCore {
                     continue;
                 }
                 let join = Join { node: self.id, member: Some(self.options.member()) };
-                match links.to(address, ANSWER_TIMEOUT).ask(join, Bytes::new()).await {
+                match links.to(address, RESPONSE_TIMEOUT).ask(join, Bytes::new()).await {
                     Ok(membership) => match Stored::decode(&membership) {
                         Some(membership) => return Ok(membership),
                         None => problems.push(format!(
@@ -195,7 +195,7 @@ impl LinkedCore {
                 log_next = Instant::now() + LOG_EVERY;
                 info!("this core cannot join its cluster yet: {}", problems.join("; "));
             }
-            sleep(JOIN_PAUSE).await;
+            sleep(JOIN_BACKOFF).await;
         }
     }
 
@@ -271,15 +271,15 @@ impl LinkService for LinkedCore {
         if matches!(request, RequestKind::Propose(_)) { inflated_bytes(bulk) } else { 0 }
     }
 
-    async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> AnswerKind {
+    async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> ResponseKind {
         match (&peer.name, request, self.service.get()) {
             (PeerName::Core(_), RequestKind::Identify(_), _) => {
-                AnswerKind::Identify(self.identity())
+                ResponseKind::Identify(self.identity())
             }
             (_, request, Some(service)) => service.answer(peer, request, bulk).await,
             // An edge then tries the next core.
-            (PeerName::Edge(_), _, None) => AnswerKind::Elsewhere(STARTING.into()),
-            (PeerName::Core(_), _, None) => AnswerKind::Unavailable(STARTING.into()),
+            (PeerName::Edge(_), _, None) => ResponseKind::Elsewhere(STARTING.into()),
+            (PeerName::Core(_), _, None) => ResponseKind::Unavailable(STARTING.into()),
         }
     }
 }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tributary_proto::link::{
-    AnswerKind, Empty, ForwardAnswer, ReadAnswer, ReadOutcome, ReadShards, RequestKind, ShardList,
+    Empty, ForwardResponse, ReadOutcome, ReadResponse, ReadShards, RequestKind, ResponseKind,
+    ShardList,
 };
 use tributary_store::DeleteRequest;
 
@@ -29,7 +30,7 @@ impl ReplicaService {
         &self,
         request: RequestKind,
         bulk: Bytes,
-    ) -> Result<AnswerKind, ReplicationError> {
+    ) -> Result<ResponseKind, ReplicationError> {
         let cluster @ Cluster { store, groups, .. } = &self.cluster;
         Ok(match request {
             RequestKind::Hello(_)
@@ -42,12 +43,12 @@ impl ReplicaService {
             | RequestKind::Status(_)
             | RequestKind::Usage(_)
             | RequestKind::CloseEdges(_) => {
-                AnswerKind::Rejected(format!("{} is no request for a replica", request.name()))
+                ResponseKind::Rejected(format!("{} is no request for a replica", request.name()))
             }
             RequestKind::Heartbeat(request) => {
-                AnswerKind::Heartbeat(groups.answer_heartbeat(&request)?)
+                ResponseKind::Heartbeat(groups.answer_heartbeat(&request)?)
             }
-            RequestKind::ReadShards(request) => AnswerKind::ReadShards(ReadAnswer {
+            RequestKind::ReadShards(request) => ResponseKind::ReadShards(ReadResponse {
                 outcome: Some(self.read(&request, bulk).await?),
             }),
             RequestKind::Delete(request) => {
@@ -55,50 +56,50 @@ impl ReplicaService {
                 // Without a running replica, the store would pass the delete on once more.
                 groups.of(shard).instance()?;
                 let delete = DeleteRequest::decode(&bulk)?;
-                AnswerKind::Delete(store.delete_in(shard, delete).await.into())
+                ResponseKind::Delete(store.delete_in(shard, delete).await.into())
             }
             RequestKind::AppendEntries(request) => {
                 let group = groups.by_number(request.raft_group)?;
-                AnswerKind::AppendEntries(group.answer_append(request, bulk).await?)
+                ResponseKind::AppendEntries(group.answer_append(request, bulk).await?)
             }
-            RequestKind::RequestVote(request) => AnswerKind::RequestVote(
+            RequestKind::RequestVote(request) => ResponseKind::RequestVote(
                 groups.by_number(request.raft_group)?.answer_vote(request).await?,
             ),
             RequestKind::TransferLeadership(request) => {
                 groups.by_number(request.raft_group)?.answer_transfer(request).await?;
-                AnswerKind::TransferLeadership(Empty {})
+                ResponseKind::TransferLeadership(Empty {})
             }
             RequestKind::Forward(request) => {
                 let outcome = Some(groups.by_number(request.raft_group)?.write(bulk).await?);
-                AnswerKind::Forward(ForwardAnswer { outcome })
+                ResponseKind::Forward(ForwardResponse { outcome })
             }
-            RequestKind::CatchUp(request) => {
-                AnswerKind::CatchUp(groups.by_number(request.raft_group)?.answer_catch_up(request)?)
-            }
+            RequestKind::CatchUp(request) => ResponseKind::CatchUp(
+                groups.by_number(request.raft_group)?.answer_catch_up(request)?,
+            ),
             RequestKind::ReplicaSize(request) => {
                 let shard = cluster.shard(request.shard)?;
                 let view = store.views().into_iter().find(|view| view.shard() == shard);
                 let bytes =
                     view.ok_or(ReplicationError::NoReplica(shard.into()))?.total_bytes().await;
-                AnswerKind::ReplicaSize(bytes?)
+                ResponseKind::ReplicaSize(bytes?)
             }
             RequestKind::Export(request) => {
                 let export = self.exports.export(groups.by_number(request.raft_group)?, request);
                 export.await.map_or_else(
-                    |error| AnswerKind::Unavailable(error.to_string()),
-                    AnswerKind::Export,
+                    |error| ResponseKind::Unavailable(error.to_string()),
+                    ResponseKind::Export,
                 )
             }
             RequestKind::ReadFile(request) => {
                 let content = self.exports.read(cluster.shard(request.shard)?, request).await;
                 content.map_or_else(
-                    |error| AnswerKind::Rejected(error.to_string()),
-                    AnswerKind::ReadFile,
+                    |error| ResponseKind::Rejected(error.to_string()),
+                    ResponseKind::ReadFile,
                 )
             }
             RequestKind::ReleaseExport(request) => {
                 self.exports.release(&request.export).await;
-                AnswerKind::ReleaseExport(Empty {})
+                ResponseKind::ReleaseExport(Empty {})
             }
         })
     }

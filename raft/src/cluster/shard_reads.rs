@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 use tracing::instrument;
 use tributary_proto::link::{ReadOutcome, ReadShards, ShardList};
-use tributary_proto::{FoundNodes, NodeAnswer, OtherNodes, ShardId};
+use tributary_proto::{FoundNodes, NodeResponse, OtherNodes, ShardId};
 
 use crate::cluster::handle::Cluster;
 use crate::error::ReplicationError;
@@ -113,7 +113,7 @@ impl OtherNodes for ShardReads {
                         self.read(core, &part, request),
                     )
                     .await;
-                    let late = |_| Err(Refusal::Failed("it does not answer".to_owned()));
+                    let late = |_| Err(ReadFailure::Failed("it does not answer".to_owned()));
                     (core, part, answer.unwrap_or_else(late))
                 }
             };
@@ -121,12 +121,12 @@ impl OtherNodes for ShardReads {
                 match answer {
                     Ok(answer) => {
                         shards.retain(|shard| !part.contains(shard));
-                        found.parts.push(NodeAnswer { node: core, shards: part, answer });
+                        found.parts.push(NodeResponse { node: core, shards: part, answer });
                     }
                     Err(refusal) => {
                         let (lacking, error) = match refusal {
-                            Refusal::LagsIn(shards) => (shards, "it is lagging".to_owned()),
-                            Refusal::Failed(error) => {
+                            ReadFailure::LagsIn(shards) => (shards, "it is lagging".to_owned()),
+                            ReadFailure::Failed(error) => {
                                 self.avoid(core);
                                 (part, error)
                             }
@@ -143,8 +143,8 @@ impl OtherNodes for ShardReads {
 
     async fn ask(&self, core: u64, shards: &[ShardId], request: Bytes) -> Result<Bytes, String> {
         self.read(core, shards, request).await.map_err(|refusal| match refusal {
-            Refusal::LagsIn(_) => "it is lagging".into(),
-            Refusal::Failed(error) => {
+            ReadFailure::LagsIn(_) => "it is lagging".into(),
+            ReadFailure::Failed(error) => {
                 self.avoid(core);
                 error
             }
@@ -157,7 +157,7 @@ impl OtherNodes for ShardReads {
 }
 
 /// Why a core did not respond to a query.
-enum Refusal {
+enum ReadFailure {
     /// The core is lagging in these shards, and could serve the others.
     LagsIn(Vec<ShardId>),
     Failed(String),
@@ -171,14 +171,19 @@ impl ShardReads {
         skip_all,
         fields(core = core, shards = shards.len())
     )]
-    async fn read(&self, core: u64, shards: &[ShardId], request: Bytes) -> Result<Bytes, Refusal> {
+    async fn read(
+        &self,
+        core: u64,
+        shards: &[ShardId],
+        request: Bytes,
+    ) -> Result<Bytes, ReadFailure> {
         let shards = shards.iter().map(|shard| shard.0.into()).collect();
         match self.cluster.node.ask(core, Traffic::Bulk, ReadShards { shards }, request).await {
             Ok(ReadOutcome::Data(answer)) => Ok(answer),
             Ok(ReadOutcome::LagsIn(ShardList { shards })) => {
-                Err(Refusal::LagsIn(shards.into_iter().map(|id| ShardId(id as u16)).collect()))
+                Err(ReadFailure::LagsIn(shards.into_iter().map(|id| ShardId(id as u16)).collect()))
             }
-            Err(error) => Err(Refusal::Failed(error.to_string())),
+            Err(error) => Err(ReadFailure::Failed(error.to_string())),
         }
     }
 }

@@ -15,17 +15,17 @@ pub struct CoreLinks {
 }
 
 /// The timeout for a response that needs no more than a few writes to the core's log.
-pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl CoreLinks {
     /// Makes a link with a connection of its own.
-    pub(crate) fn to(&self, address: &str, answer_timeout: Duration) -> Link {
+    pub(crate) fn to(&self, address: &str, response_timeout: Duration) -> Link {
         let CoreLinks { endpoint, identity, protocol_errors } = self.clone();
-        Link::new(endpoint, identity, vec![address.to_owned()], answer_timeout, protocol_errors)
+        Link::new(endpoint, identity, vec![address.to_owned()], response_timeout, protocol_errors)
     }
 
     /// Asks which core has an address.
     pub(crate) async fn identify(&self, address: &str) -> Result<CoreIdentity, LinkError> {
-        self.to(address, ANSWER_TIMEOUT).ask(Identify {}, Bytes::new()).await
+        self.to(address, RESPONSE_TIMEOUT).ask(Identify {}, Bytes::new()).await
     }
 }

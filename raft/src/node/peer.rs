@@ -7,9 +7,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tributary_link::{Link, LinkError};
-use tributary_proto::link::{HeartbeatAnswer, Request};
+use tributary_proto::link::{HeartbeatResponse, Request};
 
-use crate::node::core_links::{ANSWER_TIMEOUT, CoreLinks};
+use crate::node::core_links::{CoreLinks, RESPONSE_TIMEOUT};
 
 /// How long a core may take for a query or an export. QUIC notices much earlier that a core is gone.
 const BULK_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -61,7 +61,7 @@ impl Peer {
         traffic: Traffic,
         request: R,
         bulk: Bytes,
-    ) -> Result<R::Answer, LinkError> {
+    ) -> Result<R::Response, LinkError> {
         let route = self.route.lock().clone();
         route.links[traffic as usize].ask(request, bulk).await
     }
@@ -79,8 +79,8 @@ impl Peer {
         self.route.lock().links[Traffic::Control as usize].round_trip()
     }
 
-    pub(crate) fn note_answer(&self, answer: &HeartbeatAnswer) {
-        let HeartbeatAnswer { now_ms, is_low_on_space, is_stopping, .. } = *answer;
+    pub(crate) fn note_answer(&self, answer: &HeartbeatResponse) {
+        let HeartbeatResponse { now_ms, is_low_on_space, is_stopping, .. } = *answer;
         *self.report.lock() =
             Some(PeerReport { at: Instant::now(), now_ms, is_low_on_space, is_stopping });
     }
@@ -97,7 +97,7 @@ impl Peer {
 
 impl Route {
     fn new(id: u64, address: &str, links: &CoreLinks) -> Arc<Self> {
-        let links = [ANSWER_TIMEOUT, ANSWER_TIMEOUT, BULK_TIMEOUT]
+        let links = [RESPONSE_TIMEOUT, RESPONSE_TIMEOUT, BULK_TIMEOUT]
             .map(|timeout| links.to(address, timeout).only_to(id));
         Arc::new(Route { address: address.to_owned(), links })
     }

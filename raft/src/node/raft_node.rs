@@ -21,7 +21,7 @@ use crate::node::node_file::NodeFile;
 use crate::node::options::CoreOptions;
 use crate::node::peer::{Peer, PeerReport, Traffic};
 
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// A heartbeat and its response wait for a processor about this many times.
 const WAITS_PER_HEARTBEAT: u32 = 10;
 /// How long the longest wait for a processor is remembered. The load comes in bursts, once in each window.
@@ -181,7 +181,7 @@ impl RaftNode {
                     warn!(%error, "the list of the cluster's cores cannot be saved");
                     // An old list does no harm, unless it makes the core believe after a restart that it is alone.
                     if file.record().membership.is_none_or(|saved| saved.cores.len() == 1) {
-                        sleep(RETRY_PAUSE).await;
+                        sleep(RETRY_BACKOFF).await;
                         continue;
                     }
                 }
@@ -224,7 +224,7 @@ impl RaftNode {
         traffic: Traffic,
         request: R,
         bulk: Bytes,
-    ) -> Result<R::Answer, ReplicationError> {
+    ) -> Result<R::Response, ReplicationError> {
         Ok(self.peer(core)?.ask(traffic, request, bulk).await?)
     }
 

@@ -20,7 +20,7 @@ use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_journal::log::streams::MetadataKey;
 use tributary_link::LinkError;
 use tributary_metadata::Checkpoint;
-use tributary_proto::link::{Export, ExportAnswer, ReadFile, ReleaseExport};
+use tributary_proto::link::{Export, ExportResponse, ReadFile, ReleaseExport};
 use tributary_proto::{Gauge, Shutdown, Timeline};
 use tributary_store::export::{Import, Manifest, ReadExported};
 use tributary_store::{LogPosition, Replica};
@@ -39,7 +39,7 @@ use crate::replication::metrics::ReplicationMetrics;
 /// How long a file is asked for again while the other core does not respond. The copies of other
 /// shards may wait meanwhile.
 const FILE_TIMEOUT: Duration = Duration::from_secs(20);
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 /// Replaces a local replica by a copy of the leader's. openraft must not run on the local one.
 pub(crate) struct ReplicaCopy<'a> {
@@ -84,7 +84,7 @@ impl ReplicaCopy<'_> {
     /// The metadata of the new log. A replica must never go back, neither with its vote nor with its entries.
     fn metadata(
         &self,
-        export: &ExportAnswer,
+        export: &ExportResponse,
         position: LogPosition,
     ) -> Result<Vec<(MetadataKey, Bytes)>, CopyError> {
         let mut vote = required_vote(export.vote)?;
@@ -103,7 +103,7 @@ impl ReplicaCopy<'_> {
         Ok(vec![(VOTE, encode_vote(&vote)), (MEMBERS, export.members.clone())])
     }
 
-    async fn import(&self, replica: &Replica, export: &ExportAnswer) -> Result<(), CopyError> {
+    async fn import(&self, replica: &Replica, export: &ExportResponse) -> Result<(), CopyError> {
         let began = Instant::now();
         let manifest = Manifest::parse(&export.content).map_err(CopyError::DamagedManifest)?;
         let part = manifest.parts.into_iter().find(|part| part.shard == replica.shard);
@@ -165,6 +165,6 @@ async fn read_file(
             Err(error) if began.elapsed() >= FILE_TIMEOUT => return Err(error.into()),
             Err(error) => debug!(%error, "a file of an export cannot be read yet"),
         }
-        sleep(RETRY_PAUSE).await;
+        sleep(RETRY_BACKOFF).await;
     }
 }

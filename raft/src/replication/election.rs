@@ -9,7 +9,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::debug;
-use tributary_proto::link::{FollowerState, RequestVote, TransferLeadership, VoteAnswer};
+use tributary_proto::link::{FollowerState, RequestVote, RequestVoteResponse, TransferLeadership};
 
 use crate::adapter::instance::Instance;
 use crate::adapter::network::{self, id_from_wire, required_vote};
@@ -141,7 +141,7 @@ impl RaftGroup {
     pub(crate) async fn answer_vote(
         &self,
         request: RequestVote,
-    ) -> Result<VoteAnswer, ReplicationError> {
+    ) -> Result<RequestVoteResponse, ReplicationError> {
         let instance = self.instance_for(required_vote(request.vote)?)?;
         if request.is_pre_vote {
             // The candidate and this core have got their last heartbeats at slightly different times.
@@ -151,7 +151,11 @@ impl RaftGroup {
             if hears_leader || instance.leading_vote().is_some() {
                 let is_granted =
                     !hears_leader && request.last.map(id_from_wire) >= instance.log.last();
-                return Ok(VoteAnswer { vote: Some(Default::default()), is_granted, last: None });
+                return Ok(RequestVoteResponse {
+                    vote: Some(Default::default()),
+                    is_granted,
+                    last: None,
+                });
             }
             instance.end_leader_lease().await;
         }

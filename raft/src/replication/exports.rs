@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::warn;
 use tributary_proto::ShardId;
-use tributary_proto::link::{Export, ExportAnswer, ForwardOutcome, ReadFile};
+use tributary_proto::link::{Export, ExportResponse, ForwardOutcome, ReadFile};
 use tributary_store::StoreHandle;
 use tributary_store::export::ExportError;
 
@@ -48,7 +48,7 @@ impl ReplicaExports {
         &self,
         group: &RaftGroup,
         request: Export,
-    ) -> Result<ExportAnswer, CopyError> {
+    ) -> Result<ExportResponse, CopyError> {
         let instance = group.instance()?;
         let vote = instance.leading_vote().ok_or(CopyError::Deposed)?;
         // From now on, the log keeps the entries that the member needs after its copy.
@@ -76,7 +76,7 @@ impl ReplicaExports {
             self.release(&name).await;
             return Err(CopyError::MembersChanged);
         }
-        Ok(ExportAnswer {
+        Ok(ExportResponse {
             name,
             content,
             members: encode_members(&members),

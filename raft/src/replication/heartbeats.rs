@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 use tributary_access::stored::Stored;
 use tributary_link::LinkError;
-use tributary_proto::link::{Heartbeat, HeartbeatAnswer, LedGroup};
+use tributary_proto::link::{Heartbeat, HeartbeatResponse, LedGroup};
 
 use crate::error::ReplicationError;
 use crate::node::peer::{Peer, Traffic};
@@ -19,8 +19,8 @@ use crate::replication::raft_groups::RaftGroups;
 
 /// The delay between a response and the next heartbeat. The shorter one applies if this core has
 /// won an election meanwhile.
-const PAUSE: Duration = Duration::from_millis(200);
-const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
+const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a core may be silent before that is logged.
 const LOG_AFTER: Duration = Duration::from_secs(3);
 
@@ -56,9 +56,9 @@ impl RaftGroups {
                 Ok(()) | Err(_) => {}
             }
             let began = Instant::now();
-            sleep(SHORTEST_PAUSE).await;
-            let _ = timeout(PAUSE - SHORTEST_PAUSE, elected.changed()).await;
-            self.node.note_lag(began.elapsed().saturating_sub(PAUSE));
+            sleep(MIN_HEARTBEAT_INTERVAL).await;
+            let _ = timeout(HEARTBEAT_INTERVAL - MIN_HEARTBEAT_INTERVAL, elected.changed()).await;
+            self.node.note_lag(began.elapsed().saturating_sub(HEARTBEAT_INTERVAL));
         }
     }
 
@@ -87,7 +87,7 @@ impl RaftGroups {
     pub(crate) fn answer_heartbeat(
         &self,
         heartbeat: &Heartbeat,
-    ) -> Result<HeartbeatAnswer, ReplicationError> {
+    ) -> Result<HeartbeatResponse, ReplicationError> {
         let (node, membership) = (&self.node, self.node.membership());
         if heartbeat.cluster != membership.cluster {
             return Err(ReplicationError::OtherCluster(membership.cluster.clone()));
@@ -97,7 +97,7 @@ impl RaftGroups {
             Ok(self.by_number(lead.raft_group)?.answer_leadership(heartbeat.node, lead).into())
         };
         let is_newer = membership.version > heartbeat.membership_version;
-        Ok(HeartbeatAnswer {
+        Ok(HeartbeatResponse {
             followers: heartbeat
                 .leaderships
                 .iter()

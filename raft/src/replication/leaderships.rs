@@ -18,7 +18,7 @@ use crate::adapter::types::{StoredMembers, Vote, is_quorum};
 use crate::replication::raft_group::{Order, RaftGroup, Stage};
 
 /// The least time between two appends without entries. Under overload all followers lag, and more appends would not help.
-const REMINDER_PAUSE: Duration = Duration::from_secs(1);
+const REMINDER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This core as the leader of a Raft group, at one moment.
 pub(crate) struct Leadership {
@@ -102,7 +102,7 @@ impl RaftGroup {
                 let lags = state == FollowerState::OtherVote || lead.applied.is_some();
                 if let Some(instance) = self.running()
                     && lags
-                    && !self.activity.reminder.is_within(REMINDER_PAUSE)
+                    && !self.activity.reminder.is_within(REMINDER_INTERVAL)
                 {
                     self.activity.reminder.record();
                     // If openraft has ended, the runner notices it.

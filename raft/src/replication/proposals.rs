@@ -19,7 +19,7 @@ use crate::replication::raft_group::{RaftGroup, Stage};
 pub(crate) const PROPOSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The number of election timeouts without a working leader after which a Raft group counts as unavailable.
 const UNAVAILABLE_AFTER: u32 = 4;
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 impl RaftGroup {
     /// Proposes an entry, and waits until the leader has applied it. After an error, the entry may or may not be applied.
@@ -85,7 +85,7 @@ impl RaftGroup {
                         debug!(%reason, "an entry for {} will be proposed again", self.id);
                     }
                 }
-                sleep(RETRY_PAUSE).await;
+                sleep(RETRY_BACKOFF).await;
                 None
             };
             // A leader that has died never responds, but the others elect a new one.

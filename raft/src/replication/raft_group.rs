@@ -9,7 +9,7 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
 use tributary_metadata::RaftGroupId;
 use tributary_proto::link::{
-    AppendAnswer, AppendEntries, CatchUp, CatchUpAnswer, CatchUpOutcome, Empty, FollowerState,
+    AppendEntries, AppendResponse, CatchUp, CatchUpOutcome, CatchUpResponse, Empty, FollowerState,
 };
 use tributary_proto::{Gauge, Timeline};
 
@@ -165,7 +165,7 @@ impl RaftGroup {
         &self,
         request: AppendEntries,
         bulk: Bytes,
-    ) -> Result<AppendAnswer, ReplicationError> {
+    ) -> Result<AppendResponse, ReplicationError> {
         let permit = self.appending.clone().acquire_owned().await;
         let (instance, activity) =
             (self.instance_for(required_vote(request.vote)?)?, self.activity.clone());
@@ -180,7 +180,7 @@ impl RaftGroup {
     pub(crate) fn answer_catch_up(
         &self,
         CatchUp { vote, entries, .. }: CatchUp,
-    ) -> Result<CatchUpAnswer, ReplicationError> {
+    ) -> Result<CatchUpResponse, ReplicationError> {
         let vote = required_vote(vote)?;
         let outcome = match self.instance_for(vote).ok() {
             Some(instance) if instance.vote() > vote => {
@@ -195,6 +195,6 @@ impl RaftGroup {
                 CatchUpOutcome::Waiting(Empty {})
             }
         };
-        Ok(CatchUpAnswer { outcome: Some(outcome) })
+        Ok(CatchUpResponse { outcome: Some(outcome) })
     }
 }

@@ -13,7 +13,7 @@ use tracing::debug;
 use tributary_access::stored::Stored;
 use tributary_journal::log::MAX_RECORD_BYTES;
 use tributary_metadata::{
-    Membership, MetadataCommand, RaftGroupId, Refusal, RuleChange, SkippedEntry, is_majority,
+    Membership, MetadataCommand, RaftGroupId, Rejection, RuleChange, SkippedEntry, is_majority,
 };
 use tributary_proto::link::{Delete, ShardProgress};
 use tributary_proto::{Metric, ProposeError, ShardId};
@@ -32,7 +32,7 @@ use crate::replication::raft_group::{RaftGroup, Stage};
 const ENTRY_OVERHEAD_BYTES: usize = 256;
 /// How long an entry that the leader has applied may take to reach this core. After that, it is acknowledged all the same.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// With this many watermarks in a window, each waits for a second. With fewer there is less to gain, and they wait less.
 const WATERMARKS_FOR_LONGEST_DELAY: u32 = 100 * 64;
 
@@ -47,7 +47,7 @@ pub enum ChangeError {
     #[error("the cluster metadata is not available: {0}")]
     Unavailable(Arc<ReplicationError>),
     #[error(transparent)]
-    Refused(#[from] Refusal),
+    Refused(#[from] Rejection),
 }
 
 impl From<ReplicationError> for ChangeError {
@@ -179,7 +179,10 @@ impl RaftGroups {
     }
 
     /// Changes the cluster metadata as soon as a majority takes part, however long that takes.
-    pub async fn change_state_eventually(&self, command: &MetadataCommand) -> Result<(), Refusal> {
+    pub async fn change_state_eventually(
+        &self,
+        command: &MetadataCommand,
+    ) -> Result<(), Rejection> {
         eventually(|| self.change_state(command)).await
     }
 
@@ -189,7 +192,10 @@ impl RaftGroups {
     }
 
     /// Changes the states of rules as soon as a majority takes part.
-    pub async fn change_rule_states_eventually(&self, command: &RuleChange) -> Result<(), Refusal> {
+    pub async fn change_rule_states_eventually(
+        &self,
+        command: &RuleChange,
+    ) -> Result<(), Rejection> {
         eventually(|| self.change_rule_states(command)).await
     }
 }
@@ -213,14 +219,14 @@ fn lags() -> ChangeError {
 
 async fn eventually<F: Future<Output = Result<(), ChangeError>>>(
     change: impl Fn() -> F,
-) -> Result<(), Refusal> {
+) -> Result<(), Rejection> {
     loop {
         match change().await {
             Ok(()) => return Ok(()),
             Err(ChangeError::Refused(refusal)) => return Err(refusal),
             Err(error) => debug!(%error, "a change cannot be made yet; will retry"),
         }
-        sleep(RETRY_PAUSE).await;
+        sleep(RETRY_BACKOFF).await;
     }
 }
 

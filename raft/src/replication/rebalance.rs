@@ -21,7 +21,7 @@ use crate::replication::raft_groups::{ChangeError, RaftGroups};
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The backoff after a step that has failed. A leadership transfer that fails holds up proposals,
 /// so it must be rare.
-const RETRY_PAUSE: Duration = Duration::from_secs(5);
+const RETRY_BACKOFF: Duration = Duration::from_secs(5);
 
 impl RaftGroups {
     /// Returns when openraft has ended.
@@ -36,7 +36,7 @@ impl RaftGroups {
                 Ok(Ok(false)) => drop(timeout(LOOK_EVERY, group.follower_changed.notified()).await),
                 Ok(Err(reason)) => {
                     debug!(%reason, "{} cannot be rebalanced now", group.id);
-                    sleep(RETRY_PAUSE).await;
+                    sleep(RETRY_BACKOFF).await;
                 }
             }
         }

@@ -24,7 +24,7 @@ use crate::replication::raft_group::RaftGroup;
 use crate::replication::raft_groups::RaftGroups;
 use crate::replication::runner::{Runner, STOP_TIMEOUT};
 
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 pub struct ReplicatedStore {
     store: Store,
@@ -126,7 +126,7 @@ impl ReplicatedStore {
                     && let Err(error) = create_first_replicas(&groups.node, &replicas, state).await
                 {
                     warn!(%error, "the Raft groups of the new cluster cannot be created; will retry");
-                    sleep(RETRY_PAUSE).await;
+                    sleep(RETRY_BACKOFF).await;
                     if shutdown.is_requested() {
                         return;
                     }

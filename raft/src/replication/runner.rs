@@ -35,13 +35,13 @@ use crate::replication::raft_groups::{COPY_BUDGET_MIB, RaftGroups};
 /// How long a stopping core waits for openraft, which waits for the disk.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The backoff before openraft is started again after an error. It doubles with each attempt, up to
-/// `LONGEST_PAUSE`.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+/// `MAX_BACKOFF`.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
 /// The backoff before a copy that has failed is tried again. It doubles with each attempt, up to
-/// `LONGEST_COPY_PAUSE`.
-const FIRST_COPY_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_COPY_PAUSE: Duration = Duration::from_secs(60);
+/// `MAX_COPY_BACKOFF`.
+const INITIAL_COPY_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_COPY_BACKOFF: Duration = Duration::from_secs(60);
 /// How long to wait for openraft to take a snapshot. If it takes longer, the purge may be put off until the next checkpoint.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a sole member waits for its own election, which needs two writes. If its disk takes
@@ -67,8 +67,8 @@ enum Job<'a> {
 
 impl Runner {
     pub(super) async fn run(self) {
-        let (mut pause, mut copy_pause, mut copy_at) =
-            (FIRST_PAUSE, FIRST_COPY_PAUSE, Instant::now());
+        let (mut backoff, mut copy_backoff, mut copy_at) =
+            (INITIAL_BACKOFF, INITIAL_COPY_BACKOFF, Instant::now());
         let id = self.replica.id();
         let mut lock = self.group().replica_lock.lock().await;
         while !self.shutdown.is_requested() && self.replica.subscribe().has_changed().is_ok() {
@@ -94,8 +94,8 @@ impl Runner {
                     Some(Ok(instance)) => {
                         let began = Instant::now();
                         let job = Box::pin(self.serve(&instance, opened, copy_at, timeline)).await;
-                        if began.elapsed() > LONGEST_PAUSE {
-                            pause = FIRST_PAUSE;
+                        if began.elapsed() > MAX_BACKOFF {
+                            backoff = INITIAL_BACKOFF;
                         }
                         (self.stop(&instance, job).await, Some(instance.log.clone()))
                     }
@@ -111,11 +111,11 @@ impl Runner {
             };
             match job {
                 Some(Job::Copy { .. }) => match self.copy(log).await {
-                    Ok(()) => copy_pause = FIRST_COPY_PAUSE,
+                    Ok(()) => copy_backoff = INITIAL_COPY_BACKOFF,
                     Err(reason) => {
                         warn!(%reason, "{id} cannot be copied from its leader; will retry");
-                        copy_at = Instant::now() + copy_pause;
-                        copy_pause = (2 * copy_pause).min(LONGEST_COPY_PAUSE);
+                        copy_at = Instant::now() + copy_backoff;
+                        copy_backoff = (2 * copy_backoff).min(MAX_COPY_BACKOFF);
                     }
                 },
                 Some(Job::Discard(shard)) => {
@@ -132,7 +132,7 @@ impl Runner {
                         now.map(|now| now.stream) != opened.map(|then| then.stream)
                     });
                     tokio::select! {
-                        _ = timeout(pause, changed) => pause = (2 * pause).min(LONGEST_PAUSE),
+                        _ = timeout(backoff, changed) => backoff = (2 * backoff).min(MAX_BACKOFF),
                         () = self.shutdown.requested() => {}
                     }
                 }

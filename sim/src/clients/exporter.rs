@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use madsim::rand::{Rng, thread_rng};
 use tokio::time::{Instant, sleep, timeout};
-use tributary_edge::TraceAnswer;
+use tributary_edge::TraceResponse;
 use tributary_receivers::IngestError;
 
 use super::{Clients, Habit, MARGIN};
@@ -76,7 +76,7 @@ impl Exporter {
         &self,
         clients: &Clients,
         life: &Life,
-    ) -> Result<Result<TraceAnswer, IngestError>, Violation> {
+    ) -> Result<Result<TraceResponse, IngestError>, Violation> {
         let patience = Habit::default().patience(0);
         let answered = self.send(clients, life, patience).await?;
         Ok(answered.unwrap_or(Err(IngestError::Journal("no answer in time".into()))))
@@ -116,7 +116,7 @@ impl Exporter {
                     return Ok(false);
                 }
             }
-            sleep(self.habit.pause(round)).await;
+            sleep(self.habit.backoff(round)).await;
             if self.is_too_old(clients) {
                 return Ok(false);
             }
@@ -165,7 +165,7 @@ impl Exporter {
         clients: &Clients,
         life: &Life,
         patience: Duration,
-    ) -> Result<Option<Result<TraceAnswer, IngestError>>, Violation> {
+    ) -> Result<Option<Result<TraceResponse, IngestError>>, Violation> {
         let sending = clients.oracle.borrow_mut().sends(self.request);
         let is_repeat = self.is_acked(clients);
         let answering = clients.front.send(self.number, &self.sent, life, is_repeat);
@@ -192,7 +192,7 @@ impl Exporter {
         clients: &Clients,
         life: &Life,
         sending: Try,
-        answer: TraceAnswer,
+        answer: TraceResponse,
     ) -> Result<(), Violation> {
         let first = clients.oracle.borrow().first_answer(self.request);
         let possible = self.sent.possible_answers();

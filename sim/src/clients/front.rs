@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use madsim::rand::{Rng, thread_rng};
 use parking_lot::Mutex;
-use tributary_edge::{EdgeHandle, TraceAnswer, TraceRequest};
-use tributary_forward::Forwarding;
+use tributary_edge::{EdgeHandle, TraceRequest, TraceResponse};
+use tributary_forward::ForwardingConsumer;
 use tributary_model::{Encoding, Signal, Tenant};
 use tributary_receivers::{Consumed, Consumer, ExportRequest, IngestError};
 
@@ -33,7 +33,7 @@ impl Front {
         sent: &Sent,
         life: &Life,
         is_repeat: bool,
-    ) -> Result<TraceAnswer, IngestError> {
+    ) -> Result<TraceResponse, IngestError> {
         let _passing = Passing::new(self, request);
         if self.bug == Some(InjectedBug::WaiterAckedEarly)
             && self.under_way.borrow()[&request] > 1
@@ -58,24 +58,24 @@ impl Front {
 }
 
 /// Passes a request through the edge's forwarding, if it has one, as the receivers do.
-async fn ingest(life: &Life, request: TraceRequest) -> Result<TraceAnswer, IngestError> {
+async fn ingest(life: &Life, request: TraceRequest) -> Result<TraceResponse, IngestError> {
     let Some((forwarding, destination)) = &life.forwarding else {
         return life.handle.ingest(request).await;
     };
     let TraceRequest { tenant, encoding, body } = request;
     let request = ExportRequest::new(Signal::Traces, tenant, encoding, body);
     let counting = Arc::new(Counting { edge: life.handle.clone(), answer: Mutex::default() });
-    let forwarding = Forwarding { next: counting.clone(), ..forwarding.clone() };
+    let forwarding = ForwardingConsumer { next: counting.clone(), ..forwarding.clone() };
     forwarding.consume(request.clone()).await?;
     destination.expect(&request.tenant, &request.body);
     Ok(*counting.answer.lock())
 }
 
-/// A consumer that wraps the edge and keeps its `TraceAnswer`, which has more detail than the OTLP
+/// A consumer that wraps the edge and keeps its `TraceResponse`, which has more detail than the OTLP
 /// response.
 struct Counting {
     edge: EdgeHandle,
-    answer: Mutex<TraceAnswer>,
+    answer: Mutex<TraceResponse>,
 }
 
 impl Consumer for Counting {

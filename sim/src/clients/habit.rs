@@ -20,8 +20,8 @@ pub(crate) struct Habit {
 
 /// How long a client waits for a response if it is not hasty.
 const PATIENCE: Duration = Duration::from_secs(5);
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
 impl Habit {
     pub(crate) fn random() -> Self {
@@ -45,8 +45,8 @@ impl Habit {
 
     /// Returns the backoff after a round. It doubles each time and has jitter, so that clients do
     /// not retry together.
-    pub(super) fn pause(self, round: u32) -> Duration {
-        let longest = FIRST_PAUSE.saturating_mul(1 << round.min(10)).min(LONGEST_PAUSE);
+    pub(super) fn backoff(self, round: u32) -> Duration {
+        let longest = INITIAL_BACKOFF.saturating_mul(1 << round.min(10)).min(MAX_BACKOFF);
         longest.mul_f64(thread_rng().gen_range(0.5..1.0))
     }
 }

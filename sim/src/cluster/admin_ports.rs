@@ -21,7 +21,7 @@ use tributary_proto::{Clock, SystemClock};
 use super::surroundings::Surroundings;
 use crate::disk::SimDisk;
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(40);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
 
 pub(super) struct AdminPorts {
     pub(super) surroundings: Arc<Surroundings>,
@@ -95,7 +95,7 @@ impl AdminPorts {
                 continue;
             }
             let answer =
-                timeout(ANSWER_TIMEOUT, core.call(|core| call(core, request.clone()))).await;
+                timeout(RESPONSE_TIMEOUT, core.call(|core| call(core, request.clone()))).await;
             let Ok(Some(answer)) = answer else { continue };
             if !network.delivers(core.ip, self.caller) {
                 continue;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tributary_access::{Fingerprint, new_secret};
 use tributary_admin_proto::json::is_healthy;
-use tributary_admin_proto::{CreateTokenRequest, StatusAnswer, TokenInfo};
+use tributary_admin_proto::{CreateTokenRequest, StatusResponse, TokenInfo};
 use tributary_core::CoreHandle;
 use tributary_identity::JoinToken;
 use tributary_proto::DAY_MS;
@@ -18,7 +18,7 @@ use crate::plan::Plan;
 use crate::random::{any_of, between};
 use crate::trace::Trace;
 
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 pub(crate) struct Cores {
     pub(crate) surroundings: Arc<Surroundings>,
@@ -69,7 +69,7 @@ impl Cores {
                 // The simulated admin port has no TLS, for which a node would need the CA's hash.
                 return JoinToken { ca: Fingerprint([0; 32]), secret };
             }
-            sleep(RETRY_PAUSE).await;
+            sleep(RETRY_BACKOFF).await;
         }
     }
 
@@ -123,13 +123,13 @@ impl Cores {
         self.all.iter().for_each(|core| core.setup.config.lock().peers.clone_from(&addresses));
     }
 
-    pub(crate) async fn status(&self) -> Option<StatusAnswer> {
+    pub(crate) async fn status(&self) -> Option<StatusResponse> {
         self.call(|core| async move { core.control.status.get().await }).await
     }
 
-    pub(crate) async fn await_status(&self, is_met: impl Fn(&StatusAnswer) -> bool) {
+    pub(crate) async fn await_status(&self, is_met: impl Fn(&StatusResponse) -> bool) {
         while !self.status().await.is_some_and(|status| is_met(&status)) {
-            sleep(RETRY_PAUSE).await;
+            sleep(RETRY_BACKOFF).await;
         }
     }
 

@@ -8,7 +8,8 @@ use madsim::rand::{Rng, thread_rng};
 use tributary_access::Access;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, RemoteShards, leave};
 use tributary_forward::{
-    Destination, Forwarder, ForwarderHandle, Forwarding, OpenError, Sampler, SamplerOptions,
+    Destination, ForwardingConsumer, ForwardingHandle, ForwardingService, OpenError, Sampler,
+    SamplerOptions,
 };
 use tributary_identity::{JoinToken, Role, follow_cores, renew_as_edge};
 use tributary_journal::DataDir;
@@ -39,7 +40,7 @@ const QUEUE_LIMIT_BYTES: u64 = 256 << 10;
 /// The idle time is short, so that groups are retired while requests name them.
 const GROUP_IDLE: Duration = Duration::from_secs(30);
 /// The time for which an edge waits for a response.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct EdgeNode {
     pub(crate) machine: Arc<Machine<Life>>,
@@ -53,7 +54,7 @@ pub(crate) struct EdgeNode {
 pub(crate) struct Life {
     pub(crate) handle: EdgeHandle,
     /// Every second edge forwards its requests.
-    pub(crate) forwarding: Option<(Forwarding, Arc<SimDestination>)>,
+    pub(crate) forwarding: Option<(ForwardingConsumer, Arc<SimDestination>)>,
     pub(crate) access: Arc<Access>,
     pub(crate) producer: ProducerId,
     /// The simulated time at which the process started. Its producer has sent no watermark before.
@@ -114,7 +115,7 @@ impl EdgeSetup {
             endpoint,
             identity.link.clone(),
             addresses(&identity.credentials().cores),
-            ANSWER_TIMEOUT,
+            RESPONSE_TIMEOUT,
             observed.protocol_errors.clone(),
         ));
         let (options, files, fresh) = (self.options(), Arc::new(disk), BootIdentity::random());
@@ -149,7 +150,7 @@ impl EdgeSetup {
             forwarder: to_forwarder.clone(),
         };
         let (sampler, to_sampler) = Sampler::open(sampling).await?;
-        let forwarding = Forwarding {
+        let forwarding = ForwardingConsumer {
             forwarder: to_forwarder,
             sampler: to_sampler.clone(),
             next: Arc::new(handle.clone()),
@@ -183,7 +184,7 @@ impl EdgeSetup {
     async fn open_forwarder(
         &self,
         files: Arc<SimDisk>,
-    ) -> Result<(Forwarder, ForwarderHandle), OpenError> {
+    ) -> Result<(ForwardingService, ForwardingHandle), OpenError> {
         let destination = |exporter| Destination {
             is_sampled: true,
             concurrency: 3,
@@ -197,7 +198,7 @@ impl EdgeSetup {
             needs_all_destinations: true,
         };
         let destinations = self.destination.iter().map(|exporter| destination(exporter.clone()));
-        Forwarder::open(options, destinations.collect(), files).await
+        ForwardingService::open(options, destinations.collect(), files).await
     }
 
     fn options(&self) -> Options {

@@ -22,7 +22,7 @@ use crate::random::{between, one_in, one_of};
 const PATIENCE: Duration = Duration::from_secs(10);
 /// After this time a process that was asked to stop is killed, as systemd would do.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-const RESTART_PAUSE: Duration = Duration::from_millis(500);
+const RESTART_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Outage {
@@ -184,7 +184,7 @@ impl<L: Clone + Send + 'static> Machine<L> {
             );
             machine.disk.lose_process();
             if may_recover {
-                machine.start(RESTART_PAUSE);
+                machine.start(RESTART_DELAY);
             }
         });
     }

@@ -13,7 +13,7 @@ use tributary_core::CoreHandle;
 use tributary_journal::decode_message;
 use tributary_link::pki::PeerName;
 use tributary_link::{LinkService, PeerIdentity};
-use tributary_proto::link::{AnswerKind, RequestKind};
+use tributary_proto::link::{RequestKind, ResponseKind};
 use tributary_proto::{
     BootId, DeltaBatch, ProducerId, ProducerMessage, ProposeError, Seq, ShardId,
 };
@@ -45,10 +45,10 @@ impl LinkService for ObservedService {
         self.core.inflated_bytes(request, bulk)
     }
 
-    async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> AnswerKind {
+    async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> ResponseKind {
         if self.surroundings.lost_requests.lock()([peer.name.short(), &self.machine.name], &request)
         {
-            return AnswerKind::Unavailable("the request was lost".into());
+            return ResponseKind::Unavailable("the request was lost".into());
         }
         if peer.name.is_core() {
             self.answer_core(peer, request, bulk).await
@@ -85,7 +85,7 @@ impl ObservedService {
         peer: &PeerIdentity,
         request: RequestKind,
         bulk: Bytes,
-    ) -> AnswerKind {
+    ) -> ResponseKind {
         let (observed, id) = (&self.surroundings.observed, self.core_id());
         let before = observed
             .raft
@@ -98,7 +98,7 @@ impl ObservedService {
             observed.report(violation);
         }
         match (&request, &answer) {
-            (RequestKind::RequestVote(request), AnswerKind::RequestVote(answer))
+            (RequestKind::RequestVote(request), ResponseKind::RequestVote(answer))
                 if answer.is_granted && !request.is_pre_vote =>
             {
                 self.surroundings
@@ -119,13 +119,13 @@ impl ObservedService {
         peer: &PeerIdentity,
         request: RequestKind,
         bulk: Bytes,
-    ) -> AnswerKind {
+    ) -> ResponseKind {
         let (observed, bug) = (&self.surroundings.observed, self.surroundings.plan.bug);
         if bug == Some(InjectedBug::WrongAnswer)
             && matches!(request, RequestKind::Hello(_))
             && thread_rng().gen_bool(0.5)
         {
-            return AnswerKind::ReadFile(Bytes::new());
+            return ResponseKind::ReadFile(Bytes::new());
         }
         let messages = match &request {
             RequestKind::Propose(propose) => vec![(
@@ -147,11 +147,11 @@ impl ObservedService {
         let answer = self.core.answer(peer, request, bulk).await;
         for (position, (shard, message)) in messages.into_iter().enumerate() {
             let ack = match answer.clone() {
-                AnswerKind::Propose(answer) => answer.into_ack(shard),
-                AnswerKind::Watermarks(mut bundle) => {
+                ResponseKind::Propose(answer) => answer.into_ack(shard),
+                ResponseKind::Watermarks(mut bundle) => {
                     bundle.answers.swap_remove(position).into_ack(shard)
                 }
-                AnswerKind::Rejected(reason) => Err(ProposeError::Malformed { shard, reason }),
+                ResponseKind::Rejected(reason) => Err(ProposeError::Malformed { shard, reason }),
                 other => Err(ProposeError::Unavailable { shard, reason: format!("{other:?}") }),
             };
             observed.check_answer(shard, &message, were_closed[position], &ack);

@@ -1,25 +1,30 @@
-//! Families of the simulated disk.
+//! Column families of the simulated disk.
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use tributary_journal::disk::{Batch, Families, FamilyId, Op, Result, Snapshot};
+use tributary_journal::disk::{Batch, ColumnFamilies, ColumnFamilyId, Op, Result, Snapshot};
 
 use super::SimDisk;
 use crate::bug::InjectedBug;
 
-pub(super) struct SimFamilies {
-    memory: Arc<dyn Families>,
+pub(super) struct SimColumnFamilies {
+    memory: Arc<dyn ColumnFamilies>,
     disk: SimDisk,
     dir: String,
     /// The family that holds what was counted, apart from the data.
-    watermarks: Option<FamilyId>,
+    watermarks: Option<ColumnFamilyId>,
 }
 
-impl SimFamilies {
-    pub(super) fn new(memory: Arc<dyn Families>, disk: SimDisk, dir: &str, names: &[&str]) -> Self {
+impl SimColumnFamilies {
+    pub(super) fn new(
+        memory: Arc<dyn ColumnFamilies>,
+        disk: SimDisk,
+        dir: &str,
+        names: &[&str],
+    ) -> Self {
         let watermarks = names.iter().position(|name| *name == "commit");
-        SimFamilies { memory, disk, dir: dir.to_owned(), watermarks }
+        SimColumnFamilies { memory, disk, dir: dir.to_owned(), watermarks }
     }
 
     /// An injected bug: writes the watermarks first and the data afterwards, instead of atomically.
@@ -36,7 +41,7 @@ impl SimFamilies {
 }
 
 #[async_trait]
-impl Families for SimFamilies {
+impl ColumnFamilies for SimColumnFamilies {
     async fn write(&self, batch: Batch) -> Result<()> {
         self.disk.trap.step(&self.dir).await;
         match self.disk.bug {

@@ -12,7 +12,7 @@ use madsim::rand::{Rng, thread_rng};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_journal::disk::{Disk, Families, File, Files, Lock, Result};
+use tributary_journal::disk::{ColumnFamilies, Disk, File, Files, Lock, Result};
 
 mod families;
 mod file;
@@ -130,9 +130,9 @@ impl Disk for SimDisk {
         &self,
         dir: &str,
         names: &'static [&'static str],
-    ) -> Result<Arc<dyn Families>> {
+    ) -> Result<Arc<dyn ColumnFamilies>> {
         let families = self.memory.families(dir, names).await?;
-        Ok(Arc::new(families::SimFamilies::new(families, self.clone(), dir, names)))
+        Ok(Arc::new(families::SimColumnFamilies::new(families, self.clone(), dir, names)))
     }
 }
 

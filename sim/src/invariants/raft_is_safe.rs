@@ -15,7 +15,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tributary_proto::Timeline;
 use tributary_proto::link::{
-    AnswerKind, AppendEntries, AppendOutcome, EntryId, RequestKind, RequestVote, Vote, VoteAnswer,
+    AppendEntries, AppendOutcome, EntryId, RequestKind, RequestVote, RequestVoteResponse,
+    ResponseKind, Vote,
 };
 use tributary_store::{EntryContent, LogEntry};
 use xxhash_rust::xxh3::xxh3_64;
@@ -92,11 +93,11 @@ impl RaftHistory {
         core: u64,
         before: Promise,
         request: &RequestKind,
-        answer: &AnswerKind,
+        answer: &ResponseKind,
     ) -> Result<(), Violation> {
         let mut groups = self.0.lock();
         let (group, promise) = match (request, answer) {
-            (RequestKind::AppendEntries(append), AnswerKind::AppendEntries(answer))
+            (RequestKind::AppendEntries(append), ResponseKind::AppendEntries(answer))
                 if matches!(answer.outcome, Some(AppendOutcome::Appended(_))) =>
             {
                 let (group, term) = (
@@ -114,7 +115,7 @@ impl RaftHistory {
                 *highest = index.unwrap_or(0).max(*highest);
                 (group, Promise { term, index })
             }
-            (RequestKind::RequestVote(request), AnswerKind::RequestVote(answer))
+            (RequestKind::RequestVote(request), ResponseKind::RequestVote(answer))
                 if !request.is_pre_vote =>
             {
                 check_vote(core, before, request, answer)?;
@@ -213,7 +214,7 @@ fn check_vote(
     core: u64,
     before: Promise,
     request: &RequestVote,
-    answer: &VoteAnswer,
+    answer: &RequestVoteResponse,
 ) -> Result<(), Violation> {
     let now = Promise { term: term_of(answer.vote), index: answer.last.map(|last| last.index) };
     let invariant =

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tributary_edge::TraceAnswer;
+use tributary_edge::TraceResponse;
 use tributary_oracle::{Series, WindowEnd};
 use tributary_proto::{ProducerId, ShardId};
 
@@ -83,7 +83,7 @@ impl Oracle {
         self.may_count_once_more(request);
     }
 
-    pub(crate) fn acked(&mut self, sent: Try, answer: TraceAnswer, at: &AckedAt<'_>) {
+    pub(crate) fn acked(&mut self, sent: Try, answer: TraceResponse, at: &AckedAt<'_>) {
         let request = &mut self.requests[sent.request];
         request.tries[sent.number] = Outcome::Acked;
         if sent.number == 0 {
@@ -113,7 +113,7 @@ impl Oracle {
     }
 
     /// Returns the first response to the request.
-    pub(crate) fn first_answer(&self, request: usize) -> Option<TraceAnswer> {
+    pub(crate) fn first_answer(&self, request: usize) -> Option<TraceResponse> {
         self.requests[request].answer
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::iter::repeat_n;
 use std::sync::Arc;
 
-use tributary_edge::TraceAnswer;
+use tributary_edge::TraceResponse;
 use tributary_oracle::Series;
 use tributary_proto::{ProducerId, ShardId};
 
@@ -20,7 +20,7 @@ pub(crate) struct Request {
     pub(super) borderline: Option<Arc<Series>>,
     pub(super) tries: Vec<Outcome>,
     /// The first response. Every later one has to be the same.
-    pub(super) answer: Option<TraceAnswer>,
+    pub(super) answer: Option<TraceResponse>,
     /// How often it was sent again when the edge might have forgotten it.
     pub(super) beyond_memory: u64,
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::sleep;
-use tributary_admin_proto::{CorePhase, StatusAnswer};
+use tributary_admin_proto::{CorePhase, StatusResponse};
 
 use super::world::World;
 use crate::cluster::CoreNode;
@@ -93,7 +93,7 @@ pub(super) async fn lose(world: &World) {
 /// Waits until the others replace a core. If they are not set to do that by themselves, an operator removes it.
 async fn replace(world: &World, core: &CoreNode) {
     core.setup.config.lock().is_in_use = false;
-    let is_member = |status: StatusAnswer| {
+    let is_member = |status: StatusResponse| {
         status.cores.iter().any(|known| {
             known.name == core.machine.name && known.phase() != CorePhase::BeingReplaced
         })

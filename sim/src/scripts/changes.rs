@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use tributary_journal::disk::Files;
-use tributary_metadata::Refusal;
+use tributary_metadata::Rejection;
 use tributary_proto::link::{Levels, RequestKind};
 use tributary_raft::ChangeError;
 use tributary_store::View;
@@ -52,13 +52,13 @@ pub(super) async fn a_core_is_not_removed_while_it_runs_or_is_needed(cores: &Cor
     let [first, second, third, ..] = &cores.all;
     let remove =
         || first.machine.call(|core| async move { core.control.cores.remove("core-2").await });
-    assert!(matches!(remove().await, Some(Err(ChangeError::Refused(Refusal::CoreRunning(_))))));
+    assert!(matches!(remove().await, Some(Err(ChangeError::Refused(Rejection::CoreRunning(_))))));
     second.machine.lose_power();
     third.machine.lose_power();
     sleep(Duration::from_secs(5)).await;
     assert!(matches!(
         remove().await,
-        Some(Err(ChangeError::Refused(Refusal::NeededForMajority { .. })))
+        Some(Err(ChangeError::Refused(Rejection::NeededForMajority { .. })))
     ));
 }
 

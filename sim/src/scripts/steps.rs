@@ -15,12 +15,12 @@ use tributary_store::StoreHandle;
 use crate::cluster::{CoreNode, Cores, Exit, RequestFilter};
 use crate::invariants;
 
-const RETRY_PAUSE: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 const SOUND: &str = "the disk is sound";
 
 pub(super) async fn until(is_reached: impl Fn() -> bool) {
     while !is_reached() {
-        sleep(RETRY_PAUSE).await;
+        sleep(RETRY_BACKOFF).await;
     }
 }
 
@@ -54,7 +54,7 @@ impl Cores {
                     })
                 };
                 while !matches!(propose().await, Some(Ok(Ack::Applied | Ack::Duplicate))) {
-                    sleep(RETRY_PAUSE).await;
+                    sleep(RETRY_BACKOFF).await;
                 }
             }))
             .await;

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use tracing::{Instrument, debug_span};
 use tributary_model::Naming;
 use tributary_query::{
-    Engine, Error as QueryError, OnLarge, Params, QueryAnswer, Steps, Value, json,
+    Engine, Error as QueryError, OnLarge, Params, QueryResult, Steps, Value, json,
 };
 
 use crate::request::admission::Admitted;
@@ -153,13 +153,13 @@ impl QueryRequest {
     async fn respond(
         &self,
         api: &TenantApi,
-        work: impl Future<Output = Result<QueryAnswer, QueryError>>,
+        work: impl Future<Output = Result<QueryResult, QueryError>>,
     ) -> Result<Response, ApiError> {
         let began = Instant::now();
         let span = debug_span!(target: "tributary::query", "evaluate", query = self.query);
         let answer = work.instrument(span).await?;
         let (queued, total) = (self.queued, self.queued + began.elapsed());
-        let QueryAnswer { mut value, mut warnings, mut infos, samples } = answer;
+        let QueryResult { mut value, mut warnings, mut infos, samples } = answer;
         let is_empty = match &mut value {
             Value::Vector(samples) => {
                 truncate(samples, self.max_series, &mut warnings);

@@ -23,7 +23,7 @@ use tributary_model::Tenant;
 
 const MAX_AGE: Duration = Duration::from_secs(60);
 /// The size of one response after compression, and of all of them with their URLs, in bytes.
-const MAX_ANSWER_BYTES: usize = 1 << 20;
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 const MAX_BYTES: usize = 64 << 20;
 /// The overhead in bytes that each response is charged, which limits their number. A tenant gets a
 /// quarter of all bytes.
@@ -124,7 +124,7 @@ async fn copy_if_small(response: Response) -> (Response, Option<(response::Parts
     let (mut rest, mut start) = (body.into_data_stream(), Vec::new());
     while let Some(chunk) = rest.next().await {
         match chunk {
-            Ok(chunk) if start.len() + chunk.len() <= MAX_ANSWER_BYTES => {
+            Ok(chunk) if start.len() + chunk.len() <= MAX_RESPONSE_BYTES => {
                 start.extend_from_slice(&chunk);
             }
             other => {
@@ -155,7 +155,7 @@ mod tests {
         let computed = Arc::new(AtomicUsize::new(0));
         let handler = async move |uri: Uri| {
             tokio::time::sleep(Duration::from_secs(1)).await;
-            let length = if uri.query() == Some("large") { MAX_ANSWER_BYTES + 1 } else { 1 };
+            let length = if uri.query() == Some("large") { MAX_RESPONSE_BYTES + 1 } else { 1 };
             vec![computed.fetch_add(1, Ordering::Relaxed) as u8; length]
         };
         let router = Router::new().route("/api/v1/query", get(handler));
@@ -178,7 +178,7 @@ mod tests {
         tokio::time::sleep(Duration::from_secs(2)).await;
         assert_eq!(ask("shop", "a", 5).await.0, 4);
         for number in [5, 6] {
-            assert_eq!(ask("shop", "large", 5).await, (number, MAX_ANSWER_BYTES + 1));
+            assert_eq!(ask("shop", "large", 5).await, (number, MAX_RESPONSE_BYTES + 1));
         }
     }
 }

@@ -7,7 +7,7 @@ use futures::future::try_join_all;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 use tributary_journal::disk::ErrorKind;
-use tributary_metadata::{ClusterMetadata, Membership, MetadataCommand, Refusal};
+use tributary_metadata::{ClusterMetadata, Membership, MetadataCommand, Rejection};
 use tributary_model::rfc3339;
 use tributary_proto::{EdgeId, ShardId, Timeline};
 use tributary_raft::{ChangeError, Cluster, ParkedReplica};
@@ -169,7 +169,7 @@ impl Repairs {
 /// `membership`.
 async fn order_rebuild(cluster: &Cluster, membership: &Membership, shard: u16) -> Result<()> {
     let timeline = membership.timeline_of(shard).next();
-    let timeline = timeline.ok_or(ChangeError::Refused(Refusal::TooManyRebuilds(shard)))?;
+    let timeline = timeline.ok_or(ChangeError::Refused(Rejection::TooManyRebuilds(shard)))?;
     let core = cluster.id();
     let order = MetadataCommand::BeginRebuild { shard, timeline, core, may_be_empty: false };
     Ok(cluster.change(order).await?)

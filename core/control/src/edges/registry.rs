@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use tracing::debug;
-use tributary_admin_proto::{EdgeStatus, StatusAnswer};
+use tributary_admin_proto::{EdgeStatus, StatusResponse};
 use tributary_link::pki::PeerName;
 use tributary_metadata::{EdgeMember, MetadataCommand};
 use tributary_proto::link::CloseEdges;
@@ -72,7 +72,7 @@ impl EdgeRegistry {
     /// The time up to which each region is complete.
     pub fn regions(&self) -> BTreeMap<String, i64> {
         let mut regions = BTreeMap::new();
-        for edge in self.list_from(&StatusAnswer::default()) {
+        for edge in self.list_from(&StatusResponse::default()) {
             if let Some(to_ms) = edge.complete_to_ms {
                 regions
                     .entry(edge.region)
@@ -84,7 +84,7 @@ impl EdgeRegistry {
     }
 
     /// `status` has the latest report of each edge.
-    pub fn list_from(&self, status: &StatusAnswer) -> Vec<EdgeStatus> {
+    pub fn list_from(&self, status: &StatusResponse) -> Vec<EdgeStatus> {
         let (reports, state) = (&status.edges, self.cluster.metadata());
         let mut complete_to_ms = HashMap::<String, i64>::new();
         for view in self.cluster.store().views() {

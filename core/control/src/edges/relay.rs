@@ -28,7 +28,7 @@ const LIMIT_BYTES: usize = 64 << 20;
 /// The memory of a publication besides its decisions, in bytes.
 const OVERHEAD_BYTES: usize = 96;
 /// A response ends with the publication that reaches this size.
-const ANSWER_BYTES: usize = 256 << 10;
+const RESPONSE_BYTES: usize = 256 << 10;
 /// How long decisions are kept beyond the tenant's `wait`, for an edge that is down.
 const KEEP_LONGER: Duration = Duration::from_secs(600);
 /// How long the rate of a sender counts without a new request.
@@ -192,7 +192,7 @@ impl TenantDecisions {
         let first = self.publications.partition_point(|older| older.position < position);
         let (mut decisions, mut bytes) = (Vec::new(), 0);
         for publication in self.publications.range(first..) {
-            if bytes >= ANSWER_BYTES {
+            if bytes >= RESPONSE_BYTES {
                 return (decisions, Some(publication.position));
             }
             bytes += publication.decisions.len();
@@ -258,13 +258,13 @@ mod tests {
         let (mut relay, mut last) = (Relay::new(1), SharedDecisions::default());
         share(&mut relay, "quiet", "north", b"1", &last);
         for _ in 0..300 {
-            share(&mut relay, "noisy", "north", &vec![0; ANSWER_BYTES], &last);
+            share(&mut relay, "noisy", "north", &vec![0; RESPONSE_BYTES], &last);
         }
         assert_eq!(share(&mut relay, "quiet", "south", b"", &last).decisions, [&b"1"[..]]);
         let answers = (1..).find(|_| {
             last = share(&mut relay, "noisy", "south", b"", &last);
             !last.has_more
         });
-        assert_eq!(answers, Some(LIMIT_BYTES / (ANSWER_BYTES + OVERHEAD_BYTES)));
+        assert_eq!(answers, Some(LIMIT_BYTES / (RESPONSE_BYTES + OVERHEAD_BYTES)));
     }
 }

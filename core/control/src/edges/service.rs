@@ -14,8 +14,8 @@ use tributary_journal::message::{decode_message, inflated_bytes};
 use tributary_link::PeerIdentity;
 use tributary_metadata::{EdgeMember, MetadataCommand, RaftGroupId};
 use tributary_proto::link::{
-    AnswerKind, CommandAnswer, Hello, HelloAnswer, LINK_VERSION, Levels, Propose, ShareDecisions,
-    Watch, WatchAnswer, Watermarks, WatermarksAnswer,
+    CommandResponse, Hello, HelloResponse, LINK_VERSION, Levels, Propose, ResponseKind,
+    ShareDecisions, Watch, WatchResponse, Watermarks, WatermarksResponse,
 };
 use tributary_proto::{
     EdgeId, ProducerMessage, ProposeError, ShardId, Shards, off_runtime_if_large,
@@ -35,20 +35,20 @@ const WATCH_CHECK_EVERY: Duration = Duration::from_millis(250);
 const REMOVED: &str = "this edge was removed from its cluster: switch it off, or start it with an empty data folder and a new token";
 
 /// The result of a step. An error is the rejection that the edge gets.
-type Answered<T> = Result<T, EdgeRefusal>;
+type Answered<T> = Result<T, EdgeRejection>;
 
-pub(crate) enum EdgeRefusal {
+pub(crate) enum EdgeRejection {
     Elsewhere(String),
     Unavailable(String),
     Rejected(String),
 }
 
-impl From<EdgeRefusal> for AnswerKind {
-    fn from(refusal: EdgeRefusal) -> Self {
+impl From<EdgeRejection> for ResponseKind {
+    fn from(refusal: EdgeRejection) -> Self {
         match refusal {
-            EdgeRefusal::Elsewhere(reason) => AnswerKind::Elsewhere(reason),
-            EdgeRefusal::Unavailable(reason) => AnswerKind::Unavailable(reason),
-            EdgeRefusal::Rejected(reason) => AnswerKind::Rejected(reason),
+            EdgeRejection::Elsewhere(reason) => ResponseKind::Elsewhere(reason),
+            EdgeRejection::Unavailable(reason) => ResponseKind::Unavailable(reason),
+            EdgeRejection::Rejected(reason) => ResponseKind::Rejected(reason),
         }
     }
 }
@@ -62,7 +62,7 @@ pub(crate) struct EdgeService<'a> {
 }
 
 impl EdgeService<'_> {
-    pub(crate) async fn hello(&self, hello: Hello) -> Answered<AnswerKind> {
+    pub(crate) async fn hello(&self, hello: Hello) -> Answered<ResponseKind> {
         let Hello {
             version,
             region,
@@ -75,17 +75,17 @@ impl EdgeService<'_> {
             is_signing_off,
         } = hello;
         if version != LINK_VERSION {
-            return Err(EdgeRefusal::Elsewhere(format!(
+            return Err(EdgeRejection::Elsewhere(format!(
                 "the edge speaks version {version} of the link, and this core {LINK_VERSION}: run the same release on both"
             )));
         }
         self.check_serving()?;
         self.check_majority()?;
-        self.check_registered(EdgeRefusal::Unavailable)?;
+        self.check_registered(EdgeRejection::Unavailable)?;
         let id = edge[..]
             .try_into()
             .map(EdgeId)
-            .map_err(|_| EdgeRefusal::Rejected("the edge's id is malformed".into()))?;
+            .map_err(|_| EdgeRejection::Rejected("the edge's id is malformed".into()))?;
         let (membership, name, levels) =
             (self.cluster.membership(), self.peer.name.clone(), levels.unwrap_or_default());
         let signed_off_ms = is_signing_off.then(|| self.cluster.now_ms());
@@ -95,7 +95,7 @@ impl EdgeService<'_> {
         if self.reports.add(id, report) {
             info!(peer = %self.peer.name, region, "an edge has connected");
         }
-        Ok(AnswerKind::Hello(HelloAnswer {
+        Ok(ResponseKind::Hello(HelloResponse {
             version: LINK_VERSION,
             cluster: self.cluster_id().to_vec().into(),
             shards: membership.shards.into(),
@@ -103,12 +103,12 @@ impl EdgeService<'_> {
         }))
     }
 
-    pub(crate) async fn watch(&self, request: Watch) -> Answered<AnswerKind> {
+    pub(crate) async fn watch(&self, request: Watch) -> Answered<ResponseKind> {
         let began = Instant::now();
         let mut registries = self.cluster.access().subscribe();
         loop {
             self.check_cluster(&request.cluster)?;
-            self.check_registered(EdgeRefusal::Rejected)?;
+            self.check_registered(EdgeRejection::Rejected)?;
             // A core that is partitioned from the others would keep the edge from learning of a revoked API key.
             self.check_majority()?;
             let (tenant_registry, membership) =
@@ -119,7 +119,7 @@ impl EdgeService<'_> {
                 || began.elapsed() >= WATCH_TIMEOUT
             {
                 let tenant_registry = is_newer.then(|| tenant_registry.for_edges().encode());
-                return Ok(AnswerKind::Watch(WatchAnswer {
+                return Ok(ResponseKind::Watch(WatchResponse {
                     tenant_registry: tenant_registry.unwrap_or_default(),
                     membership_version: membership.version,
                     cores: membership.addresses(),
@@ -129,43 +129,45 @@ impl EdgeService<'_> {
         }
     }
 
-    pub(crate) async fn propose(&self, request: Propose, encoded: Bytes) -> Answered<AnswerKind> {
+    pub(crate) async fn propose(&self, request: Propose, encoded: Bytes) -> Answered<ResponseKind> {
         let message = off_runtime_if_large(inflated_bytes(&encoded), || decode_message(&encoded));
         let message = message.map_err(|invalid| {
-            EdgeRefusal::Elsewhere(format!("this core cannot read the edge's messages ({invalid}): run the same release on both"))
+            EdgeRejection::Elsewhere(format!("this core cannot read the edge's messages ({invalid}): run the same release on both"))
         })?;
         self.admit(&request.cluster, message.producer().edge).await?;
-        Ok(AnswerKind::Propose(self.propose_to(request.shard, message).await?))
+        Ok(ResponseKind::Propose(self.propose_to(request.shard, message).await?))
     }
 
-    pub(crate) async fn watermarks(&self, request: Watermarks) -> Answered<AnswerKind> {
+    pub(crate) async fn watermarks(&self, request: Watermarks) -> Answered<ResponseKind> {
         let messages = request.messages().filter(|messages| {
             (1..=self.cluster.store().shards().into()).contains(&messages.len())
         });
-        let messages =
-            messages.ok_or_else(|| EdgeRefusal::Rejected("the watermarks are malformed".into()))?;
+        let messages = messages
+            .ok_or_else(|| EdgeRejection::Rejected("the watermarks are malformed".into()))?;
         self.admit(&request.cluster, messages[0].1.producer().edge).await?;
         let proposals = messages
             .into_iter()
             .map(|(ShardId(shard), message)| self.propose_to(shard.into(), message));
         let answers = join_all(proposals).await.into_iter().collect::<Answered<_>>()?;
-        Ok(AnswerKind::Watermarks(WatermarksAnswer { answers }))
+        Ok(ResponseKind::Watermarks(WatermarksResponse { answers }))
     }
 
-    pub(crate) async fn share_decisions(&self, request: ShareDecisions) -> Answered<AnswerKind> {
+    pub(crate) async fn share_decisions(&self, request: ShareDecisions) -> Answered<ResponseKind> {
         self.check_serving()?;
         self.check_majority()?;
-        self.check_registered(EdgeRefusal::Unavailable)?;
+        self.check_registered(EdgeRejection::Unavailable)?;
         let request = ShareDecisions { sender: self.peer.name.to_string(), ..request };
         let shared = self.relay.share_at_leader(request).await;
         shared
-            .map(AnswerKind::ShareDecisions)
-            .map_err(|error| EdgeRefusal::Unavailable(error.to_string()))
+            .map(ResponseKind::ShareDecisions)
+            .map_err(|error| EdgeRejection::Unavailable(error.to_string()))
     }
 
-    async fn propose_to(&self, shard: u32, message: ProducerMessage) -> Answered<CommandAnswer> {
-        let shard =
-            self.cluster.shard(shard).map_err(|error| EdgeRefusal::Rejected(error.to_string()))?;
+    async fn propose_to(&self, shard: u32, message: ProducerMessage) -> Answered<CommandResponse> {
+        let shard = self
+            .cluster
+            .shard(shard)
+            .map_err(|error| EdgeRejection::Rejected(error.to_string()))?;
         tokio::select! {
             biased;
             () = self.cluster.await_unavailable(shard) => {
@@ -174,7 +176,7 @@ impl EdgeService<'_> {
             }
             answer = self.cluster.store().propose(shard, message) => {
                 let progress = answer.is_ok().then(|| self.cluster.progress(shard));
-                Ok(CommandAnswer { progress, ..answer.into() })
+                Ok(CommandResponse { progress, ..answer.into() })
             }
         }
     }
@@ -183,7 +185,7 @@ impl EdgeService<'_> {
     async fn admit(&self, cluster: &[u8], edge: EdgeId) -> Answered<()> {
         self.check_cluster(cluster)?;
         // An edge would drop a batch that is rejected.
-        self.check_registered(EdgeRefusal::Unavailable)?;
+        self.check_registered(EdgeRejection::Unavailable)?;
         let name = self.peer.name.clone();
         if self
             .cluster
@@ -214,7 +216,7 @@ impl EdgeService<'_> {
         let (id, state) = (id.to_string(), self.cluster.metadata());
         state
             .check_edge(&id, &member)
-            .map_err(|reason| EdgeRefusal::Unavailable(reason.to_string()))?;
+            .map_err(|reason| EdgeRejection::Unavailable(reason.to_string()))?;
         if state.edges.get(&id) == Some(&member) {
             return Ok(());
         }
@@ -222,10 +224,10 @@ impl EdgeService<'_> {
         match timeout(JOIN_TIMEOUT, Box::pin(self.cluster.change(join))).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(ChangeError::Refused(reason))) => {
-                Err(EdgeRefusal::Unavailable(reason.to_string()))
+                Err(EdgeRejection::Unavailable(reason.to_string()))
             }
-            Ok(Err(error)) => Err(EdgeRefusal::Elsewhere(error.to_string())),
-            Err(_) => Err(EdgeRefusal::Elsewhere(NO_MAJORITY.into())),
+            Ok(Err(error)) => Err(EdgeRejection::Elsewhere(error.to_string())),
+            Err(_) => Err(EdgeRejection::Elsewhere(NO_MAJORITY.into())),
         }
     }
 
@@ -236,7 +238,7 @@ impl EdgeService<'_> {
     }
 
     /// An edge that was removed from the cluster gets this kind of `refusal`.
-    fn check_registered(&self, refusal: fn(String) -> EdgeRefusal) -> Answered<()> {
+    fn check_registered(&self, refusal: fn(String) -> EdgeRejection) -> Answered<()> {
         if self.is_removed() { Err(refusal(REMOVED.into())) } else { Ok(()) }
     }
 
@@ -244,7 +246,7 @@ impl EdgeService<'_> {
     fn check_cluster(&self, cluster: &[u8]) -> Answered<()> {
         self.check_serving()?;
         if cluster != self.cluster_id() {
-            return Err(EdgeRefusal::Elsewhere(format!(
+            return Err(EdgeRejection::Elsewhere(format!(
                 "this core belongs to cluster {}, and the edge to another one",
                 self.cluster.membership().cluster
             )));
@@ -263,13 +265,13 @@ impl EdgeService<'_> {
         } else {
             return Ok(());
         };
-        Err(EdgeRefusal::Elsewhere(reason.into()))
+        Err(EdgeRejection::Elsewhere(reason.into()))
     }
 
     /// Redirects the edge if this core reaches fewer than half of the cores: the edge may reach the others.
     fn check_majority(&self) -> Answered<()> {
         if !self.cluster.reaches_half_of_cores() {
-            return Err(EdgeRefusal::Elsewhere(NO_MAJORITY.into()));
+            return Err(EdgeRejection::Elsewhere(NO_MAJORITY.into()));
         }
         Ok(())
     }

@@ -10,7 +10,7 @@ use thiserror::Error;
 use tokio::time::timeout;
 use tributary_admin_proto::{
     BackupStatus, CorePhase, CoreStatus, EdgeStatus, LogEntryId, ReplicaStatus, ShardStatus,
-    StatusAnswer,
+    StatusResponse,
 };
 use tributary_link::pki::PeerName;
 use tributary_metadata::{Departure, RaftGroupId, id_text, newest_level};
@@ -28,7 +28,7 @@ use super::warnings::warnings;
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The report of each core, or the reason why there is none.
-type Reports = BTreeMap<u64, Result<StatusAnswer, ReportError>>;
+type Reports = BTreeMap<u64, Result<StatusResponse, ReportError>>;
 
 #[derive(Debug, Error)]
 enum ReportError {
@@ -87,7 +87,7 @@ impl ClusterStatus {
     }
 
     /// The report of this core. Its list of shards includes the other Raft groups.
-    pub(crate) async fn own_status(&self) -> StatusAnswer {
+    pub(crate) async fn own_status(&self) -> StatusResponse {
         let (views, failures) = self.cluster.store().views_and_failures();
         let membership = self.cluster.membership();
         let mut shards = Vec::new();
@@ -115,7 +115,7 @@ impl ClusterStatus {
             })
             .collect();
         let name = membership.name(self.cluster.id());
-        StatusAnswer {
+        StatusResponse {
             shards,
             cores: vec![CoreStatus {
                 round_trips_us,
@@ -129,12 +129,12 @@ impl ClusterStatus {
                 .into_iter()
                 .map(|edge| EdgeStatus { core: name.clone(), ..edge })
                 .collect(),
-            ..StatusAnswer::default()
+            ..StatusResponse::default()
         }
     }
 
     /// All cores, and the replicas of those that answer.
-    pub async fn get(&self) -> StatusAnswer {
+    pub async fn get(&self) -> StatusResponse {
         let membership = self.cluster.membership();
         let asked: Vec<_> = membership.cores.keys().map(|id| self.report_of(*id)).collect();
         let reports = join_all(asked).await;
@@ -182,7 +182,7 @@ impl ClusterStatus {
         });
         let mut cores: Vec<_> = cores.collect();
         cores.sort_by(|a, b| a.name.cmp(&b.name));
-        StatusAnswer {
+        StatusResponse {
             cluster: membership.cluster.clone(),
             version: env!("CARGO_PKG_VERSION").into(),
             node: id_text(self.cluster.id()),
@@ -204,7 +204,7 @@ impl ClusterStatus {
         }
     }
 
-    async fn report_of(&self, core: u64) -> Result<StatusAnswer, ReportError> {
+    async fn report_of(&self, core: u64) -> Result<StatusResponse, ReportError> {
         if core == self.cluster.id() {
             return Ok(self.own_status().await);
         }
@@ -214,7 +214,7 @@ impl ClusterStatus {
         }
         let asked = timeout(STATUS_TIMEOUT, self.cluster.ask(core, Status {}));
         let encoded = asked.await.map_err(|_| ReportError::Timeout)??;
-        let report = StatusAnswer::decode(encoded).map_err(ReportError::Malformed);
+        let report = StatusResponse::decode(encoded).map_err(ReportError::Malformed);
         report.inspect_err(|error| self.cluster.report_protocol_error(core, &error.to_string()))
     }
 

@@ -1,12 +1,12 @@
 //! Whether cores and shards work, according to the cluster status.
 
-use tributary_admin_proto::{ShardStatus, StatusAnswer};
+use tributary_admin_proto::{ShardStatus, StatusResponse};
 use tributary_metadata::{Membership, RaftGroupId, id_text};
 use tributary_raft::Cluster;
 use tributary_ring::REPLICAS;
 
 /// Says what this core still waits for: that the running cores reach it, and that its replicas catch up.
-pub(super) fn reason_not_ready(cluster: &Cluster, status: &StatusAnswer) -> Option<String> {
+pub(super) fn reason_not_ready(cluster: &Cluster, status: &StatusResponse) -> Option<String> {
     let topology = cluster.topology();
     let own = id_text(cluster.id());
     let mut others = status.cores.iter().filter(|core| core.is_up && core.node != own);
@@ -37,6 +37,6 @@ pub(crate) fn has_majority(shard: &ShardStatus, membership: &Membership) -> bool
 }
 
 /// Whether a core has answered any other one within the last seconds.
-pub(crate) fn is_heard(status: &StatusAnswer, id: u64) -> bool {
+pub(crate) fn is_heard(status: &StatusResponse, id: u64) -> bool {
     status.cores.iter().any(|core| core.round_trips_us.contains_key(&id_text(id)))
 }

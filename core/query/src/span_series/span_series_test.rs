@@ -11,7 +11,7 @@ use tributary_model::{
 use tributary_proto::query::{self as proto, answer};
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{
-    Ack, BootId, DeltaBatch, Digest, EdgeId, FoundNodes, NodeAnswer, ProducerId, ProducerMessage,
+    Ack, BootId, DeltaBatch, Digest, EdgeId, FoundNodes, NodeResponse, ProducerId, ProducerMessage,
     Seq, ShardId, Shutdown,
 };
 use tributary_raft::ReplicatedStore;
@@ -137,7 +137,7 @@ impl OtherNodes for HalfElsewhere {
         let mut found = FoundNodes::default();
         for (node, shards) in [(1, first), (2, second)] {
             let answer = self.source.answer_node(&shards, &request).await.expect("answers");
-            found.parts.push(NodeAnswer { node, shards, answer: answer.into() });
+            found.parts.push(NodeResponse { node, shards, answer: answer.into() });
         }
         found
     }
@@ -167,8 +167,8 @@ async fn violations_of_the_protocol_are_reported_and_failures_of_a_node_are_not(
     for (answer, expected, violations) in [
         (vec![0xff], "failed to decode", 1),
         (Vec::new(), "no known kind", 1),
-        (encoded(answer::Kind::Open(proto::OpenAnswer::default())), "kind of answer", 1),
-        (encoded(answer::Kind::Series(proto::SeriesAnswer::default())), "labels", 1),
+        (encoded(answer::Kind::Open(proto::OpenResponse::default())), "kind of answer", 1),
+        (encoded(answer::Kind::Series(proto::SeriesResponse::default())), "labels", 1),
         (encoded(answer::Kind::TooMuch("points".into())), "reads too much: points", 0),
         (encoded(answer::Kind::Failed("damage".into())), "store: damage", 0),
     ] {

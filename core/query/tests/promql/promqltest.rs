@@ -18,7 +18,7 @@ use promql_parser::parser::{AtModifier, Expr, MatrixSelector};
 use regex_automata::meta::Regex;
 use tributary_model::{Labels, SampleValue, Tenant};
 use tributary_query::source::Series;
-use tributary_query::{Engine, Error, Params, QueryAnswer, Sample, Steps, Value, notation};
+use tributary_query::{Engine, Error, Params, QueryResult, Sample, Steps, Value, notation};
 
 const TOLERANCE: f64 = 1e-6;
 
@@ -195,18 +195,18 @@ impl Script {
     }
 }
 
-async fn instant(source: &MemorySource, query: &str, time: i64) -> Result<QueryAnswer, Error> {
+async fn instant(source: &MemorySource, query: &str, time: i64) -> Result<QueryResult, Error> {
     let (tenant, params) = (Tenant::default(), Params::default());
     Engine::default().instant(source, &tenant, query, time, &params).await
 }
 
-async fn range(source: &MemorySource, query: &str, steps: Steps) -> Result<QueryAnswer, Error> {
+async fn range(source: &MemorySource, query: &str, steps: Steps) -> Result<QueryResult, Error> {
     let (tenant, params) = (Tenant::default(), Params::default());
     Engine::default().range(source, &tenant, query, steps, &params).await
 }
 
 /// The values that a range query has at one time, as an instant query gives them.
-fn at(answer: QueryAnswer, time: i64, tree: &Expr) -> QueryAnswer {
+fn at(answer: QueryResult, time: i64, tree: &Expr) -> QueryResult {
     let Value::Matrix(series) = answer.value else { panic!("not a matrix: {:?}", answer.value) };
     let samples = series.into_iter().filter_map(|series| {
         let (time, value) = series.stored_points().into_iter().find(|point| point.0 == time)?;
@@ -222,7 +222,7 @@ fn at(answer: QueryAnswer, time: i64, tree: &Expr) -> QueryAnswer {
         ValueType::Scalar => Value::Scalar(time, samples.remove(0).value),
         _ => Value::Vector(samples),
     };
-    QueryAnswer { value, ..answer }
+    QueryResult { value, ..answer }
 }
 
 /// The query with `@ time` at each selector. `None` if it has a function that depends on the evaluation time.
@@ -394,8 +394,8 @@ impl Expected {
         Ok(expected)
     }
 
-    fn check(&self, answer: Result<QueryAnswer, Error>) -> Result<(), String> {
-        let QueryAnswer { value, warnings, infos, .. } = match (answer, self.fails) {
+    fn check(&self, answer: Result<QueryResult, Error>) -> Result<(), String> {
+        let QueryResult { value, warnings, infos, .. } = match (answer, self.fails) {
             (Err(error), true) => return self.check_error(&error.to_string()),
             (Ok(_), true) => return Err("it should fail".into()),
             (Err(error), false) => return Err(error.to_string()),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::support::MemorySource;
 use tributary_access::FairSlots;
 use tributary_model::{Labels, SampleValue, Tenant};
-use tributary_query::{Engine, Error, MemoryCheck, Options, Params, QueryAnswer, Steps, Value};
+use tributary_query::{Engine, Error, MemoryCheck, Options, Params, QueryResult, Steps, Value};
 
 const SECOND: i64 = 1_000;
 const MINUTE: i64 = 60 * SECOND;
@@ -30,7 +30,7 @@ fn labels(text: &str) -> Labels {
     Labels::from_pairs(selector.iter().map(|matcher| (matcher.name(), matcher.value())))
 }
 
-async fn instant(source: &MemorySource, query: &str, seconds: i64) -> Result<QueryAnswer, Error> {
+async fn instant(source: &MemorySource, query: &str, seconds: i64) -> Result<QueryResult, Error> {
     let (tenant, params) = (Tenant::default(), Params::default());
     Engine::default().instant(source, &tenant, query, seconds * SECOND, &params).await
 }
@@ -39,7 +39,7 @@ async fn range(
     source: &MemorySource,
     query: &str,
     seconds: (i64, i64, i64),
-) -> Result<QueryAnswer, Error> {
+) -> Result<QueryResult, Error> {
     let (start, end, step) = seconds;
     let steps = Steps { start: start * SECOND, end: end * SECOND, step: step * SECOND };
     Engine::default().range(source, &Tenant::default(), query, steps, &Params::default()).await

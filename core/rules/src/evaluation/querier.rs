@@ -11,17 +11,17 @@ use tokio::time::{Instant, sleep};
 use tributary_model::{Labels, Tenant};
 use tributary_query::source::{SeriesSource, SourceError};
 use tributary_query::span_series::SpanSeries;
-use tributary_query::{Engine, Error, Params, QueryAnswer, Sample, Steps, Value};
+use tributary_query::{Engine, Error, Params, QueryResult, Sample, Steps, Value};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::error::EvaluationError;
 use super::results::{Results, WithResults};
 
-type RunningQuery<'a> = BoxFuture<'a, Result<QueryAnswer, Error>>;
+type RunningQuery<'a> = BoxFuture<'a, Result<QueryResult, Error>>;
 /// Wraps each query, for example to count its memory.
 pub type WrapQuery = for<'a> fn(RunningQuery<'a>) -> RunningQuery<'a>;
 
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 /// A query is slow if its last run took longer.
 const SLOW_QUERY: Duration = Duration::from_secs(2);
@@ -89,7 +89,7 @@ impl Querier {
         }
     }
 
-    pub(crate) async fn range(&self, query: &str, steps: Steps) -> Result<QueryAnswer, Error> {
+    pub(crate) async fn range(&self, query: &str, steps: Steps) -> Result<QueryResult, Error> {
         self.run(&Results::default(), query, steps.start, Some(steps)).await
     }
 
@@ -99,7 +99,7 @@ impl Querier {
         query: &str,
         time_ms: i64,
         steps: Option<Steps>,
-    ) -> Result<QueryAnswer, Error> {
+    ) -> Result<QueryResult, Error> {
         let stored = self.stored.as_ref().map(|stored| stored as &dyn SeriesSource);
         let results = self.recent.iter().map(Arc::as_ref).chain([results]).collect();
         let (source, params) = (WithResults { results, stored }, Params::default());
@@ -113,7 +113,7 @@ impl Querier {
                     if Instant::now() < self.retry_until => {}
                 answer => return answer,
             }
-            sleep(RETRY_PAUSE).await;
+            sleep(RETRY_BACKOFF).await;
         }
     }
 }

@@ -7,7 +7,7 @@ use tributary_journal::disk::Files;
 use tributary_proto::{Clock, DecisionRelay, Gauge};
 
 use super::waiting::Waiting;
-use crate::forwarder::ForwarderHandle;
+use crate::forwarding_service::ForwardingHandle;
 
 pub struct SamplerOptions {
     /// The folder in which each tenant has one of its own.
@@ -20,7 +20,7 @@ pub struct SamplerOptions {
     /// The tenant registry, which has the sampling policies.
     pub access: Arc<Access>,
     pub relay: Arc<dyn DecisionRelay>,
-    pub forwarder: ForwarderHandle,
+    pub forwarder: ForwardingHandle,
 }
 
 pub(super) struct Environment {

@@ -13,7 +13,7 @@ use super::waiting::Waiting;
 
 const SHARE_EVERY: Duration = Duration::from_secs(1);
 /// The delay between exchanges while either side has more than fits into one message.
-const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) const ALONE: &str =
     "tail sampling decides alone, so traces that also reach other edges may be incomplete";
@@ -22,7 +22,7 @@ pub(super) const ALONE: &str =
 pub(super) async fn run(sampler: &TenantSampler) {
     let (mut has_more, mut has_warned) = (false, false);
     loop {
-        sleep(if std::mem::take(&mut has_more) { CATCH_UP_PAUSE } else { SHARE_EVERY }).await;
+        sleep(if std::mem::take(&mut has_more) { CATCH_UP_INTERVAL } else { SHARE_EVERY }).await;
         if !sampler.state().waiting.is_active() {
             sampler.state().unanswered_since = None;
             continue;

@@ -25,8 +25,8 @@ const ROUND_EVERY: Duration = Duration::from_secs(2);
 /// With long traces, each round may read much of the log again. The interval is then longer, so
 /// that this takes a tenth of the time.
 const PAUSE_FACTOR: u32 = 10;
-const LONGEST_PAUSE: Duration = Duration::from_secs(20);
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const MAX_PAUSE: Duration = Duration::from_secs(20);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// Nothing expires for this long after a start, so that the decisions arrive that were made while the edge was down.
 const CATCH_UP: Duration = Duration::from_secs(60);
 /// Records are evicted above this part of a limit. The rest is for those that arrive until the next round.
@@ -46,12 +46,12 @@ pub(super) async fn run(sampler: &TenantSampler) {
             Ok(time) => time,
             Err(error) => {
                 warn!(tenant = %sampler.tenant, "the spans that wait for tail sampling cannot be read, so check the disk: {error}");
-                sleep(LONGEST_PAUSE).await;
+                sleep(MAX_PAUSE).await;
                 continue;
             }
         };
         expire(sampler, now_ms, began.elapsed() >= CATCH_UP);
-        let longest = if sampler.has_evicted_lately() { ROUND_EVERY } else { LONGEST_PAUSE };
+        let longest = if sampler.has_evicted_lately() { ROUND_EVERY } else { MAX_PAUSE };
         pause = (PAUSE_FACTOR * reading_again).clamp(ROUND_EVERY, longest);
         let first = sampler.state().waiting.needed().start;
         if let Err(error) = log.trim(first).await {
@@ -146,7 +146,7 @@ async fn forward(sampler: &TenantSampler, entries: Vec<Entry>) {
     let is_shared = options.access.is_shared(&sampler.tenant);
     join_all(entries.into_iter().map(|entry| async move {
         while options.forwarder.append(entry.clone(), Bytes::new(), is_shared).await.is_err() {
-            sleep(RETRY_PAUSE).await;
+            sleep(RETRY_BACKOFF).await;
         }
         sampler.metrics.kept_spans.add(entry.items.into());
     }))

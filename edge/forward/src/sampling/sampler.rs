@@ -20,7 +20,7 @@ use super::record::Decision;
 use super::tenant::{State, TenantSampler};
 use super::{exchange, release};
 use crate::entry::Audience;
-use crate::forwarder::OpenError;
+use crate::forwarding_service::OpenError;
 
 /// How long a sampler that is stopped goes on, so that the traces that are ending now are decided.
 const LINGER: Duration = Duration::from_secs(3);

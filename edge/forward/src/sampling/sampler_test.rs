@@ -43,7 +43,7 @@ struct World {
 struct Server(Mutex<Vec<Span>>);
 
 struct Running {
-    forwarding: Forwarding,
+    forwarding: ForwardingConsumer,
     task: JoinHandle<Result<(), Undelivered>>,
     stop: watch::Sender<bool>,
 }
@@ -89,7 +89,7 @@ impl World {
         let (files, access, clock) =
             (Arc::new(self.disk.reopen()), self.access.clone(), self.clone());
         let (running, forwarder) =
-            Forwarder::open(options, destinations.into(), files.clone()).await.unwrap();
+            ForwardingService::open(options, destinations.into(), files.clone()).await.unwrap();
         let options = SamplerOptions {
             dir: "sampling".into(),
             disk_bytes: DISK_BYTES,
@@ -106,7 +106,7 @@ impl World {
             Context { access, clock, metrics: Arc::default(), memory_limits: Default::default() };
         let task = tokio::spawn(running.run(sampling.run(shutdown.clone()), shutdown));
         Running {
-            forwarding: Forwarding { forwarder, sampler, next: self.clone(), context },
+            forwarding: ForwardingConsumer { forwarder, sampler, next: self.clone(), context },
             task,
             stop,
         }

@@ -19,7 +19,6 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-mod admission;
 mod attribute_keys;
 mod attributes;
 mod found_values;
@@ -37,6 +36,7 @@ mod slow_path;
 mod slowest;
 mod span;
 mod text_limit;
+mod timeliness;
 mod walk;
 
 pub use attribute_keys::MAX_ATTRIBUTE_KEYS;

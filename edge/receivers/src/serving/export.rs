@@ -37,7 +37,7 @@ pub(crate) struct Origin {
 }
 
 /// The origin of a request that may be read, and the memory for its body.
-pub(crate) struct Admission {
+pub(crate) struct AdmittedRequest {
     pub(crate) origin: Origin,
     budget: BodyBudget,
 }
@@ -77,7 +77,7 @@ impl ExportHandler {
     }
 
     /// Checks the API key of a request, and whether the consumer has room for it.
-    pub(crate) fn admit(&self, headers: &HeaderMap) -> Result<Admission, RejectReason> {
+    pub(crate) fn admit(&self, headers: &HeaderMap) -> Result<AdmittedRequest, RejectReason> {
         let Context { access, clock, .. } = &self.context;
         let wanted = Permission::Data(Scope::Write);
         let tenant = access.authorize(self.keys, headers, wanted, clock.now_ms())?.tenant;
@@ -90,14 +90,14 @@ impl ExportHandler {
             headers.contains_key("x-forwarded-for") || headers.contains_key("forwarded");
         let sender = if is_proxied { None } else { self.sender };
         let origin = Origin { tenant, sender };
-        Ok(Admission { origin, budget: self.budget.with_share(share) })
+        Ok(AdmittedRequest { origin, budget: self.budget.with_share(share) })
     }
 
     /// Creates the decoder of an export request's body. `declared_len` is the length of the body as sent, if the client
     /// declared it.
     pub(crate) fn unpacker(
         &self,
-        admission: &Admission,
+        admission: &AdmittedRequest,
         coding: Coding,
         declared_len: Option<u64>,
     ) -> Result<Unpacker, RejectReason> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use tributary_edge::{EdgeHandle, EdgeMetrics, Options, TraceAnswer};
+use tributary_edge::{EdgeHandle, EdgeMetrics, Options, TraceResponse};
 use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::SPAN_WEIGHT;
@@ -54,7 +54,7 @@ impl World {
     }
 
     /// Sends one span with this name, which ends now.
-    pub(crate) async fn send(&self, name: &str) -> Result<TraceAnswer, IngestError> {
+    pub(crate) async fn send(&self, name: &str) -> Result<TraceResponse, IngestError> {
         self.edge.ingest(request(self.clock.now_ns(), [name.to_owned()], &[])).await
     }
 

@@ -1,14 +1,14 @@
 //! The interface to the disk. All data that survives a restart goes through it.
 //!
 //! It has two parts. **Files** can be appended to, synced, truncated, renamed, removed and linked;
-//! the segment log uses them. **Families** are ordered key-value tables, like RocksDB's column
+//! the segment log uses them. **Column families** are ordered key-value tables, like RocksDB's column
 //! families: atomic batches over several families, snapshots, deletes of ranges. Their writes are
 //! durable only after a flush. The shards use them.
 //!
 //! ```text
 //!            SegmentLog            Shard
 //!                │                   │
-//!              Files             Families          this interface
+//!              Files             ColumnFamilies     this interface
 //!             ┌──┴───┐           ┌───┴────┐
 //!           real   memory     RocksDB   memory
 //! ```
@@ -45,7 +45,7 @@ pub trait Disk: Files {
         &self,
         dir: &str,
         names: &'static [&'static str],
-    ) -> Result<Arc<dyn Families>>;
+    ) -> Result<Arc<dyn ColumnFamilies>>;
 }
 
 #[async_trait]
@@ -112,14 +112,14 @@ pub trait File: Send + Sync {
 }
 
 /// The position of a family in the list of names that the families were opened with.
-pub type FamilyId = usize;
+pub type ColumnFamilyId = usize;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
-    Put(FamilyId, Vec<u8>, Vec<u8>),
-    Delete(FamilyId, Vec<u8>),
+    Put(ColumnFamilyId, Vec<u8>, Vec<u8>),
+    Delete(ColumnFamilyId, Vec<u8>),
     /// Deletes all keys from the first (included) to the second (excluded).
-    DeleteRange(FamilyId, Vec<u8>, Vec<u8>),
+    DeleteRange(ColumnFamilyId, Vec<u8>, Vec<u8>),
 }
 
 /// Writes that are applied atomically, in their order.
@@ -129,17 +129,22 @@ pub struct Batch {
 }
 
 impl Batch {
-    pub fn put(&mut self, family: FamilyId, key: impl Into<Vec<u8>>, value: impl Into<Vec<u8>>) {
+    pub fn put(
+        &mut self,
+        family: ColumnFamilyId,
+        key: impl Into<Vec<u8>>,
+        value: impl Into<Vec<u8>>,
+    ) {
         self.ops.push(Op::Put(family, key.into(), value.into()));
     }
 
-    pub fn delete(&mut self, family: FamilyId, key: impl Into<Vec<u8>>) {
+    pub fn delete(&mut self, family: ColumnFamilyId, key: impl Into<Vec<u8>>) {
         self.ops.push(Op::Delete(family, key.into()));
     }
 
     pub fn delete_range(
         &mut self,
-        family: FamilyId,
+        family: ColumnFamilyId,
         from: impl Into<Vec<u8>>,
         to: impl Into<Vec<u8>>,
     ) {
@@ -161,7 +166,7 @@ impl Batch {
 }
 
 #[async_trait]
-pub trait Families: Send + Sync + 'static {
+pub trait ColumnFamilies: Send + Sync + 'static {
     /// Applies a batch, which is visible to new snapshots at once. After a crash, some of the first
     /// batches since the last `flush` are kept, and the same ones in all families.
     async fn write(&self, batch: Batch) -> Result<()>;
@@ -189,7 +194,7 @@ pub type KeyValue = (Bytes, Bytes);
 /// A key range that was deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeletedRange {
-    pub family: FamilyId,
+    pub family: ColumnFamilyId,
     pub range: KeyRange,
     /// Whether no row will ever be written to this range again.
     pub is_for_good: bool,
@@ -199,13 +204,22 @@ pub struct DeletedRange {
 pub trait Snapshot: Send + Sync {
     /// All rows of each range, in key order. There is no limit, so the caller has to choose small
     /// ranges.
-    async fn scan(&self, family: FamilyId, ranges: Vec<KeyRange>) -> Result<Vec<Vec<KeyValue>>>;
+    async fn scan(
+        &self,
+        family: ColumnFamilyId,
+        ranges: Vec<KeyRange>,
+    ) -> Result<Vec<Vec<KeyValue>>>;
     /// The first `limit` rows of a range. To continue, start after the last key.
-    async fn page(&self, family: FamilyId, range: KeyRange, limit: usize) -> Result<Vec<KeyValue>>;
+    async fn page(
+        &self,
+        family: ColumnFamilyId,
+        range: KeyRange,
+        limit: usize,
+    ) -> Result<Vec<KeyValue>>;
     /// The first row of each range.
     async fn firsts(
         &self,
-        family: FamilyId,
+        family: ColumnFamilyId,
         ranges: Vec<KeyRange>,
     ) -> Result<Vec<Option<KeyValue>>> {
         let mut firsts = Vec::with_capacity(ranges.len());
@@ -215,7 +229,7 @@ pub trait Snapshot: Send + Sync {
         Ok(firsts)
     }
     /// The approximate size of the rows in a range, in bytes.
-    async fn bytes(&self, family: FamilyId, range: KeyRange) -> Result<u64> {
+    async fn bytes(&self, family: ColumnFamilyId, range: KeyRange) -> Result<u64> {
         let rows = self.scan(family, vec![range]).await?;
         Ok(rows.iter().flatten().map(|(key, value)| (key.len() + value.len()) as u64).sum())
     }

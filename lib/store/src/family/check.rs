@@ -1,6 +1,6 @@
 //! Checks single rows for damage.
 
-use tributary_journal::disk::FamilyId;
+use tributary_journal::disk::ColumnFamilyId;
 use tributary_model::codec::DecodeError;
 
 use super::blocks::BlockKey;
@@ -14,7 +14,7 @@ use super::{Damaged, envelope};
 
 /// Checks the checksum of the value and the form of the key. The value is decoded only in the dictionary, where it
 /// must match the key.
-pub(crate) fn check(family: FamilyId, key: &[u8], value: &[u8]) -> Result<(), Damaged> {
+pub(crate) fn check(family: ColumnFamilyId, key: &[u8], value: &[u8]) -> Result<(), Damaged> {
     envelope::check(value)?;
     let is_known = match family {
         // A shard reads and checks all these rows when it opens.

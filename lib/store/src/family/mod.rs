@@ -43,7 +43,7 @@ pub(crate) use key::{KeyReader, KeyWriter, after_key, after_prefix, all_of, one}
 pub(crate) use partition::{DAY, DAY_MS, Day, HOUR, MAX_WINDOWS, OF_SAMPLES, TimePartition};
 pub(crate) use tier::CutoffsByTenant;
 pub use tier::{RetentionCutoffs, Tier};
-use tributary_journal::disk::FamilyId;
+use tributary_journal::disk::ColumnFamilyId;
 
 pub(crate) const NAMES: &[&str] = &[
     "commit",
@@ -56,12 +56,12 @@ pub(crate) const NAMES: &[&str] = &[
     "index",
     "exemplars",
 ];
-pub(crate) const COMMIT: FamilyId = 0;
-pub(crate) const DICTIONARY: FamilyId = 1;
-pub(crate) const RECENT: FamilyId = 2;
-pub(crate) const BLOCKS: FamilyId = 3;
-pub(crate) const TOTALS: FamilyId = 4;
-pub(crate) const ROLLUPS: FamilyId = 5;
-pub(crate) const SAMPLES: FamilyId = 6;
-pub(crate) const INDEX: FamilyId = 7;
-pub(crate) const EXEMPLARS: FamilyId = 8;
+pub(crate) const COMMIT: ColumnFamilyId = 0;
+pub(crate) const DICTIONARY: ColumnFamilyId = 1;
+pub(crate) const RECENT: ColumnFamilyId = 2;
+pub(crate) const BLOCKS: ColumnFamilyId = 3;
+pub(crate) const TOTALS: ColumnFamilyId = 4;
+pub(crate) const ROLLUPS: ColumnFamilyId = 5;
+pub(crate) const SAMPLES: ColumnFamilyId = 6;
+pub(crate) const INDEX: ColumnFamilyId = 7;
+pub(crate) const EXEMPLARS: ColumnFamilyId = 8;

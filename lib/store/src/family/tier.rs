@@ -17,7 +17,7 @@ use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::{Layout, Tenant, WindowEnd};
 
 use super::partition::{DAY, DAY_MS, TimePartition};
-use super::{Damaged, FamilyId};
+use super::{ColumnFamilyId, Damaged};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
@@ -48,7 +48,7 @@ impl Tier {
         Tier::ALL.into_iter().find(|tier| *tier as u8 == tag)
     }
 
-    pub(crate) fn family(self) -> FamilyId {
+    pub(crate) fn family(self) -> ColumnFamilyId {
         if self == Tier::Raw { super::BLOCKS } else { super::ROLLUPS }
     }
 

@@ -10,7 +10,9 @@ use bytes::Bytes;
 use futures::join;
 use tokio::task::yield_now;
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_journal::disk::{self, Disk, DiskError, ErrorKind, Families, File, Files, Lock};
+use tributary_journal::disk::{
+    self, ColumnFamilies, Disk, DiskError, ErrorKind, File, Files, Lock,
+};
 use tributary_proto::{Ack, DAY_MS, ProducerMessage, ProposeError, Seq, ShardId};
 use tributary_store::export::ExportError;
 use tributary_store::{Options, RetentionCutoffs, SetRetention, StoreHandle};
@@ -137,7 +139,7 @@ impl Disk for Liar {
         &self,
         dir: &str,
         names: &'static [&'static str],
-    ) -> disk::Result<Arc<dyn Families>> {
+    ) -> disk::Result<Arc<dyn ColumnFamilies>> {
         self.disk.families(dir, names).await
     }
 }

@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::Args;
 use serde_json::json;
 use tributary_admin_proto::json::{given, is_healthy, name, status_to_json};
-use tributary_admin_proto::{CoreStatus, StatusAnswer};
+use tributary_admin_proto::{CoreStatus, StatusResponse};
 
 use crate::client::{AdminArgs, Output, print_json};
 use crate::progress::{Backlog, wait_until};
@@ -27,7 +27,7 @@ pub(crate) async fn run(StatusArgs { wait, admin }: StatusArgs) -> Result<()> {
     Ok(())
 }
 
-pub(crate) fn print_status(status: &StatusAnswer, output: Output) {
+pub(crate) fn print_status(status: &StatusResponse, output: Output) {
     if output == Output::Json {
         return print_json(&json!(status_to_json(status)));
     }
@@ -66,7 +66,7 @@ pub(crate) fn print_status(status: &StatusAnswer, output: Output) {
 }
 
 /// Names every shard that lacks a replica or a leader. Shards with the same reason share a line.
-fn print_shortages(status: &StatusAnswer) {
+fn print_shortages(status: &StatusResponse) {
     let mut by_reason = BTreeMap::<_, Vec<_>>::new();
     for shard in &status.shards {
         let what =
@@ -105,7 +105,7 @@ pub(super) fn ranges(numbers: &[u32]) -> String {
     numbers.chunk_by(|a, b| a + 1 == *b).map(range).collect::<Vec<_>>().join(", ")
 }
 
-pub(crate) fn table_of_cores(status: &StatusAnswer) -> String {
+pub(crate) fn table_of_cores(status: &StatusResponse) -> String {
     let header =
         ["CORE", "ZONE", "ADDRESS", "BUILD", "SHARDS", "LEADERSHIPS", "ROUND TRIPS", "STATE"]
             .map(str::to_owned);

@@ -10,11 +10,11 @@ use tributary_http_client::{self as http_client, describe};
 use tributary_link::ClientTls;
 
 /// The maximum size of a response, in bytes.
-pub(super) const MAX_ANSWER_BYTES: usize = 64 << 20;
+pub(super) const MAX_RESPONSE_BYTES: usize = 64 << 20;
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// The time for which a request is retried.
 const PATIENCE: Duration = Duration::from_secs(120);
-const MAX_PAUSE: Duration = Duration::from_secs(8);
+const MAX_BACKOFF: Duration = Duration::from_secs(8);
 const MAX_REASON_CHARS: usize = 500;
 
 pub(super) struct Server {
@@ -27,7 +27,7 @@ pub(super) struct Server {
 pub(super) struct Answer {
     pub(super) status: StatusCode,
     pub(super) headers: HeaderMap,
-    /// The body, or `None` if it is larger than [`MAX_ANSWER_BYTES`].
+    /// The body, or `None` if it is larger than [`MAX_RESPONSE_BYTES`].
     pub(super) body: Option<Vec<u8>>,
 }
 
@@ -57,7 +57,7 @@ impl Server {
         path: &str,
         build: impl Fn(RequestBuilder) -> RequestBuilder,
     ) -> Result<Answer> {
-        let (url, began, mut pause) =
+        let (url, began, mut backoff) =
             (format!("{}/api/v1/{path}", self.url), Instant::now(), Duration::from_millis(250));
         loop {
             let answer =
@@ -73,11 +73,11 @@ impl Server {
                 Some(problem) if self.has_answered.get() && began.elapsed() < PATIENCE => problem,
                 _ => return answer.map_err(anyhow::Error::msg).context(url),
             };
-            if pause == MAX_PAUSE {
+            if backoff == MAX_BACKOFF {
                 eprintln!("Waiting for {url}: {problem}");
             }
-            sleep(pause).await;
-            pause = MAX_PAUSE.min(2 * pause);
+            sleep(backoff).await;
+            backoff = MAX_BACKOFF.min(2 * backoff);
         }
     }
 }
@@ -85,7 +85,7 @@ impl Server {
 impl Answer {
     pub(super) fn problem(&self) -> String {
         let Some(body) = &self.body else {
-            return format!("the answer has more than {MAX_ANSWER_BYTES} bytes");
+            return format!("the answer has more than {MAX_RESPONSE_BYTES} bytes");
         };
         format!(
             "it answers {}: {}",
@@ -99,7 +99,7 @@ async fn exchange(request: RequestBuilder) -> reqwest::Result<Answer> {
     let mut response = request.send().await?;
     let (status, headers, mut body) = (response.status(), response.headers().clone(), Vec::new());
     while let Some(chunk) = response.chunk().await? {
-        if body.len() + chunk.len() > MAX_ANSWER_BYTES {
+        if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
             return Ok(Answer { status, headers, body: None });
         }
         body.extend_from_slice(&chunk);

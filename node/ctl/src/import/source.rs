@@ -11,7 +11,7 @@ use tributary_query::parse_selector;
 use tributary_store::MatchOp;
 
 use super::ImportArgs;
-use super::server::{Answer, MAX_ANSWER_BYTES, Server};
+use super::server::{Answer, MAX_RESPONSE_BYTES, Server};
 
 const OPERATORS: [(MatchOp, &str); 4] = [
     (MatchOp::Equal, "="),
@@ -161,7 +161,7 @@ impl Source {
             Some(body) if answer.status.is_success() => body,
             _ => return Ok(Slice::Refused(answer.problem())),
         };
-        Ok(remote_read::decode_response(body, MAX_ANSWER_BYTES)
+        Ok(remote_read::decode_response(body, MAX_RESPONSE_BYTES)
             .map_or_else(Slice::Refused, Slice::Series))
     }
 

@@ -4,7 +4,7 @@
 //! An edge that has just started gets only requests that it acknowledged before. Its counters must show that it
 //! recognised each of them.
 
-use tributary_edge::{EdgeMetrics, TraceAnswer};
+use tributary_edge::{EdgeMetrics, TraceResponse};
 use tributary_receivers::IngestError;
 
 use crate::invariants::{Violation, violated};
@@ -28,7 +28,7 @@ impl Counted {
 pub(crate) fn memory_survives(
     request: usize,
     region: &str,
-    answer: &Result<TraceAnswer, IngestError>,
+    answer: &Result<TraceResponse, IngestError>,
     before: Counted,
     after: Counted,
 ) -> Result<(), Violation> {

@@ -1,7 +1,7 @@
 //! Invariant 3: a repeat gets the same response as the first request, down to the number of late
 //! spans, even if the clock has changed since.
 
-use tributary_edge::TraceAnswer;
+use tributary_edge::TraceResponse;
 
 use crate::invariants::{Violation, violated};
 
@@ -9,9 +9,9 @@ use crate::invariants::{Violation, violated};
 /// the first response, if the edge must remember it.
 pub(crate) fn same_answer_again(
     request: usize,
-    possible: &[TraceAnswer],
-    first: Option<TraceAnswer>,
-    answer: TraceAnswer,
+    possible: &[TraceResponse],
+    first: Option<TraceResponse>,
+    answer: TraceResponse,
 ) -> Result<(), Violation> {
     match first {
         Some(first) if answer != first => violated(

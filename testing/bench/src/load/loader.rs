@@ -28,8 +28,8 @@ pub struct Prepared {
 
 /// The time that requests in flight may take after the end of the run.
 const GRACE: Duration = Duration::from_secs(30);
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 const ERROR_CHARS: usize = 120;
 
 /// Builds the requests and connects.
@@ -128,19 +128,19 @@ async fn worker(run: Arc<Run>, channel: Arc<Channel>) -> anyhow::Result<()> {
 
 /// Sends the same bytes until they are accepted or rejected, or the time is up.
 async fn send(run: &Run, channel: &Channel, sending: &Sending) -> Answer {
-    let mut pause = FIRST_PAUSE;
+    let mut backoff = INITIAL_BACKOFF;
     loop {
         run.state.lock().outcome.sent_bytes += sending.body.framed.len() as u64;
         let answer = timeout_at(run.give_up, channel.export(&sending.body))
             .await
             .map_or_else(|_| Answer::Unknown("no answer came".into()), Answer::of);
         let Answer::Retry { after } = answer else { return answer };
-        let wait = after.unwrap_or(pause);
+        let wait = after.unwrap_or(backoff);
         if Instant::now() + wait >= run.give_up {
             return Answer::Refused("not taken to the end".into());
         }
         sleep(wait).await;
-        pause = (pause * 2).min(LONGEST_PAUSE);
+        backoff = (backoff * 2).min(MAX_BACKOFF);
         run.state.lock().outcome.retries += 1;
     }
 }

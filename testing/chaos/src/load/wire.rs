@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use tributary_test_client::{Body, Channel, Compression, ExportError, Protocol, Response, Status};
 
 /// The timeout for a response.
-const ANSWER_LIMIT: Duration = Duration::from_secs(15);
+const RESPONSE_LIMIT: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ports {
@@ -72,9 +72,9 @@ impl Wire {
         } else {
             body.clone()
         };
-        match timeout(ANSWER_LIMIT, self.channel(how.protocol).export(&body)).await {
+        match timeout(RESPONSE_LIMIT, self.channel(how.protocol).export(&body)).await {
             Ok(exported) => Outcome::of(exported),
-            Err(_) => Outcome::Unanswered(format!("no answer within {ANSWER_LIMIT:?}")),
+            Err(_) => Outcome::Unanswered(format!("no answer within {RESPONSE_LIMIT:?}")),
         }
     }
 }

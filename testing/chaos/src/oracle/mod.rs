@@ -18,7 +18,7 @@ use crate::load::{Groups, Tally};
 /// A window is flushed this long after its end.
 const GRACE: Duration = Duration::from_secs(2);
 /// Maximum time from a flush until queries return its data.
-const ANSWER_LIMIT: Duration = Duration::from_secs(20);
+const RESPONSE_LIMIT: Duration = Duration::from_secs(20);
 /// Windows further apart are asked for one by one.
 const MAX_GAP_WINDOWS: i64 = 30;
 const MAX_STEPS: i64 = 200;
@@ -54,7 +54,7 @@ impl Oracle {
         let next = WindowEnd::of(now().as_nanos() as u64).max(last);
         let flushed = Duration::from_millis(next.0 as u64) + GRACE;
         tokio::time::sleep(flushed.saturating_sub(now()) + Duration::from_millis(300)).await;
-        let until = Instant::now() + ANSWER_LIMIT;
+        let until = Instant::now() + RESPONSE_LIMIT;
         loop {
             // Only queries that begin after the limit can show that the product has missed it.
             let is_last = Instant::now() > until;

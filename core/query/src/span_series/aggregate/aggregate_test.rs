@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use tributary_model::{DeltaSet, GroupContent, StatusCode, WindowEnd};
 
 use super::*;
-use crate::{Engine, Params, QueryAnswer, Steps, Value};
+use crate::{Engine, Params, QueryResult, Steps, Value};
 
 /// Midnight, at which retention may cut.
 const MIDNIGHT: i64 = T + 16 * 3_600_000;
@@ -239,7 +239,7 @@ fn source(world: &World) -> SpanSeries {
     SpanSeries::new(world.store.clone(), options, clock)
 }
 
-async fn ask(source: &dyn SeriesSource, question: &Question) -> QueryAnswer {
+async fn ask(source: &dyn SeriesSource, question: &Question) -> QueryResult {
     let engine = Engine::default();
     let tenant = Tenant::default();
     let params = Params::default();
@@ -248,7 +248,7 @@ async fn ask(source: &dyn SeriesSource, question: &Question) -> QueryAnswer {
 }
 
 /// Describes the first difference, if there is any beyond rounding.
-fn difference(fast: &QueryAnswer, general: &QueryAnswer) -> Option<String> {
+fn difference(fast: &QueryResult, general: &QueryResult) -> Option<String> {
     let (Value::Matrix(fast_series), Value::Matrix(general_series)) = (&fast.value, &general.value)
     else {
         return Some("not matrices".into());

@@ -49,7 +49,7 @@ pub(super) fn write_open(states: impl Iterator<Item = ShardState>) -> Kind {
         hours_cutoff_ms: cutoffs.hours_ms,
         exemplars_cutoff_ms: cutoffs.exemplars_ms,
     });
-    Kind::Open(proto::OpenAnswer { shards: shards.collect() })
+    Kind::Open(proto::OpenResponse { shards: shards.collect() })
 }
 
 pub(super) fn read_open(answer: Kind, shards: usize) -> Result<Vec<ShardState>> {
@@ -91,7 +91,7 @@ pub(super) fn write_series(part: &PartOfSeries) -> Kind {
                 histograms: write_natives(natives).into(),
             }
         });
-    Kind::Series(proto::SeriesAnswer {
+    Kind::Series(proto::SeriesResponse {
         series: series.collect(),
         labels: Some(write_label_sets(part.series.iter().map(|series| &series.labels))),
         rows: rows.into_bytes().into(),
@@ -155,7 +155,7 @@ fn read_natives(bytes: &[u8], samples: usize) -> Result<NativeColumn> {
 
 pub(super) fn write_labels(part: &PartOfSeries) -> Kind {
     let labels = Some(write_label_sets(part.labels.iter()));
-    Kind::Labels(proto::LabelsAnswer { labels, has_span_metrics: part.has_span_metrics })
+    Kind::Labels(proto::LabelsResponse { labels, has_span_metrics: part.has_span_metrics })
 }
 
 pub(super) fn read_labels(answer: Kind) -> Result<PartOfSeries> {
@@ -184,7 +184,7 @@ pub(super) fn write_exemplars(set: &ExemplarSet) -> Kind {
             of_samples: w.into_bytes().into(),
         }
     });
-    Kind::Exemplars(proto::ExemplarsAnswer {
+    Kind::Exemplars(proto::ExemplarsResponse {
         series: series.collect(),
         labels: Some(write_label_sets(set.series.iter().map(|series| &series.labels))),
         infos: set.infos.clone(),
@@ -218,7 +218,7 @@ pub(super) fn read_exemplars(answer: Kind) -> Result<ExemplarSet> {
 pub(super) fn write_aggregate(outputs: &Outputs) -> Kind {
     let mut fine = Writer::new();
     outputs.fine.iter().for_each(|sums| sums.encode(&mut fine));
-    Kind::Aggregate(proto::AggregateAnswer {
+    Kind::Aggregate(proto::AggregateResponse {
         fine_sums: fine.into_bytes().into(),
         has_other_bounds: outputs.has_other_bounds,
         labels: Some(write_label_sets(outputs.labels.iter())),

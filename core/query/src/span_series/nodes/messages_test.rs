@@ -144,7 +144,7 @@ fn invalid_requests_are_refused() {
 
 #[test]
 fn invalid_answers_are_refused() {
-    let is_refused = |damage: fn(&mut proto::AggregateAnswer)| {
+    let is_refused = |damage: fn(&mut proto::AggregateResponse)| {
         let answer::Kind::Aggregate(mut answer) = write_aggregate(&outputs()) else { panic!() };
         damage(&mut answer);
         read_aggregate(answer::Kind::Aggregate(answer), 2, 3).is_err()

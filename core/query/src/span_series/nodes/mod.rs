@@ -23,7 +23,7 @@ use prost::Message;
 use tributary_model::Tenant;
 use tributary_model::codec::DecodeError;
 use tributary_proto::query::{self as proto, answer, request};
-use tributary_proto::{FoundNodes, NodeAnswer, OtherNodes, ShardId};
+use tributary_proto::{FoundNodes, NodeResponse, OtherNodes, ShardId};
 use tributary_store::{Completeness, RetentionCutoffs, View};
 
 use self::answers::ShardState;
@@ -205,8 +205,8 @@ impl SpanSeries {
 
 impl NodePart {
     /// `opened` is a node's answer to an [`open_request`].
-    fn new(others: &dyn OtherNodes, opened: NodeAnswer) -> Result<Self, SourceError> {
-        let NodeAnswer { node, shards, answer } = opened;
+    fn new(others: &dyn OtherNodes, opened: NodeResponse) -> Result<Self, SourceError> {
+        let NodeResponse { node, shards, answer } = opened;
         let states = decode(others, node, answer, |kind| answers::read_open(kind, shards.len()))?;
         Ok(NodePart { node, shards, states })
     }
@@ -230,7 +230,7 @@ pub(super) fn open_request(tenant: &Tenant) -> Bytes {
 /// Asks a node that was found for the statistics of its shards.
 pub(super) async fn statistics_of_other(
     others: &dyn OtherNodes,
-    opened: NodeAnswer,
+    opened: NodeResponse,
     tenant: &Tenant,
     max_values: u32,
 ) -> Result<Vec<proto::ShardStatistics>, SourceError> {

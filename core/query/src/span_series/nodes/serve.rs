@@ -5,7 +5,7 @@ use prost::Message;
 use tributary_model::Labels;
 use tributary_model::codec::DecodeError;
 use tributary_proto::ShardId;
-use tributary_proto::link::MAX_ANSWER_BYTES;
+use tributary_proto::link::MAX_RESPONSE_BYTES;
 use tributary_proto::query::{self as proto, answer, request};
 use tributary_store::View;
 
@@ -38,7 +38,7 @@ impl SpanSeries {
             Err(SourceError::Store(text) | SourceError::Lost(text)) => answer::Kind::Failed(text),
         });
         // Some bytes are left for the envelope.
-        if encoded.len() > MAX_ANSWER_BYTES - 1024 {
+        if encoded.len() > MAX_RESPONSE_BYTES - 1024 {
             let bytes = encoded.len();
             let reason = format!("a core would have to send {bytes} bytes of series for it");
             return Ok(encode(answer::Kind::TooMuch(reason)));
@@ -87,7 +87,7 @@ impl SpanSeries {
             request::Kind::Statistics(request) => {
                 let tenant = read_tenant(&request.tenant).map_err(invalid)?;
                 let shards = statistics_in(&views, &tenant, request.max_values).await?;
-                answer::Kind::Statistics(proto::StatisticsAnswer { shards })
+                answer::Kind::Statistics(proto::StatisticsResponse { shards })
             }
         })
     }

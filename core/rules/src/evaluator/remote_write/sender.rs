@@ -11,8 +11,8 @@ use tributary_prometheus::{SeriesPoints, encode_write_request};
 use super::metrics::TargetMetrics;
 use crate::cluster::remote_write_target::{Delivery, RemoteWriteTarget};
 
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
-const MAX_PAUSE: Duration = Duration::from_secs(10);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
 const LOG_EVERY: Duration = Duration::from_secs(60);
 
 pub(super) struct Sender {
@@ -31,7 +31,7 @@ impl Sender {
     /// Prometheus rejects a whole request if it has one of its samples already. So a request that may be such a repetition is
     /// divided, until the new series have got through without the known ones.
     pub(super) async fn send(&self, series: &[SeriesPoints], mut may_be_known: bool) {
-        let (mut waiting, mut pause) = (vec![series], FIRST_PAUSE);
+        let (mut waiting, mut backoff) = (vec![series], INITIAL_BACKOFF);
         while let Some(series) = waiting.pop() {
             let samples = series.iter().map(|(_, points)| points.len() as u64).sum();
             match self
@@ -58,9 +58,9 @@ impl Sender {
                 Delivery::Failed(reason) => {
                     self.report_failure(&reason);
                     waiting.push(series);
-                    sleep(pause).await;
+                    sleep(backoff).await;
                     may_be_known = true;
-                    pause = MAX_PAUSE.min(2 * pause);
+                    backoff = MAX_BACKOFF.min(2 * backoff);
                 }
             }
         }

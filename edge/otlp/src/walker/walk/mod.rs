@@ -11,7 +11,6 @@ use tributary_model::codec::Writer;
 use tributary_model::{Family, Group, GroupId, SpanKind, StatusCode, Tenant, Weight, WindowEnd};
 
 use self::counting::CurrentWindow;
-use super::admission::{AcceptedTimes, Admission};
 use super::found_values::FoundValues;
 use super::grouping::{Grouping, SpanFields, SpanGroups};
 use super::known::{Derived, KnownGroups, SignatureEntry};
@@ -22,6 +21,7 @@ use super::signature::{READ_BEHIND, Signature};
 use super::slow_path::SpanView;
 use super::slowest::Slowest;
 use super::span::{self, RawSpan};
+use super::timeliness::{AcceptedTimes, Timeliness};
 use super::{Broken, Walked, slow_path};
 use crate::config::Config;
 use crate::group_table::{Generation, GroupIndex, GroupTable, PastGeneration};
@@ -408,11 +408,11 @@ impl Walk<'_> {
     pub(super) fn admit(&mut self, end_ns: u64) -> bool {
         let admission = self.accepted_times.check(end_ns);
         match admission {
-            Admission::Admitted => self.walked.accepted += 1,
-            Admission::Late => self.walked.late += 1,
-            Admission::Future => self.walked.future += 1,
+            Timeliness::Admitted => self.walked.accepted += 1,
+            Timeliness::Late => self.walked.late += 1,
+            Timeliness::Future => self.walked.future += 1,
         }
-        matches!(admission, Admission::Admitted)
+        matches!(admission, Timeliness::Admitted)
     }
 
     /// Adds new groups to the group table and sets the groups of all cells.

@@ -31,7 +31,7 @@ mod sniff;
 mod stage;
 mod timers;
 
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// How long a new connection waits before another one is evicted for it.
 const EVICTION_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -131,7 +131,7 @@ pub(crate) async fn serve(
                     // Most likely there are no file descriptors left. Some become free as
                     // connections end.
                     warn!(%error, "could not accept a connection");
-                    sleep(ACCEPT_PAUSE).await;
+                    sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }

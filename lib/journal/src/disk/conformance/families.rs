@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{Rig, on_every_disk};
-use crate::disk::{Batch, Disk, ErrorKind, Families, KeyValue, Snapshot};
+use crate::disk::{Batch, ColumnFamilies, Disk, ErrorKind, KeyValue, Snapshot};
 
 on_every_disk!(
     a_batch_over_several_families_is_seen_whole,
@@ -24,7 +24,7 @@ on_every_disk!(
 
 const NAMES: [&str; 2] = ["left", "right"];
 
-async fn open(rig: &dyn Rig) -> Arc<dyn Families> {
+async fn open(rig: &dyn Rig) -> Arc<dyn ColumnFamilies> {
     rig.disk().families("shards/1", &NAMES).await.unwrap()
 }
 
@@ -36,7 +36,7 @@ fn puts(rows: &[(usize, &str, &str)]) -> Batch {
     batch
 }
 
-async fn get(families: &dyn Families, family: usize, key: &str) -> Option<String> {
+async fn get(families: &dyn ColumnFamilies, family: usize, key: &str) -> Option<String> {
     value(&*families.snapshot(), family, key).await
 }
 

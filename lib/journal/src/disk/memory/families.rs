@@ -9,19 +9,20 @@ use super::faults::Operation;
 use super::tables::Tables;
 use super::{DiskState, MemoryDisk, exported, refusal};
 use crate::disk::{
-    Batch, DiskError, ErrorKind, Families, FamilyId, KeyRange, KeyValue, Op, Result, Snapshot,
+    Batch, ColumnFamilies, ColumnFamilyId, DiskError, ErrorKind, KeyRange, KeyValue, Op, Result,
+    Snapshot,
 };
 
 type Names = &'static [&'static str];
 
 #[derive(Clone)]
-pub(super) struct MemoryFamilies {
-    opened: Arc<OpenFamilies>,
+pub(super) struct MemoryColumnFamilies {
+    opened: Arc<OpenColumnFamilies>,
 }
 
 /// Open families, shared with their snapshots. The folder cannot be opened again while one of them
 /// exists.
-struct OpenFamilies {
+struct OpenColumnFamilies {
     disk: MemoryDisk,
     dir: String,
     names: Names,
@@ -29,15 +30,15 @@ struct OpenFamilies {
 }
 
 struct MemorySnapshot {
-    opened: Arc<OpenFamilies>,
+    opened: Arc<OpenColumnFamilies>,
     at: u64,
 }
 
-impl MemoryFamilies {
+impl MemoryColumnFamilies {
     pub(super) async fn open(disk: &MemoryDisk, dir: &str, names: Names) -> Result<Self> {
         let tables = disk.act(Operation::Open, dir, |state| open(state, dir, names)).await?;
-        let opened = OpenFamilies { disk: disk.clone(), dir: dir.to_owned(), names, tables };
-        Ok(MemoryFamilies { opened: Arc::new(opened) })
+        let opened = OpenColumnFamilies { disk: disk.clone(), dir: dir.to_owned(), names, tables };
+        Ok(MemoryColumnFamilies { opened: Arc::new(opened) })
     }
 }
 
@@ -69,9 +70,9 @@ fn open(state: &mut DiskState, dir: &str, names: Names) -> Result<Arc<Mutex<Tabl
 }
 
 #[async_trait]
-impl Families for MemoryFamilies {
+impl ColumnFamilies for MemoryColumnFamilies {
     async fn write(&self, batch: Batch) -> Result<()> {
-        let OpenFamilies { disk, dir, names, tables } = &*self.opened;
+        let OpenColumnFamilies { disk, dir, names, tables } = &*self.opened;
         disk.act_or_fail(Operation::Write, dir, |_, refused| {
             check_failures(tables, dir, refused)?;
             for op in &batch.ops {
@@ -86,7 +87,7 @@ impl Families for MemoryFamilies {
     }
 
     async fn flush(&self) -> Result<()> {
-        let OpenFamilies { disk, dir, tables, .. } = &*self.opened;
+        let OpenColumnFamilies { disk, dir, tables, .. } = &*self.opened;
         disk.act_or_fail(Operation::Flush, dir, |state, refused| {
             check_failures(tables, dir, refused)?;
             if !state.has_room() {
@@ -120,14 +121,23 @@ impl Families for MemoryFamilies {
 
 #[async_trait]
 impl Snapshot for MemorySnapshot {
-    async fn scan(&self, family: FamilyId, ranges: Vec<KeyRange>) -> Result<Vec<Vec<KeyValue>>> {
+    async fn scan(
+        &self,
+        family: ColumnFamilyId,
+        ranges: Vec<KeyRange>,
+    ) -> Result<Vec<Vec<KeyValue>>> {
         self.read(family, |tables, name| {
             ranges.iter().map(|range| tables.rows(name, self.at, range, usize::MAX)).collect()
         })
         .await
     }
 
-    async fn page(&self, family: FamilyId, range: KeyRange, limit: usize) -> Result<Vec<KeyValue>> {
+    async fn page(
+        &self,
+        family: ColumnFamilyId,
+        range: KeyRange,
+        limit: usize,
+    ) -> Result<Vec<KeyValue>> {
         self.read(family, |tables, name| tables.rows(name, self.at, &range, limit)).await
     }
 }
@@ -135,10 +145,10 @@ impl Snapshot for MemorySnapshot {
 impl MemorySnapshot {
     async fn read<T: Send>(
         &self,
-        family: FamilyId,
+        family: ColumnFamilyId,
         read: impl FnOnce(&Tables, &'static str) -> T + Send,
     ) -> Result<T> {
-        let OpenFamilies { disk, dir, names, tables } = &*self.opened;
+        let OpenColumnFamilies { disk, dir, names, tables } = &*self.opened;
         disk.act(Operation::Read, dir, |_| {
             check(dir, names, family)?;
             Ok(read(&tables.lock(), names[family]))
@@ -167,7 +177,7 @@ fn check_failures(tables: &Mutex<Tables>, dir: &str, refused: Option<DiskError>)
     Ok(())
 }
 
-fn check(dir: &str, names: Names, family: FamilyId) -> Result<()> {
+fn check(dir: &str, names: Names, family: ColumnFamilyId) -> Result<()> {
     if family < names.len() {
         return Ok(());
     }
@@ -177,12 +187,12 @@ fn check(dir: &str, names: Names, family: FamilyId) -> Result<()> {
 
 impl Drop for MemorySnapshot {
     fn drop(&mut self) {
-        let OpenFamilies { disk, tables, .. } = &*self.opened;
+        let OpenColumnFamilies { disk, tables, .. } = &*self.opened;
         disk.release(|_| tables.lock().release(self.at));
     }
 }
 
-impl Drop for OpenFamilies {
+impl Drop for OpenColumnFamilies {
     fn drop(&mut self) {
         self.disk.release(|state| {
             let can_flush = self.tables.lock().is_flushed() || can_flush(state, &self.dir);

@@ -29,7 +29,7 @@ use tables::Tables;
 use tokio::task::yield_now;
 use tree::Tree;
 
-use super::{Disk, DiskError, ErrorKind, Families, Result};
+use super::{ColumnFamilies, Disk, DiskError, ErrorKind, Result};
 
 mod contents;
 mod damage;
@@ -181,8 +181,8 @@ impl Disk for MemoryDisk {
         &self,
         dir: &str,
         names: &'static [&'static str],
-    ) -> Result<Arc<dyn Families>> {
-        Ok(Arc::new(families::MemoryFamilies::open(self, dir, names).await?))
+    ) -> Result<Arc<dyn ColumnFamilies>> {
+        Ok(Arc::new(families::MemoryColumnFamilies::open(self, dir, names).await?))
     }
 }
 

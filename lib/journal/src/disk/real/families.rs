@@ -11,9 +11,11 @@ use super::engine::Engine;
 use super::open_snapshots::{OpenSnapshots, key_before};
 use super::snapshot::{DatabaseInfo, RealSnapshot};
 use super::{manifest, resolve, run_blocking};
-use crate::disk::{Batch, DeletedRange, DiskError, ErrorKind, Families, Op, Result, Snapshot};
+use crate::disk::{
+    Batch, ColumnFamilies, DeletedRange, DiskError, ErrorKind, Op, Result, Snapshot,
+};
 
-pub(super) struct RealFamilies {
+pub(super) struct RealColumnFamilies {
     db: Arc<DB>,
     info: Arc<DatabaseInfo>,
     /// The root folder of the disk.
@@ -25,7 +27,7 @@ pub(super) fn open(
     root: &Arc<Path>,
     dir: &str,
     names: &'static [&'static str],
-) -> Result<RealFamilies> {
+) -> Result<RealColumnFamilies> {
     let full = &resolve(root, dir)?;
     std::fs::create_dir_all(full).map_err(|error| DiskError::io(dir, "make folder", &error))?;
     let info = DatabaseInfo {
@@ -50,12 +52,12 @@ pub(super) fn open(
         )?;
     let db = Arc::new(db);
     engine.opened(&db);
-    Ok(RealFamilies { db, info: Arc::new(info), root: Arc::clone(root) })
+    Ok(RealColumnFamilies { db, info: Arc::new(info), root: Arc::clone(root) })
 }
 
 /// Removes the file with RocksDB's options when the database is closed. It takes 50 KB for each
 /// database, and this code sets all options anyway.
-impl Drop for RealFamilies {
+impl Drop for RealColumnFamilies {
     fn drop(&mut self) {
         let Ok(dir) = resolve(&self.root, &self.info.dir) else { return };
         for file in std::fs::read_dir(dir).into_iter().flatten().flatten() {
@@ -68,7 +70,7 @@ impl Drop for RealFamilies {
 }
 
 #[async_trait]
-impl Families for RealFamilies {
+impl ColumnFamilies for RealColumnFamilies {
     async fn write(&self, batch: Batch) -> Result<()> {
         let (db, info) = (Arc::clone(&self.db), Arc::clone(&self.info));
         run_blocking(move || {

@@ -13,7 +13,7 @@ use engine::Engine;
 use options::Reads;
 pub use options::{BlockingRead, Options};
 
-use super::{Disk, DiskError, ErrorKind, Families, Result};
+use super::{ColumnFamilies, Disk, DiskError, ErrorKind, Result};
 
 mod engine;
 mod families;
@@ -76,7 +76,7 @@ impl Disk for RealDisk {
         &self,
         dir: &str,
         names: &'static [&'static str],
-    ) -> Result<Arc<dyn Families>> {
+    ) -> Result<Arc<dyn ColumnFamilies>> {
         let (full, root) = (self.resolve(dir)?, Arc::clone(&self.root));
         let (engine, dir) = (Arc::clone(&self.engine), dir.to_owned());
         let opened = run_blocking(move || {

@@ -12,7 +12,7 @@ use super::open_snapshots::OpenSnapshots;
 use super::sys::OwnedSnapshot;
 use super::{Reads, run_blocking, run_read};
 use crate::disk::{
-    Batch, DiskError, ErrorKind, FamilyId, KeyRange, KeyValue, Op, Result, Snapshot,
+    Batch, ColumnFamilyId, DiskError, ErrorKind, KeyRange, KeyValue, Op, Result, Snapshot,
 };
 
 pub(super) struct RealSnapshot {
@@ -42,12 +42,21 @@ impl RealSnapshot {
 
 #[async_trait]
 impl Snapshot for RealSnapshot {
-    async fn scan(&self, family: FamilyId, ranges: Vec<KeyRange>) -> Result<Vec<Vec<KeyValue>>> {
+    async fn scan(
+        &self,
+        family: ColumnFamilyId,
+        ranges: Vec<KeyRange>,
+    ) -> Result<Vec<Vec<KeyValue>>> {
         let version = Arc::clone(&self.version);
         run_read(&self.version.info.reads, move || version.scan(family, &ranges, usize::MAX)).await
     }
 
-    async fn page(&self, family: FamilyId, range: KeyRange, limit: usize) -> Result<Vec<KeyValue>> {
+    async fn page(
+        &self,
+        family: ColumnFamilyId,
+        range: KeyRange,
+        limit: usize,
+    ) -> Result<Vec<KeyValue>> {
         let version = Arc::clone(&self.version);
         let rows =
             run_read(&self.version.info.reads, move || version.scan(family, &[range], limit))
@@ -57,7 +66,7 @@ impl Snapshot for RealSnapshot {
 
     async fn firsts(
         &self,
-        family: FamilyId,
+        family: ColumnFamilyId,
         ranges: Vec<KeyRange>,
     ) -> Result<Vec<Option<KeyValue>>> {
         let version = Arc::clone(&self.version);
@@ -67,7 +76,7 @@ impl Snapshot for RealSnapshot {
     }
 
     /// Estimates the size from the indexes of the table files.
-    async fn bytes(&self, family: FamilyId, (from, to): KeyRange) -> Result<u64> {
+    async fn bytes(&self, family: ColumnFamilyId, (from, to): KeyRange) -> Result<u64> {
         let version = Arc::clone(&self.version);
         run_blocking(move || {
             let db = version.snapshot.db();
@@ -82,7 +91,7 @@ impl Version {
     /// Reads all ranges with one iterator, since creating an iterator costs more than moving it.
     fn scan(
         &self,
-        family: FamilyId,
+        family: ColumnFamilyId,
         ranges: &[KeyRange],
         limit: usize,
     ) -> Result<Vec<Vec<KeyValue>>> {
@@ -159,7 +168,11 @@ pub(super) struct DatabaseInfo {
 }
 
 impl DatabaseInfo {
-    pub(super) fn family<'a>(&self, db: &'a DB, family: FamilyId) -> Result<&'a ColumnFamily> {
+    pub(super) fn family<'a>(
+        &self,
+        db: &'a DB,
+        family: ColumnFamilyId,
+    ) -> Result<&'a ColumnFamily> {
         self.names.get(family).and_then(|name| db.cf_handle(name)).ok_or_else(|| {
             let reason = format!("family {family} of {}", self.names.len());
             DiskError::new(ErrorKind::Io, &self.dir, "find family", reason)

@@ -19,7 +19,7 @@ const BATCH_BYTES: usize = 8 << 20;
 /// The number of lazy operations that are worth a sync of their own.
 const LAZY_OPS: usize = 1024;
 /// The backoff after a failed copy, while there are no operations.
-const COPY_RETRY_PAUSE: Duration = Duration::from_secs(1);
+const COPY_RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 pub struct StreamsService {
     streams: Streams,
@@ -155,7 +155,7 @@ impl StreamsService {
     async fn copy(&mut self) {
         if let Err(error) = self.streams.copy().await {
             warn!(%error, "could not copy records forward; this is tried again");
-            self.next_copy = Instant::now() + COPY_RETRY_PAUSE;
+            self.next_copy = Instant::now() + COPY_RETRY_BACKOFF;
         }
     }
 }

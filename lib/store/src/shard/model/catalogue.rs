@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use tributary_journal::disk::{self, FamilyId, Snapshot};
+use tributary_journal::disk::{self, ColumnFamilyId, Snapshot};
 use tributary_model::Tenant;
 
 use crate::family::blocks::BlockKey;
@@ -165,7 +165,7 @@ impl Catalogue {
 /// that needs it.
 async fn visit_prefixes(
     snapshot: &dyn Snapshot,
-    family: FamilyId,
+    family: ColumnFamilyId,
     mut note: impl FnMut(&[u8], &[u8]) -> Option<Vec<u8>>,
 ) -> disk::Result<()> {
     let mut from = Vec::new();

@@ -1,6 +1,6 @@
 //! Finds the groups and series that have no retained data any more, so that they can be removed.
 
-use tributary_journal::disk::{self, FamilyId, KeyRange, Snapshot};
+use tributary_journal::disk::{self, ColumnFamilyId, KeyRange, Snapshot};
 use tributary_model::Tenant;
 
 use crate::family::dictionary::SeriesRef;
@@ -75,7 +75,7 @@ impl<'a> DataPresence<'a> {
     /// stay in the result.
     async fn without_rows(
         &self,
-        family: FamilyId,
+        family: ColumnFamilyId,
         mut series_refs: Vec<SeriesRef>,
         is_checked: fn(&SeriesRef) -> bool,
         rows: impl Fn(u128) -> KeyRange,

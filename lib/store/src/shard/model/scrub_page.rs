@@ -1,13 +1,13 @@
 //! The pages in which a shard is checked for damage.
 
-use tributary_journal::disk::FamilyId;
+use tributary_journal::disk::ColumnFamilyId;
 
 use crate::family;
 
 /// The position at which the next page begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ScrubCursor {
-    pub(crate) family: FamilyId,
+    pub(crate) family: ColumnFamilyId,
     pub(crate) from: Vec<u8>,
 }
 
@@ -18,7 +18,7 @@ impl Default for ScrubCursor {
 }
 
 /// Stands for the shard's log, as if it were one more family.
-const LOG: FamilyId = family::NAMES.len();
+const LOG: ColumnFamilyId = family::NAMES.len();
 
 impl ScrubCursor {
     pub(crate) fn is_of_log(&self) -> bool {

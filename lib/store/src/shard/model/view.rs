@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tributary_journal::disk::{self, DiskError, ErrorKind, FamilyId, Snapshot};
+use tributary_journal::disk::{self, ColumnFamilyId, DiskError, ErrorKind, Snapshot};
 use tributary_model::codec::hex;
 use tributary_model::{GroupId, Layout, LayoutId, Tenant};
 use tributary_proto::{ProducerMessage, Seq, ShardId};
@@ -187,12 +187,17 @@ impl View {
         tenants
     }
 
-    pub(crate) fn damaged(&self, family: FamilyId, key: &[u8], damage: Damaged) -> DiskError {
+    pub(crate) fn damaged(&self, family: ColumnFamilyId, key: &[u8], damage: Damaged) -> DiskError {
         self.damage.note(damaged_row(&self.dir, family, key, damage))
     }
 }
 
-pub(crate) fn damaged_row(dir: &str, family: FamilyId, key: &[u8], damage: Damaged) -> DiskError {
+pub(crate) fn damaged_row(
+    dir: &str,
+    family: ColumnFamilyId,
+    key: &[u8],
+    damage: Damaged,
+) -> DiskError {
     let name = family::NAMES[family];
     let reason = format!("row {}: {damage}", hex(key));
     DiskError::new(ErrorKind::Corrupt, format!("{dir}/{name}"), "reading", reason)

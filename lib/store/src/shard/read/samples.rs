@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use tokio::task::yield_now;
-use tributary_journal::disk::{self, FamilyId, KeyRange};
+use tributary_journal::disk::{self, ColumnFamilyId, KeyRange};
 use tributary_model::{Point, SeriesId, Tenant, keep_first_values};
 
 use crate::family::dictionary::SeriesRef;
@@ -71,7 +71,7 @@ impl View {
 
     async fn add_samples(
         &self,
-        family: FamilyId,
+        family: ColumnFamilyId,
         ranges: Vec<KeyRange>,
         times: &RangeInclusive<i64>,
         tombstones: &[SeriesTombstones<'_>],

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use tributary_journal::disk::{
-    self, Batch, DeletedRange, Disk, DiskError, ErrorKind, Families, FamilyId, KeyRange, KeyValue,
-    Snapshot,
+    self, Batch, ColumnFamilies, ColumnFamilyId, DeletedRange, Disk, DiskError, ErrorKind,
+    KeyRange, KeyValue, Snapshot,
 };
 
 use crate::family;
@@ -27,7 +27,7 @@ pub(crate) struct Database {
     disk: Arc<dyn Disk>,
     dir: Arc<str>,
     /// `None` while the database is closed.
-    families: Option<Arc<dyn Families>>,
+    families: Option<Arc<dyn ColumnFamilies>>,
     has_failed: bool,
     /// Number of writes and flushes that failed because the disk was full, since the last successful flush.
     full_errors: u32,
@@ -103,7 +103,7 @@ impl Database {
         self.full_errors = 0;
     }
 
-    fn families(&self) -> disk::Result<&dyn Families> {
+    fn families(&self) -> disk::Result<&dyn ColumnFamilies> {
         self.families.as_deref().ok_or_else(|| {
             let reason =
                 "it is closed after a disk error until running queries have ended: ask again";
@@ -127,11 +127,11 @@ struct ClosedSnapshot(DiskError);
 
 #[async_trait]
 impl Snapshot for ClosedSnapshot {
-    async fn scan(&self, _: FamilyId, _: Vec<KeyRange>) -> disk::Result<Vec<Vec<KeyValue>>> {
+    async fn scan(&self, _: ColumnFamilyId, _: Vec<KeyRange>) -> disk::Result<Vec<Vec<KeyValue>>> {
         Err(self.0.clone())
     }
 
-    async fn page(&self, _: FamilyId, _: KeyRange, _: usize) -> disk::Result<Vec<KeyValue>> {
+    async fn page(&self, _: ColumnFamilyId, _: KeyRange, _: usize) -> disk::Result<Vec<KeyValue>> {
         Err(self.0.clone())
     }
 }
@@ -146,7 +146,7 @@ struct ReportingSnapshot {
 impl Snapshot for ReportingSnapshot {
     async fn scan(
         &self,
-        family: FamilyId,
+        family: ColumnFamilyId,
         ranges: Vec<KeyRange>,
     ) -> disk::Result<Vec<Vec<KeyValue>>> {
         self.snapshot.scan(family, ranges).await.map_err(|error| self.damage.note(error))
@@ -154,7 +154,7 @@ impl Snapshot for ReportingSnapshot {
 
     async fn page(
         &self,
-        family: FamilyId,
+        family: ColumnFamilyId,
         range: KeyRange,
         limit: usize,
     ) -> disk::Result<Vec<KeyValue>> {
@@ -163,13 +163,13 @@ impl Snapshot for ReportingSnapshot {
 
     async fn firsts(
         &self,
-        family: FamilyId,
+        family: ColumnFamilyId,
         ranges: Vec<KeyRange>,
     ) -> disk::Result<Vec<Option<KeyValue>>> {
         self.snapshot.firsts(family, ranges).await.map_err(|error| self.damage.note(error))
     }
 
-    async fn bytes(&self, family: FamilyId, range: KeyRange) -> disk::Result<u64> {
+    async fn bytes(&self, family: ColumnFamilyId, range: KeyRange) -> disk::Result<u64> {
         self.snapshot.bytes(family, range).await.map_err(|error| self.damage.note(error))
     }
 }

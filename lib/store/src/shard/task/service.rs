@@ -35,7 +35,7 @@ use crate::shard::task::replica::ReplicaState;
 use crate::shard::task::request::{ApplyRequest, MAX_REQUESTS, ScrubReply, ShardRequest};
 use crate::shard::task::shard_storage::{OpenShard, ShardStorage};
 use crate::shard::task::writer_permits::WriterPermits;
-use crate::shard::task::writer_slot::{CheckpointWaiter, RETRY_PAUSE, WriterSlot};
+use crate::shard::task::writer_slot::{CheckpointWaiter, RETRY_BACKOFF, WriterSlot};
 use crate::shard::writer::job::CompactionEffort;
 
 /// A head may grow to this many times `head_bytes` before entries have to wait.
@@ -97,7 +97,7 @@ impl ShardService {
             checkpoint,
             commits: 0,
             retry: None,
-            pause: RETRY_PAUSE,
+            pause: RETRY_BACKOFF,
             idle_from: Instant::now() + IDLE_AFTER,
             waiting: Vec::new(),
             next_waiting: Vec::new(),

@@ -36,7 +36,7 @@ pub(crate) enum CheckpointWaiter {
 }
 
 /// The backoff after the first failed checkpoint.
-pub(crate) const RETRY_PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 impl WriterSlot {
     /// Whether the writer has compaction work to do. False while it is busy.

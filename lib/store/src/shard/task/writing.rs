@@ -20,7 +20,7 @@ use crate::shard::model::view::View;
 use crate::shard::storage::load::load;
 use crate::shard::task::request::ExportRequest;
 use crate::shard::task::service::ShardService;
-use crate::shard::task::writer_slot::{CheckpointWaiter, RETRY_PAUSE, WriterResult, WriterSlot};
+use crate::shard::task::writer_slot::{CheckpointWaiter, RETRY_BACKOFF, WriterResult, WriterSlot};
 use crate::shard::writer::Writer;
 use crate::shard::writer::job::CompactionEffort;
 
@@ -29,7 +29,7 @@ use crate::shard::writer::job::CompactionEffort;
 const MAX_HEAD_COMMITS: u32 = 1440;
 /// The maximum backoff, after repeated failures. Each attempt encodes the whole head before it
 /// fails.
-const MAX_RETRY_PAUSE: Duration = Duration::from_secs(16);
+const MAX_BACKOFF: Duration = Duration::from_secs(16);
 
 impl ShardService {
     fn is_checkpoint_due(&self) -> bool {
@@ -130,7 +130,7 @@ impl ShardService {
         let (snapshot, catalogue) = (writer.snapshot(), writer.catalogue());
         self.metrics.samples_in_conflict.add(std::mem::take(&mut writer.conflicts));
         if writer.waits_for_readers() {
-            self.idle_from = self.idle_from.max(Instant::now() + RETRY_PAUSE);
+            self.idle_from = self.idle_from.max(Instant::now() + RETRY_BACKOFF);
         }
         self.writer = WriterSlot::Idle(writer);
         match done {
@@ -140,7 +140,7 @@ impl ShardService {
                 self.state.checkpoint_written(written, snapshot, catalogue);
                 self.publish();
                 self.metrics.checkpoints.add(1);
-                self.pause = RETRY_PAUSE;
+                self.pause = RETRY_BACKOFF;
                 self.answer_waiting(&Ok(()));
             }
             WriterResult::Checkpoint(Err(error)) => self.checkpoint_failed(&error),
@@ -153,7 +153,7 @@ impl ShardService {
             WriterResult::Scrubbed(page, waiter) => {
                 if let Err(error) = &page {
                     warn!(shard = self.options.shard.0, %error, "rows could not be checked for damage");
-                    self.retry = Some(Instant::now() + RETRY_PAUSE);
+                    self.retry = Some(Instant::now() + RETRY_BACKOFF);
                 }
                 self.state.set_snapshot(snapshot, catalogue);
                 self.publish();
@@ -164,7 +164,7 @@ impl ShardService {
             WriterResult::Compacted(Err(error)) => {
                 warn!(shard = self.options.shard.0, %error, "compaction failed");
                 // The next attempt shows whether the disk works again.
-                self.retry = Some(Instant::now() + RETRY_PAUSE);
+                self.retry = Some(Instant::now() + RETRY_BACKOFF);
             }
         }
     }
@@ -189,7 +189,7 @@ impl ShardService {
         self.metrics.checkpoints_failed.add(1);
         self.retry = Some(Instant::now() + self.pause);
         self.note_damage(error);
-        self.pause = (2 * self.pause).min(MAX_RETRY_PAUSE);
+        self.pause = (2 * self.pause).min(MAX_BACKOFF);
         self.answer_waiting(&Err(self.unavailable(error)));
     }
 

@@ -4,7 +4,7 @@
 //! again whenever the row is read. This changes nothing, as the data is gone already.
 
 use tokio::task::yield_now;
-use tributary_journal::disk::{Batch, FamilyId, KeyRange, KeyValue};
+use tributary_journal::disk::{Batch, ColumnFamilyId, KeyRange, KeyValue};
 use tributary_model::Tenant;
 use tributary_model::codec::DecodeError;
 
@@ -161,7 +161,7 @@ impl Writer {
 }
 
 impl PurgeTarget {
-    fn family(&self) -> FamilyId {
+    fn family(&self) -> ColumnFamilyId {
         match self {
             PurgeTarget::RecentRows(_) => family::RECENT,
             PurgeTarget::MonthOfBlocks(tier, _) => tier.family(),

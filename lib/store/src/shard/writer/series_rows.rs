@@ -1,6 +1,6 @@
 //! Reads the rows of a key range one group or series at a time.
 
-use tributary_journal::disk::{self, FamilyId, KeyRange, KeyValue, Snapshot};
+use tributary_journal::disk::{self, ColumnFamilyId, KeyRange, KeyValue, Snapshot};
 
 use crate::family::after_prefix;
 
@@ -14,7 +14,7 @@ const PAGE_ROWS: usize = 512;
 /// result is empty at the end of the range. `prefix_len` is the length of the key prefix that identifies one of them.
 pub(super) async fn next_series(
     snapshot: &dyn Snapshot,
-    family: FamilyId,
+    family: ColumnFamilyId,
     range: &mut KeyRange,
     prefix_len: usize,
 ) -> disk::Result<Vec<SeriesRows>> {

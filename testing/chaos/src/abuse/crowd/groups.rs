@@ -19,7 +19,7 @@ const SPANS: u64 = 1000;
 pub(super) const SENT: &str = "new groups sent";
 /// The backoff after a rejection. Lost time is made up for, so that a round sends the requested
 /// number of groups.
-const REFUSED_PAUSE: Duration = Duration::from_millis(50);
+const REJECTED_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Starts senders that together send `rate` new groups a second.
 pub(super) fn join(
@@ -51,7 +51,7 @@ async fn send(ports: Ports, every: Duration, next: &AtomicU64, answers: &Answers
         if status == Some(Status::GRPC_OK) {
             answers.add("new groups taken", SPANS);
         } else {
-            tokio::time::sleep(REFUSED_PAUSE).await;
+            tokio::time::sleep(REJECTED_BACKOFF).await;
         }
     }
 }

@@ -17,7 +17,7 @@ pub(super) const SENT: &str = "streams opened and reset";
 /// and 40,000 in total.
 const FLOOD_EVERY: Duration = Duration::from_millis(20);
 /// The backoff before a closed connection is replaced.
-const PAUSE: Duration = Duration::from_millis(100);
+const BACKOFF: Duration = Duration::from_millis(100);
 const LAST_STREAM: u32 = 1 << 30;
 
 pub(super) fn join(ports: Ports, answers: &AnswersOf, crowd: &mut JoinSet<()>) {
@@ -30,7 +30,7 @@ pub(super) fn join(ports: Ports, answers: &AnswersOf, crowd: &mut JoinSet<()>) {
             loop {
                 let ended = flood(port, &answers).await.unwrap_or_else(|_| "broken off".into());
                 answers.note(ended);
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(BACKOFF).await;
             }
         });
     }

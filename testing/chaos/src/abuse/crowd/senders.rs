@@ -23,7 +23,7 @@ pub(super) const BOMBS: Pace = Pace { senders: 32, every: Duration::from_secs(1)
 pub(super) const DEEP: Pace = Pace { senders: 4, every: Duration::from_millis(200) };
 pub(super) const WIDE: Pace = Pace { senders: 8, every: Duration::from_secs(1) };
 /// The backoff after a connection broke.
-const PAUSE: Duration = Duration::from_millis(100);
+const BACKOFF: Duration = Duration::from_millis(100);
 
 impl Pace {
     /// Returns the number of calls that are planned within `time`.
@@ -63,7 +63,7 @@ async fn send(
         let by_grpc = !body.is_json && rng.gen_bool(0.5);
         let protocol = if by_grpc { Protocol::Grpc } else { Protocol::Http };
         if answers.export(wire.channel(protocol), &body).await.is_none() {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(BACKOFF).await;
         }
     }
 }

@@ -13,7 +13,7 @@
 
 mod decoder;
 
-use tributary_journal::disk::{self, FamilyId, KeyRange, KeyValue};
+use tributary_journal::disk::{self, ColumnFamilyId, KeyRange, KeyValue};
 use tributary_model::codec::DecodeError;
 use tributary_model::{GroupId, Layout, Tenant, WindowEnd};
 
@@ -146,7 +146,7 @@ struct HistoryReader<'a> {
 
 /// Rows that one scan returned, one list for each group.
 struct ScannedRows {
-    family: FamilyId,
+    family: ColumnFamilyId,
     content: RowContent,
     rows: Vec<Vec<KeyValue>>,
 }

@@ -1,26 +1,26 @@
 //! Why a change of the cluster is rejected. Each message says what to do.
 
 use thiserror::Error;
-use tributary_access::RegistryRefusal;
+use tributary_access::RegistryRejection;
 use tributary_link::pki::PeerName;
 use tributary_proto::link::UnfitBuild;
 
-use crate::membership::ReplaceRefusal;
+use crate::membership::ReplaceRejection;
 use crate::raft_group_id::RaftGroupId;
-use crate::registrations::JoinRefusal;
-use crate::rollout::LockRefusal;
+use crate::registrations::JoinRejection;
+use crate::rollout::LockRejection;
 
 /// The reason why a change was rejected. Nothing has changed then.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum Refusal {
+pub enum Rejection {
     #[error(transparent)]
-    Registry(#[from] RegistryRefusal),
+    Registry(#[from] RegistryRejection),
     #[error(transparent)]
-    Join(#[from] JoinRefusal),
+    Join(#[from] JoinRejection),
     #[error(transparent)]
-    Lock(#[from] LockRefusal),
+    Lock(#[from] LockRejection),
     #[error(transparent)]
-    Replace(#[from] ReplaceRefusal),
+    Replace(#[from] ReplaceRejection),
     #[error(transparent)]
     Build(#[from] UnfitBuild),
     #[error("the settings were changed meanwhile: try again")]

@@ -12,13 +12,13 @@ use tributary_proto::off_runtime_if_large;
 use tributary_receivers::{Consumed, Consumer, Context, ExportRequest, IngestError};
 
 use crate::entry::{Audience, Entry, MAX_BODY_BYTES};
-use crate::forwarder::ForwarderHandle;
+use crate::forwarding_service::ForwardingHandle;
 use crate::message::count_items;
 use crate::sampling::SamplerHandle;
 
 #[derive(Clone)]
-pub struct Forwarding {
-    pub forwarder: ForwarderHandle,
+pub struct ForwardingConsumer {
+    pub forwarder: ForwardingHandle,
     pub sampler: SamplerHandle,
     /// The next consumer, which gets all traces and metrics, and the other requests if no
     /// destination takes them.
@@ -26,7 +26,7 @@ pub struct Forwarding {
     pub context: Context,
 }
 
-impl Consumer for Forwarding {
+impl Consumer for ForwardingConsumer {
     fn connect(&self, sender: IpAddr) -> BoxFuture<'_, ()> {
         self.next.connect(sender)
     }
@@ -68,7 +68,7 @@ impl Consumer for Forwarding {
     }
 }
 
-impl Forwarding {
+impl ForwardingConsumer {
     /// Hands a request to the tail sampler, the queue, or both. The futures have to be awaited in their order.
     fn write(
         &self,

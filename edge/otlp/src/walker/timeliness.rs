@@ -2,7 +2,7 @@
 
 use crate::config::Config;
 
-pub(super) enum Admission {
+pub(super) enum Timeliness {
     Admitted,
     Late,
     Future,
@@ -25,13 +25,13 @@ impl AcceptedTimes {
     }
 
     #[inline(always)]
-    pub(super) fn check(&self, end_ns: u64) -> Admission {
+    pub(super) fn check(&self, end_ns: u64) -> Timeliness {
         if end_ns < self.earliest_ns {
-            Admission::Late
+            Timeliness::Late
         } else if end_ns > self.latest_ns {
-            Admission::Future
+            Timeliness::Future
         } else {
-            Admission::Admitted
+            Timeliness::Admitted
         }
     }
 }

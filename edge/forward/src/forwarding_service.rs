@@ -75,7 +75,7 @@ pub enum OpenError {
 #[error("data for these destinations stays in the data folder: {}", .0.join(", "))]
 pub struct Undelivered(Vec<String>);
 
-pub struct Forwarder {
+pub struct ForwardingService {
     options: Options,
     files: Arc<dyn Files>,
     queue: Arc<Queue>,
@@ -93,7 +93,7 @@ pub struct Forwarder {
 }
 
 #[derive(Clone)]
-pub struct ForwarderHandle {
+pub struct ForwardingHandle {
     large_bodies: Arc<Semaphore>,
     queue: Arc<Queue>,
     /// The receivers' memory for bodies limits this channel, because each element has a body.
@@ -112,13 +112,13 @@ struct Append {
     answer: oneshot::Sender<Result<(), IngestError>>,
 }
 
-impl Forwarder {
+impl ForwardingService {
     /// Opens the queue. A destination whose name is new begins at its end.
     pub fn open(
         options: Options,
         destinations: Vec<Destination>,
         files: Arc<dyn Files>,
-    ) -> BoxFuture<'static, Result<(Self, ForwarderHandle), OpenError>> {
+    ) -> BoxFuture<'static, Result<(Self, ForwardingHandle), OpenError>> {
         Box::pin(async move {
             let dir = format!("{}/queue", options.dir);
             let queue = Queue::open(files.clone(), dir, options.limit_bytes, RECENT_BYTES).await?;
@@ -140,7 +140,7 @@ impl Forwarder {
             let ((appends_in, appends), (wanted_in, wanted)) =
                 (mpsc::unbounded_channel(), watch::channel(destinations));
             let (senders, running, removed, usage) = Default::default();
-            let mut forwarder = Forwarder {
+            let mut forwarder = ForwardingService {
                 options,
                 files,
                 queue: queue.clone(),
@@ -153,7 +153,7 @@ impl Forwarder {
                 usage,
             };
             forwarder.use_wanted_destinations().await?;
-            let handle = ForwarderHandle {
+            let handle = ForwardingHandle {
                 large_bodies: Arc::new(Semaphore::new(LARGE_BODIES)),
                 queue,
                 appends: appends_in,
@@ -408,13 +408,13 @@ impl Forwarder {
     }
 }
 
-impl Drop for Forwarder {
+impl Drop for ForwardingService {
     fn drop(&mut self) {
         self.running.iter().for_each(JoinHandle::abort);
     }
 }
 
-impl ForwarderHandle {
+impl ForwardingHandle {
     /// Replaces the destinations, within a second. One that keeps its name keeps its backlog.
     pub fn set_destinations(&self, destinations: Vec<Destination>) {
         self.wanted.send_replace(destinations);
@@ -479,5 +479,5 @@ fn positions_path(options: &Options) -> String {
 }
 
 #[cfg(test)]
-#[path = "forwarder_test.rs"]
+#[path = "forwarding_service_test.rs"]
 mod tests;

@@ -59,7 +59,7 @@ impl Server {
 }
 
 struct Running {
-    handle: ForwarderHandle,
+    handle: ForwardingHandle,
     task: JoinHandle<Result<(), Undelivered>>,
     stop: watch::Sender<bool>,
 }
@@ -67,7 +67,7 @@ struct Running {
 impl Running {
     async fn start(disk: &MemoryDisk, clients_wait: bool, destinations: Vec<Destination>) -> Self {
         let (forwarder, handle) =
-            Forwarder::open(options(clients_wait), destinations, Arc::new(disk.reopen()))
+            ForwardingService::open(options(clients_wait), destinations, Arc::new(disk.reopen()))
                 .await
                 .unwrap();
         let (stop, shutdown) = Shutdown::channel();
@@ -148,7 +148,8 @@ async fn a_destination_that_is_down_holds_up_no_other_and_gets_its_backlog_after
     running.task.abort();
     disk.crash(1);
     let without =
-        Forwarder::open(options(false), vec![up.named("up")], Arc::new(disk.reopen())).await;
+        ForwardingService::open(options(false), vec![up.named("up")], Arc::new(disk.reopen()))
+            .await;
     assert!(matches!(without, Err(OpenError::MissingDestination(_))));
     let running = Running::start(&disk, false, vec![up.named("up"), down.named("down")]).await;
     down.come_up().await;
