@@ -165,7 +165,8 @@ impl Core {
     ) -> BoxFuture<'_, Result<(), CoreError>> {
         Box::pin(async move {
             let linked = LinkedCore::open(disk.clone(), options.member, None).await?;
-            let (node, mut stage) = (linked.join(clock.clone()).await?, Stage::default());
+            let node = linked.join(clock.clone()).await?;
+            let mut stage = Stage::default();
             let cluster = open_store(disk, options.store, node, clock, &mut stage).await?;
             let backups = Backups::new(cluster, None, options.backup, None);
             let restored = backups.finish_restore(Some(source)).await;

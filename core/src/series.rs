@@ -41,7 +41,8 @@ pub(crate) struct Reader {
 #[async_trait]
 impl ShardReader for Reader {
     async fn read(&self, shards: Vec<ShardId>, request: Bytes) -> Result<Bytes, ReplicationError> {
-        let (series, (answer, answered)) = (self.series.clone(), oneshot::channel());
+        let series = self.series.clone();
+        let (answer, answered) = oneshot::channel();
         let span = debug_span!(target: "tributary::query", "read_for_core", shards = shards.len());
         let read = async move { drop(answer.send(series.answer_node(&shards, &request).await)) };
         (self.executor)(Box::pin(read.instrument(span))).await;

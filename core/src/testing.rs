@@ -21,7 +21,8 @@ pub fn batch(shard: u16, seq: u64) -> ProducerMessage {
 }
 
 pub fn batch_of(tenant: Tenant, shard: u16, seq: u64) -> ProducerMessage {
-    let (layout, mut content) = (Layout::default(), DeltaSet::default());
+    let layout = Layout::default();
+    let mut content = DeltaSet::default();
     let mut delta = Delta::default();
     delta.observe(&layout, seq);
     let mut groups = (0..).map(|number| Group {

@@ -61,7 +61,8 @@ pub async fn leave(
     let id = edge_id::load_or_create(&*files, &options.dir, EdgeId(rand::random())).await;
     let id = id.map_err(EdgeError::from)?;
     let mut edge = Edge::open_to_drain(options, files, clock, shards.clone()).await?;
-    let (mut all_sent, metrics) = (edge.run_until_backed_up(), edge.metrics().clone());
+    let mut all_sent = edge.run_until_backed_up();
+    let metrics = edge.metrics().clone();
     let (stop, shutdown) = Shutdown::channel();
     let mut running = pin!(edge.run(shutdown));
     let is_backed_up = tokio::select! {

@@ -81,7 +81,8 @@ impl Edge {
         let edge = edge_id::load_or_create(&*files, &options.dir, identity.edge).await?;
         let producer = ProducerId { edge, boot: identity.boot };
         let config = Arc::new(options.config.clone());
-        let (queue_bytes, memory_limits) = (options.queue_bytes, options.memory_limits.clone());
+        let queue_bytes = options.queue_bytes;
+        let memory_limits = options.memory_limits.clone();
         let journal_limit_bytes = options.journal_limit_bytes;
         let (commands_in, commands) = mpsc::unbounded_channel();
         let (totals_requests_in, totals_requests) = mpsc::channel(MAX_WAITING);
@@ -98,7 +99,8 @@ impl Edge {
         .await?;
         let sequencer = &opened.sequencer;
         let groups = sequencer.groups().clone();
-        let (metrics, dedup) = (sequencer.metrics().clone(), sequencer.dedup().clone());
+        let metrics = sequencer.metrics().clone();
+        let dedup = sequencer.dedup().clone();
         let handle = EdgeHandle {
             producer,
             tenants: Arc::new(Tenants::new(

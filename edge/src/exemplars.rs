@@ -47,7 +47,8 @@ impl OpenExemplars {
         exemplars: &[Exemplar],
         groups: &GroupTable,
     ) -> u64 {
-        let (mut left_out, definitions) = (0, groups.read());
+        let mut left_out = 0;
+        let definitions = groups.read();
         let of_cells = deltas.cells.iter().zip(exemplars);
         for (cell, exemplar) in of_cells.filter(|(_, exemplar)| exemplar.duration_ns > 0) {
             let group = definitions.get(cell.slot);
@@ -56,7 +57,8 @@ impl OpenExemplars {
                 open.is_proposed &= *exemplar <= open.exemplar;
                 open.exemplar = *exemplar.max(&open.exemplar);
             } else if self.held < MAX_EXEMPLARS {
-                let (exemplar, tenant_at) = (*exemplar, group.tenant_at);
+                let exemplar = *exemplar;
+                let tenant_at = group.tenant_at;
                 let is_shown = Family::of_encoded(group.encoded) == Some(Family::Spans);
                 of_minute.insert(
                     group.id,
@@ -72,7 +74,8 @@ impl OpenExemplars {
 
     /// The traces of the exemplars that `propose` returns next.
     pub(crate) fn new_traces(&self, groups: &GroupTable) -> ExemplarTraces {
-        let (mut traces, tenants) = (ExemplarTraces::new(), groups.read().tenants().to_vec());
+        let mut traces = ExemplarTraces::new();
+        let tenants = groups.read().tenants().to_vec();
         let all = self.by_minute.values().flat_map(HashMap::values);
         for open in all.filter(|open| open.is_shown && !open.is_proposed) {
             traces
@@ -148,7 +151,8 @@ mod tests {
 
     #[test]
     fn each_shard_gets_the_slowest_spans_and_later_only_slower_ones() {
-        let (mut open, groups) = (OpenExemplars::default(), groups(4));
+        let mut open = OpenExemplars::default();
+        let groups = groups(4);
         let proposed = |open: &mut OpenExemplars, over_ms| {
             let mut proposed = Vec::new();
             for (shard, payload) in open.propose(over_ms, 2, &groups) {
@@ -172,7 +176,8 @@ mod tests {
     #[test]
     fn groups_beyond_the_limit_get_no_exemplar() {
         let most = MAX_EXEMPLARS as u32;
-        let (mut open, groups) = (OpenExemplars::default(), groups(most + 2));
+        let mut open = OpenExemplars::default();
+        let groups = groups(most + 2);
         let spans: Vec<_> = (0..most + 2).map(|slot| (slot, 5, 0)).collect();
         assert_eq!(add(&mut open, &groups, &spans), 2);
         assert_eq!(add(&mut open, &groups, &[(0, 6, 0)]), 0, "those that have one go on");

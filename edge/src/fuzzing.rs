@@ -25,8 +25,9 @@ pub fn record(bytes: &Bytes) -> Result<Vec<u8>, DecodeError> {
 
 /// Translates a request with OTLP metrics, and checks that a replay could read what the journal would get.
 pub fn otlp_metrics(request: &[u8]) {
-    let (account, layout, now_ms) =
-        (Access::default().account(&Tenant::default()), Layout::default(), 1 << 43);
+    let account = Access::default().account(&Tenant::default());
+    let layout = Layout::default();
+    let now_ms = 1 << 43;
     let checks = SeriesChecks::new(&account, &Limits::default(), now_ms, std::time::Duration::MAX);
     let tenant = TenantMetrics::new(Default::default(), &Labels::from_pairs([("a", "b")]));
     let groups = GroupTable::new(100);

@@ -76,7 +76,8 @@ impl World {
 
     /// Reads all pages, and calls `meanwhile` between them. Returns each row's name and number of spans.
     fn walk(&mut self, mut meanwhile: impl FnMut(&mut World)) -> Vec<(String, u64)> {
-        let (mut found, mut from) = (Vec::new(), None);
+        let mut found = Vec::new();
+        let mut from = None;
         loop {
             let page = self.page(&Tenant::default(), from);
             assert!(page.rows.len() <= PAGE_ROWS);
@@ -100,7 +101,8 @@ fn names(numbers: std::ops::Range<usize>) -> Vec<String> {
 #[test]
 fn each_group_is_shown_once_with_flushed_and_open_windows() {
     let mut world = World::new();
-    let (tenant, all) = (Tenant::default(), names(0..1300));
+    let tenant = Tenant::default();
+    let all = names(0..1300);
     world.count(&tenant, &all, 10);
     world.flush(10);
     world.count(&tenant, &all[..700], 20);
@@ -170,7 +172,8 @@ fn a_group_index_that_is_reused_between_pages_shows_no_group_twice() {
 #[test]
 fn groups_without_spans_and_other_tenants_are_not_shown() {
     let mut world = World::new();
-    let (tenant, other) = (Tenant::default(), Tenant::new("other").expect("valid"));
+    let tenant = Tenant::default();
+    let other = Tenant::new("other").expect("valid");
     let idle = world.intern(&tenant, "never merged");
     world.count(&other, &names(0..10), 10);
     world.count(&tenant, &names(10..12), 10);

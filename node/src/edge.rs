@@ -67,8 +67,9 @@ pub async fn run(options: Options) -> Result<()> {
         opened = Box::pin(open(options, ports, port.health.clone())) => opened?,
         () = signals.received() => return Ok(()),
     };
-    let (name, shards, otlp) =
-        (&cluster.cores.name, &cluster.shards, ports.listen_for_otlp().await?);
+    let name = &cluster.cores.name;
+    let shards = &cluster.shards;
+    let otlp = ports.listen_for_otlp().await?;
     let addresses = cluster.cores.in_order(&cluster.identity.credentials().cores);
     let state = state_routes(name, shards.joined_cluster(), &addresses);
     let started = process.start_edge(name, DIR, &Labels::default(), shards.clone()).await;
@@ -82,7 +83,8 @@ pub async fn run(options: Options) -> Result<()> {
 
     port.health.set_starting(false);
     announce_readiness(&banner(name, &process, &addresses));
-    let (joined, delay) = (process.options().joining.join.clone(), process.stop_delay());
+    let joined = process.options().joining.join.clone();
+    let delay = process.stop_delay();
     let ended = tokio::select! {
         biased;
         () = signals.received_with_delay(port.health.clone(), delay) => Ok(()),
@@ -169,10 +171,11 @@ impl ClusterLink {
         process: &Process,
         forwarding: impl Future<Output = Result<(), String>>,
     ) -> Result<()> {
-        let (options, files) =
-            (process.edge_options(DIR, &Labels::default()), process.folder().disk.clone());
+        let options = process.edge_options(DIR, &Labels::default());
+        let files = process.folder().disk.clone();
         let patience = process.config().edge.shutdown.timeout.get();
-        let (clock, shards) = (process.clock(), self.shards.clone());
+        let clock = process.clock();
+        let shards = self.shards.clone();
         tokio::select! {
             left = Box::pin(leave(options, files, clock, shards, patience, forwarding)) => Ok(left?),
             failed = Box::pin(self.keep_credentials(&process.options().joining.join)) => Err(failed),
@@ -264,8 +267,8 @@ async fn link_to_cores(
     let endpoint = Endpoint::client((Ipv6Addr::UNSPECIFIED, 0).into())
         .or_else(|_| Endpoint::client((Ipv4Addr::UNSPECIFIED, 0).into()))
         .context("cannot open a UDP port")?;
-    let (errors, addresses) =
-        (ProtocolErrors::default(), cores.in_order(&identity.credentials().cores));
+    let errors = ProtocolErrors::default();
+    let addresses = cores.in_order(&identity.credentials().cores);
     let link = Arc::new(Link::new(
         endpoint,
         identity.link.clone(),
@@ -275,7 +278,8 @@ async fn link_to_cores(
     ));
     process.registry().add(&[], move || errors.collect());
     let region = process.config().edge.external_labels.get("region").cloned().unwrap_or_default();
-    let (files, access) = (process.folder().disk.clone(), process.access());
+    let files = process.folder().disk.clone();
+    let access = process.access();
     let shards = RemoteShards::load(link.clone(), region, levels(), files, access).await?;
     let problem = shards.problem();
     process.health().watch("core", move || match &*problem.borrow() {
@@ -365,7 +369,8 @@ mod tests {
     fn edges_with_one_configuration_spread_over_cores_and_time() {
         let cores: Vec<_> = (1..=5).map(|core| format!("core-{core}:7443")).collect();
         let choose = |edge| {
-            let (name, mut config) = (format!("edge-{edge}"), Config::default());
+            let name = format!("edge-{edge}");
+            let mut config = Config::default();
             spread_flushes(&name, &mut config);
             (
                 CoreList { name, configured: cores.clone() }.in_order(&[]).remove(0),

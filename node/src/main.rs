@@ -318,7 +318,8 @@ fn run<F: Future<Output = Result<()>>>(
         .enable_all()
         .build();
     let runtime = runtime.context("cannot start the async runtime")?;
-    let (data, port_offset) = (args.data, args.port_offset);
+    let data = args.data;
+    let port_offset = args.port_offset;
     let options = process::Options {
         data,
         port_offset,

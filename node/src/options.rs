@@ -273,7 +273,8 @@ receivers:
         assert_eq!((rules.max_span_age.as_secs(), rules.max_span_ahead.as_secs()), (3600, 0));
         assert!(!rules.exemplars);
         let options = receivers(&config.receivers);
-        let (limits, timeouts) = (options.limits, options.timeouts);
+        let limits = options.limits;
+        let timeouts = options.timeouts;
         assert_eq!((limits.request_bytes, limits.max_buffered_bytes), (1 << 20, 2 << 20));
         assert_eq!((limits.flow_control_bytes, limits.streams), (32 << 20, 9));
         assert_eq!((timeouts.read.as_secs(), timeouts.header.as_secs()), (1, 2));

@@ -66,7 +66,8 @@ impl RemoteWrite {
         retention: RetentionOf,
         clock: Arc<dyn Clock>,
     ) -> Self {
-        let (running, waiting) = (FairSlots::new(MAX_REQUESTS), FairSlots::new(usize::MAX));
+        let running = FairSlots::new(MAX_REQUESTS);
+        let waiting = FairSlots::new(usize::MAX);
         RemoteWrite {
             edge,
             ha_pairs,
@@ -154,8 +155,8 @@ impl RemoteWrite {
         // Prometheus would drop a request that gets the status for timeouts.
         let late = |_| (StatusCode::SERVICE_UNAVAILABLE, "the body did not arrive in time".into());
         let body = body.map_err(late)?.map_err(|error| bad(error.to_string()))?;
-        let (account, limits) =
-            (self.access.account(tenant), self.access.tenant_registry().limits(tenant));
+        let account = self.access.account(tenant);
+        let limits = self.access.tenant_registry().limits(tenant);
         let checks =
             SeriesChecks::new(&account, &limits, self.clock.now_ms(), (self.retention)(tenant));
         let ha_labels = self
@@ -168,7 +169,8 @@ impl RemoteWrite {
         let Decoded { samples, rejected, sender } =
             decode(checks, format, &ha_labels, &body).map_err(bad)?;
         drop(body);
-        let (count, written) = (samples.len() as u64, by_kind(&samples));
+        let count = samples.len() as u64;
+        let written = by_kind(&samples);
         if !is_import && let Some(HaReplica { cluster, replica }) = sender {
             let counts =
                 self.ha_pairs.counts(tenant, &cluster, &replica, self.clock.now_ms()).await;

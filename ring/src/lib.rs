@@ -174,10 +174,12 @@ mod tests {
 
     #[test]
     fn a_new_node_takes_its_share_and_moves_nothing_else() {
-        let (before, after) = (cores(5), cores(6));
+        let before = cores(5);
+        let after = cores(6);
         let mut moved = 0;
         for shard in 0..SHARDS {
-            let (old, new) = (names(&before, shard), names(&after, shard));
+            let old = names(&before, shard);
+            let new = names(&after, shard);
             let gone = old.iter().filter(|name| !new.contains(name)).count();
             assert!(gone <= 1, "shard {shard}: {old:?} became {new:?}");
             moved += gone;

@@ -26,7 +26,8 @@ pub fn run(seed: u64, run: Run, print: bool) -> bool {
         world.set_time_limit(LONGEST);
         let is_good = world.block_on(async move {
             coverage::install();
-            let (trace, began) = (Trace::new(print), Instant::now());
+            let trace = Trace::new(print);
+            let began = Instant::now();
             let verdict = match run {
                 Run::Scenario(plan) => Box::pin(scenario::run(plan, trace.clone())).await,
                 Run::Script(script) => Box::pin(script.run(trace.clone())).await,

@@ -21,8 +21,8 @@ const TIMELINE_LINES: usize = 25;
 const SEEDS_FOR_COVERAGE: usize = 16;
 
 pub(crate) fn run(arguments: &Arguments) -> Result<bool> {
-    let (start, began) =
-        (arguments.start.unwrap_or(UNIX_EPOCH.elapsed()?.as_millis() as u64), Instant::now());
+    let start = arguments.start.unwrap_or(UNIX_EPOCH.elapsed()?.as_millis() as u64);
+    let began = Instant::now();
     println!("The first seed is {start}.");
     if arguments.bugs {
         return catch_bugs(arguments, start);
@@ -85,7 +85,8 @@ fn jobs(arguments: &Arguments, start: u64) -> impl Iterator<Item = Job> {
 
 /// Runs as many jobs at a time as there are processors.
 fn run_all(jobs: impl Iterator<Item = Job> + Send, keeps_going: bool) -> Result<Vec<Outcome>> {
-    let (jobs, has_failed) = (Mutex::new(jobs), AtomicBool::new(false));
+    let jobs = Mutex::new(jobs);
+    let has_failed = AtomicBool::new(false);
     let run_next = || {
         let job = jobs.lock().next()?;
         if !keeps_going && has_failed.load(Ordering::Relaxed) {

@@ -32,7 +32,8 @@ struct World {
 
 fn storage(rig: &Rig) -> Storage {
     let disk = Arc::new(MemoryDisk::new());
-    let (store, every) = (rig.store.clone(), Duration::ZERO);
+    let store = rig.store.clone();
+    let every = Duration::ZERO;
     let (scrubber, scrub) = Scrubber::new(store, disk, every, Arc::new(ManualClock::default()));
     let (stop, stopped) = Shutdown::channel();
     tokio::spawn(async move {
@@ -95,7 +96,8 @@ impl World {
         };
         let options =
             Options { targets: Arc::new(move || vec![target.clone()]), ..Options::default() };
-        let (clock, source) = (Arc::new(SystemClock), rig.source.clone());
+        let clock = Arc::new(SystemClock);
+        let source = rig.source.clone();
         let engine = Engine::default();
         let api = Api::new(options, engine, source, storage(&rig), Arc::default(), clock);
         let at = rig.serve(open_router(&api)).await;
@@ -149,7 +151,8 @@ impl World {
 #[tokio::test]
 async fn instant_and_range_queries_answer_in_prometheus_json() {
     let world = World::start().await;
-    let (seconds, ms) = (world.now_ms / 1_000 + 1, (world.now_ms / 1_000 + 1) * 1_000);
+    let seconds = world.now_ms / 1_000 + 1;
+    let ms = (world.now_ms / 1_000 + 1) * 1_000;
     let instant = world.data(&format!("/api/v1/query?query=sum(sold)&time={seconds}")).await;
     let vector = json!({"resultType": "vector", "result": [
         {"metric": {}, "value": [seconds, "7"]}
@@ -332,7 +335,8 @@ async fn status_counts_series_before_and_after_a_checkpoint() {
         assert_eq!((&of_tenant["groups"], &of_tenant["storedSeries"]), (&json!(0), &json!(4)));
         assert!(of_tenant["samples"].as_u64() >= Some(4), "{of_tenant}");
         assert_eq!(of_tenant["bytes"].as_u64() > Some(0), is_written, "{of_tenant}");
-        let (first, last) = (&data["headStats"]["minTime"], &data["headStats"]["maxTime"]);
+        let first = &data["headStats"]["minTime"];
+        let last = &data["headStats"]["maxTime"];
         assert!(first.as_i64() <= Some(world.now_ms) && last.as_i64() > first.as_i64(), "{data}");
         world.rig.store.checkpoint().await.unwrap();
     }
@@ -497,7 +501,8 @@ async fn query_ends_when_its_client_disconnects() {
             std::future::pending().await
         }
     }
-    let (mut world, source) = (World::start().await, Arc::new(Waits::default()));
+    let mut world = World::start().await;
+    let source = Arc::new(Waits::default());
     world.read_from(source.clone()).await;
     let mut client = TcpStream::connect(world.at).await.unwrap();
     client.write_all(b"GET /api/v1/query?query=up HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();

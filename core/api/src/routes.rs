@@ -132,7 +132,8 @@ async fn guard(State(api): State<Api>, request: Request, next: Next) -> Response
 }
 
 async fn wrong_method(request: Request) -> ApiError {
-    let (method, path) = (request.method(), request.uri().path());
+    let method = request.method();
+    let path = request.uri().path();
     ApiError::new(ApiErrorKind::Method, format!("{path} does not support the method {method}"))
 }
 

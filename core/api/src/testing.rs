@@ -41,7 +41,8 @@ impl Rig {
         let grace = Duration::from_millis(50);
         let options = EdgeOptions { config, grace, ..EdgeOptions::default() };
         let identity = BootIdentity { edge: EdgeId([1; 16]), boot: BootId([2; 8]), seed: 7 };
-        let (files, clock) = (Arc::new(disk), Arc::new(SystemClock));
+        let files = Arc::new(disk);
+        let clock = Arc::new(SystemClock);
         let (edge, handle) =
             Edge::open(options, identity, files, clock, Arc::new(shards.clone())).await.unwrap();
         let (stop, shutdown) = Shutdown::channel();

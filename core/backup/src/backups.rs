@@ -115,17 +115,15 @@ impl Backups {
     async fn upload(&self) {
         let Some(uploader) = &self.uploader else { return };
         let log = async {
-            let (mut uploads, mut task) =
-                (LogUploads::default(), self.task("upload the log", uploader.options.every));
+            let mut uploads = LogUploads::default();
+            let mut task = self.task("upload the log", uploader.options.every);
             loop {
                 task.back_off_after(uploads.round(uploader).await).await;
             }
         };
         let metadata = async {
-            let (mut uploads, mut task) = (
-                MetadataUploads::default(),
-                self.task("upload the cluster metadata", uploader.options.every),
-            );
+            let mut uploads = MetadataUploads::default();
+            let mut task = self.task("upload the cluster metadata", uploader.options.every);
             loop {
                 task.back_off_after(uploads.round(uploader).await).await;
             }
@@ -137,8 +135,8 @@ impl Backups {
             }
         };
         let upkeep = async {
-            let (mut upkeep, mut task) =
-                (Upkeep::default(), self.task("verify the backup", MAX_BACKOFF));
+            let mut upkeep = Upkeep::default();
+            let mut task = self.task("verify the backup", MAX_BACKOFF);
             loop {
                 task.back_off_after(upkeep.round(uploader).await).await;
             }
@@ -147,8 +145,9 @@ impl Backups {
     }
 
     async fn rebuild(&self) {
-        let (cluster, mut repairs, mut task) =
-            (&self.cluster, Repairs::default(), self.task("rebuild a shard", MAX_BACKOFF));
+        let cluster = &self.cluster;
+        let mut repairs = Repairs::default();
+        let mut task = self.task("rebuild a shard", MAX_BACKOFF);
         loop {
             let round = async {
                 if self.uploader.is_some() {
@@ -202,10 +201,10 @@ impl Backups {
 
     pub fn list(&self) -> BoxFuture<'_, Result<BackupListing>> {
         Box::pin(async move {
-            let ((Uploader { bucket, options, .. }, _), state) =
-                (self.connect().await?, self.cluster.metadata());
-            let (manifests, (objects, bytes)) =
-                (bucket.names(MANIFESTS).await?, bucket.size().await?);
+            let (Uploader { bucket, options, .. }, _) = self.connect().await?;
+            let state = self.cluster.metadata();
+            let manifests = bucket.names(MANIFESTS).await?;
+            let (objects, bytes) = bucket.size().await?;
             let retention = Retention::new(options, self.cluster.now_ms());
             let from_ms =
                 earliest_ms(&manifests).unwrap_or(i64::MAX).max(retention.point_in_time_ms);

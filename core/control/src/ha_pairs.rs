@@ -46,7 +46,8 @@ impl HaPairs {
     ) -> Result<bool, ElectionError> {
         Limit::LABEL_VALUE_LENGTH.check(pair.len().max(replica.len()))?;
         let prefix = format!("ha/{tenant}/");
-        let (key, known) = (Arc::<str>::from(format!("{prefix}{pair}")), self.0.rule_states());
+        let key = Arc::<str>::from(format!("{prefix}{pair}"));
+        let known = self.0.rule_states();
         let mut states = DocumentChanges::from([(
             key.clone(),
             Some(Bytes::from(format!("{now_ms} {replica}"))),

@@ -57,7 +57,8 @@ impl Registrations {
                 "a node's name has 1 to {MAX_WANTED_NAME_BYTES} of a-z, 0-9 and -"
             )));
         }
-        let (token, now_ms) = (Fingerprint::of(secret), self.cluster.now_ms());
+        let token = Fingerprint::of(secret);
+        let now_ms = self.cluster.now_ms();
         self.enter(Applicant {
             token,
             key: key.fingerprint().to_string(),
@@ -81,9 +82,11 @@ impl Registrations {
         hosts: Vec<String>,
     ) -> Result<NodeCredentials, ControlError> {
         let key = PublicKey::proven(&request.proof.unwrap_or_default(), "Join", &request.secret)?;
-        let (is_core, wanted_name) = (name.is_core(), name.short().to_owned());
+        let is_core = name.is_core();
+        let wanted_name = name.short().to_owned();
         PeerName::check_short(&wanted_name).map_err(ControlError::invalid)?;
-        let (state, now_ms) = (self.cluster.latest_metadata().await?, self.cluster.now_ms());
+        let state = self.cluster.latest_metadata().await?;
+        let now_ms = self.cluster.now_ms();
         if state.registrations.of_key(&key.fingerprint().to_string()).is_some() {
             return self.credentials(&key, is_core);
         }
@@ -236,7 +239,8 @@ impl Registrations {
 
     /// Issues certificates for a registered public key. Only a call of `Join` by a core gets the CA's private key.
     fn credentials(&self, key: &PublicKey, is_core: bool) -> Result<NodeCredentials, ControlError> {
-        let (state, membership) = (self.cluster.metadata(), self.cluster.membership());
+        let state = self.cluster.metadata();
+        let membership = self.cluster.membership();
         let registered = state.registrations.of_key(&key.fingerprint().to_string());
         let Some((name, registration)) = registered.filter(|(name, _)| name.is_core() == is_core)
         else {

@@ -24,7 +24,8 @@ pub(crate) async fn change_registry(
     wanted: RegistryChange,
 ) -> Result<RegistryChanged, ControlError> {
     cluster.change(MetadataCommand::ChangeRegistry(wanted)).await?;
-    let (version, began) = (cluster.metadata().tenant_registry.version, Instant::now());
+    let version = cluster.metadata().tenant_registry.version;
+    let began = Instant::now();
     let edges = EdgeRegistry::new(cluster.clone(), status.clone());
     loop {
         let status = status.get().await;

@@ -104,8 +104,8 @@ impl RetentionTask {
     }
 
     fn policies(&self) -> Policies {
-        let (usual, state) =
-            (self.cluster.membership().settings.retention, self.cluster.metadata());
+        let usual = self.cluster.membership().settings.retention;
+        let state = self.cluster.metadata();
         let own = state
             .tenant_registry
             .tenants

@@ -49,7 +49,8 @@ impl ShardRepairs {
         shards: &[u32],
         force: bool,
     ) -> Result<BTreeMap<u32, String>, ChangeError> {
-        let (state, status) = (self.cluster.latest_metadata().await?, self.status.get().await);
+        let state = self.cluster.latest_metadata().await?;
+        let status = self.status.get().await;
         let lost = status.shards.iter().filter(|shard| !has_majority(shard, &state.membership));
         let lost = lost.map(|shard| shard.shard);
         let shards = if shards.is_empty() { lost.collect() } else { shards.to_vec() };

@@ -32,7 +32,8 @@ impl Tenants {
         names.extend(tenant_registry.tenants.keys().cloned());
         let usage = self.usage.get(names.iter().map(ToString::to_string).collect()).await;
         let status = |tenant: Tenant| {
-            let (name, limits) = (tenant.to_string(), tenant_registry.limits(&tenant));
+            let name = tenant.to_string();
+            let limits = tenant_registry.limits(&tenant);
             let opens = |key: &&Key| matches!(&key.role, Role::Tenants { tenants, .. } if tenants.contains(&tenant));
             let by_node = usage.tenants.get(&name).map_or(&[][..], Vec::as_slice);
             TenantStatus {
@@ -54,7 +55,8 @@ impl Tenants {
 
     /// Returns the configuration of a tenant, as this core knows it.
     pub fn get(&self, name: &str) -> Result<(Tenant, TenantSpec), ControlError> {
-        let (tenant, tenant_registry) = (self.find(name)?, self.cluster.access().tenant_registry());
+        let tenant = self.find(name)?;
+        let tenant_registry = self.cluster.access().tenant_registry();
         let spec = tenant_registry.tenants.get(&tenant).cloned().unwrap_or_default();
         Ok((tenant, spec))
     }
@@ -69,8 +71,8 @@ impl Tenants {
     ) -> Result<RegistryChanged, ControlError> {
         let tenant_registry = self.cluster.latest_metadata().await?.tenant_registry.clone();
         let known = tenant_registry.tenants.get(&name).cloned().unwrap_or_default();
-        let (spec, usual) =
-            (Box::new(spec(known.revision)), self.cluster.membership().settings.retention);
+        let spec = Box::new(spec(known.revision));
+        let usual = self.cluster.membership().settings.retention;
         let is_shorter =
             usual.effective(spec.retention).is_shorter_than(usual.effective(known.retention));
         if is_shorter && !force && self.find_in_use(name.as_str()).is_ok() {

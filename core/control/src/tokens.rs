@@ -17,7 +17,8 @@ pub struct Tokens {
 
 impl Tokens {
     pub fn list(&self) -> Vec<TokenInfo> {
-        let (state, now_ms) = (self.cluster.metadata(), self.cluster.now_ms());
+        let state = self.cluster.metadata();
+        let now_ms = self.cluster.now_ms();
         let usable = state
             .registrations
             .tokens

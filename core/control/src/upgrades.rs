@@ -36,7 +36,8 @@ pub struct Upgrades {
 
 impl Upgrades {
     pub fn status(&self) -> RolloutStatus {
-        let (state, now_ms) = (self.cluster.metadata(), self.cluster.now_ms());
+        let state = self.cluster.metadata();
+        let now_ms = self.cluster.now_ms();
         let node = |name: &PeerName| {
             let known = state.rollout.nodes.get(name).cloned().unwrap_or_default();
             NodeRelease {

@@ -71,8 +71,9 @@ impl UsageService {
             self.cluster.other_cores().into_iter().filter(|core| self.cluster.is_up(*core));
         let others = join_all(Vec::from_iter(others.map(ask)));
         let (own, others) = tokio::join!(self.own_usage(request), others);
-        let (mut usage, mut nodes, mut shards) =
-            (ClusterUsage::default(), BTreeMap::new(), Vec::new());
+        let mut usage = ClusterUsage::default();
+        let mut nodes = BTreeMap::new();
+        let mut shards = Vec::new();
         for answer in others.into_iter().flatten().chain(own) {
             // An edge that has changed its core is in two responses.
             nodes.extend(answer.nodes.into_iter().map(|node| (node.id, node.tenants)));

@@ -92,7 +92,8 @@ async fn table(
     period: Period,
     slow: Option<f64>,
 ) -> Result<Table, SourceError> {
-    let (naming, mut table) = (reader.naming, Table::new());
+    let naming = reader.naming;
+    let mut table = Table::new();
     let grouping = Grouping::Without(vec![naming.service.clone()]);
     let mut add = |labels: &Labels, all: f64, counted: Option<f64>| {
         let (own, outcome) = split(labels, naming);
@@ -243,7 +244,9 @@ impl Question {
 
     fn cause(self, rows: &[Row<'_>], Found { labels, implied, share }: Found<'_>) -> Cause {
         let is_selected = |row: &&Row<'_>| labels.iter().all(|label| row.has(*label));
-        let (mut now, mut earlier, mut previous) = (Share::default(), Share::default(), None);
+        let mut now = Share::default();
+        let mut earlier = Share::default();
+        let mut previous = None;
         for row in rows.iter().filter(is_selected) {
             now.count += row.now.count;
             earlier.count += row.earlier.count;

@@ -98,7 +98,8 @@ impl Detector<'_> {
 
     /// Searches again without the steps of what was found, so that an incident that has ended does not hide a smaller one.
     fn repeated(&self, kind: ChangeKind) -> Vec<Change> {
-        let (mut now, mut found) = (Cow::Borrowed(self.now), Vec::<Change>::new());
+        let mut now = Cow::Borrowed(self.now);
+        let mut found = Vec::<Change>::new();
         for _ in 0..MAX_SEARCHES {
             let rest = Detector { now: &now, ..*self };
             let change = if kind == ChangeKind::Slow { rest.slow() } else { rest.failures() };
@@ -138,7 +139,8 @@ impl Detector<'_> {
             |level| (self.now.above(level), self.earlier.map(|earlier| earlier.above(level)));
         let by_share = self.now.exceeded_levels().map(|level| {
             let lower = LEVELS_MS.iter().rposition(|lower| lower * SLOWER <= LEVELS_MS[level])?;
-            let (counted, limit) = (above(level), above(lower));
+            let counted = above(level);
+            let limit = above(lower);
             let [counted, limit] =
                 [&counted, &limit].map(|(now, earlier)| (&now[..], earlier.as_deref()));
             let change = self.higher_share(ChangeKind::Slow, counted, limit)?;
@@ -202,8 +204,8 @@ impl Detector<'_> {
 
     /// Whether enough steps differ. One pause of a process delays all its requests, and is no change of latency.
     fn lasts(&self, steps: &Range<usize>, differs: impl Fn(usize) -> bool) -> bool {
-        let (step_ms, count) =
-            (self.timeline.step_ms, steps.clone().filter(|step| differs(*step)).count() as i64);
+        let step_ms = self.timeline.step_ms;
+        let count = steps.clone().filter(|step| differs(*step)).count() as i64;
         count * step_ms >= STEADY_LATENCY_MS && (count > 1 || step_ms >= 10 * STEADY_LATENCY_MS)
     }
 
@@ -214,7 +216,8 @@ impl Detector<'_> {
         counted: Counted<'_>,
         limit: Counted<'_>,
     ) -> Option<Change> {
-        let (counts, requests) = (counted.0, &self.now.requests);
+        let counts = counted.0;
+        let requests = &self.now.requests;
         let usual = |(now, earlier): Counted<'_>, before: usize| match earlier.zip(self.earlier) {
             Some((counts, earlier)) => Share::in_steps(counts, &earlier.requests, 0..counts.len()),
             None => Share::in_steps(now, requests, 0..before),
@@ -224,8 +227,8 @@ impl Detector<'_> {
             let expected = Vec::from_iter(
                 requests.iter().map(|requests| requests * (count + 0.5) / (of + 1.0)),
             );
-            let (steps, seen) =
-                (unusual_steps(counts, &expected, SEARCHED_FACTOR), self.seen_share(kind));
+            let steps = unusual_steps(counts, &expected, SEARCHED_FACTOR);
+            let seen = self.seen_share(kind);
             let judge = |steps: Range<usize>| {
                 let now = Share::in_steps(counts, requests, steps.clone());
                 // The requests that fail may be those that are missing.
@@ -235,10 +238,8 @@ impl Detector<'_> {
                     steps.end..self.timeline.complete.max(steps.end),
                 );
                 let has_ended = seen * (now.value() * after.of - after.count) >= MISSED_COUNT;
-                let (score, usual) = (
-                    seen * now.exceeds(usual(limit, steps.start), DRIFT),
-                    usual(counted, steps.start),
-                );
+                let score = seen * now.exceeds(usual(limit, steps.start), DRIFT);
+                let usual = usual(counted, steps.start);
                 let is_steady = kind != ChangeKind::Slow
                     || self.lasts(&steps, |step| counts[step] > DRIFT * expected[step]);
                 (is_steady && score >= LEAST_SCORE).then(|| {
@@ -254,7 +255,8 @@ impl Detector<'_> {
 
     /// Finds steps with more requests than usual if `factor` is above one, or else with fewer.
     fn traffic(&self, factor: f64) -> Option<Change> {
-        let (complete, active) = (self.timeline.complete, self.now.active());
+        let complete = self.timeline.complete;
+        let active = self.now.active();
         let requests = &self.now.requests[..complete];
         if self.earlier.is_none() && self.timeline.period.length_ms() > STEADY_TRAFFIC_MS {
             return None;
@@ -338,10 +340,8 @@ impl Detector<'_> {
         [now, usual]: [f64; 2],
         score: f64,
     ) -> Change {
-        let (since_ms, until_ms) = (
-            self.timeline.time_ms(steps.start),
-            has_ended.then(|| self.timeline.time_ms(steps.end)),
-        );
+        let since_ms = self.timeline.time_ms(steps.start);
+        let until_ms = has_ended.then(|| self.timeline.time_ms(steps.end));
         Change {
             kind,
             since_ms,

@@ -80,7 +80,8 @@ fn questions(
     whole: Option<Period>,
     complete_to_ms: i64,
 ) -> Vec<Question> {
-    let (timeline, Observed { now, earlier, changes }) = (graph.timeline, observed);
+    let timeline = graph.timeline;
+    let Observed { now, earlier, changes } = observed;
     let detector = Detector { timeline, now, earlier: earlier.as_ref() };
     let question = |kind, slower_than_ms, start_ms: i64, end_ms: i64| {
         let mut later = whole.unwrap_or(Period { start_ms, end_ms });

@@ -86,8 +86,8 @@ impl Graph {
         offset_ms: Option<i64>,
     ) -> Result<Self, SourceError> {
         let timeline = Timeline::covering(period, reader.complete_to_ms);
-        let (requests, by_service) =
-            (Scope::requests(Family::Spans), by(&[&reader.naming.service]));
+        let requests = Scope::requests(Family::Spans);
+        let by_service = by(&[&reader.naming.service]);
         let read = |offset_ms| {
             History::read(
                 reader,
@@ -101,7 +101,9 @@ impl Graph {
                 .filter(|step| all.values().any(|of| of.requests[*step] > 0.0))
                 .count()
         };
-        let (now, mut earlier, mut chosen_ms) = (read(0).await?, BTreeMap::new(), None);
+        let now = read(0).await?;
+        let mut earlier = BTreeMap::new();
+        let mut chosen_ms = None;
         let usual = OFFSETS_MS
             .into_iter()
             .filter(|offset_ms| offset_ms + timeline.step_ms >= timeline.period.length_ms());
@@ -128,8 +130,9 @@ impl Graph {
     }
 
     async fn read_calls(&self, reader: &Reader<'_>) -> Result<Vec<Call>, SourceError> {
-        let (naming, timeline, scope) =
-            (reader.naming, self.timeline, Scope::of(Family::Dependencies));
+        let naming = reader.naming;
+        let timeline = self.timeline;
+        let scope = Scope::of(Family::Dependencies);
         let grouping = by(&[&naming.service, &naming.kind, PEER, PEER_KIND]);
         let read = |offset_ms| {
             History::read(

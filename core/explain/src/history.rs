@@ -18,7 +18,8 @@ const MAX_STEPS: i64 = 90;
 
 /// Round durations from a microsecond to 19 hours, in milliseconds. A **level** is an index into them.
 pub(crate) const LEVELS_MS: [f64; 66] = {
-    let (mut levels, mut at) = ([0.0; 66], 0);
+    let mut levels = [0.0; 66];
+    let mut at = 0;
     while at < levels.len() {
         let tenths = [10, 15, 20, 30, 50, 70][at % 6] * 10u64.pow(at as u32 / 6);
         levels[at] = tenths as f64 / 10_000.0;
@@ -68,8 +69,8 @@ impl Timeline {
             ROUND_STEPS_S.iter().map(|seconds| seconds * 1000).find(|step_ms| *step_ms >= least_ms);
         let step_ms = round.unwrap_or((least_ms / DAY_MS + 1) * DAY_MS);
         let steps_up_to = |time_ms: i64| (time_ms + step_ms - 1).div_euclid(step_ms);
-        let (end_ms, steps) =
-            (steps_up_to(period.end_ms) * step_ms, steps_up_to(period.length_ms()).max(1));
+        let end_ms = steps_up_to(period.end_ms) * step_ms;
+        let steps = steps_up_to(period.length_ms()).max(1);
         let start_ms = end_ms - steps * step_ms;
         let complete = (complete_to_ms.clamp(start_ms, end_ms) - start_ms) / step_ms;
         Timeline { period: Period { start_ms, end_ms }, step_ms, complete: complete as usize }
@@ -102,7 +103,8 @@ impl History {
         grouping: &Grouping,
         (period, step_ms): (Period, i64),
     ) -> Result<BTreeMap<Labels, History>, SourceError> {
-        let (failed, unit_ms) = (scope.with(&reader.naming.status, FAILED), reader.unit_ms());
+        let failed = scope.with(&reader.naming.status, FAILED);
+        let unit_ms = reader.unit_ms();
         let (latencies, failures, sums) = try_join3(
             reader.latencies(scope, grouping.clone(), period, step_ms),
             reader.count((&failed, Metric::Calls), grouping.clone(), period, step_ms),
@@ -111,7 +113,8 @@ impl History {
         .await?;
         let mut all = BTreeMap::new();
         for series in latencies {
-            let (mut history, mut step) = (History::empty(series.seen.len()), 0);
+            let mut history = History::empty(series.seen.len());
+            let mut step = 0;
             series.map_steps(|histogram| {
                 for (bound, calls) in histogram.buckets() {
                     // This is about the middle of the bucket.

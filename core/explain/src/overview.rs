@@ -58,7 +58,8 @@ pub fn overview<'a>(
 ) -> BoxFuture<'a, Result<Overview, SourceError>> {
     Box::pin(async move {
         let graph = Graph::read(reader, period, None).await?;
-        let (timeline, mut services) = (graph.timeline, silent_services(reader, &graph).await?);
+        let timeline = graph.timeline;
+        let mut services = silent_services(reader, &graph).await?;
         for (name, Observed { now, changes, .. }) in &graph.services {
             services.push(Service::new(
                 name.clone(),
@@ -81,8 +82,8 @@ pub fn overview<'a>(
             )
         };
         services.sort_by(|a, b| weight(b).cmp(&weight(a)).then_with(|| a.service.cmp(&b.service)));
-        let (Period { start_ms: start, end_ms: end }, complete_to) =
-            (timeline.period, timeline.time_ms(timeline.complete));
+        let Period { start_ms: start, end_ms: end } = timeline.period;
+        let complete_to = timeline.time_ms(timeline.complete);
         let incidents = incidents(reader, &graph, |_| true).await?;
         let calls = graph.calls.iter().map(Call::summary).collect();
         Ok(Overview {
@@ -102,14 +103,15 @@ impl Service {
     fn new(service: String, history: &History, last_seen: i64, changes: Vec<Change>) -> Self {
         let [requests, failures] = [&history.requests, &history.failures]
             .map(|counts| counts.iter().fold(0.0, |sum, count| sum + count));
-        let (p95_ms, counts) = (history.p95_ms, history.requests.clone());
+        let p95_ms = history.p95_ms;
+        let counts = history.requests.clone();
         let seen_spans = (requests * (1.0 - history.unseen)).round();
         // The rounding keeps the response short.
         let mean_ms = |(sum_ms, count): (&f64, &f64)| {
             (*count > 0.0).then(|| (sum_ms / count * 1e3).round() / 1e3)
         };
-        let (failure_counts, means_ms) =
-            (history.failures.clone(), history.sums_ms.iter().zip(&counts).map(mean_ms).collect());
+        let failure_counts = history.failures.clone();
+        let means_ms = history.sums_ms.iter().zip(&counts).map(mean_ms).collect();
         Service {
             service,
             requests,
@@ -131,7 +133,8 @@ async fn silent_services(reader: &Reader<'_>, graph: &Graph) -> Result<Vec<Servi
     if timeline.period.length_ms() > DAY_MS || timeline.complete == 0 {
         return Ok(Vec::new());
     }
-    let (service, start_ms) = (&*reader.naming.service, timeline.period.start_ms);
+    let service = &*reader.naming.service;
+    let start_ms = timeline.period.start_ms;
     let end_ms = (start_ms + HOUR_MS - 1).div_euclid(HOUR_MS) * HOUR_MS;
     let days = Period { start_ms: end_ms - 2 * DAY_MS, end_ms };
     let nothing = History::empty(timeline.steps());
@@ -142,8 +145,8 @@ async fn silent_services(reader: &Reader<'_>, graph: &Graph) -> Result<Vec<Servi
     {
         let requests = before.split_off(24);
         let paused_yesterday = requests[0] == 0.0 && before.iter().any(|requests| *requests > 0.0);
-        let (name, hours) =
-            (reader.service_of(&labels), History { requests, ..History::default() });
+        let name = reader.service_of(&labels);
+        let hours = History { requests, ..History::default() };
         let active_hours = hours.requests.iter().filter(|requests| **requests > 0.0).count();
         let is_usual = offset_ms.is_some_and(|offset_ms| offset_ms >= DAY_MS)
             && !former_services.contains(&name)
@@ -164,8 +167,8 @@ async fn silent_services(reader: &Reader<'_>, graph: &Graph) -> Result<Vec<Servi
             }
         }
         let usual = hours.requests.iter().sum::<f64>() / (active_hours * 3600) as f64;
-        let (kind, score) =
-            (ChangeKind::Stopped, usual * timeline.seconds(&(0..timeline.complete)));
+        let kind = ChangeKind::Stopped;
+        let score = usual * timeline.seconds(&(0..timeline.complete));
         let detector = Detector { timeline: *timeline, now: &nothing, earlier: None };
         let change = Change {
             since_ms,

@@ -68,7 +68,8 @@ pub(crate) fn higher_share<'a>(rows: &mut [Row<'a>], operation: &str) -> Option<
     let best = search(rows, operation, |_, _| true);
     // The expected count comes from an earlier one, which varies by chance too, and more so if there were fewer requests.
     let [now, earlier] = [sum(rows, |row| row.now.of), sum(rows, |row| row.earlier.of)];
-    let (of, (count, expected)) = ((earlier / now).min(1.0), totals(rows, &best.rows));
+    let of = (earlier / now).min(1.0);
+    let (count, expected) = totals(rows, &best.rows);
     // Smoothing expects too little of a small part that has always been bad.
     let members = || best.rows.iter().map(|index| &rows[*index as usize]);
     let own = Share {

@@ -90,7 +90,8 @@ impl<'a> Description<'a> {
     }
 
     fn question(&self) -> Option<Question> {
-        let (Description { graph, observed, window, .. }, kind) = (self, self.root.kind());
+        let Description { graph, observed, window, .. } = self;
+        let kind = self.root.kind();
         // The last of the steps that follow each other.
         let period = |steps: &[usize]| {
             let run = steps.chunk_by(|step, next| step + 1 == *next).next_back()?;
@@ -168,8 +169,8 @@ impl fmt::Display for Description<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let timeline = self.graph.timeline;
         let at = text::time(self.since_ms, timeline.period.end_ms - 1);
-        let (calls @ Compared { now, usual }, subject) =
-            (self.observed.compare(&self.window), self.subject());
+        let calls @ Compared { now, usual } = self.observed.compare(&self.window);
+        let subject = self.subject();
         let [rate, usual_rate] =
             [now, usual].map(|totals| number(totals.per_step() * 1000.0 / timeline.step_ms as f64));
         match (self.root, self.root.kind()) {
@@ -242,7 +243,8 @@ pub(crate) fn impact(kind: ChangeKind, parts: &BTreeMap<&str, (f64, f64)>) -> Op
 }
 
 pub(crate) fn retries(graph: &Graph, call: &Call, window: &Window) -> Option<String> {
-    let (calls, caller) = (call.observed.compare(window), graph.compare(&call.caller.name, window));
+    let calls = call.observed.compare(window);
+    let caller = graph.compare(&call.caller.name, window);
     let per_request = per_request(calls, caller)?;
     if !are_retries(calls, caller) {
         return None;

@@ -52,7 +52,8 @@ pub(crate) fn split_at_pauses(
 ) -> Vec<Range<usize>> {
     let share = Share::in_steps(counts, requests, steps.clone()).value();
     let is_calm = |step: &usize| counts[*step] <= share * requests[*step] / 5.0;
-    let (mut parts, mut start) = (Vec::new(), steps.start);
+    let mut parts = Vec::new();
+    let mut start = steps.start;
     for run in Vec::from_iter(steps.clone()).chunk_by(|a, b| is_calm(a) == is_calm(b)) {
         let pause = run[0]..run[0] + run.len();
         let Share { count, of } = Share::in_steps(counts, requests, pause.clone());
@@ -66,7 +67,10 @@ pub(crate) fn split_at_pauses(
 
 /// Page's cumulative sum.
 fn best_steps(counts: &[f64], expected: &[f64], factor: f64) -> Range<usize> {
-    let (mut best, mut best_sum, mut start, mut sum) = (0..0, 0.0, 0, 0.0);
+    let mut best = 0..0;
+    let mut best_sum = 0.0;
+    let mut start = 0;
+    let mut sum = 0.0;
     for (step, (count, expected)) in counts.iter().zip(expected).enumerate() {
         if sum <= 0.0 {
             start = step;

@@ -144,7 +144,8 @@ impl<'a, 'w> Tracer<'a, 'w> {
 
     /// The roots of calls that are slow or fail.
     pub(crate) fn call(&mut self, call: &'a Call, kind: ChangeKind) -> Vec<Finding<'a>> {
-        let (name, calls) = (&*call.callee.name, call.observed.compare(self.window));
+        let name = &*call.callee.name;
+        let calls = call.observed.compare(self.window);
         let callee = self.graph.compare(name, self.window);
         let found = match kind {
             Slow if callee.added_ms() > MOST * calls.added_ms().max(0.0) => {
@@ -200,7 +201,8 @@ impl<'a, 'w> Tracer<'a, 'w> {
 
     fn more_traffic(&mut self, node: &'a str, own: Compared) -> Vec<Finding<'a>> {
         let Some(call) = self.main_caller(node, own.added_requests()) else { return Vec::new() };
-        let (name, calls) = (&*call.caller.name, call.observed.compare(self.window));
+        let name = &*call.caller.name;
+        let calls = call.observed.compare(self.window);
         let caller = self.graph.compare(name, self.window);
         let found = if call.caller.kind != PeerKind::Service {
             self.once(name, Traffic, |tracer| tracer.more_traffic(name, calls))
@@ -224,7 +226,8 @@ impl<'a, 'w> Tracer<'a, 'w> {
             return self.call(call, Failures);
         }
         let Some(call) = self.main_caller(node, own.added_requests()) else { return Vec::new() };
-        let (name, calls) = (&*call.caller.name, call.observed.compare(self.window));
+        let name = &*call.caller.name;
+        let calls = call.observed.compare(self.window);
         let found = match [Stopped, Failures, Slow, Traffic]
             .into_iter()
             .find(|kind| self.has_change(name, *kind))

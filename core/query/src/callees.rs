@@ -69,7 +69,8 @@ impl Callees {
     }
 
     fn of(outbound: &[SeriesExemplars], inbound: &[SeriesExemplars], naming: &Naming) -> Self {
-        let (mut callees, mut served) = (Callees::default(), HashMap::new());
+        let mut callees = Callees::default();
+        let mut served = HashMap::new();
         for SeriesExemplars { labels, exemplars, .. } in inbound {
             let service = labels.get(&naming.service).unwrap_or_default();
             callees.services.insert(service.into());
@@ -93,7 +94,8 @@ impl Callees {
     pub fn ends(&self, labels: &Labels, naming: &Naming) -> [Node; 2] {
         let label = |name: &str| labels.get(name).unwrap_or_default();
         let service = |name: &str| Node { name: name.into(), kind: PeerKind::Service };
-        let (own, kind) = (label(&naming.service), PeerKind::of_name(label(PEER_KIND)));
+        let own = label(&naming.service);
+        let kind = PeerKind::of_name(label(PEER_KIND));
         // An overflow group has no peer.
         let peer = labels.get(PEER).unwrap_or("other");
         let known = (kind == PeerKind::Host).then(|| self.service_at(peer, own)).flatten();

@@ -141,7 +141,8 @@ impl Engine {
             let latest = |series: Samples| {
                 let end = Samples::as_of(series.complete_to, time);
                 let index = series.times.partition_point(|time| *time <= end).checked_sub(1)?;
-                let (time, value) = (series.times[index], series.values[index]);
+                let time = series.times[index];
+                let value = series.values[index];
                 let is_current = time > end - lookback && !is_stale(value);
                 let histogram = series.natives.get(index).cloned();
                 is_current.then_some(Sample { labels: series.labels, time, value, histogram })
@@ -258,7 +259,8 @@ impl<'a> Work<'a> {
                 }
                 Outcome::Scalar(values) => {
                     let times = substeps.iter().collect();
-                    let (labels, natives) = Default::default();
+                    let labels = Default::default();
+                    let natives = Default::default();
                     vec![Series { labels, times, values, natives, complete_to: None }]
                 }
                 Outcome::Matrix(_) | Outcome::Text(_) => {
@@ -387,7 +389,8 @@ fn series(frame: &Frame, steps: Steps) -> Vec<Series> {
     let all_times: Arc<[TimeMs]> = steps.iter().collect();
     let row = |(row, labels): (usize, &Labels)| {
         let (values, present) = frame.columns.row(row);
-        let (mut times, mut values) = (all_times.clone(), values.to_vec());
+        let mut times = all_times.clone();
+        let mut values = values.to_vec();
         if !present.iter().all(|present| *present) {
             let mut is_present = present.iter();
             values.retain(|_| *is_present.next().expect("as many as values"));
@@ -430,7 +433,8 @@ mod tests {
         fn is_send<F: Future<Output: Send> + Send>(_: impl FnOnce(&'static dyn SeriesSource) -> F) {
         }
         is_send(|source| async move {
-            let (engine, tenant) = (Engine::default(), Tenant::default());
+            let engine = Engine::default();
+            let tenant = Tenant::default();
             engine.instant(source, &tenant, "up", 0, &Params::default()).await
         });
     }

@@ -23,7 +23,8 @@ pub fn labels(text: &str) -> Result<Labels, String> {
 
 /// Reads values such as `1 _ stale 5x2 0+10x3 _x4 {{count:1 buckets:[1]}}x2`. `None` stands for a time without a sample.
 pub fn values(text: &str) -> Result<Vec<Option<SampleValue>>, String> {
-    let (mut values, mut depth) = (Vec::new(), 0);
+    let mut values = Vec::new();
+    let mut depth = 0;
     let ends_word = |c: char| {
         depth += i32::from(c == '{') - i32::from(c == '}');
         c.is_whitespace() && depth == 0

@@ -170,10 +170,8 @@ impl Series {
                 _ => natives.set(index, value.histogram().map(Arc::new)),
             }
         }
-        let (times, values) = (
-            points.iter().map(|point| point.0).collect(),
-            points.iter().map(|point| point.1.float()).collect(),
-        );
+        let times = points.iter().map(|point| point.0).collect();
+        let values = points.iter().map(|point| point.1.float()).collect();
         Series { labels, times, values, natives, complete_to: None }
     }
 

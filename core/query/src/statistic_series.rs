@@ -19,7 +19,8 @@ pub(crate) async fn statistic_series(
     let steps = request.steps.count();
     let mut answer = AggregatedSeries { metric: "_bucket".into(), ..AggregatedSeries::default() };
     let mut rows = BTreeMap::<Labels, (Vec<f64>, Vec<bool>)>::new();
-    let (mut first, mut at_once) = (0, steps);
+    let mut first = 0;
+    let mut at_once = steps;
     while first < steps {
         let part = first..steps.min(first + at_once);
         let found = source

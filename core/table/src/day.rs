@@ -42,7 +42,8 @@ impl<'a> Day<'a> {
         if start_ms < view.cutoffs(tenant).minutes_ms {
             return Ok(None);
         }
-        let (end_ms, naming) = (start_ms + DAY_MS, Naming::default());
+        let end_ms = start_ms + DAY_MS;
+        let naming = Naming::default();
         let find = async {
             let found = view.find_groups(tenant, &[], &naming, start_ms, end_ms).await?;
             let mut groups = Vec::from_iter(found);

@@ -139,7 +139,9 @@ impl Columns<'_> {
         items: impl Fn(&Row) -> &[Item],
         value: impl Fn(&Item) -> T::T,
     ) -> Result<()> {
-        let (mut values, mut definitions, mut repetitions) = (Vec::new(), Vec::new(), Vec::new());
+        let mut values = Vec::new();
+        let mut definitions = Vec::new();
+        let mut repetitions = Vec::new();
         for items in self.rows.iter().map(items) {
             values.extend(items.iter().map(&value));
             for index in 0..items.len().max(1) {

@@ -77,7 +77,8 @@ mod tests {
     #[tokio::test]
     async fn a_large_file_is_sent_in_parts_and_replaces_the_old_one_at_the_end() {
         for is_folder in [false, true] {
-            let (bucket, path) = (Arc::new(InMemory::new()), Path::from("day=1/file"));
+            let bucket = Arc::new(InMemory::new());
+            let path = Path::from("day=1/file");
             let read = async || bucket.get(&path).await.unwrap().bytes().await.unwrap();
             bucket.put(&path, "old".into()).await.unwrap();
             let options = Options { bucket: bucket.clone(), is_folder, every: Duration::ZERO };

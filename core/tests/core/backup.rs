@@ -67,7 +67,8 @@ impl Site {
         source: &Bucket,
         until_ms: Option<i64>,
     ) -> Result<MemoryDisk, BackupError> {
-        let (disk, target) = (MemoryDisk::new(), RestoreTarget::Cluster { backup: Some(source) });
+        let disk = MemoryDisk::new();
+        let target = RestoreTarget::Cluster { backup: Some(source) };
         Restore { source, until_ms, target }.prepare(&disk).await.map(|_| disk)
     }
 
@@ -245,7 +246,8 @@ async fn a_verification_finds_damage_and_new_tables_make_up_for_it() {
     }
     node.await_backup().await;
     assert_eq!(node.verify().await, [""; 0]);
-    let (table, log) = (site.names("tables/00001").await.remove(0), site.names("log").await);
+    let table = site.names("tables/00001").await.remove(0);
+    let log = site.names("log").await;
     site.objects.put(&table, "damaged".into()).await.unwrap();
     site.objects.delete(&log[log.len() - 2]).await.unwrap();
 

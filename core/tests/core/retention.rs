@@ -33,7 +33,8 @@ struct World {
 impl World {
     /// Each tenant has one span at noon of each of the first ten days. The clock is at the end of the tenth day.
     async fn new(tenants: &[&str]) -> Self {
-        let (mut options, clock) = (Options::default(), Arc::new(ManualClock::at_ms(10 * DAY_MS)));
+        let mut options = Options::default();
+        let clock = Arc::new(ManualClock::at_ms(10 * DAY_MS));
         options.member.settings.retention.raw = tributary_model::Duration::days(4);
         let core = start(MemoryDisk::new(), clock.clone(), options).await;
         let handle = core.handle().cluster.store().clone();

@@ -172,10 +172,8 @@ fn of_http(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Outcome {
 /// tonic's own reading of the status panics if its details are malformed.
 fn of_grpc(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Outcome {
     let Ok(code) = header(headers, "grpc-status").parse().map(Code::from_i32) else {
-        let (reason, text) = (
-            format!("it answers {status} without a status of gRPC"),
-            shorten(&String::from_utf8_lossy(body)),
-        );
+        let reason = format!("it answers {status} without a status of gRPC");
+        let text = shorten(&String::from_utf8_lossy(body));
         return match status.as_u16() {
             401 | 403 | 413 | 429 | 502..=504 => of_http(status, headers, body),
             _ => unavailable(Cause::Address, reason, text, None),

@@ -62,11 +62,13 @@ impl Entry {
         if record.len() < HEAD_BYTES || record.get_u8() != FORMAT {
             return None;
         }
-        let (signal, flags) = (*Signal::ALL.get(usize::from(record.get_u8()))?, record.get_u8());
+        let signal = *Signal::ALL.get(usize::from(record.get_u8()))?;
+        let flags = record.get_u8();
         let audience = *[Audience::All, Audience::Unsampled, Audience::Sampled]
             .get(usize::from(flags >> 1))?;
-        let (items, plain_bytes, arrival_ms) =
-            (record.get_u32_le(), record.get_u32_le(), record.get_i64_le());
+        let items = record.get_u32_le();
+        let plain_bytes = record.get_u32_le();
+        let arrival_ms = record.get_i64_le();
         let length = usize::from(record.get_u8());
         let tenant = Tenant::new(str::from_utf8(record.get(..length)?).ok()?).ok()?;
         Some(Entry {

@@ -75,7 +75,8 @@ impl ForwardingConsumer {
         request: &ExportRequest,
     ) -> Result<Vec<BoxFuture<'static, Result<(), IngestError>>>, IngestError> {
         let ExportRequest { signal, tenant, body, .. } = request;
-        let ((mut entry, plain), mut writes) = (self.entry(request)?, Vec::new());
+        let (mut entry, plain) = self.entry(request)?;
+        let mut writes = Vec::new();
         if entry.items == 0 {
             return Ok(writes);
         }
@@ -96,7 +97,8 @@ impl ForwardingConsumer {
 
     /// Returns the entry, and its body without compression.
     fn entry(&self, request: &ExportRequest) -> Result<(Entry, Bytes), IngestError> {
-        let (signal, tenant) = (request.signal, request.tenant.clone());
+        let signal = request.signal;
+        let tenant = request.tenant.clone();
         let (plain, gzip) = match request.encoding {
             Encoding::Protobuf => (request.body.clone(), request.gzip.clone()),
             Encoding::Json => (
@@ -110,7 +112,8 @@ impl ForwardingConsumer {
             )));
         }
         let items = count_items(signal, &plain).map_err(IngestError::BadData)? as u32;
-        let (arrival_ms, plain_bytes) = (self.context.clock.now_ms(), plain.len() as u32);
+        let arrival_ms = self.context.clock.now_ms();
+        let plain_bytes = plain.len() as u32;
         let entry = Entry {
             audience: Audience::All,
             signal,

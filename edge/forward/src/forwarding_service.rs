@@ -137,9 +137,12 @@ impl ForwardingService {
             {
                 return Err(OpenError::MissingDestination(name.clone()));
             }
-            let ((appends_in, appends), (wanted_in, wanted)) =
-                (mpsc::unbounded_channel(), watch::channel(destinations));
-            let (senders, running, removed, usage) = Default::default();
+            let (appends_in, appends) = mpsc::unbounded_channel();
+            let (wanted_in, wanted) = watch::channel(destinations);
+            let senders = Default::default();
+            let running = Default::default();
+            let removed = Default::default();
+            let usage = Default::default();
             let mut forwarder = ForwardingService {
                 options,
                 files,
@@ -171,7 +174,8 @@ impl ForwardingService {
         shutdown: Shutdown,
     ) -> BoxFuture<'static, Result<(), Undelivered>> {
         Box::pin(async move {
-            let (mut next_store, mut deadline) = (Instant::now(), None);
+            let mut next_store = Instant::now();
+            let mut deadline = None;
             let mut worked = Instant::now();
             let mut sampler = sampler.fuse();
             self.start_senders().await;
@@ -196,7 +200,8 @@ impl ForwardingService {
                 }
             }
             self.keep_up().await;
-            let (next, senders) = (self.queue.extent().next, self.senders.borrow());
+            let next = self.queue.extent().next;
+            let senders = self.senders.borrow();
             let behind = senders.iter().filter(|sender| {
                 sender.progress.position() < next
                     || (sender.destination.is_sampled && !sampler.is_terminated())
@@ -213,7 +218,8 @@ impl ForwardingService {
 
     /// The largest backlog of a destination that takes data, if any has one.
     fn movable_bytes(&self) -> Option<u64> {
-        let (next, senders) = (self.queue.extent().next, self.senders.borrow());
+        let next = self.queue.extent().next;
+        let senders = self.senders.borrow();
         let all = senders.iter().map(|sender| &sender.progress);
         let working =
             all.filter(|progress| progress.position() < next && progress.problem().is_none());
@@ -221,7 +227,9 @@ impl ForwardingService {
     }
 
     async fn append(&mut self, first: Append) {
-        let (mut waiting, mut bytes, mut next) = (Vec::new(), 0, Some(first));
+        let mut waiting = Vec::new();
+        let mut bytes = 0;
+        let mut next = Some(first);
         while let Some(append) = next {
             match self.admit(&append) {
                 Ok(()) => {
@@ -274,10 +282,11 @@ impl ForwardingService {
     /// Removes segments until the queue is within its limit, and counts what each destination has not read of them.
     async fn drop_oldest(&mut self) -> Result<(), LogError> {
         while self.queue.extent().bytes > self.options.limit_bytes {
-            let (first, senders) = (self.queue.extent().first, self.senders.borrow().clone());
+            let first = self.queue.extent().first;
+            let senders = self.senders.borrow().clone();
             let end = self.queue.end_of_first_segment().await;
-            let (mut reader, mut entries) =
-                (QueueReader::new(self.queue.clone(), first), Vec::new());
+            let mut reader = QueueReader::new(self.queue.clone(), first);
+            let mut entries = Vec::new();
             while let Some(entry) =
                 reader.read().await.ok().flatten().filter(|_| reader.position() <= end)
             {
@@ -339,7 +348,8 @@ impl ForwardingService {
 
     /// A new destination has its position on disk before any request is accepted for it. Otherwise it would be new again after a crash.
     async fn use_wanted_destinations(&mut self) -> Result<(), DiskError> {
-        let (wanted, next) = (self.wanted.borrow_and_update().clone(), self.queue.extent().next);
+        let wanted = self.wanted.borrow_and_update().clone();
+        let next = self.queue.extent().next;
         let sender = |destination: Destination| {
             let earlier = self
                 .senders
@@ -462,7 +472,8 @@ impl ForwardingHandle {
         body: Bytes,
         is_shared: bool,
     ) -> impl Future<Output = Result<(), IngestError>> + use<> {
-        let (record, (answer, answered)) = (entry.encode(), oneshot::channel());
+        let record = entry.encode();
+        let (answer, answered) = oneshot::channel();
         let _ = self.appends.send(Append {
             record,
             _body: body,

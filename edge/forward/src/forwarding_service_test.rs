@@ -131,7 +131,9 @@ async fn settle() {
 
 #[tokio::test(start_paused = true)]
 async fn a_destination_that_is_down_holds_up_no_other_and_gets_its_backlog_after_a_crash() {
-    let (disk, up, down) = (MemoryDisk::new(), Arc::<Server>::default(), Server::down());
+    let disk = MemoryDisk::new();
+    let up = Arc::<Server>::default();
+    let down = Server::down();
     let running = Running::start(&disk, false, vec![up.named("up")]).await;
     running.send("default", "before the second destination").await.unwrap();
     running.handle.set_destinations(vec![up.named("up"), down.named("down")]);
@@ -158,7 +160,8 @@ async fn a_destination_that_is_down_holds_up_no_other_and_gets_its_backlog_after
 
 #[tokio::test(start_paused = true)]
 async fn a_destination_that_was_removed_by_mistake_gets_its_backlog() {
-    let (disk, server) = (MemoryDisk::new(), Server::down());
+    let disk = MemoryDisk::new();
+    let server = Server::down();
     let running = Running::start(&disk, false, vec![server.named("a")]).await;
     for _ in 0..20 {
         running.send("default", &"x".repeat(1000)).await.unwrap();
@@ -172,7 +175,8 @@ async fn a_destination_that_was_removed_by_mistake_gets_its_backlog() {
 
 #[tokio::test(start_paused = true)]
 async fn a_disk_that_the_queue_has_filled_is_freed_once_the_destination_is_back() {
-    let (disk, server) = (MemoryDisk::new(), Server::down());
+    let disk = MemoryDisk::new();
+    let server = Server::down();
     let running = Running::start(&disk, false, vec![server.named("a")]).await;
     disk.set_capacity(Some(LIMIT_BYTES / 2));
     while running.send("default", "x").await.is_ok() {}
@@ -218,7 +222,9 @@ async fn gzip_goes_on_byte_for_byte_and_is_never_joined() {
 
 #[tokio::test(start_paused = true)]
 async fn a_full_queue_drops_the_oldest_and_counts_each_item() {
-    let (disk, server, healthy) = (MemoryDisk::new(), Server::down(), Arc::<Server>::default());
+    let disk = MemoryDisk::new();
+    let server = Server::down();
+    let healthy = Arc::<Server>::default();
     let running = Running::start(&disk, false, vec![server.named("a"), healthy.named("b")]).await;
     for number in 0..1000 {
         running.send("shop", &format!("{number:500}")).await.unwrap();
@@ -236,7 +242,8 @@ async fn a_full_queue_drops_the_oldest_and_counts_each_item() {
 async fn with_wait_a_tenant_fills_only_its_half_and_nothing_is_dropped() {
     let server = Server::down();
     let running = Running::start(&MemoryDisk::new(), true, vec![server.named("a")]).await;
-    let (text, mut accepted) = ("x".repeat(1000), [0; 3]);
+    let text = "x".repeat(1000);
+    let mut accepted = [0; 3];
     for (tenant, accepted) in ["first", "second", "third"].iter().zip(&mut accepted) {
         while running.send(tenant, &text).await.is_ok() {
             *accepted += 1;
@@ -250,7 +257,8 @@ async fn with_wait_a_tenant_fills_only_its_half_and_nothing_is_dropped() {
 
 #[tokio::test(start_paused = true)]
 async fn a_request_that_is_not_durable_is_refused_and_not_sent() {
-    let (disk, server) = (MemoryDisk::new(), Arc::<Server>::default());
+    let disk = MemoryDisk::new();
+    let server = Arc::<Server>::default();
     let running = Running::start(&disk, false, vec![server.named("a")]).await;
     disk.fail(Fault::nth(Operation::Sync, 0));
     assert!(running.send("default", "a").await.is_err_and(|error| error.is_retryable()));
@@ -261,7 +269,8 @@ async fn a_request_that_is_not_durable_is_refused_and_not_sent() {
 
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_waits_for_the_destinations_that_work_and_names_the_others() {
-    let (up, down) = (Arc::<Server>::default(), Server::down());
+    let up = Arc::<Server>::default();
+    let down = Server::down();
     let running =
         Running::start(&MemoryDisk::new(), false, vec![up.named("up"), down.named("down")]).await;
     running.send("default", "a").await.unwrap();

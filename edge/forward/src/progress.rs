@@ -123,7 +123,8 @@ impl Progress {
     pub(crate) fn count_dropped(&self, reason: DropReason, items: u64, detail: &str) {
         self.dropped[reason as usize].add(items);
         if items > 0 && !matches!(reason, DropReason::Filtered) && self.state.lock().may_warn() {
-            let (destination, reason) = (&self.name, REASONS[reason as usize]);
+            let destination = &self.name;
+            let reason = REASONS[reason as usize];
             warn!(destination, reason, items, "items are not forwarded: {detail}");
         }
     }

@@ -45,8 +45,8 @@ impl Queue {
     ) -> Result<Arc<Self>, LogError> {
         let options = log::Options { segment_bytes: (limit_bytes / 16).min(8 << 20) };
         let (log, recovered) = SegmentLog::open(files, dir, options).await?;
-        let (mut extent, damaged) =
-            (Extent { recent_limit_bytes, ..Extent::default() }, Counter::default());
+        let mut extent = Extent { recent_limit_bytes, ..Extent::default() };
+        let damaged = Counter::default();
         extent.follow(&log);
         for damage in &recovered.damaged {
             damaged.add(damage.to.0 - damage.from.0);

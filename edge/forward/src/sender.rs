@@ -168,7 +168,8 @@ impl Sender {
     /// Edits, splits and compresses an entry. If nothing of that is needed, its bytes are sent as they are.
     fn prepare(&self, entry: &Entry) -> Result<Prepared, String> {
         let Destination { edits, compression, message_bytes, .. } = &*self.destination;
-        let (signal, items) = (entry.signal, u64::from(entry.items));
+        let signal = entry.signal;
+        let items = u64::from(entry.items);
         let is_gzip = *compression == Compression::Gzip
             || (*compression == Compression::AsReceived && entry.is_gzip);
         let export = |body| Export { signal, tenant: entry.tenant.clone(), body, is_gzip };
@@ -213,7 +214,8 @@ impl Sender {
 
     /// Fails with the reason if the destination rejects the message for good.
     async fn send(&self, message: &Export, items: u64) -> Result<(), String> {
-        let (mut pause, mut has_failed) = (FIRST_RETRY, false);
+        let mut pause = FIRST_RETRY;
+        let mut has_failed = false;
         let result = loop {
             match self.destination.exporter.export(message).await {
                 Outcome::Accepted { rejected, reason } => {

@@ -79,7 +79,8 @@ pub fn put_level<'a, E: From<BrokenWire>>(
 ) -> Result<bool, E> {
     let mut has_item = false;
     for field in fields(message) {
-        let (field, start) = (field?, out.len());
+        let field = field?;
+        let start = out.len();
         if !field.is(number) {
             put_other(out, field.whole)?;
         } else if put_nested(out, number, |out| put_child(out, field.value))? {

@@ -248,8 +248,8 @@ impl GroupTable {
     ) -> Option<Vec<Interned>> {
         let mut table = self.table.write();
         let tenant_at = table.tenant(tenant);
-        let (missing, capacity) =
-            (wanted.iter().filter(|(id, _)| table.find(*id).is_none()), self.capacity());
+        let missing = wanted.iter().filter(|(id, _)| table.find(*id).is_none());
+        let capacity = self.capacity();
         let bytes = missing.map(|(_, encoded)| encoded.len()).sum();
         let family = volatile_family(&wanted.first()?.1)?;
         if bytes > 0
@@ -586,7 +586,8 @@ mod tests {
     #[test]
     fn active_group_keeps_its_index() {
         let groups = GroupTable::new(10);
-        let (a, b) = (intern(&groups, "a"), intern(&groups, "b"));
+        let a = intern(&groups, "a");
+        let b = intern(&groups, "b");
         assert_ne!(a.slot, b.slot);
         assert_eq!(intern(&groups, "a"), a);
         let definitions = groups.read();
@@ -658,7 +659,8 @@ mod tests {
     #[test]
     fn retired_group_becomes_active_again_if_a_request_has_it() {
         let groups = GroupTable::new(10);
-        let (a, b) = (intern(&groups, "a"), intern(&groups, "b"));
+        let a = intern(&groups, "a");
+        let b = intern(&groups, "b");
         let _request = groups.generation();
         assert_eq!(groups.retire(|_| false), 2);
         let again = intern(&groups, "b");
@@ -672,10 +674,12 @@ mod tests {
         let table = GroupTable::new(1_000_000);
         table.set_tenant_limits(TenantLimits { is_shared: true, ..TenantLimits::default() });
         let overflows = |tenant: &str, span_name: String| {
-            let (tenant, mut w) = (Tenant::new(tenant).unwrap(), Writer::new());
+            let tenant = Tenant::new(tenant).unwrap();
+            let mut w = Writer::new();
             let group = Group { span_name, ..Group::default() };
             group.encode(&mut w);
-            let (encoded, mut overflowed) = (w.into_bytes(), false);
+            let encoded = w.into_bytes();
+            let mut overflowed = false;
             let wanted = [(group.id(&tenant), &encoded[..])].into_iter();
             table.intern(&tenant, wanted, |_, interned| overflowed = interned.overflowed);
             overflowed

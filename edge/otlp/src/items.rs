@@ -159,7 +159,8 @@ impl<'de> Visitor<'de> for PathVisitor<'_> {
             _ => return Err(A::Error::custom("expected a list, found an object")),
         };
         let shape = if segment.is_list { Shape::List } else { Shape::Field };
-        let (mut total, mut seen) = (0, 0u32);
+        let mut total = 0;
+        let mut seen = 0u32;
         while let Some(at) = fields.next_key_seed(FieldName(segment.names))? {
             let Some(at) = at else {
                 fields.next_value::<IgnoredAny>()?;

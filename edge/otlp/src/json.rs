@@ -81,7 +81,8 @@ pub fn json_text(bytes: &[u8]) -> Result<&str, JsonError> {
 }
 
 fn is_deep(json: &[u8]) -> bool {
-    let (mut levels, mut bytes) = (0usize, json.iter());
+    let mut levels = 0usize;
+    let mut bytes = json.iter();
     while let Some(byte) = bytes.next() {
         match byte {
             b'"' => skip_text(&mut bytes),

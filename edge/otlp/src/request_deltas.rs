@@ -220,7 +220,8 @@ impl RequestDeltas {
             } else {
                 deltas.decode_buckets(r, spans, buckets)?
             };
-            let (window, sum) = (window as u32, r.varint()?);
+            let window = window as u32;
+            let sum = r.varint()?;
             deltas.cells.push(Cell {
                 slot,
                 number,
@@ -241,7 +242,8 @@ impl RequestDeltas {
         spans: u32,
         buckets: usize,
     ) -> Result<u32, DecodeError> {
-        let (first, mut bucket) = (self.buckets.len() as u32, 0u16);
+        let first = self.buckets.len() as u32;
+        let mut bucket = 0u16;
         for left in (0..spans).rev() {
             let next = u16::try_from(i64::from(bucket).wrapping_add(r.signed()?)).ok();
             bucket = next

@@ -20,7 +20,8 @@ impl Fingerprint {
     /// The fingerprint's hash in a hash table. Clients can search for bodies whose fingerprints share bits. Without
     /// the key they cannot find out which fingerprints collide in a table.
     pub(super) fn hash_with(self, key: u64) -> u64 {
-        let (low, high) = (self.0 as u64, (self.0 >> 64) as u64);
+        let low = self.0 as u64;
+        let high = (self.0 >> 64) as u64;
         mix(mix(low ^ key) ^ high ^ key.rotate_left(32))
     }
 }

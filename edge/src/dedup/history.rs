@@ -175,7 +175,8 @@ impl History {
     }
 
     fn bucket(&self, fingerprint: Fingerprint) -> u64 {
-        let (hash, buckets) = (self.hash(fingerprint.0), self.heads.len());
+        let hash = self.hash(fingerprint.0);
+        let buckets = self.heads.len();
         let mask = buckets.next_power_of_two() - 1;
         // The entries of buckets that do not exist yet are in the lower half.
         if hash & mask < buckets { hash & mask } else { hash & (mask >> 1) }
@@ -197,7 +198,8 @@ impl History {
             Some(number) => self.large.get(number),
             None => entry.answer.as_counts(),
         };
-        let (fingerprint, uptime) = (Fingerprint(entry.fingerprint), Uptime(entry.uptime));
+        let fingerprint = Fingerprint(entry.fingerprint);
+        let uptime = Uptime(entry.uptime);
         CompletedRequest { fingerprint, uptime, answer }
     }
 }

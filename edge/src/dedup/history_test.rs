@@ -63,7 +63,8 @@ proptest! {
         key: u64,
         steps in prop::collection::vec(step(), 0..120),
     ) {
-        let (mut history, mut model) = (History::new(key), VecDeque::new());
+        let mut history = History::new(key);
+        let mut model = VecDeque::new();
         for (uptime, step) in (0..).zip(steps) {
             match step {
                 Step::Push(fingerprint, accepted) => {
@@ -118,7 +119,8 @@ fn only_large_answers_take_more_than_an_entry() {
 #[test]
 fn entry_numbers_may_exceed_the_range_of_links() {
     for first in [(1 << 31) - 100, (1 << 32) - 100, (1 << 33) - 100_u64] {
-        let (mut history, mut model) = (History::new(KEY), VecDeque::new());
+        let mut history = History::new(KEY);
+        let mut model = VecDeque::new();
         history.entries = PagedQueue::starting_at(first);
         for n in 0..300 {
             let new = remembered(n.into(), n, n);

@@ -127,7 +127,8 @@ mod tests {
             let mut pushed = 0;
             for push in steps {
                 if push {
-                    let (before, due) = (pages.bytes(), pages.bytes_to_push());
+                    let before = pages.bytes();
+                    let due = pages.bytes_to_push();
                     prop_assert_eq!(pages.push(big(pushed)), pushed);
                     prop_assert_eq!(pages.bytes(), before + due);
                     model.push_back(pushed);

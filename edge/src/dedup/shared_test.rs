@@ -88,11 +88,13 @@ async fn a_panic_fails_waiting_requests_and_the_next_is_new() {
 #[tokio::test]
 async fn waiting_requests_get_the_same_error_if_it_is_retryable() {
     let dedup = dedup();
-    let (first, waits) = (new(&dedup), waiter(&dedup));
+    let first = new(&dedup);
+    let waits = waiter(&dedup);
     let full = IngestError::Journal("the disk is full".into());
     first.refuse(full.clone());
     assert_eq!(outcome(waits).await, Err(full));
-    let (first, waits) = (new(&dedup), waiter(&dedup));
+    let first = new(&dedup);
+    let waits = waiter(&dedup);
     first.refuse(IngestError::TooLarge("ten times".into()));
     assert_eq!(outcome(waits).await, Err(IngestError::Unfinished));
     assert!(IngestError::Unfinished.is_retryable());
@@ -102,7 +104,8 @@ async fn waiting_requests_get_the_same_error_if_it_is_retryable() {
 #[tokio::test]
 async fn a_request_without_spans_answers_waiting_requests_and_is_not_remembered() {
     let dedup = dedup();
-    let (first, waits) = (new(&dedup), waiter(&dedup));
+    let first = new(&dedup);
+    let waits = waiter(&dedup);
     first.dismiss(TraceResponse::default());
     assert_eq!(outcome(waits).await, Ok(TraceResponse::default()));
     assert_eq!((dedup.in_flight(), dedup.len()), (0, 0));
@@ -113,7 +116,8 @@ async fn a_request_without_spans_answers_waiting_requests_and_is_not_remembered(
 async fn a_waiting_client_that_hangs_up_does_not_affect_others() {
     let dedup = dedup();
     let first = new(&dedup);
-    let (gone, stays) = (waiter(&dedup), waiter(&dedup));
+    let gone = waiter(&dedup);
+    let stays = waiter(&dedup);
     drop(gone);
     first.complete(NOW, answer());
     assert_eq!(outcome(stays).await, Ok(answer()));
@@ -177,7 +181,8 @@ async fn retries_over_many_connections_count_each_body_once() {
     let counted: Arc<Mutex<Vec<u64>>> = Arc::default();
     let mut clients = JoinSet::new();
     for client in 0..8 {
-        let (dedup, counted) = (dedup.clone(), Arc::clone(&counted));
+        let dedup = dedup.clone();
+        let counted = Arc::clone(&counted);
         clients.spawn(async move {
             for body in 0..BODIES {
                 let answer = TraceResponse { accepted: body, late: 0, future: 0 };

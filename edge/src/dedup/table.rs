@@ -103,7 +103,8 @@ impl DedupTable {
         if let Some(answer) = self.lookup(fingerprint, now) {
             return LookupResult::Known(answer);
         }
-        let (key, hash) = (self.key, fingerprint.hash_with(self.key));
+        let key = self.key;
+        let hash = fingerprint.hash_with(self.key);
         if self.in_flight.find(hash, |other| *other == fingerprint).is_some() {
             return LookupResult::InFlight;
         }

@@ -15,7 +15,8 @@ fn answer(accepted: u64) -> TraceResponse {
 }
 
 fn remembered(fingerprint: u128, uptime: u64, accepted: u64) -> CompletedRequest {
-    let (fingerprint, uptime) = (Fingerprint(fingerprint), Uptime(uptime));
+    let fingerprint = Fingerprint(fingerprint);
+    let uptime = Uptime(uptime);
     CompletedRequest { fingerprint, uptime, answer: answer(accepted) }
 }
 
@@ -79,9 +80,11 @@ proptest! {
         expected in 0u64..50,
         steps in prop::collection::vec(step(), 0..150),
     ) {
-        let (mut table, mut model) = (DedupTable::new(ROOMY, KEY), Model::default());
+        let mut table = DedupTable::new(ROOMY, KEY);
+        let mut model = Model::default();
         table.reserve(expected);
-        let (mut now, mut recorded) = (1_000_u64, Vec::new());
+        let mut now = 1_000_u64;
+        let mut recorded = Vec::new();
         for (n, step) in (0..).zip(steps) {
             let off = |off: i64| now.saturating_add_signed(off);
             match step {
@@ -110,7 +113,8 @@ proptest! {
                     model.remember(new);
                 }
                 Step::Replay(from) => {
-                    let (len, bytes) = (table.len(), table.bytes());
+                    let len = table.len();
+                    let bytes = table.bytes();
                     for again in &recorded[from.index(recorded.len() + 1)..] {
                         table.remember(*again);
                     }
@@ -139,7 +143,8 @@ proptest! {
         overlap in any::<prop::sample::Index>(),
     ) {
         let mut before = DedupTable::new(ROOMY, KEY);
-        let (mut now, mut counted) = (0, Vec::new());
+        let mut now = 0;
+        let mut counted = Vec::new();
         for (fingerprint, pause) in lived {
             now += pause;
             if before.lookup_or_register(Fingerprint(fingerprint), Uptime(now)) == LookupResult::New {
@@ -312,7 +317,8 @@ fn large_answers_count_against_the_limit() {
     let mut table = DedupTable::new(Options { limit_bytes, ..ROOMY }, KEY);
     for n in 0..20_000 {
         let large = TraceResponse { accepted: u64::MAX - n, late: n, future: u64::MAX };
-        let (fingerprint, uptime) = (Fingerprint(n.into()), Uptime(0));
+        let fingerprint = Fingerprint(n.into());
+        let uptime = Uptime(0);
         table.remember(CompletedRequest { fingerprint, uptime, answer: large });
         assert!(table.bytes() <= limit_bytes, "{}", table.bytes());
         assert_eq!(table.lookup_or_register(fingerprint, uptime), LookupResult::Known(large));

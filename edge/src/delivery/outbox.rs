@@ -87,7 +87,9 @@ impl Outbox {
             }
         }
         let most_bytes = usize::try_from(segment_bytes / 2).unwrap_or(usize::MAX);
-        let ((acked, purged), evict_above_bytes) = (Default::default(), limit_bytes / 2);
+        let acked = Default::default();
+        let purged = Default::default();
+        let evict_above_bytes = limit_bytes / 2;
         let outbox = Outbox { streams, acked, purged, evict_above_bytes, most_bytes, is_damaged };
         for shard in outbox.shards() {
             // Damage may have shortened the stream.
@@ -108,9 +110,11 @@ impl Outbox {
             self.evict(metrics).await?;
         }
         while !messages.is_empty() {
-            let (mut appends, mut encoded_bytes) = (Vec::new(), 0);
+            let mut appends = Vec::new();
+            let mut encoded_bytes = 0;
             for (shard, messages) in messages.iter() {
-                let (mut records, mut bytes) = (Vec::new(), 0);
+                let mut records = Vec::new();
+                let mut bytes = 0;
                 for message in messages {
                     // Labels that repeat compress so well that one append can stand for very many bytes.
                     encoded_bytes += message.payload_bytes();
@@ -121,7 +125,8 @@ impl Outbox {
                     }
                     records.push(record);
                 }
-                let (stream, first) = (stream(*shard), self.waiting(*shard).end);
+                let stream = stream(*shard);
+                let first = self.waiting(*shard).end;
                 let count = records.len();
                 // All are queued before the first is waited for, so they share a sync.
                 let append = StreamOp::Append { stream, first, records };
@@ -307,8 +312,8 @@ mod tests {
         let (service, outbox) = opened.unwrap();
         let (_runs, stops) = Shutdown::channel();
         tokio::spawn(service.run(stops));
-        let (producer, shard) =
-            (ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) }, ShardId(0));
+        let producer = ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) };
+        let shard = ShardId(0);
         let message =
             |seq, payload| ProducerMessage::Batch(batch(producer, shard, Seq(seq), 5, payload));
         let noise = (0..1u32 << 19).flat_map(|at| xxh3_64(&at.to_le_bytes()).to_le_bytes());
@@ -329,8 +334,8 @@ mod tests {
         let (_runs, stops) = Shutdown::channel();
         tokio::spawn(service.run(stops));
         outbox.evict_above_bytes = 0;
-        let (producer, shard) =
-            (ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) }, ShardId(0));
+        let producer = ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) };
+        let shard = ShardId(0);
         let metrics = EdgeMetrics::default();
         let append = async |count| {
             let message = ProducerMessage::Batch(batch(producer, shard, Seq(1), 5, vec![7]));

@@ -105,8 +105,8 @@ impl RemoteShards {
     /// Follows the cluster's tenant registry and its cores.
     async fn watch(&self) -> Removed {
         let cluster: Bytes = self.joined().await.cluster.0.to_vec().into();
-        let (mut membership_version, mut saved_version) =
-            (0, self.access.tenant_registry().version);
+        let mut membership_version = 0;
+        let mut saved_version = self.access.tenant_registry().version;
         loop {
             let request = Watch {
                 cluster: cluster.clone(),

@@ -135,7 +135,8 @@ impl ShardSender {
     }
 
     async fn send_new_messages(&mut self) -> Result<(), TimelineChanged> {
-        let (mut sent_watermark_ms, mut sent_exemplars) = (i64::MIN, 0);
+        let mut sent_watermark_ms = i64::MIN;
+        let mut sent_exemplars = 0;
         let mut answered = Instant::now();
         loop {
             // Taken before the outbox is read, so that the batches before this watermark are sent first.
@@ -229,7 +230,9 @@ impl ShardSender {
     async fn send_kept_messages(&mut self) -> Result<(), TimelineChanged> {
         let Range { start: mut next, end } = self.outbox.kept(self.shard);
         if next < end {
-            let (shard, timeline, messages) = (self.shard.0, self.timeline, end.0 - next.0);
+            let shard = self.shard.0;
+            let timeline = self.timeline;
+            let messages = end.0 - next.0;
             info!(shard, %timeline, messages, "the shard was restored, and gets the messages again that its backup may lack");
         }
         self.marks = BackupMarks::default();
@@ -282,8 +285,8 @@ impl ShardSender {
     }
 
     async fn purge_backed_up(&mut self) {
-        let (acked, progress) =
-            (self.outbox.waiting(self.shard).start, self.shards.progress(self.shard));
+        let acked = self.outbox.waiting(self.shard).start;
+        let progress = self.shards.progress(self.shard);
         if Timeline(progress.timeline) == self.timeline
             && let Some(next) = self.marks.note(acked, progress)
             && let Err(error) = self.outbox.purge(self.shard, next).await
@@ -323,9 +326,12 @@ impl ShardSender {
         delivery: Delivery,
     ) -> Result<(), TimelineChanged> {
         let is_batch = matches!(message, ProducerMessage::Batch(_));
-        let (shard, producer) = (self.shard.0, message.producer());
-        let (mut backoff, mut log_next) = (INITIAL_BACKOFF, Instant::now() + UNLOGGED);
-        let (began, mut is_rejected) = (Instant::now(), false);
+        let shard = self.shard.0;
+        let producer = message.producer();
+        let mut backoff = INITIAL_BACKOFF;
+        let mut log_next = Instant::now() + UNLOGGED;
+        let began = Instant::now();
+        let mut is_rejected = false;
         loop {
             let answer = self.shards.propose(self.shard, message.clone()).await;
             let timeline = Timeline(self.shards.progress(self.shard).timeline);

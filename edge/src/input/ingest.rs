@@ -298,7 +298,8 @@ impl EdgeHandle {
             answer,
         };
         let Walked { partial: deltas, exemplars, .. } = walked;
-        let (config, offset) = (sender.walkers.config.clone(), from.offset);
+        let config = sender.walkers.config.clone();
+        let offset = from.offset;
         let pending =
             PendingRequest { deltas, config, exemplars, counts, uptime, registered, offset };
         self.send_request(&sender, fingerprint, arrival_ns, pending)

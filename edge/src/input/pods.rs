@@ -142,7 +142,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_new_pod_at_the_address_of_an_ended_one_is_waited_for() {
-        let (pods, ip, began) = (Pods::default(), [10, 0, 0, 1].into(), Instant::now());
+        let pods = Pods::default();
+        let ip = [10, 0, 0, 1].into();
+        let began = Instant::now();
         put(&pods, "old", ip);
         pods.change(|table| table.end("old"));
         tokio::join!(pods.await_sender(ip), async {
@@ -160,7 +162,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_sender_that_is_no_pod_waits_once_and_only_in_the_network_of_pods() {
-        let (pods, began) = (Pods::default(), Instant::now());
+        let pods = Pods::default();
+        let began = Instant::now();
         put(&pods, "pod", [10, 0, 0, 1].into());
         for ip in [[10, 1, 0, 1], [10, 0, 0, 1], [10, 0, 0, 2], [10, 0, 0, 2]] {
             pods.await_sender(ip.into()).await;

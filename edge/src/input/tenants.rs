@@ -144,7 +144,8 @@ impl Tenants {
             return Ok(());
         }
         let refuse = |what| Err(tenant.account.refuse(what, SHARE_RETRY_S));
-        let (end, bytes) = (self.journal_end.load(Relaxed), self.metrics.journal_bytes.get());
+        let end = self.journal_end.load(Relaxed);
+        let bytes = self.metrics.journal_bytes.get();
         let fingerprints = self.dedup.occupancy(self.running.now());
         let mut shares = tenant.shares.lock();
         if !shares.journal.has_room(end, bytes, self.journal_limit_bytes) {

@@ -336,7 +336,8 @@ impl JournalState {
         self.set_last_seqs(record.producer, &record.last_seqs);
         let FlushRecord { producer, scope, watermark_ms, last_seqs, batches } = &record;
         let max_batches = |shard| batches.get(&ShardId(shard)).map_or(1, |count| *count as usize);
-        let (open, shards) = (&self.producers[producer].open, last_seqs.len() as u16);
+        let open = &self.producers[producer].open;
+        let shards = last_seqs.len() as u16;
         let payloads = open.batches(*scope, *watermark_ms, shards, max_batches, &self.groups);
         self.flush(at, PreparedFlush { record, payloads })
     }

@@ -37,7 +37,8 @@ fn define(boot: u8) -> Record {
         tenant: Tenant::default(),
         group: Group { service: (*service).into(), span_name: "GET /".into(), ..Group::default() },
     });
-    let (layouts, groups) = (vec![Layout::default()], groups.collect());
+    let layouts = vec![Layout::default()];
+    let groups = groups.collect();
     Record::Definitions(DefinitionsRecord { producer: producer(boot), layouts, groups })
 }
 
@@ -293,7 +294,8 @@ fn an_acknowledged_flush_with_some_of_its_requests_trimmed_changes_nothing() {
 
 #[test]
 fn many_samples_are_cut_into_parts() {
-    let (mut state, long) = (TestEdge::new().state, "x".repeat(10_000));
+    let mut state = TestEdge::new().state;
+    let long = "x".repeat(10_000);
     let mut samples = tributary_model::RequestSamplesBuilder::new(&Tenant::default());
     for number in 0..1000 {
         samples.add(&mut vec![("a", &number.to_string()), ("b", &long)], &[(1, 1.0.into())]);
@@ -325,11 +327,13 @@ fn many_points_of_one_series_are_cut_into_parts() {
 
 #[test]
 fn large_groups_of_one_shard_are_cut_into_small_batches_and_the_last_one_has_the_watermark() {
-    let (tenant, layout) = (Tenant::default(), Layout::default());
+    let tenant = Tenant::default();
+    let layout = Layout::default();
     let groups =
         (0..).map(|number| Group { span_name: format!("{number:1024}"), ..Group::default() });
     let groups = groups.filter(|group| group.id(&tenant).shard(SHARDS) == 0).take(2000);
-    let (mut deltas, mut definitions) = (RequestDeltas::new(layout.id()), Vec::new());
+    let mut deltas = RequestDeltas::new(layout.id());
+    let mut definitions = Vec::new();
     let window = deltas.add_window(WindowEnd(10_000));
     for (number, group) in (0..).map(GroupNumber).zip(groups) {
         deltas.add_cell(
@@ -439,7 +443,8 @@ fn replay_without(
     edge: &TestEdge,
     damaged: &[Index],
 ) -> (TestEdge, BTreeMap<Index, Vec<DeltaBatch>>) {
-    let (mut next, mut flushed) = (TestEdge::new(), BTreeMap::new());
+    let mut next = TestEdge::new();
+    let mut flushed = BTreeMap::new();
     for (at, record) in &edge.journal {
         if damaged.contains(at) {
             next.state.skip_damage();

@@ -399,7 +399,8 @@ mod tests {
         let last_seqs = vec![Seq(0), Seq(700)];
         let batches = BTreeMap::from([(ShardId(0), 1), (ShardId(300), 3)]);
         let flush = |scope| {
-            let (last_seqs, batches) = (last_seqs.clone(), batches.clone());
+            let last_seqs = last_seqs.clone();
+            let batches = batches.clone();
             FlushRecord { producer, scope, watermark_ms: -1, last_seqs, batches }
         };
         let checkpoint =

@@ -82,7 +82,8 @@ impl SegmentDefinitions {
             pending.layouts.iter().map(|layout| self.record(vec![layout.clone()], Vec::new())),
         );
         let known = self.groups.read();
-        let (mut groups, mut held) = (Vec::new(), 0);
+        let mut groups = Vec::new();
+        let mut held = 0;
         for definition in pending.slots.iter().map(|slot| known.get(*slot)) {
             groups.push(group_definition(&definition));
             held += bytes(&definition);

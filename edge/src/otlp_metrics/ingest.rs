@@ -57,7 +57,8 @@ impl EdgeHandle {
                 .map_err(IngestError::BadData)?
                 .into(),
         };
-        let (config, now_ms) = (&sender.walkers.config, self.clock.now_ms());
+        let config = &sender.walkers.config;
+        let now_ms = self.clock.now_ms();
         let checks =
             SeriesChecks::new(&sender.account, &sender.limits, now_ms, config.max_span_age);
         let series = RequestSeries::read(
@@ -83,8 +84,8 @@ impl EdgeHandle {
         request: ExportRequest,
         deltas: RequestDeltas,
     ) -> IngestStage {
-        let (fingerprint, uptime) =
-            (fingerprint(&request.tenant, &request.body), self.running.now());
+        let fingerprint = fingerprint(&request.tenant, &request.body);
+        let uptime = self.running.now();
         self.metrics.requests_received.add(1);
         match self.dedup.register(fingerprint, uptime) {
             Registration::Known(answer) => {
@@ -93,8 +94,9 @@ impl EdgeHandle {
             }
             Registration::InFlight(first) => IngestStage::Duplicate(first),
             Registration::New(registered) => {
-                let (config, (exemplars, counts)) =
-                    (sender.walkers.config.clone(), Default::default());
+                let config = sender.walkers.config.clone();
+                let exemplars = Default::default();
+                let counts = Default::default();
                 let pending = PendingRequest {
                     deltas,
                     config,

@@ -48,8 +48,8 @@ impl RequestSeries {
         layout: &Layout,
         now_ms: i64,
     ) -> Result<Self, InvalidMetrics> {
-        let (samples, mut deltas) =
-            (RequestSamplesBuilder::new(checks.tenant()), RequestDeltas::new(layout.id()));
+        let samples = RequestSamplesBuilder::new(checks.tenant());
+        let mut deltas = RequestDeltas::new(layout.id());
         deltas.generation = Some(groups.generation());
         let mut collector = Collector {
             tenant,
@@ -98,7 +98,8 @@ impl SeriesSink for Collector<'_> {
             }
             return is_added;
         };
-        let (start_ms, mut has_all) = ((start_ns / 1_000_000) as i64, true);
+        let start_ms = (start_ns / 1_000_000) as i64;
+        let mut has_all = true;
         for PointSeries { mut labels, value, is_counter, exemplars } in series {
             let zero = match value {
                 // The zero histogram must be the same for all points, and no later one may have a
@@ -163,7 +164,9 @@ impl Collector<'_> {
 
     /// Adds all series of a point or none, because the buckets of a histogram would otherwise disagree for ever.
     fn add_deltas(&mut self, window: WindowEnd, series: &[PointSeries<'_>]) -> bool {
-        let (mut wanted, mut increments, mut name) = (Vec::new(), Vec::new(), "");
+        let mut wanted = Vec::new();
+        let mut increments = Vec::new();
+        let mut name = "";
         for PointSeries { labels, value, .. } in series {
             // Other senders may go on adding to the series.
             let Some(value) = value else { return true };

@@ -70,7 +70,8 @@ fn a_young_counter_begins_at_zero_and_an_ended_one_gets_a_stale_marker() {
         json!([sum("a", 2, json!([point(60, 0), point(3000, 0), point(0, 0), point(60, 1)]))]),
     )
     .unwrap();
-    let (zero, five) = ((NOW_MS - 60_000, 0.0.into()), (NOW_MS, 5.0.into()));
+    let zero = (NOW_MS - 60_000, 0.0.into());
+    let five = (NOW_MS, 5.0.into());
     let points = Vec::from_iter(series.samples.rows().take(4).map(|row| row.points));
     assert_eq!(
         points,

@@ -129,7 +129,8 @@ fn read_message(
         symbols: format.is_version_2.then(|| symbols(message)).transpose()?,
         ..SeriesReader::default()
     };
-    let (mut samples, mut decoded_bytes) = (RequestSamplesBuilder::new(checks.tenant()), 0);
+    let mut samples = RequestSamplesBuilder::new(checks.tenant());
+    let mut decoded_bytes = 0;
     let mut sender = None;
     each_message(message, if format.is_version_2 { 5 } else { 1 }, |series| {
         reader.read(series, &mut checks.rejected)?;
@@ -268,7 +269,9 @@ fn read_exemplar<'a>(
 ) -> Result<(i64, SampleExemplar), BadMessage> {
     const VALUE: Key = Key::of(2, FIXED64);
     const TIME: Key = Key::of(3, VARINT);
-    let (mut labels, mut value, mut time_ms) = (Vec::new(), 0.0, 0);
+    let mut labels = Vec::new();
+    let mut value = 0.0;
+    let mut time_ms = 0;
     read_labelled(message, symbols, &mut labels, |key, fields| {
         match key {
             VALUE => value = f64::from_bits(fields.fixed64()?),
@@ -286,7 +289,8 @@ fn read_exemplar<'a>(
 fn label(message: &[u8]) -> Result<(&str, &str), BadMessage> {
     const NAME: Key = Key::of(1, LENGTH);
     const VALUE: Key = Key::of(2, LENGTH);
-    let (mut label, mut fields) = (("", ""), Cursor::new(message));
+    let mut label = ("", "");
+    let mut fields = Cursor::new(message);
     while !fields.is_empty() {
         match fields.key()? {
             NAME => label.0 = text(fields.bytes()?)?,
@@ -300,7 +304,8 @@ fn label(message: &[u8]) -> Result<(&str, &str), BadMessage> {
 fn point(message: &[u8]) -> Result<Point, BrokenWire> {
     const VALUE: Key = Key::of(1, FIXED64);
     const TIME: Key = Key::of(2, VARINT);
-    let (mut point, mut fields) = ((0, SampleValue::Float(0)), Cursor::new(message));
+    let mut point = (0, SampleValue::Float(0));
+    let mut fields = Cursor::new(message);
     while !fields.is_empty() {
         match fields.key()? {
             VALUE => point.1 = SampleValue::Float(fields.fixed64()?),
@@ -385,7 +390,8 @@ mod tests {
 
     #[test]
     fn all_formats_give_the_same_floats_histograms_and_exemplars() {
-        let (mut histogram, mut observed) = (Vec::new(), Vec::new());
+        let mut histogram = Vec::new();
+        let mut observed = Vec::new();
         int64::encode(15, &(NOW_MS + 1), &mut histogram);
         double::encode(2, &0.5, &mut observed);
         int64::encode(3, &NOW_MS, &mut observed);
@@ -447,7 +453,8 @@ mod tests {
 
     #[test]
     fn series_above_a_limit_are_rejected_and_the_others_are_kept() {
-        let (long, names) = ("x".repeat(2049), Vec::from_iter((0..31).map(|n| format!("l{n}"))));
+        let long = "x".repeat(2049);
+        let names = Vec::from_iter((0..31).map(|n| format!("l{n}")));
         let times =
             [-1, NOW_MS - 400 * DAY_MS - 1, NOW_MS + 600_001, NOW_MS].map(sample_at).concat();
         let series = [

@@ -57,7 +57,8 @@ mod tests {
 
     #[test]
     fn at_the_limit_active_series_go_on_and_idle_ones_make_room() {
-        let (began, limit) = (Instant::now(), Limit::ACTIVE_SERIES.set_to(Some(2)));
+        let began = Instant::now();
+        let limit = Limit::ACTIVE_SERIES.set_to(Some(2));
         let mut active = ActiveSeries::new(began);
         let mut admitted_at = |minute, ids: [u128; 3]| {
             active.advance_to(began + minute * MINUTE);

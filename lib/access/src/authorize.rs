@@ -105,7 +105,8 @@ impl Authorizer<'_> {
         headers: &HeaderMap,
         wanted: Permission,
     ) -> Result<Caller, Denied> {
-        let (sent, named) = (key_in(headers).map(Fingerprint::of), tenant_in(headers));
+        let sent = key_in(headers).map(Fingerprint::of);
+        let named = tenant_in(headers);
         if sent == Some(self.probe_key) && wanted != Permission::Operate {
             return Ok(Caller { tenant: Tenant::system(), is_operator: true });
         }

@@ -16,7 +16,8 @@ pub(crate) fn key_in(headers: &HeaderMap) -> Option<Cow<'_, [u8]>> {
         return Some(key.as_bytes().trim_ascii().into());
     }
     let (scheme, value) = headers.get(AUTHORIZATION)?.to_str().ok()?.trim().split_once(' ')?;
-    let (is, value) = (|name| scheme.eq_ignore_ascii_case(name), value.trim_start());
+    let is = |name| scheme.eq_ignore_ascii_case(name);
+    let value = value.trim_start();
     if is("bearer") || is("api-key") {
         return Some(value.as_bytes().into());
     }

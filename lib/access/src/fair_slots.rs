@@ -80,7 +80,8 @@ impl FairSlots {
         share: Share,
         push: fn(&mut VecDeque<Waiter>, Waiter),
     ) -> oneshot::Receiver<Slot> {
-        let ((send, receive), mut state) = (oneshot::channel(), self.0.lock());
+        let (send, receive) = oneshot::channel();
+        let mut state = self.0.lock();
         let new = TenantQueue { held: 0, share, served: state.clock, waiting: VecDeque::new() };
         let queue = state.tenants.entry(tenant.clone()).or_insert(new);
         queue.share = share;
@@ -181,11 +182,13 @@ mod tests {
 
     #[tokio::test]
     async fn tenants_take_turns_however_many_requests_each_has() {
-        let (slots, order) = (FairSlots::new(1), Arc::new(Mutex::new(String::new())));
+        let slots = FairSlots::new(1);
+        let order = Arc::new(Mutex::new(String::new()));
         let mut first = slots.acquire(&tenant("a"), Share::All).await;
         let mut waiting = tokio::task::JoinSet::new();
         for name in ["a", "a", "a", "b", "b", "c"] {
-            let (slot, order) = (slots.enqueue(&tenant(name), Share::All), order.clone());
+            let slot = slots.enqueue(&tenant(name), Share::All);
+            let order = order.clone();
             waiting.spawn(async move {
                 let _slot = slot.await;
                 order.lock().push_str(name);

@@ -53,7 +53,8 @@ mod tests {
 
     #[test]
     fn a_reason_is_logged_once_a_minute_and_reported_for_ten() {
-        let (mut rejections, began) = (Rejections::default(), Instant::now());
+        let mut rejections = Rejections::default();
+        let began = Instant::now();
         let at = |seconds| began + Duration::from_secs(seconds);
         let logged = [0, 59, 60, 61].map(|seconds| rejections.add("otlp_logs", 2, at(seconds)));
         assert_eq!(logged, [true, false, true, false]);

@@ -62,8 +62,10 @@ mod tests {
 
     #[test]
     fn a_tenant_fills_half_of_a_queue_and_gets_room_as_the_queue_empties() {
-        let (mut noisy, mut quiet) = (QueueShare::default(), QueueShare::default());
-        let (mut end, capacity) = (0, 6400);
+        let mut noisy = QueueShare::default();
+        let mut quiet = QueueShare::default();
+        let mut end = 0;
+        let capacity = 6400;
         while noisy.has_room(end, end, capacity) {
             end += 10;
             noisy.add(10, end, capacity);

@@ -104,7 +104,8 @@ impl SeriesLimits {
         labels: &[(&str, &str)],
         encoded_bytes: usize,
     ) -> Result<(), LimitExceeded> {
-        let (mut is_info, mut count) = (false, 0);
+        let mut is_info = false;
+        let mut count = 0;
         for (name, value) in labels {
             self.name_length.check(name.len())?;
             self.value_length.check(value.len())?;

@@ -102,8 +102,8 @@ pub fn is_https(url: &str) -> bool {
 pub async fn read(
     response: reqwest::Response,
 ) -> reqwest::Result<(http::StatusCode, HeaderMap, Bytes)> {
-    let ((mut head, mut body), mut bytes) =
-        (http::Response::from(response).into_parts(), Vec::new());
+    let (mut head, mut body) = http::Response::from(response).into_parts();
+    let mut bytes = Vec::new();
     while let Some(frame) = body.frame().await {
         match frame?.into_data() {
             Ok(data) => {

@@ -16,7 +16,9 @@ pub enum BodyError {
 /// while they send.
 pub async fn read_body(body: Body, limit: Limit) -> Result<Bytes, BodyError> {
     let stated = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
-    let (mut chunks, mut all, mut bytes) = (body.into_data_stream(), Vec::new(), 0);
+    let mut chunks = body.into_data_stream();
+    let mut all = Vec::new();
+    let mut bytes = 0;
     while let Some(chunk) = chunks.try_next().await? {
         bytes += chunk.len();
         if bytes > limit.allowed {

@@ -329,8 +329,10 @@ mod tests {
 
     #[tokio::test]
     async fn running_request_may_finish_in_the_grace_period() {
-        let (under_way, go_on) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-        let (begun, released) = (under_way.clone(), go_on.clone());
+        let under_way = Arc::new(Notify::new());
+        let go_on = Arc::new(Notify::new());
+        let begun = under_way.clone();
+        let released = go_on.clone();
         let slow = || async move {
             begun.notify_one();
             released.notified().await;

@@ -152,7 +152,8 @@ mod tests {
     async fn time_between_responses_does_not_count() {
         let (mut server, mut client) = pair();
         for _ in 0..3 {
-            let (mut received, page) = (vec![0; 2 * BUFFER_BYTES], [0; 2 * BUFFER_BYTES]);
+            let mut received = vec![0; 2 * BUFFER_BYTES];
+            let page = [0; 2 * BUFFER_BYTES];
             let sent = async {
                 server.write_all(&page).await?;
                 server.flush().await

@@ -60,7 +60,8 @@ pub async fn renew_as_edge(
     found: impl Fn(&[CoreAddress]),
 ) -> Result<()> {
     let request = RenewRequest { proof: Some(identity.key.prove("Renew", "")?) };
-    let (mut ask_next, mut log_next) = (Instant::now() + LOOK_EVERY, Instant::now());
+    let mut ask_next = Instant::now() + LOOK_EVERY;
+    let mut log_next = Instant::now();
     loop {
         let (remaining_s, lifetime_s) = identity.remaining_and_lifetime_s();
         let is_down = problem.borrow().is_some();

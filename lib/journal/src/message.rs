@@ -94,7 +94,8 @@ pub fn decode_received(record: &Bytes) -> Result<(ProducerMessage, i64), DecodeE
         BATCH => {
             let seq = Seq(r.varint()?);
             let shard = ShardId(u16::try_from(r.varint()?).map_err(|_| DecodeError::Bad("shard"))?);
-            let (watermark_ms, received_ms) = (r.signed()?, r.signed()?);
+            let watermark_ms = r.signed()?;
+            let received_ms = r.signed()?;
             let digest = Digest(u128::from_le_bytes(r.fixed()?));
             let payload = decompress(record, &mut r)?;
             let batch = DeltaBatch { producer, shard, seq, digest, watermark_ms, payload };

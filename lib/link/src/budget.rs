@@ -80,7 +80,8 @@ impl Budget {
 
 impl PeerBudget {
     fn new(bytes: usize, waiting_bytes: usize, shared: Arc<Pools>) -> Arc<Self> {
-        let (own, waiting) = (Pools::new(bytes), Semaphore::new(waiting_bytes));
+        let own = Pools::new(bytes);
+        let waiting = Semaphore::new(waiting_bytes);
         Arc::new(PeerBudget { own, shared, waiting, connections: Mutex::default() })
     }
 

@@ -243,7 +243,8 @@ impl Link {
 
     /// Tries all cores, beginning with the current one, and writes the result to `state`.
     fn connect(&self) -> impl Future<Output = ()> + use<> {
-        let (endpoint, identity) = (self.endpoint.clone(), self.identity.clone());
+        let endpoint = self.endpoint.clone();
+        let identity = self.identity.clone();
         let state = self.state.clone();
         let addresses = {
             let state = state.lock();
@@ -281,7 +282,8 @@ async fn open_any(
     identity: &Identity,
     addresses: &[String],
 ) -> Result<OpenConnection, String> {
-    let (certificate, client) = (identity.validity(), identity.client_config());
+    let certificate = identity.validity();
+    let client = identity.client_config();
     let (position, connection) = connect_to_any(endpoint, &client, addresses).await?;
     Ok(OpenConnection { address: addresses[position].clone(), connection, certificate })
 }

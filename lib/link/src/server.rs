@@ -159,7 +159,8 @@ async fn serve((incoming, permit): (Incoming, Handshake), shared: Arc<Shared>, s
     };
     debug!(%address, peer = %name, "connected");
     let budget = shared.budget.of(&name, &connection);
-    let (peer, mut requests) = (Arc::new(PeerIdentity { name, key }), Tasks::default());
+    let peer = Arc::new(PeerIdentity { name, key });
+    let mut requests = Tasks::default();
     // A certificate is still valid during the second that it names as its last.
     let expires = UNIX_EPOCH + Duration::from_secs(validity.expires_s.unsigned_abs() + 1);
     let mut expired =
@@ -173,7 +174,9 @@ async fn serve((incoming, permit): (Incoming, Handshake), shared: Arc<Shared>, s
         };
         // When the connection ends, so do its requests: the peer sends them again.
         let Ok((send, receive)) = stream else { return };
-        let (peer, budget, shared) = (peer.clone(), budget.clone(), shared.clone());
+        let peer = peer.clone();
+        let budget = budget.clone();
+        let shared = shared.clone();
         requests.spawn(async move {
             if let Err(error) = shared.answer(&peer, &budget, send, receive).await {
                 debug!(peer = %peer.name, "a request broke: {error}");

@@ -89,7 +89,8 @@ impl Identity {
             Certified::read(&certificate).ok_or(IdentityError::NoName)?;
         let mut roots = RootCertStore::empty();
         roots.add(ca).map_err(tls)?;
-        let (roots, provider) = (Arc::new(roots), provider());
+        let roots = Arc::new(roots);
+        let provider = provider();
 
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
         let mut server = ServerConfig::builder_with_provider(provider.clone())

@@ -40,7 +40,8 @@ fn identity(ca: &CertificateAuthority, name: &str) -> Identity {
 
 /// An identity that expires in this many seconds.
 fn expiring(ca: &CertificateAuthority, name: &str, seconds: i64) -> Identity {
-    let (name, key) = (name.parse().expect("valid"), NodeKey::generate());
+    let name = name.parse().expect("valid");
+    let key = NodeKey::generate();
     let issued =
         ca.link_certificate(&name, &key.public(), now_ms() + seconds * 1000, Duration::ZERO);
     Identity::new(&ca.certificate, &issued.expect("issues"), &key).expect("usable")
@@ -54,7 +55,8 @@ const ANYWHERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCA
 
 fn serve(identity: &Identity, at: SocketAddr) -> (SocketAddr, watch::Sender<bool>) {
     let endpoint = Endpoint::server(identity.server_config(), at).expect("binds");
-    let (address, (stop, shutdown)) = (endpoint.local_addr().expect("bound"), Shutdown::channel());
+    let address = endpoint.local_addr().expect("bound");
+    let (stop, shutdown) = Shutdown::channel();
     let server = LinkServer::new(endpoint, Arc::new(Echo));
     tokio::spawn(server.run(shutdown));
     (address, stop)
@@ -99,7 +101,8 @@ async fn requests_are_answered_with_the_name_in_the_certificate() {
 
 #[tokio::test]
 async fn certificates_of_others_are_refused() {
-    let (ours, theirs) = (ca(), ca());
+    let ours = ca();
+    let theirs = ca();
     let (address, _stop) = serve(&identity(&ours, "core/a"), ANYWHERE);
     let refused = async |identity| {
         ask(&link(identity, &[address]), 0).await.expect_err("refused").to_string()

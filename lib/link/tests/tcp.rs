@@ -24,7 +24,8 @@ async fn handshake_as(
     trusted: &CertificateAuthority,
     name: &str,
 ) -> Result<(), String> {
-    let (name, key) = (name.parse().expect("valid"), NodeKey::generate());
+    let name = name.parse().expect("valid");
+    let key = NodeKey::generate();
     let own = issuer.server_certificate(&name, &key.public(), &[], now_ms()).expect("issues");
     let certificates = Arc::new(ServerCertificates::default());
     certificates.set_of_cluster(&(own + &trusted.certificate), &key.pem()).expect("usable");

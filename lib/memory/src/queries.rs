@@ -38,7 +38,8 @@ static LOCK_HOLDER: Mutex<Weak<QueryMemory>> = Mutex::new(Weak::new());
 
 /// Whether the large query that this thread is polling has to stop. If it needs the memory lock and that is free, it takes it.
 pub fn is_short_for_query(limit_bytes: usize) -> bool {
-    let (all, shared) = (queries_bytes(), limit_bytes / 4);
+    let all = queries_bytes();
+    let shared = limit_bytes / 4;
     if all <= shared {
         return false;
     }

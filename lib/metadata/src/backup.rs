@@ -203,8 +203,8 @@ mod tests {
 
     #[test]
     fn only_entries_that_continue_the_backup_count() {
-        let (mut state, membership) =
-            (BackupState::default(), Membership { shards: 1, ..Membership::default() });
+        let mut state = BackupState::default();
+        let membership = Membership { shards: 1, ..Membership::default() };
         let steps = [
             (ID, BackupChange::BeginBackup { now_ms: 1 }, None),
             (ID, log(0, 0, 5, 10), None),

@@ -36,7 +36,8 @@ fn commands_and_checkpoints_keep_their_bytes() {
         metadata.apply(command).unwrap();
     }
     lines.extend(removals().iter().map(line));
-    let (mut rules, evaluator) = (RuleStates::default(), Evaluator { core: 1, epoch: 2 });
+    let mut rules = RuleStates::default();
+    let evaluator = Evaluator { core: 1, epoch: 2 };
     let states = [("kept".into(), Some("state".into())), ("gone".into(), None)].into();
     for change in
         [RuleChange::Claim(evaluator), RuleChange::PutStates { evaluator: Some(evaluator), states }]
@@ -70,7 +71,8 @@ fn line<T: Stored + Debug + PartialEq>(value: &T) -> String {
 
 /// Commands after which every field of the cluster metadata has a value.
 fn additions() -> Vec<MetadataCommand> {
-    let (shop, fingerprint) = (Tenant::new("shop").unwrap(), Fingerprint([7; 32]));
+    let shop = Tenant::new("shop").unwrap();
+    let fingerprint = Fingerprint([7; 32]);
     let node = || PeerName::Core("1".into());
     let put_key = |name: &str, role| {
         let key = Key { name: name.into(), role, created_ms: 1, expires_ms: Some(2) };
@@ -105,7 +107,8 @@ fn additions() -> Vec<MetadataCommand> {
         voters: [1, 2].into(),
         learners: [3].into(),
     };
-    let (timeline, backup) = (Timeline(1), |change| ChangeBackup { id: 7, change });
+    let timeline = Timeline(1);
+    let backup = |change| ChangeBackup { id: 7, change };
     let tables = |entries| ShardBackup {
         timeline,
         entries,

@@ -185,9 +185,11 @@ fn only_a_token_for_any_region_lets_an_edge_name_its_region_and_hosts() {
 
 #[test]
 fn only_an_edge_that_has_signed_off_expires_and_it_can_join_again() {
-    let (mut state, name) = (cluster("a"), "edge/host".parse().unwrap());
+    let mut state = cluster("a");
+    let name = "edge/host".parse().unwrap();
     let report = |id: &str, signed_off_ms| {
-        let (name, levels) = ("edge/host".parse().unwrap(), Levels { oldest: 1, newest: 1 });
+        let name = "edge/host".parse().unwrap();
+        let levels = Levels { oldest: 1, newest: 1 };
         let member = EdgeMember { name, region: String::new(), levels, signed_off_ms };
         JoinEdge { id: id.into(), member }
     };
@@ -197,8 +199,8 @@ fn only_an_edge_that_has_signed_off_expires_and_it_can_join_again() {
         let ids = Vec::from_iter(state.edges.keys().cloned()).join(" ");
         (ids, state.registrations.nodes.contains_key(&name))
     };
-    let (token, join) =
-        (create_token("t", Token { uses_left: 2, ..Token::default() }), Join(applicant("t", "k")));
+    let token = create_token("t", Token { uses_left: 2, ..Token::default() });
+    let join = Join(applicant("t", "k"));
     let restarted = vec![token, join.clone(), report("01", Some(5)), report("01", None), expire(9)];
     assert_eq!(ids_after(restarted), ("01".into(), true));
     let new_folder = vec![report("01", Some(5)), report("02", None), report("02", Some(7))];

@@ -51,7 +51,8 @@ impl RestoredState {
     }
 
     pub fn first_metadata(&self, membership: Membership) -> ClusterMetadata {
-        let (mut old, first) = (self.metadata.clone(), ClusterMetadata::first(membership));
+        let mut old = self.metadata.clone();
+        let first = ClusterMetadata::first(membership);
         let stays = |name: &PeerName| !name.is_core() && !self.is_copy;
         let registrations = Arc::make_mut(&mut old.registrations);
         registrations.tokens.retain(|_, _| !self.is_copy);

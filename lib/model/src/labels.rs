@@ -33,9 +33,11 @@ impl Labels {
     pub fn from_pairs<N: AsRef<str>, V: AsRef<str>>(
         pairs: impl IntoIterator<Item = (N, V)>,
     ) -> Self {
-        let (mut labels, mut last) = (Labels::default(), 0);
+        let mut labels = Labels::default();
+        let mut last = 0;
         for (name, value) in pairs {
-            let (name, value) = (name.as_ref(), value.as_ref());
+            let name = name.as_ref();
+            let value = value.as_ref();
             // Mostly the names are sorted.
             if labels.is_empty() || take_text(&mut &labels.text[last..]) < name {
                 if !value.is_empty() {
@@ -51,7 +53,8 @@ impl Labels {
     }
 
     pub fn set(&mut self, name: impl AsRef<str>, value: impl AsRef<str>) {
-        let (name, value) = (name.as_ref(), value.as_ref());
+        let name = name.as_ref();
+        let value = value.as_ref();
         let next = self.places().find(|(_, other)| *other >= name);
         let replaced = match next {
             Some((place, other)) if other == name => place,
@@ -137,7 +140,8 @@ impl Labels {
     ) -> Result<(), DecodeError> {
         let mut last = None;
         for _ in 0..r.varint()? {
-            let (name, value) = (r.str()?, r.str()?);
+            let name = r.str()?;
+            let value = r.str()?;
             if last.is_some_and(|last| last >= name) || value.is_empty() {
                 return Err(DecodeError::Bad("labels: unsorted, twice or empty"));
             }
@@ -167,7 +171,8 @@ impl Labels {
         let mut rest = self.text.as_str();
         (0..self.len).map(move |_| {
             let start = self.text.len() - rest.len();
-            let (name, _) = (take_text(&mut rest), take_text(&mut rest));
+            let name = take_text(&mut rest);
+            let _value = take_text(&mut rest);
             (start..self.text.len() - rest.len(), name)
         })
     }
@@ -176,7 +181,9 @@ impl Labels {
 /// Takes the next name or value.
 #[inline]
 fn take_text<'a>(rest: &mut &'a str) -> &'a str {
-    let (mut length, mut digits, mut weight) = (0, 0, 1);
+    let mut length = 0;
+    let mut digits = 0;
+    let mut weight = 1;
     loop {
         let digit = usize::from(rest.as_bytes()[digits]);
         length += digit % HAS_MORE * weight;

@@ -123,7 +123,8 @@ impl SampleExemplar {
 
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
-        let (value, labels) = (f64::from_le_bytes(r.fixed()?), Labels::decode(&mut r)?);
+        let value = f64::from_le_bytes(r.fixed()?);
+        let labels = Labels::decode(&mut r)?;
         Limit::EXEMPLAR_BYTES
             .check(labels.bytes())
             .map_err(|_| DecodeError::Bad("exemplar: its size"))?;

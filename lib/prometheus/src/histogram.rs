@@ -64,7 +64,8 @@ impl Histogram {
             .all(|count| (0.0..MAX_EXACT).contains(&count) && count.fract() == 0.0)
             && counts().sum::<f64>() == count;
         let side = |buckets: &[(i32, f64)]| {
-            let (counts, mut last) = (buckets.iter().map(|(_, count)| *count), 0);
+            let counts = buckets.iter().map(|(_, count)| *count);
+            let mut last = 0;
             let deltas = counts
                 .clone()
                 .map(|count| count as i64 - std::mem::replace(&mut last, count as i64));
@@ -176,7 +177,8 @@ mod tests {
             buckets in btree_map(-30..30i32, 1..100u32, 0..20), unit in prop_oneof![Just(1.0), Just(0.25)], is_gauge: bool,
         ) {
             let positive = Vec::from_iter(buckets.into_iter().map(|(index, count)| (index, f64::from(count) * unit)));
-            let (count, negative) = (positive.iter().map(|(_, count)| 2.0 * count).sum::<f64>() + 1.0, positive.clone());
+            let count = positive.iter().map(|(_, count)| 2.0 * count).sum::<f64>() + 1.0;
+            let negative = positive.clone();
             let histogram = NativeHistogram { is_gauge, schema: 2, count, zero_count: 1.0, positive, negative, ..Default::default() };
             let sent = Histogram::decode(&*Histogram::new(7, &histogram).encode_to_vec()).unwrap();
             prop_assert!(unit < 1.0 || sent.count_int.is_some());

@@ -65,7 +65,8 @@ impl TimeSeries {
 }
 
 pub(crate) fn by_kind(points: &[Point]) -> (Vec<Sample>, Vec<Histogram>) {
-    let (mut samples, mut histograms) = (Vec::new(), Vec::new());
+    let mut samples = Vec::new();
+    let mut histograms = Vec::new();
     for (time_ms, value) in points {
         match value.histogram() {
             Some(histogram) => histograms.push(Histogram::new(*time_ms, &histogram)),

@@ -66,7 +66,8 @@ pub fn divide_into_requests(
     samples: usize,
 ) -> impl Iterator<Item = &[SeriesPoints]> {
     std::iter::from_fn(move || {
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         let fills = |(labels, points): &SeriesPoints| {
             count += points.len();
             bytes += labels.bytes() + points_bytes(points);
@@ -93,10 +94,8 @@ pub fn encode_write_request(series: &[SeriesPoints], version: Version) -> Vec<u8
                 .encode_to_vec()
         }
         Version::Two => {
-            let (mut request, mut known) = (
-                SymbolRequest { symbols: vec![String::new()], series: Vec::new() },
-                BTreeMap::new(),
-            );
+            let mut request = SymbolRequest { symbols: vec![String::new()], series: Vec::new() };
+            let mut known = BTreeMap::new();
             for (labels, run) in runs {
                 let index = |text| {
                     *known.entry(text).or_insert_with(|| {

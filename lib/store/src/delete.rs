@@ -60,7 +60,8 @@ impl DeleteRequest {
         let has_groups = r.u8()? > 0;
         let mut matchers =
             || (0..r.varint()?).map(|_| Matcher::decode(r)).collect::<Result<Vec<_>, _>>();
-        let (groups, series) = (matchers()?, matchers()?);
+        let groups = matchers()?;
+        let series = matchers()?;
         let groups = has_groups.then_some(groups);
         let naming = Naming::decode(r)?;
         let range = TimeRange { from_ms: r.signed()?, to_ms: r.signed()? };

@@ -85,7 +85,8 @@ impl Matcher {
         op: MatchOp,
         value: impl Into<String>,
     ) -> Result<Self, InvalidRegex> {
-        let (name, value) = (name.into(), value.into());
+        let name = name.into();
+        let value = value.into();
         let (regex, mut candidates) = match op {
             MatchOp::Equal | MatchOp::NotEqual => (None, CandidateValues::of_value(&value)),
             MatchOp::Regex | MatchOp::NotRegex => {

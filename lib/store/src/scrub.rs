@@ -119,7 +119,8 @@ impl Scrubber {
     async fn round(&mut self, checkpoint: &mut ScrubCheckpoint, mut is_requested: bool) {
         let (mut shard, mut cursor) = checkpoint.position.take().unwrap_or_default();
         self.progress.send_modify(|progress| progress.rows = 0);
-        let (mut failed, mut skipped) = (0, 0);
+        let mut failed = 0;
+        let mut skipped = 0;
         while shard < self.store.shards() {
             self.progress.send_modify(|progress| progress.shard = Some(shard));
             let began = Instant::now();
@@ -214,7 +215,8 @@ impl ScrubCheckpoint {
             return Some(ScrubCheckpoint { ended_ms, position: None });
         };
         let mut words = line.split(' ');
-        let (shard, family) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+        let shard = words.next()?.parse().ok()?;
+        let family = words.next()?.parse().ok()?;
         let from = words.next()?.as_bytes().chunks(2);
         let byte = |pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok();
         let from = from.map(byte).collect::<Option<_>>()?;

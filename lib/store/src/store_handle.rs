@@ -135,7 +135,8 @@ impl StoreHandle {
     pub async fn export(&self, name: &str, of: &[ShardId]) -> Result<Manifest, ExportError> {
         let draft = self.exports.begin(name).await?;
         let part = |shard: &ShardId| {
-            let (shard, dir) = (*shard, draft.dir(*shard));
+            let shard = *shard;
+            let dir = draft.dir(shard);
             async move {
                 let row = self.shard(shard)?.export(dir).await?;
                 Ok(Part {
@@ -192,7 +193,8 @@ impl StoreHandle {
     /// Returns a view of each shard that is open here, in order, and the failed shards. Views contain no data of the
     /// latter.
     pub fn views_and_failures(&self) -> (Vec<View>, Vec<ShardFailure>) {
-        let (mut views, mut failed) = (Vec::new(), Vec::new());
+        let mut views = Vec::new();
+        let mut failed = Vec::new();
         for shard in &*self.shards {
             match shard.view() {
                 Some(Ok(view)) => views.push(view),
@@ -245,7 +247,8 @@ async fn expire_series_of(shard: &ShardHandle, tenant: &Tenant) -> Result<(), Pr
         }
         from = next;
     }
-    let (groups, series) = (Vec::new(), Vec::new());
+    let groups = Vec::new();
+    let series = Vec::new();
     let all = ExpireSeries { tenant: tenant.clone(), groups, series, until_ms, after: None };
     shard.propose(ShardCommand::from(all).into()).await.map(drop)
 }

@@ -47,7 +47,9 @@ pub(crate) fn summary(backup: Option<&BackupStatus>) -> String {
 
 async fn list(admin: AdminArgs) -> Result<()> {
     let listed = admin.call(async |core| core.list_backups(ListBackupsRequest {}).await).await?;
-    let (status, bytes, objects) = (admin.status().await?, listed.bytes, listed.objects);
+    let status = admin.status().await?;
+    let bytes = listed.bytes;
+    let objects = listed.objects;
     let times = |period: &RestorablePeriod| [period.from_ms, period.to_ms].map(rfc3339::format);
     if admin.output == Output::Json {
         let periods =

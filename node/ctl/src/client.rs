@@ -94,7 +94,8 @@ impl AdminArgs {
     }
 
     pub(crate) async fn connect(&self) -> Result<Channel> {
-        let (address, ca) = (self.address(), self.ca()?);
+        let address = self.address();
+        let ca = self.ca()?;
         if ca.is_none() && address.contains(':') && !is_on_loopback(address) {
             bail!(
                 "a core on another machine needs TLS: give --ca a file with the CA certificate, which 'tributary ctl ca show' prints"

@@ -150,7 +150,8 @@ async fn list(admin: AdminArgs) -> Result<()> {
 }
 
 async fn recover(admin: AdminArgs) -> Result<()> {
-    let (key, file) = (new_key(), admin.data.join(OPERATOR_KEY_FILE));
+    let key = new_key();
+    let file = admin.data.join(OPERATOR_KEY_FILE);
     let sha256 = Fingerprint::of(&key).to_string();
     let proof = Some(IdentityRecord::read(&admin.data)?.0.prove("RecoverKey", &sha256)?);
     let mut core = RegistrationClient::new(admin.connect().await?);

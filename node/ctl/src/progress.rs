@@ -47,7 +47,8 @@ pub(crate) async fn wait_until(
     admin: &AdminArgs,
     is_done: impl Fn(&StatusResponse) -> bool,
 ) -> Result<StatusResponse> {
-    let (mut most, mut most_at) = (Backlog::default(), Instant::now());
+    let mut most = Backlog::default();
+    let mut most_at = Instant::now();
     follow(admin, |status| {
         let backlog = Backlog::of(status);
         if backlog.shards > most.shards {
@@ -79,7 +80,8 @@ pub(crate) async fn follow(
     admin: &AdminArgs,
     mut progress: impl FnMut(&StatusResponse) -> Option<String>,
 ) -> Result<StatusResponse> {
-    let (mut printed, mut print_next) = (String::new(), Instant::now());
+    let mut printed = String::new();
+    let mut print_next = Instant::now();
     loop {
         let status = once_reachable(UNREACHABLE_TIMEOUT, || admin.status()).await?;
         let Some(line) = progress(&status) else { return Ok(status) };

@@ -28,7 +28,8 @@ pub(crate) fn check(paths: &[PathBuf]) -> Result<Vec<(FileChange, usize)>> {
 }
 
 pub(crate) async fn test(paths: &[PathBuf]) -> Result<()> {
-    let (mut all, mut failed) = (0, 0);
+    let mut all = 0;
+    let mut failed = 0;
     for path in paths {
         let outcomes = run_tests(path).await.with_context(|| path.display().to_string())?;
         for TestOutcome { name, failures } in outcomes {

@@ -16,10 +16,8 @@ pub(crate) fn read_file(path: &Path) -> Result<FileChange> {
 pub fn read_matching(folder: &Path, patterns: &[String]) -> Result<Vec<FileChange>> {
     let mut files = Vec::new();
     for pattern in patterns {
-        let (full, before) = (
-            Path::new(&glob::Pattern::escape(&folder.to_string_lossy())).join(pattern),
-            files.len(),
-        );
+        let full = Path::new(&glob::Pattern::escape(&folder.to_string_lossy())).join(pattern);
+        let before = files.len();
         for path in glob::glob(&full.to_string_lossy())
             .with_context(|| format!("{pattern:?} is no pattern"))?
         {

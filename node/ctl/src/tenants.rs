@@ -134,8 +134,8 @@ fn file_to_json(yaml: &str) -> Result<serde_json::Value> {
 }
 
 fn to_json(tenant: &TenantStatus) -> serde_json::Value {
-    let (total, highest) =
-        (tenant.total.clone().unwrap_or_default(), tenant.highest.clone().unwrap_or_default());
+    let total = tenant.total.clone().unwrap_or_default();
+    let highest = tenant.highest.clone().unwrap_or_default();
     let of = |field: fn(&TenantUse) -> f64, limit: Option<u64>| json!({ "total": field(&total), "highest": field(&highest), "limit": limit });
     json!({
         "name": tenant.name,
@@ -152,8 +152,8 @@ fn print_table(tenants: &[TenantStatus]) {
     let header = ["NAME", "API KEYS", "SPANS/S", "SAMPLES/S", "LABEL SETS TODAY", "QUERIES"]
         .map(str::to_owned);
     let row = |tenant: &TenantStatus| {
-        let (total, highest) =
-            (tenant.total.clone().unwrap_or_default(), tenant.highest.clone().unwrap_or_default());
+        let total = tenant.total.clone().unwrap_or_default();
+        let highest = tenant.highest.clone().unwrap_or_default();
         let of = |field: fn(&TenantUse) -> f64, limit: Option<u64>| match limit {
             Some(limit) => {
                 format!("{:.0} (busiest node: {:.0} of {limit})", field(&total), field(&highest))

@@ -38,9 +38,10 @@ fn first_cause(error: &kube::Error) -> String {
 
 /// Returns a client with the service account of the pod. It sends no request.
 pub fn connect() -> Result<Client, ApiError> {
-    let (config, failed) = (Config::incluster()?, |error| ApiError::Failed(Box::new(error)));
-    let (mut tls, cas) =
-        (config.rustls_client_config().map_err(failed)?, config.root_cert_file.clone());
+    let config = Config::incluster()?;
+    let failed = |error| ApiError::Failed(Box::new(error));
+    let mut tls = config.rustls_client_config().map_err(failed)?;
+    let cas = config.root_cert_file.clone();
     let cas = cas.expect("the configuration of a pod names the file");
     tls.dangerous().set_certificate_verifier(verifier(move |server| verify(&server, &cas)));
     let https = HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http1();

@@ -67,8 +67,9 @@ impl Installation {
             let annotations =
                 [("sync-options", "Prune=false"), ("compare-options", "IgnoreExtraneous")]
                     .map(|(name, value)| (format!("argocd.argoproj.io/{name}"), value.to_owned()));
-            let (name, labels, annotations) =
-                (Some(self.ca_name()), Some(labels.into()), Some(annotations.into()));
+            let name = Some(self.ca_name());
+            let labels = Some(labels.into());
+            let annotations = Some(annotations.into());
             let created = ConfigMap {
                 metadata: ObjectMeta { name, labels, annotations, ..ObjectMeta::default() },
                 data: Some([(CA_KEY.into(), ca.into())].into()),
@@ -108,8 +109,8 @@ impl Installation {
                 token: token.to_owned().into(),
                 audiences: Some(vec![AUDIENCE.into()]),
             };
-            let (api, review) =
-                (Api::all(self.client.clone()), TokenReview { spec, ..TokenReview::default() });
+            let api = Api::all(self.client.clone());
+            let review = TokenReview { spec, ..TokenReview::default() };
             let status = call(api.create(&PostParams::default(), &review)).await?.status;
             let account = format!("{}:{}", self.client.default_namespace(), self.name);
             Ok(status.and_then(|status| reviewed_pod(status, &account)))

@@ -25,7 +25,8 @@ pub fn watch_pods(
         // Kubernetes reports a pod that has ended as deleted, since it no longer matches.
         let running = Config::default().fields("status.phase!=Succeeded,status.phase!=Failed");
         let mut events = pin!(watcher(Api::<core::Pod>::all(client), running).default_backoff());
-        let (mut listed, mut until_listed) = (BTreeSet::new(), Some(until_listed));
+        let mut listed = BTreeSet::new();
+        let mut until_listed = Some(until_listed);
         while let Some(event) = events.next().await {
             match event {
                 Ok(Event::Init) => listed.clear(),

@@ -62,7 +62,8 @@ impl Archive {
     pub(super) fn router(&self) -> Router {
         let downloads = Arc::new(Semaphore::new(MAX_DOWNLOADS));
         [SCRIPT_PATH, ARCHIVE_PATH].into_iter().fold(Router::new(), |router, path| {
-            let (file, downloads) = (self.file(path), downloads.clone());
+            let file = self.file(path);
+            let downloads = downloads.clone();
             router.route(path, get(move || send(file, downloads)))
         })
     }
@@ -101,7 +102,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_download_waits_while_the_others_are_not_read() {
-        let (large, downloads) = (std::env::current_exe().unwrap(), Arc::new(Semaphore::new(1)));
+        let large = std::env::current_exe().unwrap();
+        let downloads = Arc::new(Semaphore::new(1));
         let unread = send(large.clone(), downloads.clone()).await;
         let mut next = Box::pin(send(large, downloads.clone()));
         assert!(poll!(&mut next).is_pending() && downloads.available_permits() == 0);

@@ -14,8 +14,9 @@ pub(super) fn banner(command: &str, process: &Process) -> String {
             .map(|port| endpoints.address(port));
     let [api, self_metrics, span_metrics] =
         [ports.api, ports.self_metrics, ports.span_metrics].map(|port| endpoints.url(port));
-    let (data, api_second, health) =
-        (options.data.display(), ports.api_second.port, endpoints.address(ports.health));
+    let data = options.data.display();
+    let api_second = ports.api_second.port;
+    let health = endpoints.address(ports.health);
     let demo = match options.demo {
         Some(_) => format!("\n  demo         traffic of a small shop in {}", REGIONS.join(" and ")),
         None => String::new(),

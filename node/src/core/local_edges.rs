@@ -67,13 +67,15 @@ impl CoreProcess {
     /// Starts to drain an edge of an earlier run. If the edge cannot be opened, the core reports
     /// that and continues.
     async fn drain_edge(&mut self, name: &str) {
-        let (dir, component) = (format!("{EDGES_DIR}/{name}"), format!("drain:{name}"));
+        let dir = format!("{EDGES_DIR}/{name}");
+        let component = format!("drain:{name}");
         let process = &self.process;
         let options = crate::options::edge(&process.config().edge, &dir, &Labels::default());
         let files = process.folder().disk.clone();
         match Edge::open_to_drain(options, files, process.clock(), self.shards()).await {
             Ok(edge) => {
-                let (metrics, clock) = (edge.metrics().clone(), process.clock());
+                let metrics = edge.metrics().clone();
+                let clock = process.clock();
                 process.registry().add(&[("edge", name)], move || {
                     metrics.observe_time(clock.now_ms());
                     metrics.collect()

@@ -49,7 +49,8 @@ impl CoreProcess {
         ports: Ports,
         health: Health,
     ) -> Result<Self> {
-        let (config, is_peer) = (&options.config, profile.has(Role::Peer));
+        let config = &options.config;
+        let is_peer = profile.has(Role::Peer);
         ensure!(
             profile.has(Role::RuleLoader) || config.rules.files.is_empty(),
             "rules.files is for 'tributary dev': give the files to a cluster with 'tributary ctl rule apply'"
@@ -211,7 +212,8 @@ fn observe(process: &mut Process, core: &CoreHandle) {
         }
     });
     // Load balancers send the clients of a draining core to other cores.
-    let (cluster, health) = (core.cluster.clone(), process.health().clone());
+    let cluster = core.cluster.clone();
+    let health = process.health().clone();
     process.input_stage().spawn_finite("the wait for a drain", async move {
         cluster.await_drain().await;
         health.stop();

@@ -96,7 +96,8 @@ impl CoreProcess {
         };
         let not_ready =
             process.health().not_ready("ca", "the CA is not published yet: see the log");
-        let (ca, instance) = (identity.credentials().ca, config.instance.clone());
+        let ca = identity.credentials().ca;
+        let instance = config.instance.clone();
         let publication = keep_ca_published(installation.clone(), ca, instance, not_ready);
         process.input_stage().spawn_endless("the publication of the CA", publication);
         let (health, observed) = tokio::sync::watch::channel(health::ComponentHealth::Ok);
@@ -108,8 +109,8 @@ impl CoreProcess {
     }
 
     fn serve_admin(&mut self, listeners: Vec<TcpListener>, api: Api, pod_joins: Option<PodJoins>) {
-        let (CoreHandle { cluster, control, rules, .. }, process) =
-            (self.core.handle().clone(), &mut self.process);
+        let CoreHandle { cluster, control, rules, .. } = self.core.handle().clone();
+        let process = &mut self.process;
         let Protection { keys, tls } =
             process.endpoints().identity().map_or_else(Protection::default, |identity| {
                 Protection::of_admin_port(

@@ -120,8 +120,8 @@ impl Shop {
         } else {
             (operation.median_ms, operation.error_ratio)
         };
-        let (version, pod) =
-            (if is_new { "2.4.0" } else { "2.3.0" }, self.random.gen_range(0..PODS));
+        let version = if is_new { "2.4.0" } else { "2.3.0" };
+        let pod = self.random.gen_range(0..PODS);
         let is_sampled = operation.service == SAMPLED;
         // A sampler decides by the trace's id.
         let is_kept = !is_sampled || trace[15] >= 0x80;
@@ -141,11 +141,12 @@ impl Shop {
                 .then(|| Status { code: ERROR, message: "random error of the demo".into() }),
             ..Span::default()
         };
-        let (mut duration_ns, mut failed) =
-            (self.own_time_ns(median_ms), self.random.gen_bool(error_ratio));
+        let mut duration_ns = self.own_time_ns(median_ms);
+        let mut failed = self.random.gen_bool(error_ratio);
         let mut own = Vec::new();
         for &called in operation.calls {
-            let (callee, call_end_ns) = (&OPERATIONS[called], end_ns.saturating_sub(duration_ns));
+            let callee = &OPERATIONS[called];
+            let call_end_ns = end_ns.saturating_sub(duration_ns);
             let is_remote = callee.service != operation.service;
             let call_id = if is_remote { self.random.r#gen() } else { id };
             let mut outcome = self.call(called, trace, &call_id, call_end_ns, spans);
@@ -186,8 +187,8 @@ impl Shop {
 
     /// The attributes of a call to a language model, which writes 100 tokens per second.
     fn call_to_model(&mut self, model: &str, duration_ns: u64) -> Vec<KeyValue> {
-        let (input, output) =
-            (self.random.gen_range(1200..4000), (duration_ns / 10_000_000) as i64);
+        let input = self.random.gen_range(1200..4000);
+        let output = (duration_ns / 10_000_000) as i64;
         let tokens = [
             ("input", input),
             ("cache_read.input", 1024),

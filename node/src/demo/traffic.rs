@@ -90,7 +90,8 @@ impl Traffic {
     }
 
     async fn send_forever(&mut self) {
-        let (mut is_failing, mut saved_ms) = (false, 0);
+        let mut is_failing = false;
+        let mut saved_ms = 0;
         loop {
             let sent = self.send().await;
             if let Err(error) = &sent

@@ -47,7 +47,8 @@ pub(crate) async fn start(
     });
     let [keeping, watched_sampler, observed_sampler] = [(); 3].map(|()| to_sampler.clone());
     edge.keep_exemplar_traces(move |traces| keeping.keep_exemplars(traces));
-    let (watched, is_invalid) = (handle.clone(), Arc::default());
+    let watched = handle.clone();
+    let is_invalid = Arc::default();
     if let Some(file) = process.options().config_file.clone().filter(|file| file.is_file()) {
         process.input_stage().spawn_endless(
             "the reader of destinations",
@@ -68,7 +69,8 @@ pub(crate) async fn start(
             ComponentHealth::degraded(reasons.join("; "))
         }
     });
-    let (observed, clock) = (handle.clone(), process.clock());
+    let observed = handle.clone();
+    let clock = process.clock();
     process.registry().add(&[], move || observed.collect(clock.now_ms()));
     process.registry().add(&[], move || observed_sampler.collect());
     let context = edge.receiver_context();

@@ -77,7 +77,8 @@ impl Settings {
         forwarder: ForwardingHandle,
         is_invalid: Arc<AtomicBool>,
     ) {
-        let (mut earlier, mut logged) = (None, None);
+        let mut earlier = None;
+        let mut logged = None;
         loop {
             tokio::time::sleep(READ_EVERY).await;
             let followed = (|| {

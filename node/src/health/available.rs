@@ -29,7 +29,8 @@ pub(super) fn report(health: &Health) -> Report {
 
 /// Formats a duration as Go does: `1h2m3.5s`.
 fn go_duration(duration: Duration) -> String {
-    let (minutes, seconds) = (duration.as_secs() / 60, duration.as_secs() % 60);
+    let minutes = duration.as_secs() / 60;
+    let seconds = duration.as_secs() % 60;
     let seconds = match duration.subsec_millis() {
         0 => seconds.to_string(),
         millis => format!("{seconds}.{millis:03}").trim_end_matches('0').to_owned(),

@@ -45,8 +45,8 @@ fn core_behind(metrics: &EdgeMetrics) -> Option<String> {
 
 /// Reported until the next start, so that operators see it later too.
 fn journal_damaged(metrics: &EdgeMetrics) -> Option<String> {
-    let (records, bytes) =
-        (metrics.journal_records_damaged.get(), metrics.journal_bytes_damaged.get());
+    let records = metrics.journal_records_damaged.get();
+    let bytes = metrics.journal_bytes_damaged.get();
     (records > 0 || bytes > 0).then(|| {
         format!(
             "at the last start {bytes} bytes of the journal were damaged and {records} records lost: spans in them that \

@@ -56,7 +56,10 @@ pub(super) struct ComponentStatus {
 impl Health {
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         let since_ms = clock.now_ms();
-        let (starting, stopping, awaited, components) = Default::default();
+        let starting = Default::default();
+        let stopping = Default::default();
+        let awaited = Default::default();
+        let components = Default::default();
         Health {
             shared: Arc::new(Shared { clock, since_ms, starting, stopping, awaited, components }),
         }
@@ -92,8 +95,10 @@ impl Health {
 
     /// Adds a component that is checked for each request to the health port. `check` must be fast.
     pub fn watch(&self, name: &str, check: impl Fn() -> ComponentHealth + Send + 'static) {
-        let (name, since_ms) = (name.to_owned(), self.now_ms());
-        let (check, health) = (Box::new(check), ComponentHealth::Ok);
+        let name = name.to_owned();
+        let since_ms = self.now_ms();
+        let check = Box::new(check);
+        let health = ComponentHealth::Ok;
         self.shared.components.lock().push(WatchedComponent { name, check, health, since_ms });
     }
 
@@ -124,7 +129,8 @@ impl Health {
                 component.health = health.clone();
                 component.since_ms = now_ms;
             }
-            let (name, since_ms) = (component.name.clone(), component.since_ms);
+            let name = component.name.clone();
+            let since_ms = component.since_ms;
             ComponentStatus { name, health, since_ms }
         };
         components.iter_mut().map(check).collect()

@@ -104,7 +104,8 @@ impl Declarer {
 
     /// Returns the problems. One faulty part does not keep the others from being applied.
     async fn apply(&self, declared: &Declarations) -> Vec<String> {
-        let (mut problems, CoreHandle { control, rules, .. }) = (Vec::new(), &self.core);
+        let mut problems = Vec::new();
+        let CoreHandle { control, rules, .. } = &self.core;
         let mut note = |part: String, result: Result<()>| {
             problems.extend(result.err().map(|error| format!("{part}: {error:#}")));
         };

@@ -43,7 +43,8 @@ pub(crate) async fn first_start(
     secret: String,
     may_bootstrap: bool,
 ) -> Result<FirstStart> {
-    let (name, mut log_next) = (installation.ca_name(), Instant::now());
+    let name = installation.ca_name();
+    let mut log_next = Instant::now();
     loop {
         let problem = match installation.published_ca().await {
             Ok(Some(ca)) => {
@@ -84,7 +85,8 @@ pub(crate) async fn keep_ca_published(
     instance: String,
     not_ready: NotReady,
 ) {
-    let (name, mut not_ready) = (installation.ca_name(), Some(not_ready));
+    let name = installation.ca_name();
+    let mut not_ready = Some(not_ready);
     loop {
         match installation.publish_ca(&ca, &instance).await {
             Ok(published) if published == ca => drop(not_ready.take()),

@@ -45,7 +45,8 @@ pub async fn run(HealthArgs { strict, node }: HealthArgs) -> Result<()> {
 }
 
 async fn get_status(address: SocketAddr) -> Result<Value> {
-    let (mut stream, mut answer) = (TcpStream::connect(address).await?, String::new());
+    let mut stream = TcpStream::connect(address).await?;
+    let mut answer = String::new();
     stream.write_all(b"GET /health/status HTTP/1.0\r\n\r\n").await?;
     stream.read_to_string(&mut answer).await?;
     let (_, body) = answer.split_once("\r\n\r\n").context("the answer is not HTTP")?;

@@ -127,7 +127,8 @@ impl Cores {
         timeout: Duration,
         call: impl Fn(RegistrationClient<Channel>) -> F,
     ) -> Result<()> {
-        let (began, mut printed) = (Instant::now(), String::new());
+        let began = Instant::now();
+        let mut printed = String::new();
         loop {
             let reason = match call_any(&self.addresses, self.ca, &call).await {
                 Ok(answer) if answer.waiting_for.is_empty() => return Ok(()),

@@ -124,7 +124,8 @@ impl Prober {
         self.metrics.failures.add(down as u64);
         log_changes(&self.states.borrow(), &states);
         self.states.send_replace(states.clone());
-        let (mut samples, day) = (samples(&states, &self.registry, at_ms), at_ms / DAY_MS);
+        let mut samples = samples(&states, &self.registry, at_ms);
+        let day = at_ms / DAY_MS;
         if self.metadata_day != Some(day) {
             samples.extend(metadata(&self.registry).map(|metadata| {
                 // Metadata is stored in the labels. The value has no meaning.
@@ -184,7 +185,8 @@ async fn probe(target: &Target, at_ms: i64, limit: Duration) -> TargetState {
 
 fn log_changes(before: &[TargetState], after: &[TargetState]) {
     for (before, after) in before.iter().zip(after) {
-        let (url, error) = (after.target.url(), &after.last_error);
+        let url = after.target.url();
+        let error = &after.last_error;
         match (before.health, after.health) {
             (TargetHealth::Up | TargetHealth::Unknown, TargetHealth::Down) => {
                 warn!(url, error, "a probed port does not answer");

@@ -24,13 +24,15 @@ pub(crate) struct DataFolder {
 
 impl DataFolder {
     pub(crate) async fn open_for_core(options: &Options) -> Result<Self> {
-        let (disk, path) = (open_disk(options)?, options.data.clone());
+        let disk = open_disk(options)?;
+        let path = options.data.clone();
         let lock = DataDir::take(&*disk).await.with_context(|| cannot_open(&path))?;
         Ok(DataFolder { disk, path, _lock: lock })
     }
 
     pub(crate) async fn open_for_edge(options: &Options) -> Result<Self> {
-        let (disk, path) = (open_disk(options)?, options.data.clone());
+        let disk = open_disk(options)?;
+        let path = options.data.clone();
         let lock = DataDir::take_files(&*disk).await.with_context(|| cannot_open(&path))?;
         Ok(DataFolder { disk, path, _lock: lock })
     }

@@ -18,11 +18,11 @@ pub(crate) struct HealthPort {
 
 impl HealthPort {
     pub(crate) async fn open(ports: &Ports) -> Result<Self> {
-        let (listeners, health) =
-            (listen(ports.health, "health").await?, Health::new(Arc::new(SystemClock)));
+        let listeners = listen(ports.health, "health").await?;
+        let health = Health::new(Arc::new(SystemClock));
         health.set_starting(true);
-        let (router, mut server) =
-            (health::routes(health.clone()).into_unguarded(), Stage::default());
+        let router = health::routes(health.clone()).into_unguarded();
+        let mut server = Stage::default();
         server.spawn("the health port", |shutdown| {
             http::serve(listeners, router, http::Options::default(), shutdown)
         });

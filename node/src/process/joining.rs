@@ -51,8 +51,8 @@ impl RestoreSource {
         config: &Config,
         files: &dyn Files,
     ) -> Result<Option<CertificateAuthority>> {
-        let (source, own) =
-            (backup::open(&self.url, &config.backup)?, backup::configured(&config.backup)?);
+        let source = backup::open(&self.url, &config.backup)?;
+        let own = backup::configured(&config.backup)?;
         if own.is_none() {
             warn!(
                 "backup.url is not set, so the restored cluster has no backup, and nothing keeps the old cores from uploading"

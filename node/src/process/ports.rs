@@ -84,7 +84,8 @@ pub(crate) fn with_port(host: &str, port: u16) -> String {
 
 /// Listens on a TCP port. `what` names its purpose in errors.
 pub(crate) async fn listen(at: ListenAddress, what: &str) -> Result<Vec<TcpListener>> {
-    let (mut listeners, port) = (Vec::new(), at.port);
+    let mut listeners = Vec::new();
+    let port = at.port;
     let second = at.ip.is_none().then(|| SocketAddr::from((Ipv6Addr::LOCALHOST, port)));
     for address in [at.socket()].into_iter().chain(second) {
         match TcpListener::bind(address).await {

@@ -141,7 +141,8 @@ impl Process {
         labels: &Labels,
         shards: Arc<dyn Shards>,
     ) -> Result<EdgeHandle, EdgeError> {
-        let (options, files) = (self.edge_options(dir, labels), self.folder.disk.clone());
+        let options = self.edge_options(dir, labels);
+        let files = self.folder.disk.clone();
         let (edge, handle) =
             Edge::open(options, BootIdentity::random(), files, self.clock.clone(), shards).await?;
         self.stages.edges.spawn("an edge", |shutdown| edge.run(shutdown));
@@ -167,8 +168,8 @@ impl Process {
 
     /// Reports the health of an edge as that of `component`.
     pub(crate) fn watch_edge(&self, component: &str, metrics: Arc<EdgeMetrics>) {
-        let (clock, journal_limit) =
-            (self.clock.clone(), self.options.config.edge.journal.limit.get());
+        let clock = self.clock.clone();
+        let journal_limit = self.options.config.edge.journal.limit.get();
         self.health.watch(component, move || {
             metrics.observe_time(clock.now_ms());
             health::edge(&metrics, journal_limit)

@@ -98,7 +98,8 @@ mod tests {
             let bounds = bounds.iter().map(|ms| ms * 1_000_000).collect();
             Layout::new(10_000, bounds).expect("valid")
         };
-        let (a, b) = (layout(&[1, 10]), layout(&[5, 10, 20]));
+        let a = layout(&[1, 10]);
+        let b = layout(&[5, 10, 20]);
         let mut cumulative = CumulativeBuckets::default();
         let le = |expected: &[(&str, u128)]| -> Vec<_> {
             expected.iter().map(|(le, weight)| ((*le).to_owned(), *weight)).collect()

@@ -59,7 +59,8 @@ impl Lines {
         text: &mut String,
     ) {
         write_labels(&mut self.labels, &self.naming.labels(&row.group));
-        let (name, labels) = (&self.naming.latency, &self.labels);
+        let name = &self.naming.latency;
+        let labels = &self.labels;
         let weight = || row.by_layout.iter().map(|(_, delta)| u128::from(delta.count)).sum();
         match family {
             Family::Calls => {

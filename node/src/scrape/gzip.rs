@@ -36,7 +36,8 @@ mod tests {
     #[test]
     fn text_written_in_parts_is_complete_after_decompression() {
         let mut gzip = GzipStream::new();
-        let (mut sent, mut written) = (Vec::new(), String::new());
+        let mut sent = Vec::new();
+        let mut written = String::new();
         for n in 0..2000 {
             let line = format!("calls_total{{span_name=\"op {n}\"}} {n}\n").repeat(10);
             sent.extend(gzip.write(line.as_bytes()).expect("writing to memory does not fail"));

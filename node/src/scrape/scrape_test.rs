@@ -55,13 +55,15 @@ impl World {
             ReplicatedStore::open_alone(&MemoryDisk::new(), Default::default()).await.unwrap();
         let (stop, stopped) = Shutdown::channel();
         let mut running = vec![tokio::spawn(store.run(stopped.clone()))];
-        let (mut edges, mut scraped) = (Vec::new(), Edges::default());
+        let mut edges = Vec::new();
+        let mut scraped = Edges::default();
         for (at, region) in (1..).zip(regions) {
             let external = Labels::from_pairs([("region", *region)]);
             let config = Config { external, ..Config::default() };
             let options = EdgeOptions { config, ..EdgeOptions::default() };
             let identity = BootIdentity { edge: EdgeId([at; 16]), boot: BootId([at; 8]), seed: 7 };
-            let (files, shards) = (Arc::new(MemoryDisk::new()), Arc::new(shards.clone()));
+            let files = Arc::new(MemoryDisk::new());
+            let shards = Arc::new(shards.clone());
             let opened = Edge::open(options, identity, files, clock.clone(), shards);
             let (edge, handle) = opened.await.unwrap();
             running.push(tokio::spawn(edge.run(stopped.clone())));
@@ -94,13 +96,15 @@ impl World {
         let scope_spans = vec![ScopeSpans { spans, ..Default::default() }];
         let resource_spans = vec![ResourceSpans { scope_spans, ..Default::default() }];
         let body = ExportTraceServiceRequest { resource_spans }.encode_to_vec().into();
-        let (tenant, encoding) = (Tenant::default(), Encoding::Protobuf);
+        let tenant = Tenant::default();
+        let encoding = Encoding::Protobuf;
         self.edges[edge].ingest(TraceRequest { tenant, encoding, body }).await.unwrap();
     }
 
     /// Scrapes the endpoint. Returns the headers and the decoded body.
     async fn get(&self, headers: &str) -> (String, Vec<u8>) {
-        let (mut stream, mut answer) = (self.request(headers).await, Vec::new());
+        let mut stream = self.request(headers).await;
+        let mut answer = Vec::new();
         stream.read_to_end(&mut answer).await.unwrap();
         let end = answer.windows(4).position(|four| four == b"\r\n\r\n").expect("has headers");
         let head = String::from_utf8(answer[..end].to_vec()).unwrap();
@@ -199,7 +203,8 @@ async fn group_in_two_edges_is_one_series_with_their_sum() {
     let calls: BTreeMap<_, _> = series.iter().filter(|(key, _)| key.starts_with(CALLS)).collect();
     assert_eq!(calls.len(), 602);
     let of = |region: &str, name: &str| {
-        let (region, name) = (format!("region=\"{region}\""), format!("span_name=\"{name}\""));
+        let region = format!("region=\"{region}\"");
+        let name = format!("span_name=\"{name}\"");
         let found = calls.iter().find(|(key, _)| key.contains(&region) && key.contains(&name));
         **found.expect("is there").1
     };
@@ -288,12 +293,14 @@ async fn a_million_groups_stream_in_bounded_memory() {
         }
     }
     for headers in ["", "Accept-Encoding: gzip\r\n"] {
-        let (before, began) = (resident_mib(), std::time::Instant::now());
+        let before = resident_mib();
+        let began = std::time::Instant::now();
         let mut stream = world.request(headers).await;
         let mut bytes = 0;
         let mut lines = 0;
         let mut most = before;
-        let (mut chunk, mut looked_at) = (vec![0; 256 << 10], 0);
+        let mut chunk = vec![0; 256 << 10];
+        let mut looked_at = 0;
         loop {
             let read = stream.read(&mut chunk).await.unwrap();
             if read == 0 {

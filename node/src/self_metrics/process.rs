@@ -51,7 +51,8 @@ fn cpu_seconds(stat: &str) -> Option<f64> {
     // The fields follow the command's name, which is in parentheses and may contain spaces and parentheses.
     let (_, after_name) = stat.rsplit_once(')')?;
     let mut ticks = after_name.split_whitespace().skip(11).map(str::parse::<f64>);
-    let (user, system) = (ticks.next()?.ok()?, ticks.next()?.ok()?);
+    let user = ticks.next()?.ok()?;
+    let system = ticks.next()?.ok()?;
     Some((user + system) / TICKS_PER_SECOND)
 }
 

@@ -49,7 +49,8 @@ impl RaftLog {
         opened: ReplicaState,
         activity: Arc<Activity>,
     ) -> Result<Self, StreamError> {
-        let (streams, stream) = (replica.streams().clone(), opened.stream);
+        let streams = replica.streams().clone();
+        let stream = opened.stream;
         let timeline = node.membership().timeline_of(replica.id().number());
         let for_others = !node.is_alone() || replica.backed_up(node, timeline).is_some();
         let index = LogIndex::read(streams.reader(), stream, opened.checkpoint, for_others).await?;

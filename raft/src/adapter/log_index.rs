@@ -137,7 +137,8 @@ impl LogIndex {
     /// Allows the purge of the first `durable` entries, except for those that are kept for other members.
     pub(crate) fn release(&mut self, durable: u64, kept: LogRetention) {
         let held = durable.saturating_sub(self.first()).min(self.entries.len() as u64);
-        let (mut entries, mut bytes) = (0, 0);
+        let mut entries = 0;
+        let mut bytes = 0;
         for entry in self.entries.range(..held as usize).rev() {
             bytes += u64::from(entry.bytes);
             let is_needed = entries < kept.entries || self.first() + held - entries > kept.from;

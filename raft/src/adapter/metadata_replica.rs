@@ -55,7 +55,8 @@ impl MetadataReplica {
             disk.replace(file, first.encode()).await?;
         }
         let stored = disk.read(file).await?;
-        let (state, outcomes) = Default::default();
+        let state = Default::default();
+        let outcomes = Default::default();
         let replica = MetadataReplica {
             id,
             file,

@@ -138,7 +138,8 @@ impl LinkedCore {
     }
 
     async fn find_cluster(&self) -> Result<Membership, MembershipError> {
-        let (id, options) = (self.id, &self.options);
+        let id = self.id;
+        let options = &self.options;
         let record = match self.links.as_ref().filter(|_| !options.bootstraps) {
             Some(links) => NodeRecord {
                 id,

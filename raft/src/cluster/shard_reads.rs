@@ -62,7 +62,8 @@ impl ShardReads {
             .iter()
             .map(|shard| (*shard, self.cluster.groups.of(*shard).other_holders()))
             .collect();
-        let (mut parts, mut left) = (Vec::new(), shards.to_vec());
+        let mut parts = Vec::new();
+        let mut left = shards.to_vec();
         for spared in [&avoided, &HashSet::new()] {
             loop {
                 let usable = cores.iter().copied().filter(|id| !spared.contains(id));
@@ -95,7 +96,8 @@ impl OtherNodes for ShardReads {
     }
 
     async fn find(&self, mut shards: Vec<ShardId>, request: Bytes) -> FoundNodes {
-        let (mut found, mut failed) = (FoundNodes::default(), HashSet::new());
+        let mut found = FoundNodes::default();
+        let mut failed = HashSet::new();
         found.reason = "no other core has a replica".into();
         while !shards.is_empty() {
             let parts = self.choose(&shards, &failed);

@@ -251,7 +251,8 @@ impl RaftNode {
     /// The latest time that this core's clock and most clocks of the cluster have reached. It is `None` unless most cores
     /// answer. One clock that is ahead cannot move it.
     pub(crate) fn agreed_now_ms(&self) -> Option<i64> {
-        let (membership, own_ms) = (self.membership(), self.clock.now_ms());
+        let membership = self.membership();
+        let own_ms = self.clock.now_ms();
         let reports = membership.cores.keys().filter_map(|core| self.report_of(*core));
         let mut clocks: Vec<_> = reports.map(|report| report.now_ms).chain([own_ms]).collect();
         clocks.sort_unstable_by(|a, b| b.cmp(a));

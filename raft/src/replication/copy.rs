@@ -108,7 +108,8 @@ impl ReplicaCopy<'_> {
         let manifest = Manifest::parse(&export.content).map_err(CopyError::DamagedManifest)?;
         let part = manifest.parts.into_iter().find(|part| part.shard == replica.shard);
         let part = part.ok_or(CopyError::OtherShard)?;
-        let (entries, bytes) = (part.entries, part.bytes());
+        let entries = part.entries;
+        let bytes = part.bytes();
         let metadata = self.metadata(export, LogPosition { entries, leader: part.leader })?;
         self.bytes_to_copy.set(bytes);
         let import = Import { part, read: self.file_reader(export.name.clone()) };
@@ -116,8 +117,8 @@ impl ReplicaCopy<'_> {
         self.bytes_to_copy.set(0);
         replaced?;
         self.metrics.copies.add(1);
-        let (from, seconds) =
-            (self.node.membership().name(self.from.id), began.elapsed().as_secs_f64());
+        let from = self.node.membership().name(self.from.id);
+        let seconds = began.elapsed().as_secs_f64();
         info!(shard = replica.shard.0, from, entries, bytes, seconds, "the shard was copied");
         Ok(())
     }
@@ -125,13 +126,16 @@ impl ReplicaCopy<'_> {
     /// Returns the function by which the store reads the files of an export.
     fn file_reader(&self, export: String) -> ReadExported {
         let shard = self.replica.id().0;
-        let (from, node) = (self.from.clone(), self.node.clone());
-        let (metrics, bytes_to_copy) = (self.metrics.clone(), self.bytes_to_copy.clone());
+        let from = self.from.clone();
+        let node = self.node.clone();
+        let metrics = self.metrics.clone();
+        let bytes_to_copy = self.bytes_to_copy.clone();
         let shutdown = self.shutdown.clone();
         Arc::new(move |file: String| {
             let request = ReadFile { shard, export: export.clone(), file: file.clone() };
             let read = read_file(from.clone(), request, shutdown.clone());
-            let (metrics, bytes_to_copy) = (metrics.clone(), bytes_to_copy.clone());
+            let metrics = metrics.clone();
+            let bytes_to_copy = bytes_to_copy.clone();
             let is_low_on_space = node.is_low_on_space(node.id);
             Box::pin(async move {
                 let failed = |reason| DiskError::new(ErrorKind::Io, file, "copy", reason);

@@ -113,7 +113,8 @@ impl RaftGroup {
         };
         let permit =
             timeout(limit, ready).await.ok().flatten().ok_or(ReplicationError::SlowSuccessor)?;
-        let (instance, vote) = (instance.clone(), *vote);
+        let instance = instance.clone();
+        let vote = *vote;
         if instance.leading_vote() != Some(vote) {
             return Ok(());
         }

@@ -86,7 +86,8 @@ impl ReplicaExports {
 
     /// Returns the number of entries in the export, and its manifest. An earlier export of this name is deleted.
     async fn export_shard(&self, shard: ShardId, name: String) -> Result<(u64, Bytes), CopyError> {
-        let (store, exports) = (self.store.clone(), self.exports.clone());
+        let store = self.store.clone();
+        let exports = self.exports.clone();
         let turn = self.exporting.clone().lock_owned().await;
         // The task continues if the member gives up, so that no partial export is left.
         let exported = tokio::spawn(async move {
@@ -115,7 +116,8 @@ impl ReplicaExports {
 
     pub(crate) async fn release(&self, name: &str) {
         if self.exports.lock().remove(name).is_some() {
-            let (store, name) = (self.store.clone(), name.to_owned());
+            let store = self.store.clone();
+            let name = name.to_owned();
             // The task continues if the member gives up.
             let _ = tokio::spawn(async move { release(&store, &name).await }).await;
         }

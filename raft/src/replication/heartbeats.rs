@@ -28,7 +28,8 @@ impl RaftGroups {
     /// Sends heartbeats to each core for as long as the membership lists it.
     pub(super) async fn send_heartbeats(&self) {
         let mut topologies = self.node.topology.subscribe();
-        let (mut known, mut senders) = (BTreeSet::new(), FuturesUnordered::new());
+        let mut known = BTreeSet::new();
+        let mut senders = FuturesUnordered::new();
         loop {
             let new = self.node.peers().into_iter().filter(|peer| known.insert(peer.id));
             senders.extend(new.map(|peer| self.send_heartbeats_to(peer)));
@@ -88,7 +89,8 @@ impl RaftGroups {
         &self,
         heartbeat: &Heartbeat,
     ) -> Result<HeartbeatResponse, ReplicationError> {
-        let (node, membership) = (&self.node, self.node.membership());
+        let node = &self.node;
+        let membership = self.node.membership();
         if heartbeat.cluster != membership.cluster {
             return Err(ReplicationError::OtherCluster(membership.cluster.clone()));
         }

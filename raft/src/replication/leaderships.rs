@@ -47,7 +47,8 @@ impl RaftGroup {
         if self.activity.is_stalled() {
             return None;
         }
-        let (members, applied) = (instance.members(), instance.applied());
+        let members = instance.members();
+        let applied = instance.applied();
         let follows = |core| self.follower(core) >= FollowerState::Behind;
         let is_confirmed = applied.leader.term == vote.leader_id.term
             && applied.leader.node == self.node.id

@@ -47,7 +47,9 @@ impl ParkedReplica {
     /// another replica may have committed those entries. Queries keep waiting only for the
     /// producers of the `awaited` edges.
     pub async fn seal(&self, timeline: Timeline, awaited: Vec<EdgeId>) -> Result<(), ExportError> {
-        let (term, node, log) = (timeline.first_term(), self.node, &self.replica.log);
+        let term = timeline.first_term();
+        let node = self.node;
+        let log = &self.replica.log;
         let stream = self.replica.begin_timeline(Leader { term, node }, awaited).await?;
         log.put_metadata(
             stream,

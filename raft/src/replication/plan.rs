@@ -104,7 +104,8 @@ mod tests {
     fn follow(voters: &[u64], wanted: &[u64], dead: &[u64]) -> (Vec<Vec<u64>>, u64) {
         let mut leader = voters[0];
         let mut voters = BTreeSet::from_iter(voters.iter().copied());
-        let (mut learners, mut history) = (BTreeSet::new(), Vec::new());
+        let mut learners = BTreeSet::new();
+        let mut history = Vec::new();
         let is_alive = |core| !dead.contains(&core);
         for _ in 0..20 {
             let members = Members::new_with_defaults(vec![voters.clone()], learners.clone());

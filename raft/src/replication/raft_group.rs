@@ -167,8 +167,8 @@ impl RaftGroup {
         bulk: Bytes,
     ) -> Result<AppendResponse, ReplicationError> {
         let permit = self.appending.clone().acquire_owned().await;
-        let (instance, activity) =
-            (self.instance_for(required_vote(request.vote)?)?, self.activity.clone());
+        let instance = self.instance_for(required_vote(request.vote)?)?;
+        let activity = self.activity.clone();
         // The task keeps the permit if the leader stops waiting.
         let answered = tokio::spawn(async move {
             let _permit = permit;

@@ -234,7 +234,8 @@ async fn eventually<F: Future<Output = Result<(), ChangeError>>>(
 impl Consensus for RaftGroups {
     async fn propose(&self, shard: ShardId, commands: Bytes) -> Result<Vec<Answer>, ProposeError> {
         if commands.len() > self.max_entry_bytes {
-            let (bytes, most) = (commands.len(), self.max_entry_bytes);
+            let bytes = commands.len();
+            let most = self.max_entry_bytes;
             let reason = format!("an entry of {bytes} bytes is larger than the limit of {most}");
             return Err(ProposeError::Malformed { shard, reason });
         }

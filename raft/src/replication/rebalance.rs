@@ -117,8 +117,8 @@ impl RaftGroups {
         {
             return None;
         }
-        let (voters, learners) =
-            (members.voter_ids().collect(), members.membership().non_write_voter_ids().collect());
+        let voters = members.voter_ids().collect();
+        let learners = members.membership().non_write_voter_ids().collect();
         Some((group.id, Placement { timeline: instance.timeline, entries, voters, learners }))
     }
 }

@@ -67,8 +67,9 @@ enum Job<'a> {
 
 impl Runner {
     pub(super) async fn run(self) {
-        let (mut backoff, mut copy_backoff, mut copy_at) =
-            (INITIAL_BACKOFF, INITIAL_COPY_BACKOFF, Instant::now());
+        let mut backoff = INITIAL_BACKOFF;
+        let mut copy_backoff = INITIAL_COPY_BACKOFF;
+        let mut copy_at = Instant::now();
         let id = self.replica.id();
         let mut lock = self.group().replica_lock.lock().await;
         while !self.shutdown.is_requested() && self.replica.subscribe().has_changed().is_ok() {
@@ -307,8 +308,8 @@ impl Runner {
 
     /// Waits until the budget for copies has room for this shard. A shard whose size is unknown counts as large.
     async fn copy_permit(&self) -> Option<SemaphorePermit<'_>> {
-        let (leader, request) =
-            (self.group().leader().unwrap_or_default(), ReplicaSize { shard: self.replica.id().0 });
+        let leader = self.group().leader().unwrap_or_default();
+        let request = ReplicaSize { shard: self.replica.id().0 };
         let bytes = self.groups.node.ask(leader, Traffic::Entries, request, Bytes::new()).await;
         let mib = bytes.unwrap_or(u64::MAX).div_ceil(1 << 20).clamp(1, COPY_BUDGET_MIB);
         self.groups.copying.acquire_many(mib as u32).await.ok()

@@ -44,7 +44,9 @@ impl Exporter {
     ) -> Self {
         let region = clients.edges[edge].region;
         let request = clients.oracle.borrow_mut().note(&sent, region, clients.shards);
-        let (first, is_done, is_forgettable) = Default::default();
+        let first = Default::default();
+        let is_done = Default::default();
+        let is_forgettable = Default::default();
         Exporter { number, request, sent, edge, habit, first, is_done, is_forgettable }
     }
 
@@ -105,7 +107,8 @@ impl Exporter {
     async fn until_acked(&self, clients: &Clients) -> Result<bool, Violation> {
         for round in 0.. {
             if let Some(life) = clients.life(self.edge) {
-                let (at, life_began_ms) = (Instant::now(), life.began_ms);
+                let at = Instant::now();
+                let life_began_ms = life.began_ms;
                 if self.first.get().is_none() {
                     self.first.set(Some(First { at, life_began_ms }));
                 }

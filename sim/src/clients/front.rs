@@ -41,7 +41,8 @@ impl Front {
         {
             return Ok(answer);
         }
-        let (tenant, body) = (sent.tenant.clone(), sent.body.clone());
+        let tenant = sent.tenant.clone();
+        let body = sent.body.clone();
         let asked = TraceRequest { tenant, encoding: Encoding::Protobuf, body };
         let answer = ingest(life, asked).await;
         match self.bug {

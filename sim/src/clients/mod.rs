@@ -90,7 +90,8 @@ impl Clients {
         self.requests.set(number + 1);
         let exporter = Rc::new(Exporter::new(self, number, traffic::request(number), edge, habit));
         self.exporters.borrow_mut().push(Rc::clone(&exporter));
-        let (clients, running) = (Rc::clone(self), Rc::clone(&exporter));
+        let clients = Rc::clone(self);
+        let running = Rc::clone(&exporter);
         self.running.borrow_mut().push(spawn_local(async move {
             if let Err(violation) = running.run(&clients).await {
                 clients.observed.report(violation);

@@ -86,8 +86,8 @@ impl AdminPorts {
     where
         F: Future<Output = Result<NodeCredentials, ControlError>> + Send + 'static,
     {
-        let (network, mut cores) =
-            (&self.surroundings.network, self.surroundings.admin_ports.lock().clone());
+        let network = &self.surroundings.network;
+        let mut cores = self.surroundings.admin_ports.lock().clone();
         cores.retain(|core| addresses.contains(&core.name));
         for core in cores {
             sleep(2 * network.latency).await;

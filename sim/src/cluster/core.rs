@@ -65,7 +65,8 @@ impl CoreNode {
             peers: Vec::new(),
             levels: Levels::SUPPORTED,
         });
-        let (voted, appended) = Default::default();
+        let voted = Default::default();
+        let appended = Default::default();
         let setup = Arc::new(CoreSetup {
             surroundings,
             config,
@@ -134,9 +135,11 @@ impl CoreSetup {
         machine: &Arc<Machine<CoreHandle>>,
         disk: SimDisk,
     ) -> Result<Core, CoreError> {
-        let (surroundings, config) = (self.surroundings.clone(), self.config.lock().clone());
+        let surroundings = self.surroundings.clone();
+        let config = self.config.lock().clone();
         let admin = AdminPorts { surroundings: surroundings.clone(), caller: machine.ip };
-        let (backup, mut ca) = (surroundings.backup(), None);
+        let backup = surroundings.backup();
+        let mut ca = None;
         if config.restores
             && config.token.is_none()
             && let Some(source) = backup.as_ref()
@@ -157,10 +160,11 @@ impl CoreSetup {
             config.address,
             Some(identity.link.server_config()),
         );
-        let (options, observed) =
-            (self.options(config, &machine.name), surroundings.observed.clone());
-        let (machine, voted, appended) =
-            (machine.clone(), self.voted.clone(), self.appended.clone());
+        let options = self.options(config, &machine.name);
+        let observed = surroundings.observed.clone();
+        let machine = machine.clone();
+        let voted = self.voted.clone();
+        let appended = self.appended.clone();
         let link = Some(LinkPort {
             endpoint,
             protocol_errors: observed.protocol_errors,

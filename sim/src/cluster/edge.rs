@@ -74,8 +74,8 @@ struct EdgeSetup {
 impl EdgeNode {
     pub(crate) async fn start(number: u8, region: &'static str, cores: &Cores) -> Self {
         let clock = SteppingClock::new(thread_rng().gen_range(-2_000..=2_000));
-        let (surroundings, token) =
-            (cores.surroundings.clone(), cores.token_for(region, false).await);
+        let surroundings = cores.surroundings.clone();
+        let token = cores.token_for(region, false).await;
         let disk = SimDisk::new(surroundings.plan.bug);
         let destination = Arc::<SimDestination>::default();
         let used = number.is_multiple_of(2).then(|| destination.clone());
@@ -118,8 +118,12 @@ impl EdgeSetup {
             RESPONSE_TIMEOUT,
             observed.protocol_errors.clone(),
         ));
-        let (options, files, fresh) = (self.options(), Arc::new(disk), BootIdentity::random());
-        let (access, boot, began_ms) = (options.access.clone(), fresh.boot, clock::now_ms());
+        let options = self.options();
+        let files = Arc::new(disk);
+        let fresh = BootIdentity::random();
+        let access = options.access.clone();
+        let boot = fresh.boot;
+        let began_ms = clock::now_ms();
         let shards = Arc::new(
             RemoteShards::load(
                 link.clone(),
@@ -162,8 +166,8 @@ impl EdgeSetup {
             tokio::spawn(forwarder.run(sampler.run(shutdown.clone()), shutdown.clone()));
         *machine.life.lock() =
             Some(Life { handle: handle.clone(), forwarding, access, producer, began_ms });
-        let (found, joined) =
-            (|cores: &[CoreAddress]| link.set_addresses(addresses(cores)), admin.addresses());
+        let found = |cores: &[CoreAddress]| link.set_addresses(addresses(cores));
+        let joined = admin.addresses();
         let ended: anyhow::Result<()> = tokio::select! {
             () = edge.run(shutdown.clone()) => Ok(()),
             removed = shards.clone().keep_in_touch(handle.id(), handle.metrics().clone()) => Err(removed.into()),

@@ -81,7 +81,9 @@ impl<L: Clone + Send + 'static> Machine<L> {
     /// Makes a machine that is switched off.
     pub(crate) fn new(name: String, ip: IpAddr, disk: SimDisk, program: Program<L>) -> Arc<Self> {
         let node = Handle::current().create_node().name(&name).build().id();
-        let (reserved, life, stop) = Default::default();
+        let reserved = Default::default();
+        let life = Default::default();
+        let stop = Default::default();
         Arc::new(Machine {
             name,
             ip,
@@ -156,12 +158,15 @@ impl<L: Clone + Send + 'static> Machine<L> {
     }
 
     fn start(self: &Arc<Self>, delay: Duration) {
-        let (world, machine, began) = (Handle::current(), self.clone(), Instant::now());
+        let world = Handle::current();
+        let machine = self.clone();
+        let began = Instant::now();
         world.restart(self.node);
         self.exit.send_replace(None);
         self.stop.send_replace(false);
-        let (host, disk, shutdown) =
-            (self.clone(), self.disk.reopen(), Shutdown::from_sender(&self.stop));
+        let host = self.clone();
+        let disk = self.disk.reopen();
+        let shutdown = Shutdown::from_sender(&self.stop);
         let process = world.get_node(self.node).expect("it exists").spawn(async move {
             sleep(delay).await;
             let running = spawn_local((host.program)(host.clone(), disk, shutdown));

@@ -86,7 +86,8 @@ impl ObservedService {
         request: RequestKind,
         bulk: Bytes,
     ) -> ResponseKind {
-        let (observed, id) = (&self.surroundings.observed, self.core_id());
+        let observed = &self.surroundings.observed;
+        let id = self.core_id();
         let before = observed
             .raft
             .on_request(id, &request, &bulk)
@@ -120,7 +121,8 @@ impl ObservedService {
         request: RequestKind,
         bulk: Bytes,
     ) -> ResponseKind {
-        let (observed, bug) = (&self.surroundings.observed, self.surroundings.plan.bug);
+        let observed = &self.surroundings.observed;
+        let bug = self.surroundings.plan.bug;
         if bug == Some(InjectedBug::WrongAnswer)
             && matches!(request, RequestKind::Hello(_))
             && thread_rng().gen_bool(0.5)

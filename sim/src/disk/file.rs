@@ -18,7 +18,8 @@ pub(super) struct SimFile {
 
 impl SimFile {
     pub(super) fn new(memory: Arc<dyn File>, disk: SimDisk, path: &str) -> Self {
-        let (path, skips_sync) = (path.to_owned(), disk.skips_sync(path));
+        let skips_sync = disk.skips_sync(path);
+        let path = path.to_owned();
         SimFile { memory, disk, path, skips_sync }
     }
 }

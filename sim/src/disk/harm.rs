@@ -84,7 +84,8 @@ fn records(path: &str, bytes: &Bytes) -> Vec<Place> {
             bytes.fold(0u64, |number, byte| number << 8 | u64::from(*byte))
         };
         let end = number(4, 4) as usize + at + HEAD_BYTES;
-        let (index, vouched) = (number(8, 8), number(16, 8));
+        let index = number(8, 8);
+        let vouched = number(16, 8);
         let follows = places.last().is_none_or(|last| last.index + 1 == index);
         if end > bytes.len() || vouched > index || !follows {
             break;

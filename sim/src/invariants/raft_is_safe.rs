@@ -100,10 +100,8 @@ impl RaftHistory {
             (RequestKind::AppendEntries(append), ResponseKind::AppendEntries(answer))
                 if matches!(answer.outcome, Some(AppendOutcome::Appended(_))) =>
             {
-                let (group, term) = (
-                    groups.entry(key(append.raft_group, append.vote)).or_default(),
-                    term_of(append.vote),
-                );
+                let group = groups.entry(key(append.raft_group, append.vote)).or_default();
+                let term = term_of(append.vote);
                 if term < before.term {
                     return violated(
                         VOTES_STAY,
@@ -122,10 +120,8 @@ impl RaftHistory {
                 if !answer.is_granted {
                     return Ok(());
                 }
-                let (group, term) = (
-                    groups.entry(key(request.raft_group, request.vote)).or_default(),
-                    term_of(request.vote),
-                );
+                let group = groups.entry(key(request.raft_group, request.vote)).or_default();
+                let term = term_of(request.vote);
                 group.granted.insert(term);
                 (group, Promise { term, index: None })
             }
@@ -155,7 +151,8 @@ impl RaftHistory {
 
 impl Group {
     fn check_append(&mut self, append: &AppendEntries, mut bulk: Bytes) -> Result<(), Violation> {
-        let (term, committed) = (term_of(append.vote), append.committed.map(id_of));
+        let term = term_of(append.vote);
+        let committed = append.committed.map(id_of);
         if let Some((since_index, since_term)) = self.replicated_since {
             if term > since_term && !self.granted.contains(&term) {
                 return violated(
@@ -177,7 +174,8 @@ impl Group {
             let record = bulk.split_to(*length as usize);
             let LogEntry { leader, content } =
                 LogEntry::decode(&record).expect("leaders send valid entries");
-            let (id, hash) = (((leader.term, leader.node), index), xxh3_64(&record));
+            let id = ((leader.term, leader.node), index);
+            let hash = xxh3_64(&record);
             if *self.entries.entry(id).or_insert(hash) != hash {
                 return violated(
                     ONE_LEADER,

@@ -18,7 +18,8 @@ pub(super) async fn fail_bucket(world: &World) {
             .call(|core| async move { tokio::join!(core.backups.create(), core.backups.verify()) })
             .await;
     }
-    let (bucket, time) = (&world.cores.surroundings.bucket, fault_time());
+    let bucket = &world.cores.surroundings.bucket;
+    let time = fault_time();
     world.trace.fault(format_args!("the bucket fails for {time:?}"));
     bucket.is_failing.store(true, Ordering::Relaxed);
     sleep(time).await;
@@ -26,8 +27,10 @@ pub(super) async fn fail_bucket(world: &World) {
 }
 
 pub(super) async fn lose_shard(world: &World) {
-    let (cores, _changing) = (&world.cores, world.changing_members.lock().await);
-    let (shard, survivor) = (ShardId(one_of(0..world.plan.shards)), one_of(cores.in_use()));
+    let cores = &world.cores;
+    let _changing = world.changing_members.lock().await;
+    let shard = ShardId(one_of(0..world.plan.shards));
+    let survivor = one_of(cores.in_use());
     let hit = cores.in_use().filter(|core| core.machine.name != survivor.machine.name || one_in(2));
     let lives = Vec::from_iter(hit.filter_map(|core| Some((&core.machine, core.machine.life()?))));
     world.trace.fault(format_args!(
@@ -59,7 +62,8 @@ pub(super) async fn lose_shard(world: &World) {
 }
 
 pub(super) async fn lose_all_cores(world: &World) {
-    let (cores, _changing) = (&world.cores, world.changing_members.lock().await);
+    let cores = &world.cores;
+    let _changing = world.changing_members.lock().await;
     let reserved = join_all(cores.all.iter().map(|core| core.machine.reserved.lock())).await;
     world.trace.fault("all cores are lost");
     cores.all.iter().for_each(|core| core.machine.lose_power());

@@ -29,8 +29,8 @@ impl World {
             self.check()?;
             if are_disks_sound {
                 for core in self.cores.all.iter().filter_map(|core| core.machine.life()) {
-                    let (id, version) =
-                        (core.cluster.id(), core.cluster.access().tenant_registry().version);
+                    let id = core.cluster.id();
+                    let version = core.cluster.access().tenant_registry().version;
                     if let Some(before) =
                         registry_versions.insert(id, version).filter(|before| *before > version)
                     {
@@ -153,7 +153,8 @@ impl World {
         self.observed.check()?;
         let oracle = &self.clients.oracle;
         // Everything that was known before the views are taken must show in them: no waiting between.
-        let (acked, closed) = (self.observed.acked(), self.observed.closed());
+        let acked = self.observed.acked();
+        let closed = self.observed.closed();
         let Some(taken) = views() else { return Ok(None) };
         let taken: Vec<_> = taken.into_iter().map(|view| (view.shard(), view)).collect();
         let covered: Vec<_> = taken

@@ -59,7 +59,8 @@ pub(super) async fn blackout(world: &World) {
 }
 
 pub(super) async fn pause_core(world: &World) {
-    let (machine, time) = (&one_of(world.cores.in_use()).machine, fault_time());
+    let machine = &one_of(world.cores.in_use()).machine;
+    let time = fault_time();
     let Ok(_reserved) = machine.reserved.try_lock() else { return };
     world.trace.fault(format_args!("{} is paused for {time:?}", machine.name));
     Handle::current().pause(machine.node);
@@ -68,8 +69,9 @@ pub(super) async fn pause_core(world: &World) {
 }
 
 pub(super) async fn slow_disk(world: &World) {
-    let (machine, time, ms) =
-        (&one_of(world.cores.in_use()).machine, fault_time(), one_of([50, 500, 8_000]));
+    let machine = &one_of(world.cores.in_use()).machine;
+    let time = fault_time();
+    let ms = one_of([50, 500, 8_000]);
     world.trace.fault(format_args!("{}: syncs take up to {ms} ms for {time:?}", machine.name));
     *machine.disk.slowness_ms.lock() = ms;
     sleep(time).await;
@@ -82,10 +84,12 @@ pub(super) async fn fail_core_disk(world: &World) {
 
 /// Afterwards the edge has to accept a request without a restart.
 pub(super) async fn fail_edge_disk(world: &World) -> Result<(), Violation> {
-    let (clients, edge) = (&world.clients, one_of(0..world.clients.edges.len()));
+    let clients = &world.clients;
+    let edge = one_of(0..world.clients.edges.len());
     fail_disk(world, &clients.edges[edge].machine, &["", JOURNAL, JOURNAL, FINGERPRINTS]).await;
     let Some(life) = clients.life(edge) else { return Ok(()) };
-    let (began, request) = (Instant::now(), clients.start(edge, Habit::default()));
+    let began = Instant::now();
+    let request = clients.start(edge, Habit::default());
     while clients.life(edge).is_some_and(|now| now.producer == life.producer)
         && !request.is_acked(clients)
     {
@@ -98,14 +102,16 @@ pub(super) async fn fail_edge_disk(world: &World) -> Result<(), Violation> {
 }
 
 pub(super) fn step_clock(world: &World) {
-    let (edge, longest_ms) = (one_of(&world.clients.edges), LONGEST_STEP_S * 1_000);
+    let edge = one_of(&world.clients.edges);
+    let longest_ms = LONGEST_STEP_S * 1_000;
     let off_ms = one_of([-1, 0, 1]) * between(0..longest_ms) as i64;
     world.trace.fault(format_args!("{}: the clock is off by {off_ms} ms", edge.region));
     edge.clock.step_to(off_ms);
 }
 
 async fn fail_disk<L>(world: &World, machine: &Machine<L>, folders: &[&'static str]) {
-    let (trouble, time) = (Trouble::random(folders), fault_time());
+    let trouble = Trouble::random(folders);
+    let time = fault_time();
     world.trace.fault(format_args!("{}: {trouble:?} for {time:?}", machine.name));
     machine.disk.begin(trouble);
     sleep(time).await;

@@ -20,7 +20,8 @@ enum Loss {
 }
 
 pub(super) async fn resize(world: &World) {
-    let (cores, _changing) = (&world.cores, world.changing_members.lock().await);
+    let cores = &world.cores;
+    let _changing = world.changing_members.lock().await;
     let spare = any_of(cores.all.iter().filter(|core| !core.is_in_use())).filter(|_| one_in(2));
     let core @ CoreNode { machine, setup } = spare.unwrap_or_else(|| one_of(cores.in_use()));
     let name = machine.name.clone();
@@ -45,7 +46,8 @@ pub(super) async fn resize(world: &World) {
 }
 
 pub(super) async fn lose(world: &World) {
-    let (cores, _changing) = (&world.cores, world.changing_members.lock().await);
+    let cores = &world.cores;
+    let _changing = world.changing_members.lock().await;
     let core @ CoreNode { machine, .. } = one_of(cores.in_use());
     let token = cores.token_for(&machine.name, true).await;
     // Three replicas survive one loss at a time.

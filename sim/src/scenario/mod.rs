@@ -47,7 +47,8 @@ pub(crate) async fn run(plan: Plan, trace: Trace) -> Result<(), Violation> {
 }
 
 async fn storm(world: &Rc<World>) -> Result<(), Violation> {
-    let (plan, network) = (&world.plan, &world.cores.surroundings.network);
+    let plan = &world.plan;
+    let network = &world.cores.surroundings.network;
     let clients = spawn_local(world.clients.clone().send_on_and_on());
     *network.loss_percent.lock() = plan.faults.get(&Fault::PacketLoss).copied().unwrap_or(0);
     let loops = plan

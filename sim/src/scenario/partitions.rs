@@ -10,7 +10,8 @@ pub(super) async fn partition(world: &World) {
     let nodes = Vec::from_iter(
         cores.chain(world.clients.edges.iter().map(|edge| (&edge.machine.name, edge.machine.ip))),
     );
-    let (first, shape) = (one_of(&nodes), between(0..4));
+    let first = one_of(&nodes);
+    let shape = between(0..4);
     let (side, mut others): (Vec<_>, Vec<_>) =
         nodes.iter().copied().partition(|node| node == first || shape == 0 && one_in(3));
     // The remaining nodes then reach both sides.
@@ -19,7 +20,8 @@ pub(super) async fn partition(world: &World) {
         2 => one_of([(false, true, "cannot send to"), (true, false, "cannot receive from")]),
         _ => (false, false, "is partitioned from"),
     };
-    let (blocked, time) = (&world.cores.surroundings.network.blocked, fault_time());
+    let blocked = &world.cores.surroundings.network.blocked;
+    let time = fault_time();
     for ((_, own), (_, other)) in
         side.iter().flat_map(|own| others.iter().map(move |other| (*own, *other)))
     {

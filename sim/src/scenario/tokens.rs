@@ -31,8 +31,8 @@ pub(super) async fn race(world: &World) -> Result<(), Violation> {
         Token::Revoked,
         Token::ForOtherRole,
     ]);
-    let (uses_left, expires_ms) =
-        (between(1..3) as u32, now_ms() + if kind == Token::Expired { 0 } else { DAY_MS });
+    let uses_left = between(1..3) as u32;
+    let expires_ms = now_ms() + if kind == Token::Expired { 0 } else { DAY_MS };
     let secret = world
         .cores
         .create_token(TokenInfo { uses_left, expires_ms, ..TokenInfo::default() })

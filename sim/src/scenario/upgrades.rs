@@ -37,7 +37,8 @@ pub(super) async fn roll_out(world: &World) -> Result<(), Violation> {
 
 impl Rollout<'_> {
     async fn install(&self, CoreNode { machine, .. }: &CoreNode) -> Result<(), Violation> {
-        let (world, name) = (self.world, PeerName::Core(machine.name.clone()));
+        let world = self.world;
+        let name = PeerName::Core(machine.name.clone());
         while !self.acquire(&name).await? {
             if world.during_faults(pause(100..1_500)).await.is_none()
                 || self.has_failed.get() && one_in(2)
@@ -45,7 +46,8 @@ impl Rollout<'_> {
                 return Ok(());
             }
         }
-        let (reserved, fails) = (machine.reserved.lock().await, one_in(4));
+        let reserved = machine.reserved.lock().await;
+        let fails = one_in(4);
         world
             .trace
             .fault(format_args!("{} restarts for an upgrade, which fails: {fails}", machine.name));
@@ -72,8 +74,11 @@ impl Rollout<'_> {
 
     /// Asks once for the upgrade lock, and returns whether it was granted.
     async fn acquire(&self, name: &PeerName) -> Result<bool, Violation> {
-        let (cores, asked, had_failed) = (&self.world.cores, Instant::now(), self.has_failed.get());
-        let (node, release) = (name.clone(), self.release.clone());
+        let cores = &self.world.cores;
+        let asked = Instant::now();
+        let had_failed = self.has_failed.get();
+        let node = name.clone();
+        let release = self.release.clone();
         let granted = cores.call(|core| async move {
             // The handler refuses a node that is not registered.
             core.cluster.metadata().registrations.nodes.get(&node)?;
@@ -103,7 +108,8 @@ impl Rollout<'_> {
         name: &PeerName,
         fails: bool,
     ) -> Option<Result<Option<UpgradeWait>, ControlError>> {
-        let (name, failure) = (name.clone(), if fails { "it does not start" } else { "" });
+        let name = name.clone();
+        let failure = if fails { "it does not start" } else { "" };
         let request = ReportReleaseRequest {
             release: self.release.clone(),
             failure: failure.into(),

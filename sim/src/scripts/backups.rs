@@ -36,10 +36,11 @@ pub(super) async fn a_new_leader_that_has_copied_its_shard_leaves_no_gap_in_the_
 }
 
 pub(super) async fn old_cores_that_still_run_are_fenced_off_by_a_restore(cores: &Cores) {
-    let ([old, ..], new) = (&cores.all, &cores.all[3..]);
+    let [old, ..] = &cores.all;
+    let new = &cores.all[3..];
     await_backup(old).await;
-    let (old_core, backed_up) =
-        (old.handle(), || old.handle().cluster.metadata().backup.shards[&0].entries);
+    let old_core = old.handle();
+    let backed_up = || old.handle().cluster.metadata().backup.shards[&0].entries;
     // The new cores ask their own cluster first, since the old one does not know their tokens.
     cores.surroundings.admin_ports.lock().rotate_left(3);
     cores.restore(new).await;

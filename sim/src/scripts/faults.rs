@@ -65,7 +65,9 @@ pub(super) async fn a_replica_whose_vote_or_members_are_damaged_is_copied(cores:
     let damage = second.machine.call(|core| async move {
         let replica = core.cluster.replica(ShardId(0));
         let shard = replica.state.borrow().expect("it is open").stream;
-        let (metadata, vote, members) = (StreamId(0xffff), MetadataKey(0), MetadataKey(1));
+        let metadata = StreamId(0xffff);
+        let vote = MetadataKey(0);
+        let members = MetadataKey(1);
         for (stream, key) in [(shard, vote), (metadata, members)] {
             replica.log.put_metadata(stream, key, vec![0xff].into()).await.expect("it is written");
         }
@@ -126,7 +128,8 @@ pub(super) async fn an_edge_delivers_to_the_other_shards_while_one_has_no_majori
     cores.lose(|_, request| raft_group_of(request) == Some(0));
     let edge = EdgeNode::start(1, "north", cores).await;
     until(|| edge.machine.life().is_some()).await;
-    let (producer, later_ms) = (edge.machine.life().expect("it runs").producer, now_ms() + 60_000);
+    let producer = edge.machine.life().expect("it runs").producer;
+    let later_ms = now_ms() + 60_000;
     let has_watermark = |view: &View| {
         view.completeness().live.iter().any(|(of, ms)| *of == producer && *ms > later_ms)
     };

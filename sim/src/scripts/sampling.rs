@@ -88,8 +88,8 @@ pub(super) async fn traces_stay_whole_when_an_edge_and_the_relay_lose_power(core
 /// Sends a span at a random time, until it is acknowledged.
 async fn send(edge: &EdgeNode, tenant: &Tenant, trace: [u8; 16], fails: bool) {
     pause(0..30_000).await;
-    let (status, now_ns) =
-        (fails.then(|| Status { code: 2, ..Default::default() }), now_ms() as u64 * 1_000_000);
+    let status = fails.then(|| Status { code: 2, ..Default::default() });
+    let now_ns = now_ms() as u64 * 1_000_000;
     let spans = vec![Span {
         trace_id: trace.into(),
         status,

@@ -45,7 +45,8 @@ impl Rng {
             return self.poisson(mean / 2.0) + self.poisson(mean / 2.0);
         }
         let least = (-mean).exp();
-        let (mut happened, mut left) = (0, self.unit());
+        let mut happened = 0;
+        let mut left = self.unit();
         while left > least {
             happened += 1;
             left *= self.unit();

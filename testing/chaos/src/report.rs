@@ -71,7 +71,8 @@ impl Report {
     /// Formats the findings as cells of a table.
     pub fn findings(&self) -> String {
         let Report { rounds, lost_spans, surplus_spans, violations, .. } = self;
-        let (seconds, violations) = (self.took.as_secs(), violations.len());
+        let seconds = self.took.as_secs();
+        let violations = violations.len();
         format!("{rounds} | {seconds} | {lost_spans} | {surplus_spans} | {violations}")
     }
 
@@ -99,9 +100,11 @@ impl Report {
     fn row(&self) -> String {
         let verdict = if self.is_sound() { "sound" } else { "**BROKEN**" };
         let Report { mode, rounds, lives, checks, spans, values, .. } = self;
-        let (acked, sent_again) = (self.requests.acked, self.requests.acked_after_unanswered);
+        let acked = self.requests.acked;
+        let sent_again = self.requests.acked_after_unanswered;
         let cuts = self.disk.map_or("–".into(), |disk| disk.cuts.to_string());
-        let (lost, surplus) = (self.lost_spans, self.surplus_spans);
+        let lost = self.lost_spans;
+        let surplus = self.surplus_spans;
         let seconds = self.took.as_secs();
         format!(
             "| {mode} | {verdict} | {rounds} | {lives} | {cuts} | {checks} | {acked} | {spans} | \

@@ -120,7 +120,8 @@ async fn power_cut(disk: &MemoryDisk, seed: u64) -> (SegmentLog, Recovered) {
 }
 
 async fn read(log: &SegmentLog) -> Shown {
-    let (mut reader, mut shown) = (log.read_from(log.first_index()), Shown::new());
+    let mut reader = log.read_from(log.first_index());
+    let mut shown = Shown::new();
     while let Some(record) = reader.next().await.expect("it was read at the opening") {
         shown.push(record);
     }
@@ -150,7 +151,8 @@ fn every_checksum_fits(shown: &Shown, segments: &Segments) {
     for file in segments.values() {
         for record in (0..file.len()).map(|at| &file[at..]) {
             let Some((head, rest)) = record.split_first_chunk::<HEAD_BYTES>() else { break };
-            let (crc, len) = (&head[..4], &head[4..8]);
+            let crc = &head[..4];
+            let len = &head[4..8];
             let index = u64::from_le_bytes(*head[8..].first_chunk().expect("eight are left"));
             let Some(payload) = left.get(&index) else { continue };
             if len != (payload.len() as u32).to_le_bytes() || !rest.starts_with(payload) {

@@ -89,7 +89,8 @@ impl<'a> BatchSender<'a> {
             self.bytes += payload.len() as u64;
             let seq = &mut self.seqs[usize::from(*shard)];
             *seq = seq.next();
-            let (shard, digest) = (ShardId(*shard), Digest(xxh3_128(&payload)));
+            let shard = ShardId(*shard);
+            let digest = Digest(xxh3_128(&payload));
             let batch =
                 DeltaBatch { producer: PRODUCER, shard, seq: *seq, digest, watermark_ms, payload };
             proposals.push(self.store.propose(shard, ProducerMessage::Batch(batch)));

@@ -90,7 +90,8 @@ impl<G: Clone + Debug + Ord> Tally<G> {
     /// Describes the first delta that is not the same in both tallies.
     pub fn differs_from(&self, other: &Self) -> Option<String> {
         self.deltas().chain(other.deltas()).find_map(|(group, end, _)| {
-            let (left, right) = (self.get(group, end), other.get(group, end));
+            let left = self.get(group, end);
+            let right = other.get(group, end);
             (left != right).then(|| format!("{group:?} at {end:?}: {left:?} and {right:?}"))
         })
     }

@@ -35,10 +35,12 @@ struct ScrubResponse {
 
 /// Reads all rows at full speed, to find damage.
 pub(crate) async fn scrub(State(api): State<Api>) -> Result<Response, ApiError> {
-    let (store, scrub) = (api.storage().cluster.store(), &api.storage().scrub);
+    let store = api.storage().cluster.store();
+    let scrub = &api.storage().scrub;
     let before = scrub.progress().rounds;
     let Progress { rounds, shard, rows, .. } = scrub.round(SCRUB_TIMEOUT).await;
-    let (is_done, shards) = (rounds > before, store.shards());
+    let is_done = rounds > before;
+    let shards = store.shards();
     let failed_shards = store.failed_shards().len();
     success(ScrubResponse { is_done, shard, shards, rows, failed_shards }, &[], &[])
 }

@@ -22,7 +22,8 @@ const MAX_RANGE_MS: i64 = 36_600 * DAY_MS;
 const MAX_HEATMAP_STEPS: i64 = 2000;
 
 pub(crate) async fn services(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
-    let (period, matchers) = (period(&api, &parameters)?, matchers(&parameters)?);
+    let period = period(&api, &parameters)?;
+    let matchers = matchers(&parameters)?;
     let reader = reader(&api, matchers).await?;
     let overview = Box::pin(tributary_explain::overview(&reader, period)).await?;
     success(overview, &reader.into_warnings(), &[])
@@ -34,7 +35,8 @@ pub(crate) async fn causes(api: TenantApi, parameters: Parameters) -> Result<Res
 }
 
 pub(crate) async fn heatmap(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
-    let (period, matchers) = (period(&api, &parameters)?, matchers(&parameters)?);
+    let period = period(&api, &parameters)?;
+    let matchers = matchers(&parameters)?;
     let step_ms = units::duration_ms("step", parameters.get("step").unwrap_or("1m"))?;
     let steps = period
         .length_ms()
@@ -63,8 +65,8 @@ impl Api {
         let slot = self.admission().take_queue_slot(&tenant).map_err(|error| error.message)?;
         let work = |_| {
             let caller = Caller { tenant: tenant.clone(), is_operator: false };
-            let (api, parameters) =
-                (TenantApi::new(self.clone(), caller), Parameters(parameters.clone()));
+            let api = TenantApi::new(self.clone(), caller);
+            let parameters = Parameters(parameters.clone());
             async move { explain(&api, &parameters).await }
         };
         let explained = self.run_admitted(&slot, self.engine().options().timeout, work).await;
@@ -78,7 +80,8 @@ async fn explain(
     api: &TenantApi,
     parameters: &Parameters,
 ) -> Result<(Explanation, Vec<String>), ApiError> {
-    let (period, matchers) = (period(api, parameters)?, matchers(parameters)?);
+    let period = period(api, parameters)?;
+    let matchers = matchers(parameters)?;
     let service = parameters.all("service").next();
     let offset_ms =
         parameters.get("offset").map(|text| units::duration_ms("offset", text)).transpose()?;

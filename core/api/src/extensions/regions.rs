@@ -72,7 +72,8 @@ pub(crate) async fn complete_to_ms(
 
 async fn is_own(api: &TenantApi, region: &str) -> Result<bool, SourceError> {
     let known = || api.known_regions().lock();
-    let (key, end) = ((api.tenant().clone(), region.to_owned()), api.now_ms());
+    let key = (api.tenant().clone(), region.to_owned());
+    let end = api.now_ms();
     if known().get(&key).is_some_and(|found_ms| *found_ms > end - REMEMBERED_MS) {
         return Ok(true);
     }

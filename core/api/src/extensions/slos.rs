@@ -49,7 +49,8 @@ struct ErrorBudget<'a> {
 
 pub(crate) async fn budgets(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     let to_ms = parameters.time("time")?.unwrap_or_else(|| api.now_ms()).clamp(0, api.now_ms());
-    let (storage, tenant) = (api.storage(), api.tenant());
+    let storage = api.storage();
+    let tenant = api.tenant();
     let objectives = storage.rules.objectives(tenant);
     let objectives =
         objectives.map_err(|error| ApiError::new(ApiErrorKind::Internal, error.to_string()))?;

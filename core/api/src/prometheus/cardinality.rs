@@ -49,7 +49,8 @@ impl<'a> SeriesCounts<'a> {
         if groups.count == 0 {
             return;
         }
-        let (naming, series_before) = (self.naming, self.series);
+        let naming = self.naming;
+        let series_before = self.series;
         let families =
             groups.fields.iter().filter(|field| Field::of_name(&field.name) == Some(Field::Family));
         let families = families

@@ -51,7 +51,8 @@ fn delete_request(
     let naming = api.storage().naming.clone();
     let groups = whole_groups(&series, &naming)
         .map_err(|error| ApiError::bad_parameter("match[]", error))?;
-    let (id, tenant) = (DeleteId(rand::random()), api.tenant().clone());
+    let id = DeleteId(rand::random());
+    let tenant = api.tenant().clone();
     Ok(DeleteRequest { id, tenant, groups, naming, series, range })
 }
 

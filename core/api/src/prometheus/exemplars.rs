@@ -22,7 +22,8 @@ pub(crate) async fn query(api: TenantApi, parameters: Parameters) -> Result<Resp
     let matchers = selectors(query).map_err(|error| ApiError::bad_parameter("query", error))?;
     let mut found = ExemplarSet::default();
     for matchers in matchers {
-        let (tenant, start) = (api.tenant().clone(), start.max(0) - 1);
+        let tenant = api.tenant().clone();
+        let start = start.max(0) - 1;
         let selection = Selection { tenant, matchers, start, end };
         let of_selector = api.source().exemplars(&selection).await?;
         found.series.extend(of_selector.series);

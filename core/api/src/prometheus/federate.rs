@@ -19,7 +19,8 @@ pub(crate) async fn federate(api: TenantApi, parameters: Parameters) -> Result<R
     if selectors.is_empty() {
         return Err(ApiError::new(ApiErrorKind::BadData, "no match[] parameter provided"));
     }
-    let (engine, now) = (api.engine(), api.now_ms());
+    let engine = api.engine();
+    let now = api.now_ms();
     let mut found = BTreeMap::new();
     for matchers in selectors {
         let samples = engine.latest(api.source(), api.tenant(), matchers, now).await?;

@@ -26,7 +26,8 @@ pub(crate) async fn instant(
 ) -> Result<Response, ApiError> {
     let request = QueryRequest::new(&api, admitted, &parameters)?;
     let time = parameters.time("time")?.unwrap_or_else(|| api.now_ms());
-    let (source, tenant) = (api.source(), api.tenant());
+    let source = api.source();
+    let tenant = api.tenant();
     let work = request.engine.instant(source, tenant, &request.query, time, &request.params);
     request.respond(&api, work).await
 }
@@ -51,7 +52,8 @@ pub(crate) async fn range(
         return Err(ApiError::bad_parameter("step", problem));
     }
     let steps = Steps { start, end, step };
-    let (source, tenant) = (api.source(), api.tenant());
+    let source = api.source();
+    let tenant = api.tenant();
     let work = request.engine.range(source, tenant, &request.query, steps, &request.params);
     request.respond(&api, work).await
 }
@@ -158,7 +160,8 @@ impl QueryRequest {
         let began = Instant::now();
         let span = debug_span!(target: "tributary::query", "evaluate", query = self.query);
         let answer = work.instrument(span).await?;
-        let (queued, total) = (self.queued, self.queued + began.elapsed());
+        let queued = self.queued;
+        let total = self.queued + began.elapsed();
         let QueryResult { mut value, mut warnings, mut infos, samples } = answer;
         let is_empty = match &mut value {
             Value::Vector(samples) => {

@@ -77,7 +77,8 @@ pub(crate) async fn scrape_pools(State(api): State<Api>) -> Result<Response, Api
 }
 
 fn active(target: &ProbedTarget) -> ActiveTarget<'_> {
-    let (interval, timeout) = (seconds(target.interval), seconds(target.timeout));
+    let interval = seconds(target.interval);
+    let timeout = seconds(target.timeout);
     let url = format!("{}://{}{}", target.scheme, target.address, target.path);
     let discovered = [
         ("__address__", target.address.clone()),

@@ -202,8 +202,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_unread_answer_keeps_its_queue_slot_until_the_deadline() {
-        let (admission, tenant) = (admission(1, 0), Tenant::default());
-        let (slot, limit) = (admission.take_queue_slot(&tenant).unwrap(), Duration::from_secs(5));
+        let admission = admission(1, 0);
+        let tenant = Tenant::default();
+        let slot = admission.take_queue_slot(&tenant).unwrap();
+        let limit = Duration::from_secs(5);
         let _unread = send_holding(slot, Response::new(vec![0; 1 << 20].into()), limit).await;
         assert!(admission.take_queue_slot(&tenant).is_err());
         tokio::time::sleep(2 * limit).await;

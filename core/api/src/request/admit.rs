@@ -34,8 +34,8 @@ impl Api {
                 let running = waiting
                     .instrument(debug_span!(target: "tributary::query", "wait_for_slot"))
                     .await;
-                let (work, started) =
-                    (slot.memory.with(work(running.admitted.clone())), Instant::now());
+                let work = slot.memory.with(work(running.admitted.clone()));
+                let started = Instant::now();
                 let holding = async move {
                     let _running = running;
                     work.await

@@ -54,7 +54,8 @@ pub(crate) async fn share(
     next: Next,
 ) -> Response {
     let Some(place) = answers.slot_of(&request) else { return next.run(request).await };
-    let (mut unanswered, mut own) = (Some((request, next)), None);
+    let mut unanswered = Some((request, next));
+    let mut own = None;
     let compute = async || {
         let (request, next) = unanswered.take().expect("it is computed at most once");
         let (response, copy) = copy_if_small(next.run(request).await).await;
@@ -71,7 +72,8 @@ pub(crate) async fn share(
 impl SharedAnswers {
     /// `None` if the request does not share, or if there is no room.
     fn slot_of(&self, request: &Request) -> Option<Arc<OnceCell<Answer>>> {
-        let (headers, uri) = (request.headers(), request.uri());
+        let headers = request.headers();
+        let uri = request.uri();
         let seconds = headers
             .get(header::CACHE_CONTROL)?
             .to_str()
@@ -121,7 +123,8 @@ impl SharedAnswers {
 /// Returns the response, and its copy. A large one is streamed on.
 async fn copy_if_small(response: Response) -> (Response, Option<(response::Parts, Bytes)>) {
     let (head, body) = response.into_parts();
-    let (mut rest, mut start) = (body.into_data_stream(), Vec::new());
+    let mut rest = body.into_data_stream();
+    let mut start = Vec::new();
     while let Some(chunk) = rest.next().await {
         match chunk {
             Ok(chunk) if start.len() + chunk.len() <= MAX_RESPONSE_BYTES => {

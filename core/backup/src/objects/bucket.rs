@@ -91,8 +91,8 @@ impl Bucket {
     pub(crate) async fn claim(&self, cluster: &str) -> Result<u64> {
         let mut marker = self.marker().await?;
         if marker.is_none() {
-            let (id, key_fingerprint) =
-                (rand::random::<u64>().max(1), self.key.fingerprint.clone());
+            let id = rand::random::<u64>().max(1);
+            let key_fingerprint = self.key.fingerprint.clone();
             let new = Marker { format: FORMAT, cluster: cluster.into(), id, key_fingerprint };
             self.create(
                 MARKER,
@@ -182,7 +182,8 @@ impl Bucket {
 impl Bucket {
     /// Writes an object unless it exists. Returns whether it has written it.
     pub(crate) async fn create(&self, name: impl ToString, content: Bytes) -> Result<bool> {
-        let (path, bytes) = (path(name), content.len() as u64);
+        let path = path(name);
+        let bytes = content.len() as u64;
         self.usage.puts.add(1);
         match self.store.put_opts(&path, content.into(), PutMode::Create.into()).await {
             Ok(_) => self.usage.uploaded_bytes.add(bytes),

@@ -54,11 +54,13 @@ pub(crate) fn decode_checked(object: &Bytes) -> Result<Vec<Run>, DecodeError> {
         LOG_V1 => decompress(object, &mut r)?,
         other => return Err(DecodeError::UnknownVersion(other)),
     };
-    let (mut r, mut runs) = (Reader::new(&content), Vec::new());
+    let mut r = Reader::new(&content);
+    let mut runs = Vec::new();
     while !r.is_empty() {
-        let (shard, timeline) =
-            (ShardId(u16::from_le_bytes(r.fixed()?)), Timeline(u32::from_le_bytes(r.fixed()?)));
-        let (first, count) = (r.varint()?, r.varint()?);
+        let shard = ShardId(u16::from_le_bytes(r.fixed()?));
+        let timeline = Timeline(u32::from_le_bytes(r.fixed()?));
+        let first = r.varint()?;
+        let count = r.varint()?;
         let records = (0..count)
             .map(|_| Ok(content.slice_ref(r.bytes()?)))
             .collect::<Result<_, DecodeError>>()?;

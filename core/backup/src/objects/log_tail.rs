@@ -76,8 +76,8 @@ mod tests {
     }
 
     fn offer(tail: &mut LogTail, timeline: u32, indexes: Range<u8>, time_ms: i64) -> Vec<u8> {
-        let (first, records) =
-            (indexes.start.into(), indexes.map(|index| vec![index].into()).collect());
+        let first = indexes.start.into();
+        let records = indexes.map(|index| vec![index].into()).collect();
         tail.offer(Run { shard: ShardId(0), timeline: Timeline(timeline), first, records }, time_ms)
             .concat()
     }

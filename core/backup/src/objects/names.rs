@@ -185,7 +185,8 @@ mod tests {
 
     #[test]
     fn the_names_are_pinned() {
-        let (shard, time_ms) = (ShardId(3), 1_700_000_000_000);
+        let shard = ShardId(3);
+        let time_ms = 1_700_000_000_000;
         check(LogName { time_ms, random: 255 }, "log/1700000000000-00000000000000ff");
         let manifest =
             ManifestName { shard, timeline: Timeline(2), time_ms, entries: 40, log_from_ms: 5 };

@@ -45,7 +45,8 @@ pub(crate) async fn fill(
     let imports =
         Vec::from_iter(targets.iter().map(|target| import_newest(bucket, target, until_ms)));
     let mut imports = stream::iter(imports).buffer_unordered(DOWNLOADS);
-    let (mut manifests, mut log_at) = (Vec::new(), Instant::now() + LOG_EVERY);
+    let mut manifests = Vec::new();
+    let mut log_at = Instant::now() + LOG_EVERY;
     while let Some(imported) = imports.try_next().await? {
         manifests.extend(imported);
         if is_due(&mut log_at) {
@@ -59,8 +60,10 @@ pub(crate) async fn fill(
     };
     let names =
         Vec::from_iter(bucket.list_log(from_ms, until_ms).await?.into_iter().map(|(name, _)| name));
-    let (total, mut objects) = (names.len(), std::pin::pin!(bucket.read_log(names).enumerate()));
-    let (mut collected, mut bytes) = (BTreeMap::<ShardId, Vec<Bytes>>::new(), 0);
+    let total = names.len();
+    let mut objects = std::pin::pin!(bucket.read_log(names).enumerate());
+    let mut collected = BTreeMap::<ShardId, Vec<Bytes>>::new();
+    let mut bytes = 0;
     while let Some((done, (name, runs))) = objects.next().await {
         let runs = match runs {
             // If a shard needs its entries, its tail has a gap.
@@ -124,10 +127,12 @@ async fn import_newest(
 }
 
 fn import(bucket: &Bucket, part: Part) -> Import {
-    let (bucket, shard) = (bucket.clone(), part.shard);
+    let bucket = bucket.clone();
+    let shard = part.shard;
     let hashes = BTreeMap::from_iter(part.files.iter().map(|file| (file.name.clone(), file.hash)));
     let read = Arc::new(move |file: String| {
-        let (bucket, name) = (bucket.clone(), TableName { shard, hash: hashes[&file] });
+        let bucket = bucket.clone();
+        let name = TableName { shard, hash: hashes[&file] };
         Box::pin(async move {
             match bucket.table(name).await {
                 Ok(content) => Ok(Some(content)),
@@ -143,7 +148,8 @@ async fn replay(targets: &[Target], mut collected: BTreeMap<ShardId, Vec<Bytes>>
     let replays = targets.iter().filter_map(|Target { replica, .. }| {
         let records = collected.remove(&replica.shard)?;
         Some(async move {
-            let (mut append, mut bytes) = (Vec::new(), 0);
+            let mut append = Vec::new();
+            let mut bytes = 0;
             for record in records {
                 if bytes + record.len() > APPEND_BYTES {
                     replica.replay(std::mem::take(&mut append)).await?;

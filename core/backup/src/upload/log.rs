@@ -56,7 +56,9 @@ impl LogUploads {
             uploader.cluster.metadata().backup.shards.values().map(|shard| shard.complete_ms).max();
         let time_ms = uploader.now_ms().max(latest_ms.unwrap_or_default());
         let backlogs = self.backlogs(uploader);
-        let (mut runs, mut shards, mut stranded) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
+        let mut runs = Vec::new();
+        let mut shards = BTreeMap::new();
+        let mut stranded = BTreeSet::new();
         for Backlog { shard, log, first, rounds } in &backlogs {
             let Ok(records) = log.read(*first, OBJECT_BYTES / backlogs.len()).await else {
                 let is_stranded = *rounds >= ROUNDS_BEFORE_STRANDED || uploader.cluster.is_alone();
@@ -95,7 +97,8 @@ impl LogUploads {
     }
 
     fn backlogs(&mut self, uploader: &Uploader) -> Vec<Backlog> {
-        let (state, before) = (uploader.cluster.metadata(), std::mem::take(&mut self.standstills));
+        let state = uploader.cluster.metadata();
+        let before = std::mem::take(&mut self.standstills);
         let backlog = |shard: ShardId| {
             let log = uploader.cluster.applied_log(shard)?;
             // Entries are of no use without tables in front of them.

@@ -62,7 +62,8 @@ impl MetadataUploads {
     /// Uploads states only once the shards' backups have the samples that the rules had recorded by then. Otherwise the restored
     /// rules would not evaluate the timestamps again whose samples are lost.
     async fn upload_rules(&mut self, uploader: &Uploader) -> Result<()> {
-        let (cluster, state) = (&uploader.cluster, uploader.cluster.metadata());
+        let cluster = &uploader.cluster;
+        let state = uploader.cluster.metadata();
         let time_ms = uploader.now_ms();
         let (rules, taken_ms) =
             self.next_rules.get_or_insert_with(|| (cluster.rule_states(), time_ms)).clone();

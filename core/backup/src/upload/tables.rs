@@ -56,7 +56,8 @@ pub(crate) async fn round(uploader: &Uploader) -> Result<Duration> {
 
 /// Returns the shard's timeline if this core should upload its tables now.
 fn due(uploader: &Uploader, shard: ShardId) -> Option<Timeline> {
-    let (cluster, state) = (&uploader.cluster, uploader.cluster.metadata());
+    let cluster = &uploader.cluster;
+    let state = uploader.cluster.metadata();
     let log = cluster
         .applied_log(shard)
         .filter(|log| log.timeline == state.membership.timeline_of(shard.0))?;
@@ -93,10 +94,12 @@ async fn upload(
         manifests: bucket.list(&of_shard(MANIFESTS, shard)).await?,
         tables: bucket.list(&of_shard(TABLES, shard)).await?.into_iter().collect(),
     };
-    let (backup, skips_log, began_ms) =
-        (cluster.metadata().backup.clone(), is_stranded(uploader, shard), uploader.now_ms());
+    let backup = cluster.metadata().backup.clone();
+    let skips_log = is_stranded(uploader, shard);
+    let began_ms = uploader.now_ms();
     let manifest = cluster.store().export(export, &[shard]).await?;
-    let (part, time_ms) = (&manifest.parts[0], uploader.now_ms());
+    let part = &manifest.parts[0];
+    let time_ms = uploader.now_ms();
     if Timeline::of_term(part.leader.term) != timeline {
         return Ok(());
     }
@@ -157,8 +160,8 @@ async fn upload_files(
     let Part { shard, files, .. } = &manifest.parts[0];
     let read = uploader.cluster.store().read_export(export, *shard).await?;
     let upload = |file: FileSum| {
-        let (name, content) =
-            (TableName { shard: *shard, hash: file.hash }, read(file.name.clone()));
+        let name = TableName { shard: *shard, hash: file.hash };
+        let content = read(file.name.clone());
         async move {
             if !stored.tables.contains_key(&name) {
                 let content = content

@@ -34,7 +34,8 @@ pub(crate) struct Upkeep {
 impl Upkeep {
     /// Runs one round of upkeep, and returns the delay until the next one.
     pub(crate) async fn round(&mut self, uploader: &Uploader) -> Result<Duration> {
-        let (cluster, now_ms) = (&uploader.cluster, uploader.cluster.now_ms());
+        let cluster = &uploader.cluster;
+        let now_ms = uploader.cluster.now_ms();
         let state = cluster.metadata();
         let backup = &state.backup;
         if !cluster.leads_metadata() || backup.id == 0 {
@@ -126,7 +127,8 @@ impl Verifier<'_> {
 
     /// Reads the manifests of one shard, and each of their files once.
     async fn verify_tables(&mut self, manifests: &[ManifestName]) -> Result<()> {
-        let (bucket, mut seen) = (&self.uploader.bucket, BTreeSet::new());
+        let bucket = &self.uploader.bucket;
+        let mut seen = BTreeSet::new();
         for manifest in manifests {
             let read = bucket.manifest(*manifest).await;
             let Some(part) = self.check_or_delete(read, *manifest, manifest).await? else {
@@ -161,8 +163,8 @@ impl Verifier<'_> {
         });
         let mut tails = BTreeMap::from_iter(latest);
         let (names, sizes): (Vec<_>, Vec<_>) = log.into_iter().unzip();
-        let (mut objects, mut sizes) =
-            (std::pin::pin!(self.uploader.bucket.read_log(names)), sizes.into_iter());
+        let mut objects = std::pin::pin!(self.uploader.bucket.read_log(names));
+        let mut sizes = sizes.into_iter();
         while let Some((name, runs)) = objects.next().await {
             for run in self.check(runs)?.unwrap_or_default() {
                 if let Some((_, tail)) =

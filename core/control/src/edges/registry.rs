@@ -39,7 +39,8 @@ impl EdgeRegistry {
     /// Removes the edges with this name or id for good, and returns them. They are forgotten last, so that a repeated call finishes
     /// an interrupted one.
     pub async fn remove(&self, edge: &str, force: bool) -> Result<Vec<EdgeStatus>, ControlError> {
-        let (cluster, with_role) = (&self.cluster, PeerName::Edge(edge.into()).to_string());
+        let cluster = &self.cluster;
+        let with_role = PeerName::Edge(edge.into()).to_string();
         let status = self.status.get().await;
         let is_meant =
             |known: &EdgeStatus| known.name == edge || known.name == with_role || known.id == edge;
@@ -85,7 +86,8 @@ impl EdgeRegistry {
 
     /// `status` has the latest report of each edge.
     pub fn list_from(&self, status: &StatusResponse) -> Vec<EdgeStatus> {
-        let (reports, state) = (&status.edges, self.cluster.metadata());
+        let reports = &status.edges;
+        let state = self.cluster.metadata();
         let mut complete_to_ms = HashMap::<String, i64>::new();
         for view in self.cluster.store().views() {
             for (producer, watermark_ms) in &*view.completeness().live {

@@ -140,7 +140,8 @@ impl Relay {
         request: ShareDecisions,
         wait: Duration,
     ) -> SharedDecisions {
-        let (held, now) = (self.tenants.entry(tenant).or_default(), Instant::now());
+        let held = self.tenants.entry(tenant).or_default();
+        let now = Instant::now();
         let others = held.rates.iter().filter(|(sender, _)| **sender != request.sender);
         let spans_per_second = others.map(|(_, (rate, _))| rate).sum();
         held.rates.insert(request.sender, (request.spans_per_second.max(0.0), now));
@@ -157,7 +158,8 @@ impl Relay {
             self.next_position += 1;
             self.evict();
         }
-        let (position, has_more) = (unread.unwrap_or(self.next_position), unread.is_some());
+        let position = unread.unwrap_or(self.next_position);
+        let has_more = unread.is_some();
         SharedDecisions { decisions, relay: self.id, position, has_more, spans_per_second }
     }
 
@@ -190,7 +192,8 @@ impl TenantDecisions {
     /// response.
     fn read(&self, position: u64) -> (Vec<Bytes>, Option<u64>) {
         let first = self.publications.partition_point(|older| older.position < position);
-        let (mut decisions, mut bytes) = (Vec::new(), 0);
+        let mut decisions = Vec::new();
+        let mut bytes = 0;
         for publication in self.publications.range(first..) {
             if bytes >= RESPONSE_BYTES {
                 return (decisions, Some(publication.position));
@@ -233,7 +236,8 @@ mod tests {
 
     #[test]
     fn an_edge_gets_each_decision_of_the_others_once_and_all_of_a_new_relay() {
-        let (mut relay, none) = (Relay::new(1), SharedDecisions::default());
+        let mut relay = Relay::new(1);
+        let none = SharedDecisions::default();
         share(&mut relay, "shop", "north", b"1", &none);
         share(&mut relay, "bank", "west", b"2", &none);
         let first = share(&mut relay, "shop", "south", b"3", &none);
@@ -255,7 +259,8 @@ mod tests {
 
     #[test]
     fn a_flood_of_one_tenant_displaces_only_its_own_decisions() {
-        let (mut relay, mut last) = (Relay::new(1), SharedDecisions::default());
+        let mut relay = Relay::new(1);
+        let mut last = SharedDecisions::default();
         share(&mut relay, "quiet", "north", b"1", &last);
         for _ in 0..300 {
             share(&mut relay, "noisy", "north", &vec![0; RESPONSE_BYTES], &last);

@@ -86,8 +86,9 @@ impl EdgeService<'_> {
             .try_into()
             .map(EdgeId)
             .map_err(|_| EdgeRejection::Rejected("the edge's id is malformed".into()))?;
-        let (membership, name, levels) =
-            (self.cluster.membership(), self.peer.name.clone(), levels.unwrap_or_default());
+        let membership = self.cluster.membership();
+        let name = self.peer.name.clone();
+        let levels = levels.unwrap_or_default();
         let signed_off_ms = is_signing_off.then(|| self.cluster.now_ms());
         self.join(id, EdgeMember { name, region: region.clone(), levels, signed_off_ms }).await?;
         let report =
@@ -111,8 +112,8 @@ impl EdgeService<'_> {
             self.check_registered(EdgeRejection::Rejected)?;
             // A core that is partitioned from the others would keep the edge from learning of a revoked API key.
             self.check_majority()?;
-            let (tenant_registry, membership) =
-                (registries.borrow_and_update().clone(), self.cluster.membership());
+            let tenant_registry = registries.borrow_and_update().clone();
+            let membership = self.cluster.membership();
             let is_newer = tenant_registry.version > request.registry_version;
             if is_newer
                 || membership.version > request.membership_version
@@ -213,7 +214,8 @@ impl EdgeService<'_> {
     /// Registers an edge in the cluster metadata. A rejected edge keeps its data, so the rejection
     /// is not permanent.
     async fn join(&self, id: EdgeId, member: EdgeMember) -> Answered<()> {
-        let (id, state) = (id.to_string(), self.cluster.metadata());
+        let id = id.to_string();
+        let state = self.cluster.metadata();
         state
             .check_edge(&id, &member)
             .map_err(|reason| EdgeRejection::Unavailable(reason.to_string()))?;

@@ -10,7 +10,8 @@ const MAX_LAG_MS: i64 = 120_000;
 
 /// Returns `None` if no core has a backup URL.
 pub(super) fn backup_status(state: &ClusterMetadata) -> Option<BackupStatus> {
-    let (backup, membership) = (&state.backup, &state.membership);
+    let backup = &state.backup;
+    let membership = &state.membership;
     let pending = backup
         .of_all(membership)
         .filter(|shard| shard.is_none_or(|shard| shard.tables_round < backup.tables_round));

@@ -144,7 +144,8 @@ impl ClusterStatus {
             reports.values().flatten().flat_map(|report| &report.shards),
         );
         shards.iter_mut().for_each(|shard| self.compare_with_ring(shard, &reports));
-        let (state, rule_states) = (shards.pop(), shards.pop());
+        let state = shards.pop();
+        let rule_states = shards.pop();
         let mut edges: Vec<_> =
             reports.values().flatten().flat_map(|report| report.edges.clone()).collect();
         // Only the latest report of each edge is kept.
@@ -152,7 +153,8 @@ impl ClusterStatus {
             (&a.id, b.is_connected, b.reported_ms).cmp(&(&b.id, a.is_connected, a.reported_ms))
         });
         edges.dedup_by(|a, b| a.id == b.id);
-        let (meta, evaluator) = (self.cluster.metadata(), self.cluster.rule_states().evaluator);
+        let meta = self.cluster.metadata();
+        let evaluator = self.cluster.rule_states().evaluator;
         let cores = membership.cores.iter().map(|(id, member)| {
             let node = id_text(*id);
             let placements = meta.placements.iter().filter(|(id, _)| id.is_shard());
@@ -220,7 +222,8 @@ impl ClusterStatus {
 
     /// Says which replicas a shard lacks, and which still have to move.
     fn compare_with_ring(&self, shard: &mut ShardStatus, reports: &Reports) {
-        let (id, topology) = (RaftGroupId(shard.shard), self.cluster.topology());
+        let id = RaftGroupId(shard.shard);
+        let topology = self.cluster.topology();
         let voters = self
             .cluster
             .metadata()

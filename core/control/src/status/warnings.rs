@@ -63,7 +63,8 @@ pub(super) fn warnings(
 
 fn about_round_trips(settings: &Settings, cores: &[CoreStatus]) -> Option<String> {
     let longest_ms = cores.iter().flat_map(|core| core.round_trips_us.values()).max()? / 1000;
-    let (name, allowed_ms) = ("cluster.max_round_trip", settings.max_round_trip.as_ms());
+    let name = "cluster.max_round_trip";
+    let allowed_ms = settings.max_round_trip.as_ms();
     let advised_ms = (longest_ms * 5 / 4).next_multiple_of(50);
     (longest_ms > allowed_ms).then(|| format!(
         "round trips between cores take up to {longest_ms} ms, and {name} is {allowed_ms} ms, so a lost packet can cause an election: run \

@@ -61,7 +61,8 @@ impl Operator for ByStep {
 
     fn run(&mut self, unit: usize) -> Result<usize, Error> {
         let ByStep { input, kind, groups, labels: found_labels, counted, out, meter } = self;
-        let ((labels, rows), columns) = (&groups[unit], &input.columns);
+        let (labels, rows) = &groups[unit];
+        let columns = &input.columns;
         let width = columns.width();
         let values = |step| rows.iter().filter_map(move |row| columns.cell(*row, step));
         match kind {

@@ -102,7 +102,8 @@ impl Evaluation {
             Root::Samples(id) => RootState::Samples(id),
             Root::Text(text) => RootState::Text(text),
         };
-        let (selectors, notes) = (plan.selectors, Annotations::default());
+        let selectors = plan.selectors;
+        let notes = Annotations::default();
         Evaluation { steps, lookback, selectors, data, root, meter, notes }
     }
 
@@ -411,7 +412,8 @@ impl Evaluation {
             }
         };
         let ranges = ranges(selector, self.steps, self.lookback);
-        let (function, aggregation) = (selector.function, selector.aggregation.clone());
+        let function = selector.function;
+        let aggregation = selector.aggregation.clone();
         if let (Some(aggregation), RootState::Program { ops, .. }) = (aggregation, &mut self.root) {
             ops.push_front(Op::Aggregate(aggregation));
         }

@@ -183,7 +183,8 @@ impl Columns {
     }
 
     fn retain(&mut self, keep: &[bool]) {
-        let (mut kept, width) = (0, self.width);
+        let mut kept = 0;
+        let width = self.width;
         self.natives = self.natives.select((0..self.cells()).filter(|cell| keep[cell / width]));
         for row in (0..keep.len()).filter(|&row| keep[row]) {
             let from = row * self.width..(row + 1) * self.width;

@@ -55,7 +55,8 @@ impl<'n> From<&'n Matching> for KeyOf<'n> {
 
 /// The labels of each group with its rows, in the order of their first rows.
 pub(crate) fn rows_by_group(rows: &[Labels], grouping: &Grouping) -> Vec<(Labels, Vec<usize>)> {
-    let (rule, mut known) = (KeyOf::from(grouping), HashMap::new());
+    let rule = KeyOf::from(grouping);
+    let mut known = HashMap::new();
     let mut groups: Vec<(Labels, Vec<usize>)> = Vec::new();
     for (row, labels) in rows.iter().enumerate() {
         let group = *known.entry(rule.key(labels)).or_insert_with_key(|key| {
@@ -79,7 +80,8 @@ mod tests {
     fn keys_hold_the_labels_that_the_rule_names() {
         let labels = Labels::from_pairs([("__name__", "up"), ("a", "1"), ("b", "2")]);
         let names = |list: &[&str]| list.iter().map(ToString::to_string).collect::<Vec<_>>();
-        let (of_a, of_name) = (names(&["a", "z"]), names(&["__name__"]));
+        let of_a = names(&["a", "z"]);
+        let of_name = names(&["__name__"]);
         assert_eq!(KeyOf::Only(&of_a).key(&labels), [("a", "1")]);
         assert_eq!(KeyOf::Only(&of_name).key(&labels), [("__name__", "up")]);
         assert_eq!(KeyOf::AllBut(&of_a).key(&labels), [("b", "2")]);

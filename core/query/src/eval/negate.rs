@@ -27,7 +27,8 @@ impl Operator for Negate {
     fn run(&mut self, unit: usize) -> Result<usize, Error> {
         let (values, _) = self.frame.columns.row_mut(unit);
         values.iter_mut().for_each(|value| *value = -*value);
-        let (steps, mut work) = (values.len(), values.len());
+        let steps = values.len();
+        let mut work = values.len();
         for step in (0..steps).filter(|_| self.has_histograms) {
             let Some(histogram) = self.frame.columns.histogram(unit, step) else { continue };
             let negated = Cell::computed(scaled(histogram, |number| -number, true), &self.meter)?;

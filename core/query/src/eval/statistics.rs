@@ -66,7 +66,8 @@ pub(crate) fn quantile(q: f64, values: &mut [f64]) -> f64 {
     // NaN counts as the lowest value.
     values.sort_by(|a, b| a.partial_cmp(b).unwrap_or_else(|| b.is_nan().cmp(&a.is_nan())));
     let rank = q * (values.len() - 1) as f64;
-    let (lower, weight) = (rank.floor() as usize, rank - rank.floor());
+    let lower = rank.floor() as usize;
+    let weight = rank - rank.floor();
     let upper = (lower + 1).min(values.len() - 1);
     values[lower] * (1.0 - weight) + values[upper] * weight
 }

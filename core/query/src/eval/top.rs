@@ -54,7 +54,8 @@ impl Operator for Top {
     }
 
     fn run(&mut self, unit: usize) -> Result<usize, Error> {
-        let (rows, step) = (&self.groups[unit / self.counts.len()], unit % self.counts.len());
+        let rows = &self.groups[unit / self.counts.len()];
+        let step = unit % self.counts.len();
         let columns = &mut self.input.columns;
         let present = rows.iter().enumerate();
         let present = present.filter_map(|(at, row)| Some((columns.cell(*row, step)?, at, *row)));

@@ -71,7 +71,8 @@ impl FineHistogram<'_> {
             return f64::NAN;
         }
         // High quantiles are the usual ones, so the search begins at the top.
-        let (rank, mut below) = (quantile * all as f64, all);
+        let rank = quantile * all as f64;
+        let mut below = all;
         let is_it = |units: &u64| {
             below = below.wrapping_sub(*units);
             *units > 0 && (below == 0 || (below as f64) < rank)

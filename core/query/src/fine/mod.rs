@@ -50,7 +50,8 @@ impl HistogramSeries {
 
     /// Returns a function of the sum of all steps' histograms.
     pub fn map_total<T>(&self, function: impl FnOnce(FineHistogram<'_>) -> T) -> T {
-        let (mut first, mut units) = (0, Vec::<u64>::new());
+        let mut first = 0;
+        let mut units = Vec::<u64>::new();
         self.sums.each_step(self.present.len(), |first_of_step, of_step| {
             first = first_of_step;
             units.resize(of_step.len(), 0);

@@ -30,7 +30,8 @@ impl StepSums {
         steps: usize,
     ) -> usize {
         for (done, &(bucket, units)) in buckets.iter().enumerate() {
-            let (page, at) = (usize::from(bucket) / PAGE, usize::from(bucket) % PAGE);
+            let page = usize::from(bucket) / PAGE;
+            let at = usize::from(bucket) % PAGE;
             let Some(rows) =
                 self.pages.get_mut(page).filter(|rows| to.start < to.end && to.end < rows.len())
             else {
@@ -104,9 +105,12 @@ impl StepSums {
 
     pub(crate) fn decode(r: &mut Reader<'_>, steps: usize) -> Result<Self, DecodeError> {
         const INVALID: DecodeError = DecodeError::Bad("fine buckets");
-        let (mut sums, pages) = (StepSums::default(), r.varint()? as usize);
+        let mut sums = StepSums::default();
+        let pages = r.varint()? as usize;
         for page in 0..Some(pages).filter(|pages| *pages <= MAX_PAGES).ok_or(INVALID)? {
-            let (values, shift, mut next) = (r.varint()?, u32::from(r.u8()?), 0usize);
+            let values = r.varint()?;
+            let shift = u32::from(r.u8()?);
+            let mut next = 0usize;
             for _ in 0..values {
                 let at = next.saturating_add(r.varint()? as usize);
                 *sums.page(page, steps).as_flattened_mut().get_mut(at).ok_or(INVALID)? =

@@ -125,7 +125,8 @@ fn normalize(mut rest: &str, trims: &mut TrimOperators) -> Result<String, Error>
 
 /// The length of the string with which a text begins, including its quotes.
 fn string_length(text: &str) -> Result<usize, Error> {
-    let (quote, mut end) = (text.as_bytes()[0], 1);
+    let quote = text.as_bytes()[0];
+    let mut end = 1;
     loop {
         match text.as_bytes().get(end) {
             None => return Err(Error::Parse("unterminated quoted string".into())),

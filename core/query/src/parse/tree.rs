@@ -81,8 +81,8 @@ mod tests {
     #[test]
     fn largest_queries_within_the_limits_do_not_overflow_the_stack() {
         on_a_small_stack(|| {
-            let (nesting, operators) =
-                (Limit::QUERY_NESTING.allowed, Limit::QUERY_OPERATORS.allowed);
+            let nesting = Limit::QUERY_NESTING.allowed;
+            let operators = Limit::QUERY_OPERATORS.allowed;
             assert!(accepts(&("#\n".repeat(30_000) + "a")));
             let chain = "a+".repeat(operators) + "a";
             assert!(accepts(&chain));

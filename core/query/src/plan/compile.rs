@@ -88,7 +88,8 @@ impl Compiler {
             }
             Expr::Aggregate(aggregate) => {
                 let grouping = grouping(aggregate.modifier.as_ref());
-                let (op, operand) = (aggregate.op.id(), without_parens(&aggregate.expr));
+                let op = aggregate.op.id();
+                let operand = without_parens(&aggregate.expr);
                 let parameter = aggregate.param.as_deref().map(without_parens);
                 let own = match (op, parameter) {
                     (token::T_TOPK | token::T_BOTTOMK, Some(_)) => {
@@ -333,8 +334,11 @@ impl Compiler {
         function: Option<RangeFunction>,
         aggregation: Option<Aggregation>,
     ) -> Result<Selector, Error> {
-        let (matchers, offset) = (matchers(parsed)?, offset(parsed.offset.as_ref())?);
-        let (at, subquery, statistic) = (self.at(parsed.at.as_ref())?, None, None);
+        let matchers = matchers(parsed)?;
+        let offset = offset(parsed.offset.as_ref())?;
+        let at = self.at(parsed.at.as_ref())?;
+        let subquery = None;
+        let statistic = None;
         Ok(Selector {
             matchers,
             offset,
@@ -372,7 +376,8 @@ fn labels_of_absent(expr: &Expr) -> Result<Labels, Error> {
         Expr::MatrixSelector(matrix) => &matrix.vs,
         _ => return Ok(Labels::default()),
     };
-    let (mut labels, mut ambiguous) = (Labels::default(), Vec::new());
+    let mut labels = Labels::default();
+    let mut ambiguous = Vec::new();
     for matcher in matchers(selector)?.iter().filter(|matcher| matcher.name() != METRIC_NAME) {
         if matcher.op() == MatchOp::Equal && labels.get(matcher.name()).is_none() {
             labels.set(matcher.name(), matcher.value());

@@ -32,7 +32,8 @@ pub(crate) use selector::{Plan, RangeLength, Root, Selector};
 
 /// The matchers of each distinct selector in a query and its subqueries.
 pub fn selectors(query: &str) -> Result<Vec<Vec<Matcher>>, Error> {
-    let (mut found, mut plans) = (Vec::new(), vec![compile(&parse(query)?, Steps::instant(0))?]);
+    let mut found = Vec::new();
+    let mut plans = vec![compile(&parse(query)?, Steps::instant(0))?];
     while let Some(plan) = plans.pop() {
         for selector in plan.selectors {
             match selector.subquery {

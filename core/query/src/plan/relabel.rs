@@ -82,7 +82,9 @@ fn expand(
     regex: &Regex,
     found: &Captures,
 ) -> Result<String, LimitExceeded> {
-    let (limit, mut value, mut left_out) = (Limit::RESULT_LABEL_LENGTH, String::new(), 0);
+    let limit = Limit::RESULT_LABEL_LENGTH;
+    let mut value = String::new();
+    let mut left_out = 0;
     interpolate::string(
         replacement,
         |group, value| {

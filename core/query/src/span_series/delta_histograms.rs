@@ -39,7 +39,8 @@ impl SpanSeries {
         if counts.is_empty() {
             return Ok(answer);
         }
-        let (mut of_parts, mut parts) = (selection.clone(), BTreeMap::<Labels, Vec<Series>>::new());
+        let mut of_parts = selection.clone();
+        let mut parts = BTreeMap::<Labels, Vec<Series>>::new();
         of_parts.matchers.extend(Matcher::new(PART, MatchOp::NotEqual, ""));
         for part in self.read(&of_parts, None).await?.series {
             parts.entry(without_part(&part.labels)).or_default().push(part);
@@ -47,8 +48,8 @@ impl SpanSeries {
         let mut points = 0;
         for count in counts {
             let labels = without_part(&count.labels);
-            let (parts, mut natives) =
-                (parts.remove(&labels).unwrap_or_default(), NativeColumn::default());
+            let parts = parts.remove(&labels).unwrap_or_default();
+            let mut natives = NativeColumn::default();
             let names =
                 Vec::from_iter(parts.iter().map(|part| part.labels.get(PART).unwrap_or_default()));
             for (index, time) in count.times.iter().enumerate() {

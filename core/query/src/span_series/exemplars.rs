@@ -143,7 +143,8 @@ async fn find_groups<'v>(
     (requested, family): (&RequestedSeries<'_>, &Family),
     reading: &Reading,
 ) -> Result<ShardGroups<'v>, SourceError> {
-    let (naming, to_ms) = (&reading.naming, end.saturating_add(MINUTE_MS));
+    let naming = &reading.naming;
+    let to_ms = end.saturating_add(MINUTE_MS);
     let groups = view.find_groups(tenant, &requested.store_matchers(), naming, *start, to_ms).await;
     let groups =
         groups.map_err(store_error)?.into_iter().filter(|(_, group)| group.family == *family);

@@ -74,7 +74,8 @@ impl Grid {
     ) -> bool {
         let width = self.tier(time).width_ms(layout);
         let mut first = time - self.idle.max(width);
-        let (mut last, mut is_deleted) = (time + width, false);
+        let mut last = time + width;
+        let mut is_deleted = false;
         for range in deleted.iter().filter(|range| range.contains(time)) {
             first = first.max(range.from_ms + 1);
             last = last.min(range.to_ms);

@@ -132,7 +132,8 @@ impl SpanSeries {
     /// Lets the views of one selection load as many bytes of labels and samples as a query may have.
     fn limit_reads(&self, views: &mut [View]) {
         let Options { max_points, memory, .. } = self.options.clone();
-        let (loaded, limit) = (AtomicUsize::new(0), max_points.saturating_mul(POINT_BYTES));
+        let loaded = AtomicUsize::new(0);
+        let limit = max_points.saturating_mul(POINT_BYTES);
         let budget: ReadBudget = Arc::new(move |bytes| {
             let all = loaded.fetch_add(bytes, Ordering::Relaxed) + bytes;
             if all > limit {
@@ -162,7 +163,8 @@ impl SpanSeries {
             self.series_of_others(&shards.parts, request.clone(), visit.is_some()),
         )
         .await?;
-        let (mut answer, mut has_span_metrics) = (SeriesSet::default(), false);
+        let mut answer = SeriesSet::default();
+        let mut has_span_metrics = false;
         for part in others.into_iter().chain([own]) {
             has_span_metrics |= part.has_span_metrics;
             part.labels.iter().for_each(|labels| {

@@ -33,7 +33,8 @@ impl SpanSeries {
         let end = selection.end.min(self.clock.now_ms());
         let callees = Callees::read(self, &selection.tenant, naming, end).await?;
         let relabel = |labels: &Labels| {
-            let ([client, server], mut labels) = (callees.ends(labels, naming), labels.clone());
+            let [client, server] = callees.ends(labels, naming);
+            let mut labels = labels.clone();
             let connection_type = match (client.kind, server.kind) {
                 (PeerKind::Queue, _) | (_, PeerKind::Queue) => "messaging_system",
                 (_, PeerKind::Database) => "database",

@@ -155,8 +155,9 @@ impl ShardReader<'_> {
         &self,
         (from, to): (TimeMs, TimeMs),
     ) -> Result<BTreeMap<Family, Vec<(GroupId, Labels)>>, SourceError> {
-        let (tenant, matchers, naming) =
-            (&self.selection.tenant, self.requested.store_matchers(), &self.reading.naming);
+        let tenant = &self.selection.tenant;
+        let matchers = self.requested.store_matchers();
+        let naming = &self.reading.naming;
         let mut by_family = BTreeMap::<_, Vec<_>>::new();
         for (id, group) in
             self.view.find_groups(tenant, &matchers, naming, from, to).await.map_err(store_error)?
@@ -204,7 +205,8 @@ impl ShardReader<'_> {
         (from, to): (TimeMs, TimeMs),
         answer: &mut Vec<Series>,
     ) -> Result<(), SourceError> {
-        let (start, end) = (self.selection.start, self.selection.end);
+        let start = self.selection.start;
+        let end = self.selection.end;
         let idle = self.reading.idle_ms;
         let ids: Vec<_> = groups.iter().map(|(id, _)| *id).collect();
         let projection = if self.visit.is_some() {

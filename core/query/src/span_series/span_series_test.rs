@@ -193,7 +193,8 @@ async fn shards_of_other_nodes_are_part_of_each_answer() {
     let source = SpanSeries::new(world.store.clone(), Options::default(), clock);
     let split = HalfElsewhere::of(&source);
     let all = Matcher::new("__name__", MatchOp::Regex, ".+").expect("valid");
-    let (tenant, matchers) = (Tenant::default(), vec![all]);
+    let tenant = Tenant::default();
+    let matchers = vec![all];
     let selection = Selection { tenant, matchers, start: T, end: T + 60_000 };
     let sorted = async |source: &SpanSeries| {
         let mut answer = source.select(&selection).await.expect("answers");
@@ -358,7 +359,8 @@ async fn groups_without_retained_data_have_no_series() {
     world.set_retention("default", cutoffs).await;
     let clock = Arc::new(ManualClock::at_ms(midnight + 30_000));
     let source = SpanSeries::new(world.store.clone(), Options::default(), clock);
-    let (tenant, end) = (Tenant::default(), midnight + 30_000);
+    let tenant = Tenant::default();
+    let end = midnight + 30_000;
     let selection = Selection { tenant, matchers: Vec::new(), start: 0, end };
     let labels = labels_of(&source, &selection).await;
     assert!(labels.iter().all(|labels| labels.get("service_name") == Some("there")), "{labels:?}");
@@ -397,7 +399,8 @@ async fn labels_of_a_long_range_are_those_of_a_short_one_with_the_same_data() {
             Options::default(),
             Arc::new(ManualClock::at_ms(T + 20_000)),
         );
-        let (tenant, end) = (Tenant::default(), T + 20_000);
+        let tenant = Tenant::default();
+        let end = T + 20_000;
         let selection = Selection { tenant, matchers: Vec::new(), start, end };
         let mut labels = labels_of(&source, &selection).await;
         labels.sort();
@@ -449,7 +452,8 @@ async fn deleted_data_has_no_samples_but_stays_in_the_counter() {
         Options::default(),
         Arc::new(ManualClock::at_ms(T + 40_000)),
     );
-    let (tenant, end) = (Tenant::default(), T + 40_000);
+    let tenant = Tenant::default();
+    let end = T + 40_000;
     let everything = Selection { tenant, matchers: Vec::new(), start: 0, end };
     let labels = labels_of(&source, &everything).await;
     assert!(labels.iter().all(|labels| labels.get("service_name") == Some("b")));
@@ -501,7 +505,8 @@ async fn exemplars_belong_to_calls_and_to_their_bucket() {
     );
     let ask = async |name, (start, end)| {
         let matchers = vec![Matcher::new("__name__", MatchOp::Equal, name).expect("valid")];
-        let (start, end) = (T + start, T + end);
+        let start = T + start;
+        let end = T + end;
         let selection = Selection { tenant: tenant.clone(), matchers, start, end };
         let found = source.exemplars(&selection).await.expect("answers");
         assert_eq!((found.warnings, found.infos), (vec![], vec![]));
@@ -513,7 +518,8 @@ async fn exemplars_belong_to_calls_and_to_their_bucket() {
     };
     let all = (0, 90_000);
     assert_eq!(ask(CALLS, all).await, [(None, vec![5_000, 65_000])]);
-    let (finite, infinite) = (Some("4".to_owned()), Some("+Inf".to_owned()));
+    let finite = Some("4".to_owned());
+    let infinite = Some("+Inf".to_owned());
     assert_eq!(ask(BUCKET, all).await, [(finite, vec![5_000]), (infinite, vec![65_000])]);
     assert_eq!(ask(CALLS, (5_000, 65_000)).await, [(None, vec![65_000])], "the range is as asked");
     assert_eq!(ask("up", all).await, []);

@@ -34,7 +34,8 @@ async fn answers_are_those_of_prometheus() {
         source.add(labels(&line["metric"]), samples.collect(), None);
     }
 
-    let (mut total, mut passed) = (0, 0);
+    let mut total = 0;
+    let mut passed = 0;
     for line in lines(&folder.join("golden.jsonl.gz")) {
         let query = line["query"].as_str().expect("a query");
         total += 1;

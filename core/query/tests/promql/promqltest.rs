@@ -90,8 +90,8 @@ async fn results_are_those_that_prometheus_states() {
 }
 
 async fn run(name: &str, text: &str) -> Script {
-    let (mut script, experimental) =
-        (Script::default(), Regex::new(EXPERIMENTAL_FUNCTIONS).expect("it is valid"));
+    let mut script = Script::default();
+    let experimental = Regex::new(EXPERIMENTAL_FUNCTIONS).expect("it is valid");
     let lines = text.lines().map(str::trim);
     let lines: Vec<_> = lines.map(|line| if line.starts_with('#') { "" } else { line }).collect();
     let mut next_line = 1;
@@ -196,12 +196,14 @@ impl Script {
 }
 
 async fn instant(source: &MemorySource, query: &str, time: i64) -> Result<QueryResult, Error> {
-    let (tenant, params) = (Tenant::default(), Params::default());
+    let tenant = Tenant::default();
+    let params = Params::default();
     Engine::default().instant(source, &tenant, query, time, &params).await
 }
 
 async fn range(source: &MemorySource, query: &str, steps: Steps) -> Result<QueryResult, Error> {
-    let (tenant, params) = (Tenant::default(), Params::default());
+    let tenant = Tenant::default();
+    let params = Params::default();
     Engine::default().range(source, &tenant, query, steps, &params).await
 }
 
@@ -450,7 +452,8 @@ fn compare(value: Value, expected: &Expected) -> Result<(), String> {
         .collect();
     let mut problems = String::new();
     for labels in found.keys().chain(expected.keys().copied()) {
-        let (mine, theirs) = (found.get(labels), expected.get(labels));
+        let mine = found.get(labels);
+        let theirs = expected.get(labels);
         let is_same = mine.zip(theirs).is_some_and(|(mine, theirs)| {
             mine.keys().eq(theirs.keys())
                 && mine.values().zip(theirs.values()).all(|(a, b)| {
@@ -486,7 +489,8 @@ fn close(a: f64, b: f64) -> bool {
 
 /// Divides a line into the metric and its values.
 fn metric_of(line: &str) -> (&str, &str) {
-    let (mut depth, mut quote) = (0, None);
+    let mut depth = 0;
+    let mut quote = None;
     for (at, character) in line.char_indices() {
         match (quote, character) {
             (Some(open), _) => quote = (character != open).then_some(open),

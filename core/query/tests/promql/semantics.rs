@@ -31,7 +31,8 @@ fn labels(text: &str) -> Labels {
 }
 
 async fn instant(source: &MemorySource, query: &str, seconds: i64) -> Result<QueryResult, Error> {
-    let (tenant, params) = (Tenant::default(), Params::default());
+    let tenant = Tenant::default();
+    let params = Params::default();
     Engine::default().instant(source, &tenant, query, seconds * SECOND, &params).await
 }
 
@@ -326,7 +327,8 @@ async fn large_queries_are_cut_short() {
     let source = source_of(&[("a", &[(0, 1.0)])]);
     let options = Options { max_samples: 100, ..Options::default() };
     let steps = Steps { start: 0, end: 200 * SECOND, step: SECOND };
-    let (tenant, params) = (Tenant::default(), Params::default());
+    let tenant = Tenant::default();
+    let params = Params::default();
     let answer = Engine::new(options).range(&source, &tenant, "a", steps, &params).await;
     let e = answer.expect_err("too many samples");
     assert_eq!(e.error_type().as_str(), "execution");
@@ -378,8 +380,10 @@ async fn the_side_with_one_series_is_only_checked_where_the_other_has_values() {
 #[tokio::test]
 async fn the_limit_covers_all_subqueries_of_a_query() {
     let options = Options { max_samples: 3_000, ..Options::default() };
-    let (engine, source) = (Engine::new(options), source_of(&[]));
-    let (tenant, params) = (Tenant::default(), Params::default());
+    let engine = Engine::new(options);
+    let source = source_of(&[]);
+    let tenant = Tenant::default();
+    let params = Params::default();
     let one = "sum_over_time(vector(1)[200s:1s])";
     let ask = async |query: &str| engine.instant(&source, &tenant, query, MINUTE, &params).await;
     assert!(ask(one).await.is_ok());
@@ -390,8 +394,10 @@ async fn the_limit_covers_all_subqueries_of_a_query() {
 #[tokio::test]
 async fn large_queries_fail_while_memory_is_short() {
     let options = Options { memory: MemoryCheck::new(|| true), ..Options::default() };
-    let (engine, source) = (Engine::new(options), source_of(&[]));
-    let (tenant, params) = (Tenant::default(), Params::default());
+    let engine = Engine::new(options);
+    let source = source_of(&[]);
+    let tenant = Tenant::default();
+    let params = Params::default();
     let ask = async |query: &str| engine.instant(&source, &tenant, query, MINUTE, &params).await;
     assert!(ask("sum_over_time(vector(1)[200s:1s])").await.is_ok());
     let e = ask("sum_over_time(vector(1)[1000000s:1s])").await.expect_err("memory is short");
@@ -402,7 +408,8 @@ async fn large_queries_fail_while_memory_is_short() {
 async fn a_query_that_takes_too_long_is_cut_short_at_a_yield() {
     let options = Options { timeout: Duration::ZERO, ..Options::default() };
     let steps = Steps { start: 0, end: 10_000 * SECOND, step: SECOND };
-    let (tenant, params) = (Tenant::default(), Params::default());
+    let tenant = Tenant::default();
+    let params = Params::default();
     let query = "1 + 1".to_owned() + &" + vector(1)".repeat(400);
     let answer = Engine::new(options).range(&source_of(&[]), &tenant, &query, steps, &params).await;
     assert_eq!(answer.expect_err("too long").error_type().as_str(), "timeout");
@@ -448,7 +455,8 @@ async fn computed_labels_are_limited_and_count_as_memory() {
         assert!(error(&source, &query).await.contains(expected), "{query}");
     }
     let engine = Engine::new(Options { max_samples: 500, ..Options::default() });
-    let (query, tenant) = ((0..3).fold(first, join), Tenant::default());
+    let query = (0..3).fold(first, join);
+    let tenant = Tenant::default();
     let answer = engine.instant(&source, &tenant, &query, 0, &Params::default()).await;
     assert!(matches!(answer, Err(Error::TooManySamples { .. })), "{answer:?}");
 }
@@ -456,7 +464,9 @@ async fn computed_labels_are_limited_and_count_as_memory() {
 #[tokio::test]
 async fn large_queries_of_two_tenants_take_turns() {
     let options = Options { large_queries: FairSlots::new(1), ..Options::default() };
-    let (engine, source, params) = (Engine::new(options), source_of(&[]), Params::default());
+    let engine = Engine::new(options);
+    let source = source_of(&[]);
+    let params = Params::default();
     let ask = async |tenant, query: &str| {
         engine.instant(&source, &Tenant::new(tenant).unwrap(), query, 0, &params).await
     };

@@ -91,7 +91,8 @@ impl Catalogue {
     /// The rule groups of a tenant, each after those for which it waits.
     pub(crate) fn in_order_of_inputs(&self, tenant: &Tenant) -> Vec<&Arc<ScheduledGroup>> {
         let mut left = Vec::from_iter(self.groups.iter().filter(|group| group.tenant == *tenant));
-        let (mut ordered, mut keys) = (Vec::new(), BTreeSet::new());
+        let mut ordered = Vec::new();
+        let mut keys = BTreeSet::new();
         while !left.is_empty() {
             let is_next = |group: &mut &Arc<ScheduledGroup>| {
                 group.inputs.iter().all(|input| keys.contains(input))
@@ -153,7 +154,8 @@ fn reads(groups: &[ScheduledGroup]) -> Vec<(Place, Place)> {
 
 /// Whether a rule group is the other one, or waits for it, directly or not.
 fn waits_for(inputs: &[Vec<usize>], group: usize, other: usize) -> bool {
-    let (mut open, mut seen) = (vec![group], BTreeSet::new());
+    let mut open = vec![group];
+    let mut seen = BTreeSet::new();
     while let Some(next) = open.pop() {
         if seen.insert(next) {
             open.extend(&inputs[next]);

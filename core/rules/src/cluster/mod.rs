@@ -55,7 +55,8 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Self {
-        let (naming, external) = Default::default();
+        let naming = Default::default();
+        let external = Default::default();
         Options {
             naming,
             external,
@@ -218,7 +219,8 @@ impl Rules {
 
     /// A sentence for each rule file and backfill that cannot be read, with its tenant.
     pub(crate) fn all_unreadable(&self) -> Vec<(Tenant, String)> {
-        let (catalogue, book) = (self.catalogue(), self.cluster.rule_states());
+        let catalogue = self.catalogue();
+        let book = self.cluster.rule_states();
         let files = catalogue.files.iter();
         let files = files.filter_map(|file| Some((file.tenant.clone(), file.error.clone()?)));
         let backfills = Kind::Backfill.all(&book.states).filter_map(|(tenant, name, backfill)| {
@@ -239,7 +241,8 @@ impl Rules {
 
     /// The rule groups of a tenant, in the order of their files.
     pub fn groups(&self, tenant: &Tenant) -> Vec<GroupStatus> {
-        let (catalogue, backfills) = (self.catalogue(), self.backfills(tenant));
+        let catalogue = self.catalogue();
+        let backfills = self.backfills(tenant);
         let status = |scheduled: &Arc<ScheduledGroup>| {
             let mut state = self.saved_state(scheduled).unwrap_or_else(|error| {
                 let failed = RuleState { error: Some(error.to_string()), ..RuleState::default() };
@@ -275,7 +278,8 @@ impl Rules {
         to_ms: i64,
     ) -> Result<Backfill, RulesError> {
         self.cluster.change(MetadataCommand::Barrier).await?;
-        let (catalogue, ordered_ms) = (self.catalogue(), self.clock.now_ms());
+        let catalogue = self.catalogue();
+        let ordered_ms = self.clock.now_ms();
         if !catalogue
             .groups
             .iter()

@@ -30,7 +30,8 @@ pub fn parse_file(file: &str, text: &str) -> Result<Vec<RuleGroup>, InvalidFile>
     let invalid = |mistakes| InvalidFile { file: file.into(), mistakes };
     let fields = read_yaml::<Option<FileFields>>(text)
         .map_err(|mistake| invalid(vec![mistake.to_string()]))?;
-    let (fields, mut checker) = (fields.unwrap_or_default(), Checker::default());
+    let fields = fields.unwrap_or_default();
+    let mut checker = Checker::default();
     checker.unknown(&fields.unknown, FileFields::FIELDS);
     let groups = fields.groups.into_iter().flatten().map(|group| checker.group(group)).collect();
     if checker.mistakes.is_empty() { Ok(groups) } else { Err(invalid(checker.mistakes)) }
@@ -46,7 +47,8 @@ struct Checker {
 
 impl Checker {
     fn group(&mut self, group: Spanned<GroupFields>) -> RuleGroup {
-        let (line, fields) = (line(&group), group.value);
+        let line = line(&group);
+        let fields = group.value;
         let name = fields.name.map(|name| name.value).unwrap_or_default();
         let place = format!(", group {name:?}");
         self.place.clone_from(&place);
@@ -71,7 +73,8 @@ impl Checker {
             )
         });
         let query_offset_ms = self.duration("query_offset", &fields.query_offset);
-        let (labels, mut rules) = (fields.labels.unwrap_or_default(), Vec::new());
+        let labels = fields.labels.unwrap_or_default();
+        let mut rules = Vec::new();
         let mut ids = BTreeSet::new();
         for (number, fields) in (1..).zip(fields.rules.into_iter().flatten()) {
             self.place = format!("{place}, rule {number}");
@@ -87,9 +90,11 @@ impl Checker {
     }
 
     fn rule(&mut self, rule: Spanned<RuleFields>, mut labels: TextMap) -> Rule {
-        let (line, fields) = (line(&rule), rule.value);
+        let line = line(&rule);
+        let fields = rule.value;
         let given = |text: Option<Text>| text.filter(|text| !text.value.is_empty());
-        let (record, alert) = (given(fields.record), given(fields.alert));
+        let record = given(fields.record);
+        let alert = given(fields.alert);
         let name =
             alert.as_ref().or(record.as_ref()).map(|name| name.value.clone()).unwrap_or_default();
         self.place += &format!(" ({name})");

@@ -42,7 +42,8 @@ pub enum AlertPhase {
 
 impl Alert {
     pub(super) fn new(labels: Labels, annotations: Labels, value: f64, active_ms: i64) -> Self {
-        let (value_bits, phase) = (value.to_bits(), AlertPhase::Pending);
+        let value_bits = value.to_bits();
+        let phase = AlertPhase::Pending;
         Alert {
             labels,
             annotations,
@@ -75,7 +76,8 @@ impl Alert {
     /// Returns the alert's samples of `ALERTS` and `ALERTS_FOR_STATE`.
     pub(super) fn samples(&self) -> Vec<(Labels, f64)> {
         let Some(state) = self.state() else { return Vec::new() };
-        let (mut alerts, mut for_state) = (self.labels.clone(), self.labels.clone());
+        let mut alerts = self.labels.clone();
+        let mut for_state = self.labels.clone();
         alerts.set(METRIC_NAME, ALERTS);
         alerts.set("alertstate", state);
         for_state.set(METRIC_NAME, ALERTS_FOR_STATE);

@@ -59,9 +59,11 @@ impl GroupEvaluation {
 
     /// Evaluates all rules in order, and adds their samples to `results`, where the next rule finds them.
     pub(crate) async fn evaluate(&mut self, inputs: &Inputs<'_>, results: &mut Results) {
-        let (time_ms, began) = (inputs.time_ms, Instant::now());
+        let time_ms = inputs.time_ms;
+        let began = Instant::now();
         for (index, rule) in inputs.group.rules.iter().enumerate() {
-            let (state, began) = (self.state.rules.entry(rule.id).or_default(), Instant::now());
+            let state = self.state.rules.entry(rule.id).or_default();
+            let began = Instant::now();
             let missing = inputs.missing.get(&index).cloned().unwrap_or_default();
             let samples = inputs.rule(rule, &missing, &mut state.alerts, results).await;
             alert::name_late_edges(&mut state.alerts, &missing.late_edges);
@@ -117,7 +119,9 @@ impl Inputs<'_> {
             .filter(|limit| (1..MAX_ALERTS).contains(limit))
             .unwrap_or(MAX_ALERTS);
         check_limit(found.len(), limit, "alerts").inspect_err(|_| alerts.clear())?;
-        let (mut answers, mut current, mut bytes) = (Answers::default(), Vec::new(), 0);
+        let mut answers = Answers::default();
+        let mut current = Vec::new();
+        let mut bytes = 0;
         for sample in &found {
             let alert = self.alert(rule, alerting, sample, &mut answers, results).await;
             let texts = alert.labels.iter().chain(alert.annotations.iter());
@@ -142,7 +146,8 @@ impl Inputs<'_> {
         answers: &mut Answers,
         results: &Results,
     ) -> Alert {
-        let (mut labels, mut annotations) = (sample.labels.clone(), Labels::default());
+        let mut labels = sample.labels.clone();
+        let mut annotations = Labels::default();
         labels.remove(METRIC_NAME);
         for (templates, expanded) in
             [(&alerting.labels, &mut labels), (&alerting.annotations, &mut annotations)]

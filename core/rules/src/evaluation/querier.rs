@@ -36,7 +36,8 @@ pub(crate) struct Permits {
 
 impl Permits {
     pub(crate) fn new(slots: usize) -> Self {
-        let (all, of_slow) = (Semaphore::new(slots), Semaphore::new(slots.div_ceil(2)));
+        let all = Semaphore::new(slots);
+        let of_slow = Semaphore::new(slots.div_ceil(2));
         Permits { all, of_slow, slow: Mutex::default() }
     }
 
@@ -45,7 +46,8 @@ impl Permits {
         let hash = xxh3_64_with_seed(query.as_bytes(), xxh3_64(tenant.as_str().as_bytes()));
         let was_slow = slow().contains(&hash);
         let _of_slow = if was_slow { Some(self.of_slow.acquire().await) } else { None };
-        let (_slot, began) = (self.all.acquire().await, Instant::now());
+        let _slot = self.all.acquire().await;
+        let began = Instant::now();
         let outcome = running.await;
         if began.elapsed() > SLOW_QUERY {
             slow().insert(hash);
@@ -102,7 +104,8 @@ impl Querier {
     ) -> Result<QueryResult, Error> {
         let stored = self.stored.as_ref().map(|stored| stored as &dyn SeriesSource);
         let results = self.recent.iter().map(Arc::as_ref).chain([results]).collect();
-        let (source, params) = (WithResults { results, stored }, Params::default());
+        let source = WithResults { results, stored };
+        let params = Params::default();
         loop {
             let running: RunningQuery<'_> = match steps {
                 Some(steps) => self.engine.range(&source, &self.tenant, query, steps, &params),

@@ -58,7 +58,8 @@ impl GroupState {
             None => self.gaps.push(gap),
         }
         if self.gaps.len() > MAX_GAPS {
-            let (oldest, next) = (self.gaps.remove(0), &mut self.gaps[0]);
+            let oldest = self.gaps.remove(0);
+            let next = &mut self.gaps[0];
             next.from_ms = oldest.from_ms.min(next.from_ms);
             next.to_ms = oldest.to_ms.max(next.to_ms);
             next.reason = "of several faults".into();

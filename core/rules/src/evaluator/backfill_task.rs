@@ -107,7 +107,8 @@ impl From<Error> for Failure {
 
 impl BackfillTask<'_> {
     async fn run(mut self) -> Result<(), Deposed> {
-        let (catalogue, filter) = (self.context.rules.catalogue(), self.order.filter.clone());
+        let catalogue = self.context.rules.catalogue();
+        let filter = self.order.filter.clone();
         let groups = catalogue.in_order_of_inputs(&self.tenant);
         let rules = Vec::from_iter(
             groups.iter().flat_map(|group| filter.rules(group).map(move |rule| (*group, rule))),
@@ -156,9 +157,10 @@ impl BackfillTask<'_> {
         if rule.reads(rule) {
             return Err(Failure::ReadsItself);
         }
-        let (group, id) = (&scheduled.group, scheduled.id_of(rule));
-        let (first_ms, step) =
-            (group.timestamp_at(self.order.from_ms - 1) + group.interval_ms, group.interval_ms);
+        let group = &scheduled.group;
+        let id = scheduled.id_of(rule);
+        let first_ms = group.timestamp_at(self.order.from_ms - 1) + group.interval_ms;
+        let step = group.interval_ms;
         let last_ms =
             group.timestamp_at(self.order.to_ms.min(self.order.ordered_ms - group.query_offset_ms));
         self.await_live_evaluation(scheduled, last_ms).await;
@@ -169,10 +171,8 @@ impl BackfillTask<'_> {
             .map_or(first_ms, |(_, next_ms)| next_ms);
         let mut steps = FIRST_STEPS;
         while start <= last_ms {
-            let (began, chunk) = (
-                Instant::now(),
-                Steps { start, end: last_ms.min(start + (steps - 1) * step), step },
-            );
+            let began = Instant::now();
+            let chunk = Steps { start, end: last_ms.min(start + (steps - 1) * step), step };
             match self.fill_chunk(scheduled, rule, namesakes, chunk).await {
                 Err(Failure::TooLarge(_)) if steps > 1 => steps /= 2,
                 Err(failure) => return Err(failure),
@@ -231,7 +231,8 @@ impl BackfillTask<'_> {
         namesakes: &[&Rule],
         chunk: Steps,
     ) -> Result<usize, Failure> {
-        let (context, tenant) = (self.context, &self.tenant);
+        let context = self.context;
+        let tenant = &self.tenant;
         // The timestamp before shows which series end at the first one.
         let steps = Steps { start: chunk.start - chunk.step, ..chunk };
         let answer = context.querier(tenant, &Absent::default()).range(&rule.query, steps).await?;
@@ -254,8 +255,8 @@ impl BackfillTask<'_> {
             .collect();
         let selection =
             Selection { tenant: tenant.clone(), matchers, start: chunk.start - 1, end: chunk.end };
-        let (mut replaced, gaps) =
-            (Vec::new(), context.rules.saved_state(scheduled).unwrap_or_default().gaps);
+        let mut replaced = Vec::new();
+        let gaps = context.rules.saved_state(scheduled).unwrap_or_default().gaps;
         for stored in context.source.select(&selection).await.map_err(Error::from)?.series {
             let old: Points = stored.points().collect();
             let is_shared = namesakes.iter().any(|other| other.may_write(&stored.labels));
@@ -289,7 +290,8 @@ fn recorded(
 ) -> Result<BTreeMap<Labels, Points>, EvaluationError> {
     let mut all = BTreeMap::<Labels, Points>::new();
     for computed in computed {
-        let (points, labels) = (computed.stored_points(), rule.recorded(computed.labels));
+        let points = computed.stored_points();
+        let labels = rule.recorded(computed.labels);
         let series = all.entry(labels.clone()).or_default();
         for (time_ms, value) in points {
             if series.insert(time_ms, value).is_some_and(|other| !is_stale(&other)) {

@@ -70,7 +70,10 @@ impl GroupTask {
                 context.now_ms();
         });
         let evaluation = GroupEvaluation::new(saved.unwrap_or_default());
-        let (results, recent, absent, unsaved) = Default::default();
+        let results = Default::default();
+        let recent = Default::default();
+        let absent = Default::default();
+        let unsaved = Default::default();
         let began_ms = context.now_ms();
         let mut task = GroupTask {
             began_ms,
@@ -91,8 +94,8 @@ impl GroupTask {
             sleep(REPLICATION_TIME).await;
         }
         task.find_series().await;
-        let (mut changes, mut positions) =
-            (task.context.catalogue.subscribe(), task.context.positions.subscribe());
+        let mut changes = task.context.catalogue.subscribe();
+        let mut positions = task.context.positions.subscribe();
         loop {
             let Some(scheduled) = changes.borrow_and_update().get(&task.scheduled.key).cloned()
             else {
@@ -161,7 +164,8 @@ impl GroupTask {
 
     /// Carries out a run whose first timestamp is ready, and has to do without `absent`.
     async fn run_ready(&mut self, mut absent: Absent) -> Result<(), Deposed> {
-        let (began, first_ms) = (Instant::now(), self.next_ms());
+        let began = Instant::now();
+        let first_ms = self.next_ms();
         let mut has_caught_up = false;
         for _ in 0..RUN_TIMESTAMPS {
             let span =
@@ -204,7 +208,8 @@ impl GroupTask {
 
     /// Whether the rule group is lagging only because other rule groups are, for example by their `query_offset`.
     fn follows_current_inputs(&self) -> bool {
-        let (inputs, positions) = (&self.scheduled.inputs, self.context.positions.borrow());
+        let inputs = &self.scheduled.inputs;
+        let positions = self.context.positions.borrow();
         !inputs.is_empty()
             && inputs.iter().all(|input| positions.get(input).is_some_and(|input| input.is_current))
     }
@@ -230,15 +235,16 @@ impl GroupTask {
 
     /// Returns what a timestamp has to do without, or `None` if it has to wait.
     async fn ready(&self, time_ms: i64) -> Option<Absent> {
-        let (context, due_ms) = (&self.context, self.due_ms(time_ms));
+        let context = &self.context;
+        let due_ms = self.due_ms(time_ms);
         if context.now_ms() < due_ms + SETTLE_MS {
             return None;
         }
         // After the cluster was down, edges need some time to deliver. That does not hold for one that was late before.
         let since_ms =
             if self.evaluation.state.lacks_data() { due_ms } else { due_ms.max(self.began_ms) };
-        let (reads_spans, freshness) =
-            (self.scheduled.reads_spans.contains(&true), context.freshness().await);
+        let reads_spans = self.scheduled.reads_spans.contains(&true);
+        let freshness = context.freshness().await;
         let mut absent = Absent::at(time_ms, reads_spans, &freshness, context.now_ms() - since_ms)?;
         let positions = context.positions.borrow();
         for input in &self.scheduled.inputs {
@@ -249,9 +255,11 @@ impl GroupTask {
     }
 
     async fn evaluate(&mut self, absent: Absent) {
-        let (time_ms, scheduled, context) =
-            (self.next_ms(), self.scheduled.clone(), self.context.clone());
-        let (group, before) = (&*scheduled.group, self.evaluation.state.clone());
+        let time_ms = self.next_ms();
+        let scheduled = self.scheduled.clone();
+        let context = self.context.clone();
+        let group = &*scheduled.group;
+        let before = self.evaluation.state.clone();
         let since_ms = absent.lacks_shards.then(|| before.lacks_shards_since_ms.unwrap_or(time_ms));
         let querier = Querier {
             recent: self.recent_results(),
@@ -317,7 +325,8 @@ impl GroupTask {
     /// Leaves timestamps that are very old to a backfill.
     fn skip_old_timestamps(&mut self) {
         let ScheduledGroup { tenant, file, group, .. } = &*self.scheduled.clone();
-        let (from_ms, ordered_ms) = (self.next_ms(), self.context.now_ms());
+        let from_ms = self.next_ms();
+        let ordered_ms = self.context.now_ms();
         let to_ms = group.timestamp_at(ordered_ms - group.query_offset_ms - CATCH_UP_MS)
             - 2 * group.interval_ms;
         // The margin keeps a rule group that catches up slowly from ordering one backfill after the other.
@@ -336,7 +345,8 @@ impl GroupTask {
 
     /// Leaves out all timestamps that are due but the latest, if the rule group would lag more after each.
     fn skip_if_too_slow(&mut self) -> bool {
-        let (group, from_ms) = (self.scheduled.group.clone(), self.next_ms());
+        let group = self.scheduled.group.clone();
+        let from_ms = self.next_ms();
         let to_ms =
             group.timestamp_at(self.context.now_ms() - group.query_offset_ms) - group.interval_ms;
         let is_too_slow = self.slow_evaluations >= SLOW_EVALUATIONS;
@@ -358,7 +368,8 @@ impl GroupTask {
 
     /// The state for the cluster. If it is too large, the rules with the most alerts lose them.
     fn packed_state(&mut self) -> Bytes {
-        let (scheduled, state) = (&self.scheduled, &mut self.evaluation.state);
+        let scheduled = &self.scheduled;
+        let state = &mut self.evaluation.state;
         if !state.gaps.is_empty() {
             let backfills = self.context.rules.backfills(&scheduled.tenant);
             state.gaps.retain(|gap| {
@@ -383,11 +394,10 @@ impl GroupTask {
 
     /// Tells the metrics and the rule groups that wait for this one how far it is.
     fn publish(&self, is_current: bool) {
-        let (scheduled, state) = (self.scheduled.clone(), &self.evaluation.state);
-        let (key, failing) = (
-            scheduled.key.clone(),
-            state.rules.values().filter(|rule| rule.error.is_some()).count(),
-        );
+        let scheduled = self.scheduled.clone();
+        let state = &self.evaluation.state;
+        let key = scheduled.key.clone();
+        let failing = state.rules.values().filter(|rule| rule.error.is_some()).count();
         let metrics = GroupMetrics {
             scheduled,
             due_ms: self.due_ms(self.next_ms()),
@@ -407,8 +417,8 @@ impl GroupTask {
 
     /// Ends the series of a rule group that was deleted, and deletes its state. Alertmanagers resolve its alerts when they expire.
     async fn remove(mut self) -> Result<(), Deposed> {
-        let (key, time_ms) =
-            (self.scheduled.key.clone(), self.next_ms().min(self.context.now_ms()));
+        let key = self.scheduled.key.clone();
+        let time_ms = self.next_ms().min(self.context.now_ms());
         self.context.metrics.groups.lock().remove(&key);
         self.context.positions.send_modify(|positions| drop(positions.remove(&key)));
         self.evaluation.remove_rules(|_| true, time_ms, &mut self.results);

@@ -91,7 +91,8 @@ impl EvaluatorService {
 impl Tasks {
     /// Starts the tasks that are missing. That of a deleted rule group ends by itself.
     fn follow_catalogue(&mut self) {
-        let (context, catalogue) = (self.context.clone(), self.context.rules.catalogue());
+        let context = self.context.clone();
+        let catalogue = self.context.rules.catalogue();
         context.catalogue.send_if_modified(|known| {
             !Arc::ptr_eq(&std::mem::replace(known, catalogue.clone()), &catalogue)
         });

@@ -36,7 +36,8 @@ pub(super) fn take_due(
     if scheduled.group.is_silent {
         return Vec::new();
     }
-    let (group, mut due) = (&scheduled.group, Vec::new());
+    let group = &scheduled.group;
+    let mut due = Vec::new();
     let alerts = state.rules.values().flat_map(|rule| &rule.alerts);
     let firing = BTreeSet::from_iter(
         alerts.filter(|alert| alert.is_firing()).map(|alert| alert.labels.clone()),
@@ -61,7 +62,8 @@ pub(super) fn take_due(
                 AlertPhase::Resolved { fired_ms, resolved_ms } => (fired_ms, resolved_ms),
             };
             alert.sent_ms = Some(now_ms);
-            let (tenant, query) = (scheduled.tenant.clone(), rule.query.clone());
+            let tenant = scheduled.tenant.clone();
+            let query = rule.query.clone();
             let labels = with_tenant(alert.labels.clone(), &tenant, &is_tenant);
             let annotations = alert.annotations.clone();
             due.push(Notification { tenant, labels, annotations, starts_ms, ends_ms, query });

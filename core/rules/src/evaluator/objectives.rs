@@ -50,7 +50,8 @@ pub(super) async fn keep_thresholds(context: Arc<Context>) -> Result<(), Deposed
 }
 
 async fn update_thresholds(context: &Context, tenant: &Tenant) -> Result<(), ThresholdsError> {
-    let (rules, present) = (&context.rules, context.rules.thresholds(tenant));
+    let rules = &context.rules;
+    let present = context.rules.thresholds(tenant);
     let derived = derive_thresholds(
         &context.source,
         (tenant, &rules.options.naming),
@@ -79,7 +80,9 @@ pub(super) async fn name_incidents(
         return;
     };
     let naming = &context.rules.options.naming;
-    let (source, matchers, warnings) = (&context.source, Vec::new(), Default::default());
+    let source = &context.source;
+    let matchers = Vec::new();
+    let warnings = Default::default();
     let reader =
         Reader { source, tenant: &tenant, naming, matchers, complete_to_ms: time_ms, warnings };
     let period = Period { start_ms: time_ms - INCIDENT_RANGE_MS, end_ms: time_ms };

@@ -73,7 +73,10 @@ impl Role {
         cluster.change_rule_states(&RuleChange::Claim(evaluator)).await.ok()?;
         // The evaluator deletes the states of rule groups that it does not know, so it needs the latest rule files.
         cluster.change(MetadataCommand::Barrier).await.ok()?;
-        let (has_ended, confirmed, unsaved, proposing) = Default::default();
+        let has_ended = Default::default();
+        let confirmed = Default::default();
+        let unsaved = Default::default();
+        let proposing = Default::default();
         Some(Role(Arc::new(Shared {
             cluster: cluster.clone(),
             evaluator,
@@ -94,7 +97,8 @@ impl Role {
         self.0.unsaved.lock().extend(states);
         let _turn = self.0.proposing.lock().await;
         while keys.iter().any(|key| self.0.unsaved.lock().contains_key(key)) {
-            let (mut entry, mut bytes) = (DocumentChanges::new(), 0);
+            let mut entry = DocumentChanges::new();
+            let mut bytes = 0;
             while bytes < ENTRY_BYTES
                 && let Some((key, state)) = { self.0.unsaved.lock().pop_first() }
             {
@@ -122,8 +126,8 @@ impl Role {
         series: impl Iterator<Item = (&'a Labels, &'a Points)>,
         after_ms: i64,
     ) -> Result<Result<(), WriteError>, Deposed> {
-        let (mut samples, shards) =
-            (RequestSamplesBuilder::new(tenant), self.0.cluster.store().shards());
+        let mut samples = RequestSamplesBuilder::new(tenant);
+        let shards = self.0.cluster.store().shards();
         let mut refused = Ok(());
         for (labels, points) in series {
             let points: Vec<Point> = points
@@ -169,7 +173,8 @@ impl Role {
         &self,
         writes: impl Iterator<Item = (u16, RuleWrite)>,
     ) -> Result<Result<(), WriteError>, Deposed> {
-        let (store, epoch) = (self.0.cluster.store(), self.0.evaluator.epoch);
+        let store = self.0.cluster.store();
+        let epoch = self.0.evaluator.epoch;
         let propose = |(shard, write)| async move {
             let command = ShardCommand::FromEvaluator { epoch, write };
             // The first attempt may have timed out only because this process was paused.
@@ -187,7 +192,8 @@ impl Role {
     }
 
     async fn propose(&self, states: DocumentChanges) -> Result<(), Deposed> {
-        let (began, mut has_ended) = (Instant::now(), self.0.has_ended.subscribe());
+        let began = Instant::now();
+        let mut has_ended = self.0.has_ended.subscribe();
         let command = RuleChange::PutStates { evaluator: Some(self.0.evaluator), states };
         let is_accepted = tokio::select! {
             biased;

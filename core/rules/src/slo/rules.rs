@@ -114,7 +114,8 @@ fn recording_rules(classes: &[Class], naming: &Naming, window: &str) -> Vec<Valu
         let sum = |more: &str| format!("sum by ({service}) ({requests}{{{matcher}{more}}})");
         let expr = match objective.within_ms {
             None => {
-                let (failed, all) = (sum(&format!(r#", {status}="{FAILED}""#)), sum(""));
+                let failed = sum(&format!(r#", {status}="{FAILED}""#));
+                let all = sum("");
                 format!("({failed} or 0 * {all}) / ({all} > 0)")
             }
             Some(within_ms) => {
@@ -132,13 +133,16 @@ fn recording_rules(classes: &[Class], naming: &Naming, window: &str) -> Vec<Valu
 }
 
 fn alerts(Class { objective, matcher }: &Class, naming: &Naming) -> [Value; 2] {
-    let (service, slo, allowed) = (&naming.service, objective.name(), objective.allowed());
+    let service = &naming.service;
+    let slo = objective.name();
+    let allowed = objective.allowed();
     let ratio =
         |window: &str| format!(r#"slo:bad_requests:ratio_rate{window}{{slo="{slo}", {matcher}}}"#);
     let condition = |(long, short, burn_rate): (&str, &str, f64)| {
         let seen =
             |matcher: &str| format!("sum by ({service}) (slo:seen_spans:increase{long}{matcher})");
-        let (long, short) = (ratio(long), ratio(short));
+        let long = ratio(long);
+        let short = ratio(short);
         let bad = match objective.within_ms {
             None => seen(&format!(r#"{{{}="{FAILED}"}}"#, naming.status)),
             Some(_) => format!("{long} * on ({service}) {}", seen("")),
@@ -179,7 +183,8 @@ fn alerts(Class { objective, matcher }: &Class, naming: &Naming) -> [Value; 2] {
 
 /// Fires for up to a day after a service's last request.
 fn silence_alert(silent_for_ms: i64, matcher: &str, naming: &Naming) -> Value {
-    let (Naming { calls, service, .. }, silent_for) = (naming, format_duration(silent_for_ms));
+    let Naming { calls, service, .. } = naming;
+    let silent_for = format_duration(silent_for_ms);
     let has_requests = |range: &str| {
         format!(r#"sum by ({service}) (rate({calls}{{{NESTED}="", {matcher}}}[{range}])) > 0"#)
     };

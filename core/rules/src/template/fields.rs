@@ -55,7 +55,8 @@ impl Rewriter {
                 Node::Text(_) | Node::Define(_) | Node::Break(_) | Node::Continue(_) => {}
             }
         }
-        let (pos, nodes) = (list.pos, Number::Int(list.nodes.len() as i64));
+        let pos = list.pos;
+        let nodes = Number::Int(list.nodes.len() as i64);
         let pipe = pipe_of(call(pos, work::STEP, Some(Expr::Number(pos, nodes))));
         list.nodes.insert(0, Node::Action(ActionNode { pos, pipe }));
         Ok(())
@@ -77,7 +78,8 @@ impl Rewriter {
             };
             let mut rewritten = Vec::new();
             for (at, argument) in args.into_iter().enumerate() {
-                let (pos, words) = (argument.pos(), self.words(argument)?);
+                let pos = argument.pos();
+                let words = self.words(argument)?;
                 match (at, printing) {
                     // A method gets the arguments that follow it.
                     (0, _) => rewritten = words,
@@ -100,7 +102,8 @@ impl Rewriter {
 
     /// Returns the words of a command that has the value of an expression.
     fn words(&mut self, expression: Expr) -> Result<Vec<Expr>, InvalidTemplate> {
-        let (pos, outside) = (expression.pos(), self.depth);
+        let pos = expression.pos();
+        let outside = self.depth;
         self.depth += match &expression {
             Expr::Variable(.., fields) | Expr::Field(_, fields) | Expr::Chain(.., fields) => {
                 fields.len()

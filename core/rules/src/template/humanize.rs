@@ -5,7 +5,8 @@ pub(super) fn metric(value: f64) -> String {
     if value.abs() >= 1.0 {
         return large(value, 1000.0, ["k", "M", "G", "T", "P", "E", "Z", "Y"]);
     }
-    let (mut value, mut prefix) = (value, "");
+    let mut value = value;
+    let mut prefix = "";
     for smaller in ["m", "u", "n", "p", "f", "a", "z", "y"] {
         if value != 0.0 && value.abs() < 1.0 {
             value *= 1000.0;

@@ -102,7 +102,8 @@ impl Template {
     /// Expands the template for one sample, which is also the answer to each of its queries.
     #[cfg(feature = "fuzzing")]
     pub fn expand_for(&self, sample: &Sample) -> Result<String, ExpansionError> {
-        let (external, mut answers) = (External::default(), Answers::default());
+        let external = External::default();
+        let mut answers = Answers::default();
         let mut queries = 0;
         loop {
             match self.expand(&Scope { sample, external: &external, now_ms: 0 }, &answers) {
@@ -174,7 +175,8 @@ fn bind(
     answers: Answers,
     needed: Arc<Mutex<Option<String>>>,
 ) -> gotmpl::Template {
-    let (now, url) = (Value::Float(scope.now_ms as f64 / 1000.0), text(&scope.external.url));
+    let now = Value::Float(scope.now_ms as f64 / 1000.0);
+    let url = text(&scope.external.url);
     let after_scheme = scope.external.url.split_once("://").unwrap_or_default().1;
     let path = text(after_scheme.find('/').map_or("", |at| &after_scheme[at..]));
     let query = move |arguments: &[Value]| {

@@ -19,8 +19,10 @@ pub(super) fn time(seconds: f64) -> Result<Value> {
 
 /// A duration such as `1h0m2.5s` or `15ms`.
 pub(super) fn duration(seconds: f64) -> Value {
-    let (sign, ns) = (if seconds < 0.0 { "-" } else { "" }, (seconds.abs() * 1e9) as u64);
-    let (minutes, rest) = (ns / 60_000_000_000, (ns % 60_000_000_000) as f64 / 1e9);
+    let sign = if seconds < 0.0 { "-" } else { "" };
+    let ns = (seconds.abs() * 1e9) as u64;
+    let minutes = ns / 60_000_000_000;
+    let rest = (ns % 60_000_000_000) as f64 / 1e9;
     text(match ns {
         1..1_000 => format!("{sign}{ns}ns"),
         1_000..1_000_000 => format!("{sign}{}µs", ns as f64 / 1e3),
@@ -100,8 +102,10 @@ fn parse(printed: &str) -> Option<OffsetDateTime> {
 
 /// Writes a time as the layout writes 15:04:05 on Monday, 2 January 2006.
 fn format(time: OffsetDateTime, mut layout: &str) -> String {
-    let (month, weekday) = (time.month().to_string(), time.weekday().to_string());
-    let (number, hour) = (u8::from(time.month()), (time.hour() + 11) % 12 + 1);
+    let month = time.month().to_string();
+    let weekday = time.weekday().to_string();
+    let number = u8::from(time.month());
+    let hour = (time.hour() + 11) % 12 + 1;
     let two = |number: u8| format!("{number:02}");
     let half = if time.hour() < 12 { "AM" } else { "PM" };
     // Longer parts come before those that they begin with.

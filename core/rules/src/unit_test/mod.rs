@@ -161,7 +161,8 @@ impl Test {
         interval_ms: i64,
         querier: &Querier,
     ) -> Result<Vec<String>, TestFailure> {
-        let (start_ms, mut failures) = (self.start_ms()?, Vec::new());
+        let start_ms = self.start_ms()?;
+        let mut failures = Vec::new();
         let mut data =
             self.input(start_ms, self.interval.map_or(interval_ms, |interval| interval.0))?;
         let external =

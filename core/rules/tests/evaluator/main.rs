@@ -211,7 +211,8 @@ async fn shards_refuse_the_writes_of_an_earlier_evaluator() {
 #[tokio::test(start_paused = true)]
 async fn budgets_are_exact_counts_and_few_failures_raise_no_alert() {
     let mut world = World::with("").await;
-    let (tenant, month_s) = (Tenant::default(), 30 * 86_400);
+    let tenant = Tenant::default();
+    let month_s = 30 * 86_400;
     let objectives =
         "{ notify: true, services: { mail: { notify: false }, pay: { within: 1200ms } } }";
     world.core.rules.apply_objectives(&tenant, objectives.into()).await.expect("valid");
@@ -228,7 +229,8 @@ async fn budgets_are_exact_counts_and_few_failures_raise_no_alert() {
     // The first timestamp also waits for the built-in edge, which flushes after 12 s.
     world.until(15).await;
 
-    let (naming, objectives) = (Naming::default(), world.core.rules.objectives(&tenant).unwrap());
+    let naming = Naming::default();
+    let objectives = world.core.rules.objectives(&tenant).unwrap();
     let (budgets, _) = slo::budgets(&world.core.series, &tenant, &naming, &objectives, START_MS)
         .await
         .expect("reads");
@@ -287,7 +289,8 @@ async fn a_file_or_a_state_that_cannot_be_read_is_an_error() {
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_service_gets_a_threshold_of_its_own_unless_one_is_given() {
-    let (mut world, tenant) = (World::with("").await, Tenant::default());
+    let mut world = World::with("").await;
+    let tenant = Tenant::default();
     world
         .core
         .rules

@@ -51,7 +51,8 @@ impl RemoteWriteClient for Server {
         )
         .unwrap()
         .samples;
-        let (mut samples, mut requests) = (self.samples.lock(), self.requests.lock());
+        let mut samples = self.samples.lock();
+        let mut requests = self.requests.lock();
         let last_ms = |id| samples.get(&id).and_then(|points| points.last()).map(|point| point.0);
         if !self.is_lenient && request.rows().any(|row| last_ms(row.id) >= Some(row.points[0].0)) {
             return Delivery::Rejected("out of order sample".into());
@@ -94,7 +95,8 @@ async fn deliver(world: &mut World, from_s: i64, to_s: i64) {
 }
 
 async fn assert_all_is_sent(world: &World, server: &Server, until_s: i64) {
-    let (tenant, end) = (Tenant::default(), START_MS + until_s * 1000);
+    let tenant = Tenant::default();
+    let end = START_MS + until_s * 1000;
     let selection = Selection {
         tenant: tenant.clone(),
         matchers: parse_selector(SELECTOR).unwrap(),

@@ -170,7 +170,9 @@ impl World {
         spans: impl IntoIterator<Item = Spans>,
         watermark_s: i64,
     ) {
-        let (tenant, layout, mut set) = (Tenant::default(), Layout::default(), DeltaSet::default());
+        let tenant = Tenant::default();
+        let layout = Layout::default();
+        let mut set = DeltaSet::default();
         for Spans { service, end_s, fast, slow, failed } in spans {
             for (count, duration_ms, status) in [
                 (fast, 10, StatusCode::Ok),

@@ -69,8 +69,9 @@ impl World {
 
     /// Sends deltas, each with the end of its window.
     pub(crate) async fn send(&mut self, deltas: impl IntoIterator<Item = (Group, i64, Delta)>) {
-        let (tenant, layout, mut content) =
-            (Tenant::default(), Layout::default(), DeltaSet::default());
+        let tenant = Tenant::default();
+        let layout = Layout::default();
+        let mut content = DeltaSet::default();
         let groups = &mut content.tenant(&tenant).layout(layout.id(), &layout).groups;
         for (group, end_ms, delta) in deltas {
             let of_group = groups

@@ -101,7 +101,8 @@ impl Edits {
                 .and_then(|number| schema.iter().find(|known| known.number == number))
             {
                 Some(known) if matches!(known.kind, Kind::Attribute) => {
-                    let (edits, key) = (&self.attributes, value(field.value, 1));
+                    let edits = &self.attributes;
+                    let key = value(field.value, 1);
                     let is_replaced = edits.rename.values().any(|new| new.as_bytes() == key)
                         && edits.renamed(key).is_none()
                         && renamed_to

@@ -119,8 +119,8 @@ fn json_of_each_kind_of_metric_keeps_its_numbers() {
         (3, &[1, 2][..], &[5.0][..], Some(f64::INFINITY))
     );
     assert!(point.sum.is_some_and(f64::is_nan));
-    let (point, negative) =
-        (&exponential.data_points[0], exponential.data_points[0].negative.clone().unwrap());
+    let point = &exponential.data_points[0];
+    let negative = exponential.data_points[0].negative.clone().unwrap();
     assert_eq!(
         (point.scale, point.zero_count, negative.offset, negative.bucket_counts),
         (-2, 4, -9, vec![300])
@@ -176,9 +176,10 @@ fn a_renamed_attribute_replaces_another_and_is_removed_under_either_key() {
 #[test]
 fn filters_read_the_item_before_its_resource_and_leave_no_empty_block() {
     let settings = json!({"only": [{"attributes": {"team": "shop|pay"}}], "leave_out": [{"name": "GET /health.*"}]});
-    let (cart, of_other) =
-        (json!({"name": "GET /cart"}), json!({"name": "a", "attributes": [text("team", "ads")]}));
-    let (shop, ads) = ([text("team", "shop")], [text("team", "shopping")]);
+    let cart = json!({"name": "GET /cart"});
+    let of_other = json!({"name": "a", "attributes": [text("team", "ads")]});
+    let shop = [text("team", "shop")];
+    let ads = [text("team", "shopping")];
     let sent = traces(&[
         (&shop, vec![json!({"name": "GET /healthz"}), cart.clone(), of_other]),
         (&ads, vec![cart.clone()]),

@@ -28,7 +28,8 @@ pub(crate) struct Span<'a> {
 impl<'a> Span<'a> {
     #[inline]
     fn read(encoded: &'a [u8]) -> Result<Self, BrokenWire> {
-        let (mut span, mut cursor) = (Span { encoded, ..Span::default() }, Cursor::new(encoded));
+        let mut span = Span { encoded, ..Span::default() };
+        let mut cursor = Cursor::new(encoded);
         while !cursor.is_empty() {
             match cursor.key()? {
                 TRACE_ID => span.trace = cursor.bytes()?.try_into().unwrap_or_default(),

@@ -55,7 +55,8 @@ impl Usage {
         waiting: &mut Waiting,
         change: impl FnOnce(&mut Waiting) -> T,
     ) -> T {
-        let (disk_bytes, memory_bytes) = (waiting.disk_bytes, waiting.memory_bytes);
+        let disk_bytes = waiting.disk_bytes;
+        let memory_bytes = waiting.memory_bytes;
         let result = change(waiting);
         self.disk_bytes.add(waiting.disk_bytes.wrapping_sub(disk_bytes));
         self.memory_bytes.add(waiting.memory_bytes.wrapping_sub(memory_bytes));

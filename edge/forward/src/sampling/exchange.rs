@@ -20,7 +20,8 @@ pub(super) const ALONE: &str =
 
 /// Never returns.
 pub(super) async fn run(sampler: &TenantSampler) {
-    let (mut has_more, mut has_warned) = (false, false);
+    let mut has_more = false;
+    let mut has_warned = false;
     loop {
         sleep(if std::mem::take(&mut has_more) { CATCH_UP_INTERVAL } else { SHARE_EVERY }).await;
         if !sampler.state().waiting.is_active() {

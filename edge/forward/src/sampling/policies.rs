@@ -26,8 +26,9 @@ struct Policy {
 
 impl Policies {
     pub(crate) fn new(config: TailSampling) -> Self {
-        let (mut conditional, mut baseline, mut spans_per_second) =
-            (Vec::new(), Threshold::NEVER, 0);
+        let mut conditional = Vec::new();
+        let mut baseline = Threshold::NEVER;
+        let mut spans_per_second = 0;
         for policy in &config.policies {
             let threshold = policy
                 .keep
@@ -61,8 +62,10 @@ impl Policies {
         rate: f64,
         time_ms: i64,
     ) -> Result<Summary, IngestError> {
-        let (usual, baseline) = (self.threshold_at(rate), self.baseline);
-        let (mut decisions, mut traces) = (BTreeMap::new(), Vec::new());
+        let usual = self.threshold_at(rate);
+        let baseline = self.baseline;
+        let mut decisions = BTreeMap::new();
+        let mut traces = Vec::new();
         let filters = |resource: &[u8]| {
             Vec::from_iter(
                 self.conditional.iter().map(|policy| policy.filter.for_resource(resource)),

@@ -24,7 +24,8 @@ impl SpanRate {
 
     /// Adds a request, and returns the rate of all edges in its middle.
     pub(super) fn add(&mut self, spans: u32) -> f64 {
-        let (before, step) = (self.own(), f64::from(spans) / SMOOTHING_S);
+        let before = self.own();
+        let step = f64::from(spans) / SMOOTHING_S;
         self.own = Some((before + step, Instant::now()));
         before + step / 2.0 + self.of_others
     }

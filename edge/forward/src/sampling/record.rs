@@ -57,7 +57,8 @@ impl Decision {
     pub(crate) fn decode_all(encoded: &[u8]) -> impl Iterator<Item = Decision> {
         let mut r = Reader::new(encoded);
         std::iter::from_fn(move || {
-            let (trace, threshold) = (r.fixed().ok()?, u64::from_le_bytes(r.fixed().ok()?));
+            let trace = r.fixed().ok()?;
+            let threshold = u64::from_le_bytes(r.fixed().ok()?);
             Some(Decision { trace, threshold: Threshold(threshold).min(Threshold::NEVER) })
         })
     }

@@ -36,7 +36,8 @@ pub(super) const EVICTING: &str = "tail sampling ends the wait of spans early, s
 
 /// Never returns.
 pub(super) async fn run(sampler: &TenantSampler) {
-    let (began, mut pause) = (Instant::now(), ROUND_EVERY);
+    let began = Instant::now();
+    let mut pause = ROUND_EVERY;
     loop {
         let _ = timeout(pause, sampler.hurry.notified()).await;
         // The writer reports an error to the clients.
@@ -66,9 +67,12 @@ async fn release(sampler: &TenantSampler, log: &Arc<Queue>) -> Result<Duration, 
         let waiting = &sampler.state().waiting;
         (waiting.next_round(), waiting.memory_bytes as usize)
     };
-    let (new, began, mut reading_again) = (round.new.clone(), Instant::now(), Duration::ZERO);
-    let (mut reader, mut kept, mut kept_bytes) =
-        (QueueReader::new(log.clone(), Index(0)), Vec::new(), 0);
+    let new = round.new.clone();
+    let began = Instant::now();
+    let mut reading_again = Duration::ZERO;
+    let mut reader = QueueReader::new(log.clone(), Index(0));
+    let mut kept = Vec::new();
+    let mut kept_bytes = 0;
     for record in off_runtime_if_large(memory_bytes, || round.into_requests()) {
         reader.skip_to(record.index);
         let request = reader.read_with(Record::decode).await?.and_then(|read| read.request);
@@ -114,7 +118,8 @@ fn kept_of(
     record: &WaitingRecord,
     request: &Entry,
 ) -> Result<Vec<Entry>, String> {
-    let (plain, mut last) = (request.plain().map_err(|error| error.to_string())?, None);
+    let plain = request.plain().map_err(|error| error.to_string())?;
+    let mut last = None;
     let kept = select_spans(&plain, |span| {
         if span.trace == [0; 16] {
             return None;
@@ -156,8 +161,8 @@ async fn forward(sampler: &TenantSampler, entries: Vec<Entry>) {
 /// Removes the records for which there is no room, and with `by_age` those whose time was over at `now_ms`.
 fn expire(sampler: &TenantSampler, now_ms: i64, by_age: bool) {
     let TenantSampler { tenant, environment, metrics, .. } = sampler;
-    let (waited_ms, has_warned) =
-        (now_ms - sampler.policies().config.wait.as_ms() as i64, sampler.has_evicted_lately());
+    let waited_ms = now_ms - sampler.policies().config.wait.as_ms() as i64;
+    let has_warned = sampler.has_evicted_lately();
     let remove = |waiting: &mut Waiting| {
         waiting.remove_oldest_if(|waiting, oldest| {
             (by_age && oldest.time_ms < waited_ms - MARGIN_MS)

@@ -42,8 +42,8 @@ pub struct SamplerHandle {
 impl Sampler {
     /// Reads the waiting logs that an earlier process has left.
     pub async fn open(options: SamplerOptions) -> Result<(Self, SamplerHandle), OpenError> {
-        let (folders, (tasks_in, new_tasks)) =
-            (options.files.list(&options.dir).await?, mpsc::unbounded_channel());
+        let folders = options.files.list(&options.dir).await?;
+        let (tasks_in, new_tasks) = mpsc::unbounded_channel();
         let environment = Arc::new(Environment { options, usage: Usage::default() });
         let handle = SamplerHandle { environment, tenants: Arc::default(), new_tasks: tasks_in };
         for name in folders {

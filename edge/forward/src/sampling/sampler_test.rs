@@ -56,8 +56,10 @@ impl World {
             ..TenantSpec::default()
         };
         let tenants = ["a", "b"].map(|name| (Tenant::new(name).unwrap(), spec.clone())).into();
-        let (access, (published, sampled, unsampled)) =
-            (Arc::<Access>::default(), Default::default());
+        let access = Arc::<Access>::default();
+        let published = Default::default();
+        let sampled = Default::default();
+        let unsampled = Default::default();
         access.offer(&Arc::new(TenantRegistry { tenants, ..TenantRegistry::first() }));
         let answer = Some(SharedDecisions { relay: 1, ..Default::default() }).into();
         Arc::new(World {
@@ -86,8 +88,9 @@ impl World {
             shutdown_timeout: Duration::from_secs(10),
             needs_all_destinations: true,
         };
-        let (files, access, clock) =
-            (Arc::new(self.disk.reopen()), self.access.clone(), self.clone());
+        let files = Arc::new(self.disk.reopen());
+        let access = self.access.clone();
+        let clock = self.clone();
         let (running, forwarder) =
             ForwardingService::open(options, destinations.into(), files.clone()).await.unwrap();
         let options = SamplerOptions {
@@ -100,8 +103,8 @@ impl World {
             relay: self.clone(),
             forwarder: forwarder.clone(),
         };
-        let ((sampling, sampler), (stop, shutdown)) =
-            (Sampler::open(options).await.unwrap(), Shutdown::channel());
+        let (sampling, sampler) = Sampler::open(options).await.unwrap();
+        let (stop, shutdown) = Shutdown::channel();
         let context =
             Context { access, clock, metrics: Arc::default(), memory_limits: Default::default() };
         let task = tokio::spawn(running.run(sampling.run(shutdown.clone()), shutdown));
@@ -296,7 +299,8 @@ async fn many_decisions_are_published_in_parts_and_again_for_a_new_relay() {
 #[tokio::test(start_paused = true)]
 async fn a_budget_is_shared_with_the_other_edges_and_splits_no_trace_when_their_rate_changes() {
     let world = World::new(json!([{"spans_per_second": 100}]));
-    let (edge, mut by_trace) = (world.start().await, BTreeMap::<u64, u32>::new());
+    let edge = world.start().await;
+    let mut by_trace = BTreeMap::<u64, u32>::new();
     for second in 0..120 {
         let spans_per_second = if second < 60 { 800.0 } else { 200.0 };
         world.set_answer(Some(SharedDecisions {

@@ -89,8 +89,11 @@ impl TenantSampler {
         tenant: Tenant,
         environment: Arc<Environment>,
     ) -> (Arc<Self>, mpsc::UnboundedReceiver<Append>) {
-        let ((appends, appended), (metrics, hurry, log, state)) =
-            (mpsc::unbounded_channel(), Default::default());
+        let (appends, appended) = mpsc::unbounded_channel();
+        let metrics = Default::default();
+        let hurry = Default::default();
+        let log = Default::default();
+        let state = Default::default();
         let policies = Mutex::new(Arc::new(Policies::new(TailSampling::default())));
         environment.usage.tenants.add(1);
         (
@@ -172,7 +175,8 @@ impl TenantSampler {
     /// Never returns. All records that wait share one sync.
     pub(super) async fn write(&self, mut appends: mpsc::UnboundedReceiver<Append>) {
         while let Some(first) = appends.recv().await {
-            let (mut bytes, mut batch) = (record_bytes(&first.encoded), vec![first]);
+            let mut bytes = record_bytes(&first.encoded);
+            let mut batch = vec![first];
             while bytes < APPEND_BYTES
                 && let Ok(append) = appends.try_recv()
             {
@@ -229,10 +233,12 @@ impl TenantSampler {
         mut record: Record,
         _body: Bytes,
     ) -> impl Future<Output = Result<(), IngestError>> + use<> {
-        let (Summary { decisions, time_ms, .. }, state) = (&mut record.summary, self.state());
+        let Summary { decisions, time_ms, .. } = &mut record.summary;
+        let state = self.state();
         decisions.retain(|decision| !state.waiting.knows(decision, *time_ms));
         drop(state);
-        let (encoded, (answer, answered)) = (record.encode(), oneshot::channel());
+        let encoded = record.encode();
+        let (answer, answered) = oneshot::channel();
         if record.request.is_none() && record.summary.decisions.is_empty() {
             let _ = answer.send(Ok(()));
         } else if record_bytes(&encoded) > MAX_RECORD_BYTES {
@@ -261,8 +267,8 @@ impl TenantSampler {
         let stored = options.files.read(&self.path("progress")).await?;
         let stored: Progress =
             stored.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
-        let (mut recovered, mut reader) =
-            (Waiting::default(), QueueReader::new(log.clone(), Index(0)));
+        let mut recovered = Waiting::default();
+        let mut reader = QueueReader::new(log.clone(), Index(0));
         recovered.released = Index(stored.released).min(log.extent().next);
         recovered.published = (Index(stored.published).min(log.extent().next), 0);
         recovered.relay = stored.relay;

@@ -71,7 +71,8 @@ impl Waiting {
     }
 
     pub(super) fn add(&mut self, mut record: WaitingRecord) {
-        let (last, last_ms) = (record.index, record.summary.time_ms);
+        let last = record.index;
+        let last_ms = record.summary.time_ms;
         for &Decision { trace, threshold } in &record.summary.decisions {
             let known = self.kept.entry(trace).or_insert(KeptTrace {
                 threshold,
@@ -125,7 +126,8 @@ impl Waiting {
 
     /// Up to `most` own decisions that are not published, and the position after them.
     pub(super) fn unpublished(&self, most: usize) -> (Vec<Decision>, DecisionPosition) {
-        let (mut decisions, mut end) = (Vec::new(), self.published);
+        let mut decisions = Vec::new();
+        let mut end = self.published;
         for record in self.records_from(self.published.0) {
             let left = self.unpublished_of(record);
             let (taken, rest) = left.split_at(left.len().min(most - decisions.len()));
@@ -171,7 +173,8 @@ impl Waiting {
         record: &WaitingRecord,
         span: &Span,
     ) -> Option<Threshold> {
-        let (baseline, decided) = (record.summary.baseline, || self.kept.get(&span.trace));
+        let baseline = record.summary.baseline;
+        let decided = || self.kept.get(&span.trace);
         if baseline.keeps(span.randomness()) {
             let lowest = || decided().map_or(baseline, |decided| decided.threshold.min(baseline));
             return new.contains(&record.index).then(lowest);
@@ -198,8 +201,8 @@ impl Round {
         let Round { new, mut records, mut decided } = self;
         decided.sort_unstable();
         // Millions of hashes are looked up, and this bitmap of their first 18 bits answers for nearly all.
-        let (mut bitmap, place) =
-            (Box::new([0u64; 4096]), |hash: u32| ((hash >> 20) as usize, 1 << (hash >> 14 & 63)));
+        let mut bitmap = Box::new([0u64; 4096]);
+        let place = |hash: u32| ((hash >> 20) as usize, 1 << (hash >> 14 & 63));
         decided.iter().map(|hash| place(*hash)).for_each(|(word, bit)| bitmap[word] |= bit);
         let is_decided = |hash: &u32| {
             let (word, bit) = place(*hash);

@@ -45,7 +45,8 @@ const PER_UNITS: [(&str, &str); 7] = [
 
 /// Appends the unit unless the name has it, and moves `suffix` to the end. It is empty if the name has no letter or digit.
 pub(super) fn metric_name(name: &str, unit: &str, suffix: Option<&str>) -> String {
-    let (mut parts, units) = (Vec::from_iter(words(name)), unit_parts(unit));
+    let mut parts = Vec::from_iter(words(name));
+    let units = unit_parts(unit);
     if parts.is_empty() {
         return String::new();
     }

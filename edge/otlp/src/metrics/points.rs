@@ -99,7 +99,8 @@ impl DataPoint {
         };
         Ok(match kind {
             Kind::Histogram => {
-                let (point, mut below) = (decode::<HistogramDataPoint>(encoded)?, 0);
+                let point = decode::<HistogramDataPoint>(encoded)?;
+                let mut below = 0;
                 let count = Measure::Integer(point.count.into());
                 let buckets =
                     point.explicit_bounds.iter().zip(&point.bucket_counts).map(|(bound, count)| {

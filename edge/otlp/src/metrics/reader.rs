@@ -48,7 +48,8 @@ impl<'a> Metric<'a> {
                 .check(bytes.len())
                 .map(|()| String::from_utf8_lossy(bytes).into_owned())
         };
-        let (mut metric, mut fields) = (Metric::default(), Cursor::new(encoded));
+        let mut metric = Metric::default();
+        let mut fields = Cursor::new(encoded);
         while !fields.is_empty() {
             let key = fields.key()?;
             let kind = [Gauge, Sum, Histogram, ExponentialHistogram, Summary]

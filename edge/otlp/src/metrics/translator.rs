@@ -88,8 +88,10 @@ impl Translator {
         sink: &mut impl SeriesSink,
     ) -> Result<u64, InvalidMetrics> {
         let allowed = Limit::OTLP_DECODED_BYTES.allowed.min((1 << 20) + MAX_GROWTH * request.len());
-        let (limit, (identity, promoted, times_ns)) =
-            (Limit::OTLP_DECODED_BYTES.set_to(Some(allowed as u64)), Default::default());
+        let limit = Limit::OTLP_DECODED_BYTES.set_to(Some(allowed as u64));
+        let identity = Default::default();
+        let promoted = Default::default();
+        let times_ns = Default::default();
         let mut translation = Translation {
             translator: self,
             sink,
@@ -145,7 +147,8 @@ impl<S: SeriesSink> Translation<'_, S> {
         if self.translator.drops(&name) {
             return Ok(());
         }
-        let (refusal, mut has_points) = (refusal(&metric, &name), false);
+        let refusal = refusal(&metric, &name);
+        let mut has_points = false;
         let is_delta = metric.temporality == DELTA && matches!(kind, "counter" | "histogram");
         each_message(metric.data, 1, |point| {
             if let Some((reason, problem)) = refusal {
@@ -224,7 +227,8 @@ impl<S: SeriesSink> Translation<'_, S> {
                 .sum(),
         )?;
         for (name, value) in external.iter() {
-            let (mut name, mut value) = (name.to_owned(), value.to_owned());
+            let mut name = name.to_owned();
+            let mut value = value.to_owned();
             while let Some(own) = labels.insert(name.clone(), value) {
                 name = format!("exported_{name}");
                 value = own;
@@ -321,7 +325,8 @@ fn refusal(metric: &Metric<'_>, name: &str) -> Option<(&'static str, &'static st
 
 /// The values of keys that give the same label are joined with semicolons, in the order of the keys.
 fn labels_of<'a>(attributes: impl IntoIterator<Item = &'a KeyValue>) -> LabelMap {
-    let (mut attributes, mut labels) = (Vec::from_iter(attributes), LabelMap::new());
+    let mut attributes = Vec::from_iter(attributes);
+    let mut labels = LabelMap::new();
     attributes.sort_by_key(|attribute| &attribute.key);
     for attribute in attributes {
         let value = labels.entry(label_name(&attribute.key)).or_default();

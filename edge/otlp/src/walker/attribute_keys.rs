@@ -93,7 +93,8 @@ fn filter_index(last: [u8; END_BYTES], length: usize) -> usize {
 
 impl Key {
     fn new(bytes: &[u8]) -> Key {
-        let (mut words, mut masks) = ([[0; 8]; WORDS], [[0; 8]; WORDS]);
+        let mut words = [[0; 8]; WORDS];
+        let mut masks = [[0; 8]; WORDS];
         let places = words.as_flattened_mut().iter_mut().zip(masks.as_flattened_mut());
         for (byte, (word, mask)) in bytes.iter().zip(places) {
             *word = *byte;

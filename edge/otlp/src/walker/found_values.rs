@@ -23,7 +23,8 @@ impl<'a> FoundValues<'a> {
     /// If a key occurs several times, its first value counts.
     #[inline(always)]
     pub(super) fn add(&mut self, key: usize, value: PaddedBytes<'a>) {
-        let (word, bit) = (&mut self.keys[key / 64], 1 << (key % 64));
+        let word = &mut self.keys[key / 64];
+        let bit = 1 << (key % 64);
         if *word & bit == 0 {
             *word |= bit;
             self.values.push((key, value));

@@ -89,7 +89,8 @@ pub(super) struct SpanFields<'a> {
 
 impl Grouping {
     pub(super) fn new(config: &Config) -> Self {
-        let (mut keys, mut attributes) = (KeyList::default(), Vec::<Attribute>::new());
+        let mut keys = KeyList::default();
+        let mut attributes = Vec::<Attribute>::new();
         let of_sums = config.sums.iter().flat_map(AttributeSum::grouping_attributes);
         for name in config
             .dimensions
@@ -257,7 +258,8 @@ impl Grouping {
     ) -> Option<(Group, Contribution)> {
         let keys = self.peer.as_ref()?;
         if of_span.kind == SpanKind::Server && has_parent {
-            let (service, external) = (of_span.service.clone(), of_span.external.clone());
+            let service = of_span.service.clone();
+            let external = of_span.external.clone();
             let group = Group { family: Family::Inbound, service, external, ..Group::default() };
             return Some((group, Contribution::InboundCall));
         }
@@ -309,8 +311,9 @@ impl Sum {
             .iter()
             .filter(|(name, _)| self.labels.iter().any(|label| label == name));
         is_counted.then(|| {
-            let (family, service, external) =
-                (self.family.clone(), of_span.service.clone(), of_span.external.clone());
+            let family = self.family.clone();
+            let service = of_span.service.clone();
+            let external = of_span.external.clone();
             (
                 Group {
                     family,

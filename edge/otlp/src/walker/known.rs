@@ -144,7 +144,8 @@ impl KnownGroups {
         shortened: bool,
         derived: &[Derived],
     ) -> u32 {
-        let (at, known) = (self.blocks.len() as u32, self.groups.len() as u32);
+        let at = self.blocks.len() as u32;
+        let known = self.groups.len() as u32;
         self.blocks.extend_from_slice(signature);
         let interned = UNKNOWN;
         let encoded_len = encoded_len as u32;

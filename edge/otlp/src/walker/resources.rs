@@ -42,7 +42,8 @@ impl Resource {
                 && self.get(key).is_none()
             {
                 let mut limit = TextLimit::default();
-                let (text, is_shortened) = (limit.shorten(text.clone()), limit.any_shortened);
+                let text = limit.shorten(text.clone());
+                let is_shortened = limit.any_shortened;
                 self.attributes.push(ResourceAttribute { key, text, is_shortened });
             }
         }
@@ -95,7 +96,8 @@ impl Resources {
     }
 
     pub(super) fn add(&mut self, tenant: u32, bytes: &[u8], resource: Resource) -> u32 {
-        let (at, hash) = (self.cached.len() as u32, self.hash(bytes));
+        let at = self.cached.len() as u32;
+        let hash = self.hash(bytes);
         self.bytes += 2 * bytes.len() + 200;
         self.cached.push(CachedResource { tenant, bytes: bytes.into(), hash, resource });
         let cached = &self.cached;

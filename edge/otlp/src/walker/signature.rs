@@ -145,8 +145,10 @@ pub(super) type Block = [u8; BLOCK_BYTES];
 
 #[inline(always)]
 pub(super) fn hash(blocks: &[Block], seed: u64) -> u64 {
-    let (mut one, mut two) = (seed, seed.rotate_left(32));
-    let (secret, another) = (seed.rotate_left(13) | 1, seed.rotate_left(51) | 1);
+    let mut one = seed;
+    let mut two = seed.rotate_left(32);
+    let secret = seed.rotate_left(13) | 1;
+    let another = seed.rotate_left(51) | 1;
     for block in blocks {
         let [a, b, c, d] = words(block);
         one = fold(one ^ a, secret ^ b);
@@ -158,7 +160,8 @@ pub(super) fn hash(blocks: &[Block], seed: u64) -> u64 {
 #[inline(always)]
 pub(super) fn are_same(one: &[Block], other: &[Block]) -> bool {
     let differ = one.iter().zip(other).fold([0; 4], |differ, (one, other)| {
-        let (one, other) = (words(one), words(other));
+        let one = words(one);
+        let other = words(other);
         std::array::from_fn(|at| differ[at] | (one[at] ^ other[at]))
     });
     differ == [0; 4] && one.len() == other.len()
@@ -210,11 +213,13 @@ mod tests {
             alike in vec([proptest::option::of(vec(0u8..2, 0..20)), proptest::option::of(vec(0u8..2, 0..20))], 1..6),
             behind: u8,
         ) {
-            let (one, two) = (signature(&parts, behind), signature(&parts, !behind));
+            let one = signature(&parts, behind);
+            let two = signature(&parts, !behind);
             prop_assert!(are_same(&one, &two));
             prop_assert_eq!(hash(&one, 9), hash(&two, 9));
             let (one, two): (Vec<_>, Vec<_>) = alike.into_iter().map(|[a, b]| (a, b)).unzip();
-            let (of_one, of_two) = (signature(&one, 1), signature(&two, 0));
+            let of_one = signature(&one, 1);
+            let of_two = signature(&two, 0);
             prop_assert_eq!(are_same(&of_one, &of_two), one == two);
         }
     }

@@ -74,13 +74,15 @@ pub(super) fn read<'a>(
     while left.len() > behind {
         let window = left.first_chunk::<WINDOW_BYTES>()?;
         let head = u32::from_le_bytes(*window.first_chunk()?);
-        let (length, first_length) = ((head >> 8) as usize & 0x7f, (head >> 24) as usize & 0x7f);
+        let length = (head >> 8) as usize & 0x7f;
+        let first_length = (head >> 24) as usize & 0x7f;
         // The second of the attribute's two fields has to end where the attribute ends.
         let second = HEAD_BYTES + first_length;
         let second_length = length.wrapping_sub(second);
         let second_head =
             || Some(usize::from(u16::from_le_bytes(*window[second..].first_chunk()?)));
-        let (first, second) = ((HEAD_BYTES, first_length), (second + 2, second_length));
+        let first = (HEAD_BYTES, first_length);
+        let second = (second + 2, second_length);
         match head & SHORT_ATTRIBUTE {
             KEY_FIRST => {
                 if second_head()? != usize::from(KEY_VALUE_VALUE) | second_length << 8 {
@@ -158,7 +160,8 @@ pub(super) fn ids(span: &[u8], at_end: bool) -> Option<SpanIds> {
 fn unusual_ids(span: &[u8]) -> Option<SpanIds> {
     const TRACE: Key = Key::of(1, LENGTH);
     const SPAN: Key = Key::of(2, LENGTH);
-    let (mut trace, mut id) = (None, None);
+    let mut trace = None;
+    let mut id = None;
     let mut fields = Cursor::new(span);
     while trace.is_none() || id.is_none() {
         if fields.is_empty() {

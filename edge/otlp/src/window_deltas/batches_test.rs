@@ -13,17 +13,21 @@ const DAY_MS: i64 = 86_400_000;
 
 /// The batches of one series with a label of this length. They are checked to add up to the series.
 fn batches(label_bytes: usize, times: &[i64], max_batches: usize) -> Vec<Vec<u8>> {
-    let (tenant, value) = (Tenant::default(), "x".repeat(label_bytes));
-    let (mut request, mut expected) = (RequestSamplesBuilder::new(&tenant), DeltaSet::default());
+    let tenant = Tenant::default();
+    let value = "x".repeat(label_bytes);
+    let mut request = RequestSamplesBuilder::new(&tenant);
+    let mut expected = DeltaSet::default();
     let points = Vec::from_iter(times.iter().map(|time| (*time, 1.0.into())));
     request.add(&mut vec![("a", &value)], &points);
     for time in times {
         expected.tenant(&tenant).sample(&tenant, Labels::from_pairs([("a", &value)]), *time, 1.0);
     }
-    let (samples, groups) = ([request.finish()], GroupTable::new(1));
+    let samples = [request.finish()];
+    let groups = GroupTable::new(1);
     let mut by_shard =
         WindowDeltas::default().batches(|_| true, &samples, 1, |_| max_batches, &groups);
-    let (batches, mut sum) = (by_shard.remove(&0).unwrap(), DeltaSet::default());
+    let batches = by_shard.remove(&0).unwrap();
+    let mut sum = DeltaSet::default();
     batches.iter().for_each(|batch| sum.merge(DeltaSet::decode(batch).unwrap()));
     assert!(sum == expected);
     batches
@@ -51,7 +55,8 @@ proptest! {
     fn requests_give_the_batches_that_a_set_gives_after_the_journal_too(
         requests in vec(("[ab]", vec((vec(("[xy]", "[12]?"), 0..4), vec((0..4i64, 0..3u8), 0..3)), 0..6)), 0..4),
     ) {
-        let (mut expected, mut all) = (DeltaSet::default(), Vec::new());
+        let mut expected = DeltaSet::default();
+        let mut all = Vec::new();
         for (tenant, series) in &requests {
             let tenant = Tenant::new(tenant).expect("valid");
             let mut builder = RequestSamplesBuilder::new(&tenant);
@@ -62,7 +67,8 @@ proptest! {
                 let points = Vec::from_iter(points.iter().map(|(time_ms, value)| (*time_ms, f64::from(*value).into())));
                 builder.add(&mut labels.iter().map(|(name, value)| (&**name, &**value)).collect(), &points);
             }
-            let (samples, mut w) = (builder.finish(), Writer::new());
+            let samples = builder.finish();
+            let mut w = Writer::new();
             samples.encode(&mut w);
             let decoded = RequestSamples::decode(&mut Reader::new(&w.into_bytes()));
             prop_assert_eq!(decoded.as_ref(), Ok(&samples));

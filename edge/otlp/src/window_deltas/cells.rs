@@ -48,7 +48,8 @@ impl Cells {
     /// Adds a request's cell with the buckets of its spans.
     #[inline(always)]
     pub(super) fn add(&mut self, cell: &Cell, buckets: impl Iterator<Item = u16>) {
-        let (weight, spans) = (u64::from(cell.weight.0), u64::from(cell.spans));
+        let weight = u64::from(cell.weight.0);
+        let spans = u64::from(cell.spans);
         let sum = u128::from(cell.sum) * u128::from(weight);
         self.add_parts(
             cell.slot,
@@ -116,7 +117,8 @@ impl Cells {
 
     #[inline(never)]
     fn push(&mut self, row: Row) -> usize {
-        let (at, slot) = (self.rows.len(), row.slot);
+        let at = self.rows.len();
+        let slot = row.slot;
         self.buckets += row.units.len();
         self.rows.push(row);
         let rows = &self.rows;
@@ -138,7 +140,8 @@ impl Row {
         if self.units.is_empty() {
             self.first = wanted;
         }
-        let (first, before) = (self.first.min(wanted), self.units.len());
+        let first = self.first.min(wanted);
+        let before = self.units.len();
         let end = (usize::from(self.first) + before).max(usize::from(wanted + GROWTH));
         let mut units = vec![0; end - usize::from(first)];
         units[usize::from(self.first - first)..][..before].copy_from_slice(&self.units);

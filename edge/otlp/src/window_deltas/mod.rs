@@ -47,7 +47,8 @@ impl WindowDeltas {
     /// returns the last window end after `after` up to which they do not, but at least the first window end
     /// after `after`.
     pub fn part(&self, bytes: usize, after: WindowEnd, until: WindowEnd) -> Option<WindowEnd> {
-        let (mut sum, mut part) = (0, None);
+        let mut sum = 0;
+        let mut part = None;
         for ((end, _), cells) in self.by_window.iter().take_while(|((end, _), _)| *end <= until) {
             sum += cells.bytes();
             if sum > bytes && part.is_some_and(|part| part < *end) {
@@ -156,10 +157,12 @@ impl WindowDeltas {
         for ((end, layout), cells) in windows {
             let mut slots = cells.slots();
             loop {
-                let (before, definitions) = (rows.len(), groups.read());
+                let before = rows.len();
+                let definitions = groups.read();
                 rows.extend(slots.by_ref().take(GROUPS_PER_LOCK).map(|slot| {
                     let Definition { id, tenant_at, .. } = definitions.get(slot);
-                    let (end, layout) = (*end, *layout);
+                    let end = *end;
+                    let layout = *layout;
                     BatchRow { shard: id.shard(shards), tenant_at, layout, id, end, slot, cells }
                 }));
                 if rows.len() == before {
@@ -349,7 +352,8 @@ mod tests {
         ) {
             let layout = Layout::default();
             let groups = Arc::new(GroupTable::new(100));
-            let (mut window_deltas, mut other) = (WindowDeltas::default(), WindowDeltas::default());
+            let mut window_deltas = WindowDeltas::default();
+            let mut other = WindowDeltas::default();
             let mut expected = DeltaSet::default();
             for (at, request) in requests.iter().enumerate() {
                 let window_deltas = if at % 3 == 1 { &mut other } else { &mut window_deltas };
@@ -397,8 +401,10 @@ mod tests {
 
     #[test]
     fn totals_include_flushed_and_open_windows() {
-        let (layout, groups) = (Layout::default(), GroupTable::new(10));
-        let (mut window_deltas, mut expected) = (WindowDeltas::default(), DeltaSet::default());
+        let layout = Layout::default();
+        let groups = GroupTable::new(10);
+        let mut window_deltas = WindowDeltas::default();
+        let mut expected = DeltaSet::default();
         add(
             &[(0, 1, 1, 5000), (0, 1, 2, 7000)],
             &layout,

@@ -64,7 +64,8 @@ impl RpcStatus {
     }
 
     fn json(&self) -> String {
-        let (code, message) = (self.code, self.message.as_str());
+        let code = self.code;
+        let message = self.message.as_str();
         let retry = self.details.first().and_then(|any| RetryInfo::decode(&any.value[..]).ok());
         let Some(Delay { seconds, .. }) = retry.and_then(|retry| retry.retry_delay) else {
             return json!({ "code": code, "message": message }).to_string();

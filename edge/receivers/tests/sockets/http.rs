@@ -333,7 +333,8 @@ async fn requests_are_a_503_at_every_stage_while_memory_is_above_its_limit() {
     };
     let body = spans(&[0; 100]).encode_to_vec();
 
-    let (at, all) = (rig.http, body.clone());
+    let at = rig.http;
+    let all = body.clone();
     let sent = async move { send(at, "POST /v1/traces", &[PROTOBUF], &all).await };
     let whole = tokio::spawn(sent);
     let mut begun = TcpStream::connect(rig.http).await.unwrap();

@@ -80,7 +80,8 @@ impl Sums {
 
     /// Describes the first difference from `other`, if there is one.
     pub(crate) fn differs_from(&self, other: &Sums) -> Option<String> {
-        let (left, right) = (&self.samples, &other.samples);
+        let left = &self.samples;
+        let right = &other.samples;
         self.spans.differs_from(&other.spans).or_else(|| {
             let key =
                 left.keys().chain(right.keys()).find(|key| left.get(key) != right.get(key))?;

@@ -74,13 +74,15 @@ async fn spans_that_end_before_they_begin_are_counted() {
 async fn metrics_follow_a_request_from_the_queue_to_its_shard() {
     let (answering, is_answering) = watch::channel(false);
     let clock = Arc::new(TokioClock::starting_at_ns(BASE_NS));
-    let (files, shards) = (Arc::new(MemoryDisk::new()), Arc::new(Silent(is_answering)));
+    let files = Arc::new(MemoryDisk::new());
+    let shards = Arc::new(Silent(is_answering));
     let opened = Edge::open(Options::default(), identity(1, 1), files, clock.clone(), shards).await;
     let (edge, handle) = opened.expect("opens");
 
     // The edge does not run yet, so the request stays in the queue.
     let ingest = tokio::spawn({
-        let (handle, request) = (handle.clone(), numbered_request(clock.now_ns(), "", 0));
+        let handle = handle.clone();
+        let request = numbered_request(clock.now_ns(), "", 0);
         async move { handle.ingest(request).await }
     });
     while handle.metrics().requests_received.get() == 0 {

@@ -14,7 +14,8 @@ use crate::kit::world::{FLUSHED, World};
 
 #[tokio::test(start_paused = true)]
 async fn offsets_outlive_a_crash_and_the_records_that_had_them() {
-    let (disk, options) = (MemoryDisk::new(), Options { segment_bytes: 256, ..Options::default() });
+    let disk = MemoryDisk::new();
+    let options = Options { segment_bytes: 256, ..Options::default() };
     let world = World::start_on(Arc::new(disk.reopen()), options.clone(), Duration::ZERO).await;
     for partition in 0..20 {
         tokio::time::sleep(FLUSHED).await;

@@ -52,7 +52,8 @@ async fn an_id_that_cannot_be_read_is_not_drawn_anew() {
     disk.create_dir("edge").await.expect("made");
     disk.replace(ID_FILE, "7\n".into()).await.expect("written");
     let (core, _store) = Core::start(&NodeDisk::Memory(MemoryDisk::new())).await;
-    let (files, clock) = (Arc::new(disk.clone()), Arc::new(ManualClock::at_ms(NOW_MS)));
+    let files = Arc::new(disk.clone());
+    let clock = Arc::new(ManualClock::at_ms(NOW_MS));
     let opened = Edge::open(Options::default(), identity(1, 1), files, clock, core).await;
     let Err(refused @ EdgeError::Disk(_)) = opened.map(drop) else { panic!("it is refused") };
     let refused = refused.to_string();

@@ -15,7 +15,8 @@ use crate::kit::world::{BASE_NS, FLUSHED, World};
 
 /// The span name and the number of spans of each group.
 async fn shown(world: &World) -> Vec<(String, u64)> {
-    let (mut found, mut from) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut from = None;
     loop {
         let page = world.edge.totals().page(&Tenant::default(), from).await.expect("runs");
         let rows = page.rows.into_iter();

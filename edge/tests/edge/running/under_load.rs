@@ -134,7 +134,8 @@ async fn windows_are_flushed_on_time_while_a_request_always_waits() {
     let sent = Arc::new(AtomicU64::new(0));
     let clients: Vec<_> = (0..8)
         .map(|_| {
-            let (sent, acked) = (sent.clone(), acked.clone());
+            let sent = sent.clone();
+            let acked = acked.clone();
             tokio::spawn(keep_sending(world.edge.clone(), world.clock.clone(), sent, acked))
         })
         .collect();

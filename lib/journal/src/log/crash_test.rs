@@ -21,7 +21,8 @@ async fn open(disk: &MemoryDisk) -> Result<SegmentLog> {
 }
 
 async fn read(log: &SegmentLog) -> Result<Vec<(u64, Bytes)>> {
-    let (mut reader, mut found) = (log.read_from(Index(0)), Vec::new());
+    let mut reader = log.read_from(Index(0));
+    let mut found = Vec::new();
     while let Some((index, payload)) = reader.next().await? {
         found.push((index.0, payload));
     }

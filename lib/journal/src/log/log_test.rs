@@ -49,7 +49,8 @@ fn batch(from: u64, count: u64) -> Vec<Bytes> {
 }
 
 async fn read(log: &SegmentLog, from: u64) -> Vec<(u64, Bytes)> {
-    let (mut reader, mut found) = (log.read_from(Index(from)), Vec::new());
+    let mut reader = log.read_from(Index(from));
+    let mut found = Vec::new();
     while let Some((index, payload)) = reader.next().await.unwrap() {
         found.push((index.0, payload));
     }

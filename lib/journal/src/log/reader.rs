@@ -56,7 +56,8 @@ impl LogReader {
                 continue;
             }
             let Some(record) = record::read(input).await? else {
-                let (path, index) = (segment.path.clone(), self.next);
+                let path = segment.path.clone();
+                let index = self.next;
                 return Err(LogError::Unreadable { path, index });
             };
             let at = input.at();

@@ -121,7 +121,8 @@ impl OpenedLog {
     async fn add_segment(&mut self, found: ScannedSegment, until: Option<Index>) -> Result<()> {
         let ScannedSegment { mut segment, scan, has_header } = found;
         if !has_header {
-            let (from, to) = (segment.first, segment.first);
+            let from = segment.first;
+            let to = segment.first;
             let header = Hole { from, to, at: 0, until: HEADER_BYTES as u64 };
             self.recovered.damaged.push(Damage::new(&segment.path, &header));
         }
@@ -181,7 +182,8 @@ impl OpenedLog {
 impl Segment {
     fn keep_whole(&mut self, mut scan: Scan, until: Index) {
         if scan.next < until {
-            let (from, at) = (scan.next, scan.end);
+            let from = scan.next;
+            let at = scan.end;
             scan.holes.push(Hole { from, to: until, at, until: self.file.len() });
         }
         scan.next = until;

@@ -40,7 +40,8 @@ pub(super) async fn scan(file: &Arc<dyn File>, first: Index) -> Result<Scan> {
         };
         let Some(record) = found else { break };
         if record.index > scan.next || input.at() > at {
-            let (from, to) = (scan.next, record.index);
+            let from = scan.next;
+            let to = record.index;
             scan.holes.push(Hole { from, to, at, until: input.at() });
         }
         scan.accept(&record, input.at());

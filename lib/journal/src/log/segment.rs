@@ -59,7 +59,8 @@ impl SparseIndex {
 
 impl Segment {
     pub(super) fn new(path: String, file: Arc<dyn File>, first: Index) -> Self {
-        let (sparse_index, holes) = (SparseIndex::default(), Vec::new());
+        let sparse_index = SparseIndex::default();
+        let holes = Vec::new();
         Segment { path, file, first, next: first, len: 0, sparse_index, holes }
     }
 
@@ -134,7 +135,8 @@ mod tests {
 
     #[test]
     fn names_sort_by_first_index() {
-        let (low, high) = (path("log", Index(9)), path("log", Index(10)));
+        let low = path("log", Index(9));
+        let high = path("log", Index(10));
         assert!(low < high);
         assert_eq!(parse_name(low.strip_prefix("log/").unwrap()), Some(Index(9)));
         assert_eq!(parse_name("notes.log"), None);

@@ -242,7 +242,8 @@ impl SegmentLog {
             && self.is_open
             && !roll
         {
-            let (path, file) = (last.path.clone(), Arc::clone(&last.file));
+            let path = last.path.clone();
+            let file = Arc::clone(&last.file);
             return Ok(Target { path, file, len: last.len, is_new: false });
         }
         // From here on the file of the new segment may exist. Then the old segment must get no

@@ -79,7 +79,8 @@ impl ServerCertificate<'_> {
     pub fn verify(&self, cas: &[CertificateDer<'_>]) -> Result<(), Error> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(cas.iter().cloned());
-        let (own, all) = (self.own.try_into()?, provider().signature_verification_algorithms.all);
+        let own = self.own.try_into()?;
+        let all = provider().signature_verification_algorithms.all;
         verify_server_cert_signed_by_trust_anchor(&own, &roots, self.others, self.now, all)?;
         verify_server_name(&own, self.name)
     }

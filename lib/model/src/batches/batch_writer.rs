@@ -107,7 +107,8 @@ impl<'a> BatchWriter<'a> {
         if self.bytes >= BATCH_TARGET_BYTES && self.batches.len() + 1 < self.max_batches {
             self.end_batch();
         }
-        let (before, day) = (self.items.content.len(), Some(day_of(time_ms)));
+        let before = self.items.content.len();
+        let day = Some(day_of(time_ms));
         let w = self.items.push();
         w.signed(time_ms);
         write(w);

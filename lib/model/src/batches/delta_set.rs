@@ -120,7 +120,8 @@ impl DeltaSet {
 
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut content = DeltaSet::default();
-        let (mut tenant, mut layout) = (Tenant::default(), (LayoutId(0), Layout::default()));
+        let mut tenant = Tenant::default();
+        let mut layout = (LayoutId(0), Layout::default());
         sections(bytes, |section| {
             match section {
                 Section::Tenant(next) => {
@@ -141,10 +142,8 @@ impl DeltaSet {
                     of_layout.groups.insert(id, GroupContent { group, windows });
                 }
                 Section::Series { id, labels, points } => {
-                    let (labels, points) = (
-                        Labels::decode(&mut Reader::new(labels))?,
-                        points.iter().cloned().collect(),
-                    );
+                    let labels = Labels::decode(&mut Reader::new(labels))?;
+                    let points = points.iter().cloned().collect();
                     content.tenant(&tenant).samples.insert(id, SeriesContent { labels, points });
                 }
             }

@@ -48,7 +48,8 @@ proptest! {
     #[test]
     fn merging_in_any_order_and_grouping_gives_the_same(all in parts(), cuts in vec(0..40usize, 2)) {
         let whole = content(&all);
-        let (low, high) = (cuts[0].min(cuts[1]).min(all.len()), cuts[0].max(cuts[1]).min(all.len()));
+        let low = cuts[0].min(cuts[1]).min(all.len());
+        let high = cuts[0].max(cuts[1]).min(all.len());
         let [a, b, c] = [&all[..low], &all[low..high], &all[high..]].map(content);
         let mut forward = a.clone();
         forward.merge(b.clone());

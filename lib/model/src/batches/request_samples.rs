@@ -135,7 +135,8 @@ impl RequestSamples {
 
     pub fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let tenant = Tenant::new(r.str()?).map_err(|_| DecodeError::Bad("tenant"))?;
-        let (mut builder, mut points) = (RequestSamplesBuilder::new(&tenant), Vec::new());
+        let mut builder = RequestSamplesBuilder::new(&tenant);
+        let mut points = Vec::new();
         for _ in 0..r.varint()? {
             let begin = builder.samples.labels.len();
             builder.samples.labels.extend_from_slice(read_series(r, &mut points)?);

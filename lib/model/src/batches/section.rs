@@ -95,7 +95,8 @@ pub fn sections(
         let tenant = Tenant::new(r.str()?).map_err(|_| DecodeError::Bad("tenant"))?;
         tenants.next(tenant.clone())?;
         take(Section::Tenant(tenant.clone()))?;
-        let (mut layouts, mut ids) = (Ascending::default(), GroupId::hasher(&tenant));
+        let mut layouts = Ascending::default();
+        let mut ids = GroupId::hasher(&tenant);
         for _ in 0..r.varint()? {
             let layout = Layout::decode(&mut r)?;
             let id = layout.id();
@@ -116,7 +117,8 @@ fn groups<'a>(
     take: &mut impl FnMut(Section<'a>) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
     let width = i64::from(layout.window_ms());
-    let (mut groups, mut delta) = (Ascending::default(), Delta::default());
+    let mut groups = Ascending::default();
+    let mut delta = Delta::default();
     let at = |r: &Reader<'_>| bytes.len() - r.left();
     for _ in 0..r.varint()? {
         let begin = at(r);
@@ -125,7 +127,8 @@ fn groups<'a>(
         let id = GroupId(ids.hash(definition));
         groups.next(id)?;
         let count = r.varint()?;
-        let (begin, mut ends) = (at(r), Ascending::default());
+        let begin = at(r);
+        let mut ends = Ascending::default();
         for _ in 0..count {
             let end = r.signed()?;
             if end % width != 0 {
@@ -144,11 +147,13 @@ fn series(
     tenant: &Tenant,
     take: &mut impl FnMut(Section<'_>) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
-    let (mut series, mut ids, mut points) =
-        (Ascending::default(), SeriesId::hasher(tenant), Vec::new());
+    let mut series = Ascending::default();
+    let mut ids = SeriesId::hasher(tenant);
+    let mut points = Vec::new();
     for _ in 0..r.varint()? {
         let labels = read_series(r, &mut points)?;
-        let (id, mut times) = (SeriesId(ids.hash(labels)), Ascending::default());
+        let id = SeriesId(ids.hash(labels));
+        let mut times = Ascending::default();
         series.next(id)?;
         points.iter().try_for_each(|(time_ms, _)| times.next(*time_ms))?;
         take(Section::Series { id, labels, points: &points })?;

@@ -13,7 +13,9 @@ impl NativeHistogram {
     /// The sum of histograms that are each multiplied by a factor. Rounding errors are compensated.
     pub fn weighted_sum(terms: &[(&NativeHistogram, f64)]) -> Result<Self, MixedSchemas> {
         let mut sum = Self::with_common_buckets(terms)?;
-        let (mut positive, mut negative, mut zero) = (Vec::new(), Vec::new(), Vec::new());
+        let mut positive = Vec::new();
+        let mut negative = Vec::new();
+        let mut zero = Vec::new();
         for &(term, factor) in terms {
             zero.push(term.zero_count * factor);
             for (buckets, into) in
@@ -92,8 +94,9 @@ impl NativeHistogram {
     /// A histogram with the same bounds and without observations.
     #[must_use]
     pub fn emptied(&self) -> Self {
-        let (schema, zero_threshold, custom_bounds) =
-            (self.schema, self.zero_threshold, self.custom_bounds.clone());
+        let schema = self.schema;
+        let zero_threshold = self.zero_threshold;
+        let custom_bounds = self.custom_bounds.clone();
         NativeHistogram { schema, zero_threshold, custom_bounds, ..Self::default() }
     }
 

@@ -79,8 +79,9 @@ impl NativeHistogram {
     }
 
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let (mut r, mut next_key, mut fields) =
-            (Reader::new(bytes), 0u64, Vec::with_capacity(bytes.len() / 2));
+        let mut r = Reader::new(bytes);
+        let mut next_key = 0u64;
+        let mut fields = Vec::with_capacity(bytes.len() / 2);
         while !r.is_empty() {
             let key = u32::try_from(next_key.saturating_add(r.varint()?))
                 .map_err(|_| DecodeError::Bad("histogram: key"))?;

@@ -99,7 +99,8 @@ fn invalid_histograms_are_refused() {
 proptest! {
     #[test]
     fn histograms_survive_their_encoding(histogram in any_histogram(), sum in any::<f64>()) {
-        let (histogram, mut w) = (NativeHistogram { sum, ..histogram }, Writer::new());
+        let histogram = NativeHistogram { sum, ..histogram };
+        let mut w = Writer::new();
         histogram.encode(&mut w);
         prop_assert_eq!(NativeHistogram::decode(&w.into_bytes()), Ok(histogram));
     }

@@ -109,7 +109,8 @@ impl NativeHistogram {
 
     /// The lower and the upper bound of a positive bucket.
     pub fn bounds(&self, index: i32) -> (f64, f64) {
-        let (lower, upper) = (self.upper_bound(index - 1), self.upper_bound(index));
+        let lower = self.upper_bound(index - 1);
+        let upper = self.upper_bound(index);
         let overlaps_zero_bucket = lower > 0.0 && lower < self.zero_threshold;
         (if overlaps_zero_bucket { self.zero_threshold } else { lower }, upper)
     }

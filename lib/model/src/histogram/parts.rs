@@ -47,7 +47,8 @@ impl NativeHistogram {
             zero_threshold: Self::OTLP_ZERO_THRESHOLD,
             ..Self::default()
         };
-        let (mut totals, mut by_schema) = (empty(PART_SCHEMA), BTreeMap::new());
+        let mut totals = empty(PART_SCHEMA);
+        let mut by_schema = BTreeMap::new();
         for (name, value) in parts.filter(|(_, value)| *value != 0.0) {
             match (name, bucket_of(name)) {
                 (SUM, _) => totals.sum += value,
@@ -79,7 +80,8 @@ impl NativeHistogram {
 /// The schema and the index in the name of a bucket.
 fn bucket_of(name: &str) -> Option<(i32, i32)> {
     let (schema, index) = name.strip_prefix(['+', '-'])?.split_once(':')?;
-    let (schema, index) = (schema.parse().ok()?, index.parse::<i32>().ok()?);
+    let schema = schema.parse().ok()?;
+    let index = index.parse::<i32>().ok()?;
     ((MIN_SCHEMA..=MAX_SCHEMA).contains(&schema) && index.unsigned_abs() <= super::MAX_INDEX as u32)
         .then_some((schema, index))
 }

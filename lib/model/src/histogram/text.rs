@@ -25,8 +25,9 @@ impl FromStr for NativeHistogram {
 
 fn parse(text: &str) -> Option<NativeHistogram> {
     let mut rest = text.trim().strip_prefix("{{")?.strip_suffix("}}")?.trim();
-    let (mut histogram, mut offsets, mut counts) =
-        (NativeHistogram::default(), [0i32; 2], [Vec::new(), Vec::new()]);
+    let mut histogram = NativeHistogram::default();
+    let mut offsets = [0i32; 2];
+    let mut counts = [Vec::new(), Vec::new()];
     while !rest.is_empty() {
         let (name, after) = rest.split_once(':')?;
         let after = after.trim_start();
@@ -68,8 +69,8 @@ impl fmt::Display for NativeHistogram {
         write!(f, "{{count:{}, sum:{}", text(self.count), text(self.sum))?;
         for bucket in self.buckets() {
             let (has_lower, has_upper) = self.includes_bounds(&bucket);
-            let (open, close) =
-                (if has_lower { '[' } else { '(' }, if has_upper { ']' } else { ')' });
+            let open = if has_lower { '[' } else { '(' };
+            let close = if has_upper { ']' } else { ')' };
             write!(
                 f,
                 ", {open}{},{}{close}:{}",

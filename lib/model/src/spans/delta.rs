@@ -41,7 +41,8 @@ impl Delta {
         self.count = self.count.wrapping_add(other.count);
         self.spans = self.spans.wrapping_add(other.spans);
         self.sum = self.sum.wrapping_add(other.sum);
-        let (mut at, known) = (0, self.buckets.len());
+        let mut at = 0;
+        let known = self.buckets.len();
         for &(bucket, units) in &other.buckets {
             at += self.buckets[at..known].iter().take_while(|(mine, _)| *mine < bucket).count();
             match self.buckets[..known].get_mut(at) {
@@ -154,14 +155,16 @@ fn read_buckets(bytes: &[u8], unit: u64, into: &mut Vec<(u16, u64)>) -> Result<u
         Ok::<_, DecodeError>(value)
     };
     into.resize(bytes.len(), (0, 0));
-    let (mut left, mut next, mut len) = (bytes, 0u64, 0);
+    let mut left = bytes;
+    let mut next = 0u64;
+    let mut len = 0;
     for entry in into.iter_mut() {
         if left.is_empty() {
             break;
         }
         let head = integer(&mut left)?;
-        let (bucket, mut spans) =
-            (next.saturating_add(head / MAX_INLINE_SPANS), head % MAX_INLINE_SPANS + 1);
+        let bucket = next.saturating_add(head / MAX_INLINE_SPANS);
+        let mut spans = head % MAX_INLINE_SPANS + 1;
         if spans == MAX_INLINE_SPANS {
             spans = spans.checked_add(integer(&mut left)?).ok_or(TOO_LARGE)?;
         }
@@ -203,7 +206,8 @@ mod tests {
     }
 
     fn decoded(bytes: &[u8], layout: Option<&Layout>) -> Result<Delta, DecodeError> {
-        let (mut r, mut delta) = (Reader::new(bytes), Delta::default());
+        let mut r = Reader::new(bytes);
+        let mut delta = Delta::default();
         delta.read(&mut r, layout)?;
         r.finish().map(|()| delta)
     }
@@ -214,7 +218,8 @@ mod tests {
             spans in prop::collection::vec((prop_oneof![0..9_000u64, any::<u64>()], 0..9u8), 0..40),
             weights in [1..20_000u64, 1..20_000],
         ) {
-            let (layout, mut delta) = (Layout::default(), Delta::default());
+            let layout = Layout::default();
+            let mut delta = Delta::default();
             for (ns, kind) in spans {
                 delta.observe_weighted(&layout, ns, weights[usize::from(kind / 8)]);
             }

@@ -97,7 +97,8 @@ impl Exemplars {
     }
 
     pub fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (mut exemplars, mut end_ms) = (Exemplars::default(), 0i64);
+        let mut exemplars = Exemplars::default();
+        let mut end_ms = 0i64;
         for _ in 0..r.varint()? {
             end_ms = end_ms.wrapping_add(r.signed()?);
             let duration_ns = r.varint()?;

@@ -59,8 +59,8 @@ impl<'a> Field<'a> {
 impl Group {
     /// All fields of the group with their values.
     pub fn fields(&self) -> impl Iterator<Item = (Field<'_>, &str)> {
-        let (is_of_spans, has_histogram) =
-            (self.family == Family::Spans, self.family.has_histogram());
+        let is_of_spans = self.family == Family::Spans;
+        let has_histogram = self.family.has_histogram();
         let own = [
             (!is_of_spans).then_some((Field::Family, self.family.key())),
             Some((Field::Service, self.service.as_str())),

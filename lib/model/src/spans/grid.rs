@@ -17,7 +17,9 @@ pub const GRID_NS: [u64; LEN] = {
     const FRACTION_BITS: i32 = 60;
     let one = 1u128 << FRACTION_BITS;
     let growth = (((2 * one * one).isqrt() * one).isqrt() * one).isqrt();
-    let (mut bounds, mut factor, mut index) = ([0; LEN], one, 0);
+    let mut bounds = [0; LEN];
+    let mut factor = one;
+    let mut index = 0;
     while index < LEN {
         let power = FIRST_POWER + (index / BUCKETS_PER_DOUBLING) as i32;
         factor = if index % BUCKETS_PER_DOUBLING == 0 { one } else { factor * growth / one };
@@ -31,8 +33,8 @@ impl NativeHistogram {
     /// The histogram of durations in seconds that has these counts, each with the number of the grid's bounds below its bucket. The
     /// numbers have to ascend. The first bucket of the grid is the zero bucket.
     pub fn of_grid(counts: impl Iterator<Item = (usize, f64)>, sum: f64) -> Self {
-        let (schema, zero_threshold) =
-            (BUCKETS_PER_DOUBLING.ilog2() as i32, 2f64.powi(FIRST_POWER));
+        let schema = BUCKETS_PER_DOUBLING.ilog2() as i32;
+        let zero_threshold = 2f64.powi(FIRST_POWER);
         let mut histogram = NativeHistogram { schema, zero_threshold, sum, ..Self::default() };
         for (below, count) in counts.filter(|(_, count)| *count != 0.0) {
             let index = below as i32 + FIRST_POWER * BUCKETS_PER_DOUBLING as i32;
@@ -53,7 +55,9 @@ const SELECTING_BITS: u32 = 4;
 
 /// For each entry, the number of bounds below its shortest duration.
 static BOUNDS_BELOW: [u16; 64 << SELECTING_BITS] = {
-    let (mut table, mut entry, mut below) = ([0; 64 << SELECTING_BITS], 0, 0);
+    let mut table = [0; 64 << SELECTING_BITS];
+    let mut entry = 0;
+    let mut below = 0;
     while entry < table.len() {
         let leading = (1 << SELECTING_BITS) + (entry as u128) % (1 << SELECTING_BITS);
         let shortest = ((leading << (entry >> SELECTING_BITS)) >> SELECTING_BITS) as u64;

@@ -78,7 +78,8 @@ impl Group {
 
     pub fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let (family, [service, span_name], kind, status) = Self::read_head(r)?;
-        let (service, span_name) = (service.into(), span_name.into());
+        let service = service.into();
+        let span_name = span_name.into();
         Ok(Group {
             family,
             service,

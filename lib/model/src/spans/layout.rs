@@ -104,7 +104,8 @@ impl Layout {
             let middle = |pair: &[u64]| {
                 ((u128::from(pair[0]) * u128::from(pair[1])).isqrt() as u64).max(pair[0] + 1)
             };
-            let (first, last) = (bounds_ns[0], bounds_ns[bounds_ns.len() - 1]);
+            let first = bounds_ns[0];
+            let last = bounds_ns[bounds_ns.len() - 1];
             let inner = bounds_ns.windows(2).map(middle);
             let middles_ns =
                 [first / 2].into_iter().chain(inner).chain([last.saturating_add(1)]).collect();

@@ -107,7 +107,8 @@ impl Naming {
     /// The type and help text of the built-in metrics.
     pub fn metadata(&self) -> Vec<Metadata> {
         let of = |metric: &String, kind: &str, help: String| {
-            let (metric, kind) = (metric.clone(), kind.into());
+            let metric = metric.clone();
+            let kind = kind.into();
             Metadata { metric, kind, help, unit: String::new() }
         };
         let unit = match self.unit_ns {
@@ -333,7 +334,8 @@ mod tests {
             dimensions in btree_map("(exported_)?(a[._]b|le|span.name|region)", "[xy]", 0..4),
             external in btree_map("(exported_)?(a_b|region|service_name)", "[xyz]", 0..3),
         ) {
-            let (dimensions, external) = (Labels::from_pairs(dimensions), Labels::from_pairs(external));
+            let dimensions = Labels::from_pairs(dimensions);
+            let external = Labels::from_pairs(external);
             let group = Group { dimensions, external, ..group() };
             let naming = Naming::default();
             for (label, value) in naming.labels(&group).iter() {

@@ -86,7 +86,9 @@ fn parse_ns(text: &str) -> Option<u64> {
     if text == "0" {
         return Some(0);
     }
-    let (mut rest, mut units, mut total_ns) = (text, UNITS_NS.iter(), 0u64);
+    let mut rest = text;
+    let mut units = UNITS_NS.iter();
+    let mut total_ns = 0u64;
     while !rest.is_empty() {
         let (number, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);
         let unit;

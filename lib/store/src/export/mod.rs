@@ -119,9 +119,11 @@ impl Exports {
     }
 
     pub(crate) async fn reader(&self, name: &str, shard: ShardId) -> Result<ReadExported> {
-        let (disk, dir) = (self.disk.clone(), part_dir(&self.find(name).await?, shard));
+        let disk = self.disk.clone();
+        let dir = part_dir(&self.find(name).await?, shard);
         Ok(Arc::new(move |name| {
-            let (disk, path) = (disk.clone(), format!("{dir}/{name}"));
+            let disk = disk.clone();
+            let path = format!("{dir}/{name}");
             // Another core chooses the name, which must not lead out of the folder.
             Box::pin(
                 async move { if name.contains('/') { Ok(None) } else { disk.read(&path).await } },
@@ -167,7 +169,8 @@ impl UnfinishedExport<'_> {
 
     /// Hashes a shard's files. Each is read whole, as a table has some 16 MiB at most.
     pub(crate) async fn hash_files(&self, shard: ShardId) -> Result<Vec<FileSum>> {
-        let (disk, dir) = (&self.exports.disk, self.dir(shard));
+        let disk = &self.exports.disk;
+        let dir = self.dir(shard);
         let mut files = Vec::new();
         for name in disk.list(&dir).await? {
             let path = format!("{dir}/{name}");
@@ -179,7 +182,8 @@ impl UnfinishedExport<'_> {
     }
 
     pub(crate) async fn finish(&self, manifest: &Manifest) -> Result<()> {
-        let (disk, dir) = (&self.exports.disk, &self.dir);
+        let disk = &self.exports.disk;
+        let dir = &self.dir;
         disk.sync_dir(dir).await?;
         disk.replace(&format!("{dir}/{MANIFEST}"), manifest.text().into()).await?;
         disk.remove(&format!("{dir}/{UNFINISHED}")).await?;

@@ -7,7 +7,8 @@ pub(super) fn bytes(values: usize, width: u32) -> usize {
 /// Packs the differences between `values` and `least`, their minimum. Each fits in `width` bits.
 pub(super) fn pack(values: &[u64], least: u64, width: u32) -> Vec<u8> {
     let mut out = Vec::with_capacity(bytes(values.len(), width) + 8);
-    let (mut held, mut bits) = (0u128, 0);
+    let mut held = 0u128;
+    let mut bits = 0;
     for value in values {
         held |= u128::from(value - least) << bits;
         bits += width;
@@ -34,7 +35,8 @@ pub(super) fn unpack(
         word[..chunk.len()].copy_from_slice(chunk);
         u128::from(u64::from_le_bytes(word))
     });
-    let (mut held, mut bits) = (0u128, 0);
+    let mut held = 0u128;
+    let mut bits = 0;
     let next = move |_| {
         if bits < width {
             held |= words.next().unwrap_or(0) << bits;

@@ -121,7 +121,8 @@ pub(super) fn read(r: &mut Reader<'_>, len: usize) -> Result<Vec<u64>, DecodeErr
             if nonzero > len / SPARSE_RATIO {
                 return Err(DecodeError::Bad("column: too many nonzero values"));
             }
-            let (zeros_before, minus_one) = (read(r, nonzero)?, read(r, nonzero)?);
+            let zeros_before = read(r, nonzero)?;
+            let minus_one = read(r, nonzero)?;
             column.resize(len, 0);
             let mut next = 0usize;
             for at in 0..nonzero {

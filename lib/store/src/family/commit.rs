@@ -102,7 +102,8 @@ impl CheckpointRow {
 
     pub(crate) fn decode(value: &[u8]) -> Result<Self, Damaged> {
         super::open(COMMIT_V2, value, |r| {
-            let (id, applied) = (r.varint()?, r.varint()?);
+            let id = r.varint()?;
+            let applied = r.varint()?;
             let leader = Leader { term: r.varint()?, node: r.varint()? };
             Ok(CheckpointRow { id, applied, leader })
         })
@@ -125,7 +126,8 @@ impl ProducerState {
             let last = Seq(r.varint()?);
             let watermark_ms = r.signed()?;
             let flags = r.u8()?;
-            let (closed, is_suspended) = (flags & 1 != 0, flags & 2 != 0);
+            let closed = flags & 1 != 0;
+            let is_suspended = flags & 2 != 0;
             let mut digests = VecDeque::new();
             for _ in 0..r.varint()? {
                 digests.push_back(Digest(u128::from_le_bytes(r.fixed()?)));

@@ -100,7 +100,8 @@ mod tests {
             ..Group::default()
         };
         let labels = Labels::from_pairs([("__name__", "up")]);
-        let (mut of_group, mut of_series) = (Writer::new(), Writer::new());
+        let mut of_group = Writer::new();
+        let mut of_series = Writer::new();
         group.encode(&mut of_group);
         labels.encode(&mut of_series);
         // The ids are arbitrary here: other tests pin how they are computed.

@@ -63,7 +63,8 @@ mod tests {
         let mut exemplars = Exemplars::default();
         let ids = SpanIds { trace: [1; 16], span: [2; 8] };
         exemplars.add(Exemplar { duration_ns: 300, end_ms: 5, ids });
-        let (row, value) = (key.prefix().u64(9).done(), encode(&exemplars));
+        let row = key.prefix().u64(9).done();
+        let value = encode(&exemplars);
         assert_eq!(ExemplarKey::decode(&row), Some(key));
         assert_eq!(decode(&value), Ok(exemplars));
         assert_eq!((hex(&row), hex(&value)), PINNED.map(String::from).into());

@@ -86,7 +86,8 @@ mod tests {
 
     #[test]
     fn midnight_between_months_belongs_to_the_earlier_one() {
-        let (february, march) = (31 * DAY_MS, 59 * DAY_MS);
+        let february = 31 * DAY_MS;
+        let march = 59 * DAY_MS;
         assert_eq!(TimePartition::Month.start(february), 0);
         assert_eq!(TimePartition::Month.start(february + 1), february);
         assert_eq!(TimePartition::Month.end(february), march);

@@ -112,7 +112,8 @@ impl CounterSum {
         super::open(TOTALS_V4, value, |r| {
             self.add_totals([r.varint_u128()?, r.varint_u128()?, r.varint_u128()?]);
             let Some(buckets) = buckets else { return r.raw(r.left()).map(drop) };
-            let (first, shift) = (r.varint()?, r.varint()? % u64::from(u128::BITS));
+            let first = r.varint()?;
+            let shift = r.varint()? % u64::from(u128::BITS);
             let mut buckets = buckets.iter().skip(usize::try_from(first).unwrap_or(usize::MAX));
             while !r.is_empty() {
                 let bucket = buckets.next().ok_or(DecodeError::Bad("sum: buckets"))?;

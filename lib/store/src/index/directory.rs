@@ -104,7 +104,8 @@ impl Keys {
 
     /// Number of keys for which `is_so` is true. These must come before all others.
     fn many(&self, is_so: impl Fn(&[u8]) -> bool) -> usize {
-        let (mut from, mut to) = (0, self.len());
+        let mut from = 0;
+        let mut to = self.len();
         while from < to {
             let middle = from.midpoint(to);
             if is_so(self.get(middle)) { from = middle + 1 } else { to = middle }

@@ -246,6 +246,7 @@ fn a_part_with_very_many_fields_is_built_in_linear_time() {
         build(fields.iter().zip(0..).map(|(name, id)| (id, [(name.as_str(), "v")])));
         began.elapsed()
     };
-    let (few, all) = (timed(&names[..4_000]), timed(&names));
+    let few = timed(&names[..4_000]);
+    let all = timed(&names);
     assert!(all < 300 * few, "{few:?} for a thirtieth, and {all:?} for all");
 }

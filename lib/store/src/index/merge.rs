@@ -30,7 +30,8 @@ pub(crate) fn merge<R: AsRef<[u8]>>(parts: &[Vec<R>]) -> Result<Vec<Vec<u8>>, Da
     }
     let mut terms = terms.union();
     let mut builder = TermRowBuilder::new(&ids);
-    let (mut open_field, mut values) = (String::new(), Vec::new());
+    let mut open_field = String::new();
+    let mut values = Vec::new();
     while let Some((key, found)) = terms.next() {
         let (field, value) = term::split(key)?;
         if field != open_field {
@@ -87,7 +88,8 @@ struct DecodedPart<'a> {
 impl<'a> DecodedPart<'a> {
     fn decode<R: AsRef<[u8]>>(rows: &'a [R]) -> Result<Self, Damaged> {
         let directory = Directory::decode(rows.first().ok_or(row::MISSING)?.as_ref())?;
-        let (terms, ids) = (directory.term_rows(), directory.id_rows());
+        let terms = directory.term_rows();
+        let ids = directory.id_rows();
         let mut part = DecodedPart { rows: Vec::new(), ids: Vec::new() };
         for (number, row) in row::numbered(0..ids.end, rows)?.skip(1) {
             if terms.contains(&number) {

@@ -40,7 +40,8 @@ impl<'a> TermRowBuilder<'a> {
     pub(super) fn push_field(&mut self, field: &str, values: &[(&str, &[u32])]) {
         let mut having = Vec::from_iter(values.iter().flat_map(|(_, ordinals)| *ordinals).copied());
         having.sort_unstable();
-        let (mut lacking, mut next) = (RoaringBitmap::new(), 0);
+        let mut lacking = RoaringBitmap::new();
+        let mut next = 0;
         for ordinal in having.into_iter().chain([self.ids.len() as u32]) {
             if next < ordinal {
                 lacking.insert_range(next..ordinal);

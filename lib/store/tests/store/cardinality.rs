@@ -11,7 +11,9 @@ use crate::support::{RunningStore, batch_of};
 
 #[tokio::test]
 async fn the_groups_of_today_include_sums_but_no_instances() {
-    let (tenant, layout, now_ms) = (Tenant::default(), Layout::default(), DAY_MS + 10_000);
+    let tenant = Tenant::default();
+    let layout = Layout::default();
+    let now_ms = DAY_MS + 10_000;
     let mut content = DeltaSet::default();
     for family in [Family::Spans, Family::Instances, Family::Sum("tokens".into())] {
         let mut delta = Delta::default();

@@ -105,7 +105,8 @@ async fn answers(view: &View, groups: &[GroupId], from_ms: i64) -> Answers {
     histories
         .map(|history| {
             let layouts = history.layouts.into_values();
-            let (mut openings, mut windows) = (Vec::new(), Vec::new());
+            let mut openings = Vec::new();
+            let mut windows = Vec::new();
             for of_layout in layouts {
                 openings.push((of_layout.opening.count, of_layout.opening.sum));
                 windows.extend(of_layout.windows.deltas().map(|(end, delta)| (end.0, delta)));
@@ -125,7 +126,8 @@ async fn points(view: &View, series: &[SeriesId], from_ms: i64) -> Vec<BTreeMap<
 fn expected(content: &DeltaSet, groups: &[GroupId], from_ms: i64) -> Answers {
     let of_tenant = &content.tenants[&Tenant::default()];
     let of = |id: &GroupId| {
-        let (mut openings, mut windows) = (Vec::new(), Vec::new());
+        let mut openings = Vec::new();
+        let mut windows = Vec::new();
         let held = of_tenant
             .layouts
             .values()

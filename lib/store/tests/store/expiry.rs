@@ -54,15 +54,16 @@ impl Running {
     /// Returns the numbers of groups and of series whose labels are stored.
     async fn named(&self) -> (usize, usize) {
         let view = self.store.views().remove(0);
-        let (groups, series) =
-            (view.groups(&Tenant::default()).await, view.series(&Tenant::default()).await);
+        let groups = view.groups(&Tenant::default()).await;
+        let series = view.series(&Tenant::default()).await;
         (groups.expect("it can be read").len(), series.expect("it can be read").len())
     }
 
     /// Returns the value of a group's counter.
     async fn total(&self, number: u8) -> u128 {
         let view = self.store.views().remove(0);
-        let (tenant, ids) = (Tenant::default(), [group(number).id(&Tenant::default())]);
+        let tenant = Tenant::default();
+        let ids = [group(number).id(&Tenant::default())];
         let all =
             view.group_histories(&tenant, &ids, (i64::MAX - 1, i64::MAX), &everything()).await;
         let history = all.expect("it can be read").remove(0);

@@ -28,9 +28,11 @@ fn group() -> Group {
 
 /// Returns a batch with one sample and one span, whose time depends on `seq`.
 fn batch(seq: u64) -> ProducerMessage {
-    let (tenant, layout) = (Tenant::default(), Layout::default());
+    let tenant = Tenant::default();
+    let layout = Layout::default();
     let mut content = DeltaSet::default();
-    let (time_ms, value) = (seq as i64 * 1000, seq as f64);
+    let time_ms = seq as i64 * 1000;
+    let value = seq as f64;
     content.tenant(&tenant).sample(&tenant, series(), time_ms, value);
     let mut delta = Delta::default();
     delta.observe(&layout, seq);
@@ -77,7 +79,8 @@ impl Shard {
     }
 
     async fn spans(&self) -> u128 {
-        let (tenant, all) = (Tenant::default(), (i64::MIN, i64::MAX));
+        let tenant = Tenant::default();
+        let all = (i64::MIN, i64::MAX);
         let ids = [group().id(&tenant)];
         let read = self.view().group_histories(&tenant, &ids, all, &Projection::default()).await;
         let layouts = read.expect("the shard can be read").remove(0).layouts.into_values();

@@ -204,7 +204,8 @@ impl Files for Liar {
 
 #[tokio::test(start_paused = true)]
 async fn nothing_is_acked_while_a_start_may_find_the_shard_dropped() {
-    let (lies, fails) = (Arc::new(AtomicBool::new(true)), Arc::default());
+    let lies = Arc::new(AtomicBool::new(true));
+    let fails = Arc::default();
     let disk = Liar { disk: MemoryDisk::new(), lies, fails };
     let store = open(&disk, 1).await;
     assert_eq!(speak(&store, 1).await, Ok(Ack::Applied));

@@ -79,7 +79,8 @@ fn id(number: u8) -> GroupId {
 
 /// One span of each group.
 fn batch(seq: u64, partition: i64) -> ProducerMessage {
-    let (tenant, layout) = (Tenant::default(), Layout::default());
+    let tenant = Tenant::default();
+    let layout = Layout::default();
     let mut content = DeltaSet::default();
     for number in 0..GROUPS {
         let mut delta = Delta::default();
@@ -136,7 +137,8 @@ async fn a_reader_that_meets_a_damaged_row_makes_the_shard_fail() {
     let disk = MemoryDisk::new();
     let running = filled(&disk).await;
     assert!(disk.flip(SHARD_DIR, "blocks", &blocks_of(2)) > 0);
-    let (tenant, view) = (Tenant::default(), running.store.views().remove(0));
+    let tenant = Tenant::default();
+    let view = running.store.views().remove(0);
     let read = view.group_histories(&tenant, &[id(2)], (0, i64::MAX), &everything()).await;
     assert_eq!(read.map(drop).expect_err("it is damaged").kind, ErrorKind::Corrupt);
     let failed = async {

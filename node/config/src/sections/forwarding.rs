@@ -65,10 +65,19 @@ pub enum Protocol {
 
 impl Default for Destination {
     fn default() -> Self {
-        let (endpoint, tenants, headers, tls, proxy, compression, only, leave_out, attributes) =
-            Default::default();
-        let (protocol, signals, max_message, concurrency) =
-            (Protocol::Grpc, vec![Signal::Traces], None, 8);
+        let endpoint = Default::default();
+        let tenants = Default::default();
+        let headers = Default::default();
+        let tls = Default::default();
+        let proxy = Default::default();
+        let compression = Default::default();
+        let only = Default::default();
+        let leave_out = Default::default();
+        let attributes = Default::default();
+        let protocol = Protocol::Grpc;
+        let signals = vec![Signal::Traces];
+        let max_message = None;
+        let concurrency = 8;
         Destination {
             endpoint,
             protocol,

@@ -31,9 +31,14 @@ pub struct RemoteWrite {
 
 impl Default for RemoteWrite {
     fn default() -> Self {
-        let (url, selectors, version, headers, tls) = Default::default();
-        let (delay, max_wait, resend) =
-            (Duration::seconds(20), Duration::minutes(5), Duration::seconds(0));
+        let url = Default::default();
+        let selectors = Default::default();
+        let version = Default::default();
+        let headers = Default::default();
+        let tls = Default::default();
+        let delay = Duration::seconds(20);
+        let max_wait = Duration::minutes(5);
+        let resend = Duration::seconds(0);
         RemoteWrite {
             url,
             tenant: Tenant::default().to_string(),

@@ -102,11 +102,10 @@ async fn list(admin: AdminArgs) -> Result<()> {
         };
         let mut replicas: Vec<_> = shard.replicas.iter().map(replica).collect();
         replicas.sort();
-        let (number, entries) = (shard.shard.to_string(), shard.entries.to_string());
-        let (complete, failure) = (
-            age(shard.complete_to_ms),
-            given(&shard.failure).unwrap_or(&shard.shortage).to_owned(),
-        );
+        let number = shard.shard.to_string();
+        let entries = shard.entries.to_string();
+        let complete = age(shard.complete_to_ms);
+        let failure = given(&shard.failure).unwrap_or(&shard.shortage).to_owned();
         [number, leader.into(), replicas.join(", "), entries, complete, failure]
     };
     print!("{}", table([header].into_iter().chain(status.shards.iter().map(row)).collect()));

@@ -67,7 +67,8 @@ impl TokenArgs {
             hosts if hosts.iter().any(|host| host.parse::<Ipv6Addr>().is_ok()) => " --listen ::",
             _ => " --listen 0.0.0.0",
         };
-        let (secret, is_for_cores) = (new_secret(), role == Role::Core);
+        let secret = new_secret();
+        let is_for_cores = role == Role::Core;
         let name = name.unwrap_or_default();
         let info = TokenInfo {
             is_for_cores,

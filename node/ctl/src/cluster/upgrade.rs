@@ -93,7 +93,8 @@ async fn get(admin: &AdminArgs) -> Result<RolloutStatus> {
 }
 
 async fn wait(admin: &AdminArgs, wanted: &WantedReleases) -> Result<()> {
-    let (mut printed, mut timeout) = (String::new(), UNREACHABLE_TIMEOUT);
+    let mut printed = String::new();
+    let mut timeout = UNREACHABLE_TIMEOUT;
     loop {
         let rollout = once_reachable(timeout, || get(admin)).await?;
         timeout = RESTART_TIMEOUT;

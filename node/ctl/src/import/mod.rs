@@ -84,11 +84,13 @@ pub(crate) async fn run(args: ImportArgs) -> Result<()> {
         .collect::<Option<_>>()
         .context("--label takes NAME=VALUE, for another label than __name__")?;
     let mut progress = open_progress(&args)?;
-    let (mut source, target) = (Source::new(&args)?, Target::new(&args)?);
+    let mut source = Source::new(&args)?;
+    let target = Target::new(&args)?;
     let mut metrics = source.metric_names(progress.from_ms, progress.to_ms).await?;
     let all = metrics.len();
     metrics.retain(|metric| *metric >= progress.metric);
-    let (began, mut printed) = (Instant::now(), Instant::now());
+    let began = Instant::now();
+    let mut printed = Instant::now();
     for (index, metric) in metrics.iter().enumerate() {
         progress.begin(metric);
         let mut slice_ms = FIRST_SLICE_MS;
@@ -119,7 +121,8 @@ pub(crate) async fn run(args: ImportArgs) -> Result<()> {
             if printed.elapsed() >= PRINT_EVERY {
                 let done = index as f64 + progress.share_of_metric();
                 let left = began.elapsed().as_secs_f64() / done * (metrics.len() as f64 - done);
-                let (number, samples) = (all - metrics.len() + index + 1, progress.samples);
+                let number = all - metrics.len() + index + 1;
+                let samples = progress.samples;
                 eprintln!(
                     "metric {number} of {all}, {metric}: {samples} samples so far; about {} more",
                     time(left as u64 + 1)
@@ -145,10 +148,8 @@ fn open_progress(args: &ImportArgs) -> Result<Progress> {
         return Ok(progress);
     }
     let parse = |flag, text: &str| time_ms(text).map_err(anyhow::Error::msg).context(flag);
-    let (from_ms, to_ms) = (
-        parse("--from", from)?,
-        to.as_deref().map_or(Ok(SystemClock.now_ms()), |to| parse("--to", to))?,
-    );
+    let from_ms = parse("--from", from)?;
+    let to_ms = to.as_deref().map_or(Ok(SystemClock.now_ms()), |to| parse("--to", to))?;
     ensure!(from_ms < to_ms, "--from has to be before --to");
     Ok(Progress::new(progress_file, command, from_ms, to_ms))
 }

@@ -57,8 +57,9 @@ impl Server {
         path: &str,
         build: impl Fn(RequestBuilder) -> RequestBuilder,
     ) -> Result<Answer> {
-        let (url, began, mut backoff) =
-            (format!("{}/api/v1/{path}", self.url), Instant::now(), Duration::from_millis(250));
+        let url = format!("{}/api/v1/{path}", self.url);
+        let began = Instant::now();
+        let mut backoff = Duration::from_millis(250);
         loop {
             let answer =
                 exchange(build(self.client.request(method.clone(), &url))).await.map_err(describe);
@@ -97,7 +98,9 @@ impl Answer {
 
 async fn exchange(request: RequestBuilder) -> reqwest::Result<Answer> {
     let mut response = request.send().await?;
-    let (status, headers, mut body) = (response.status(), response.headers().clone(), Vec::new());
+    let status = response.status();
+    let headers = response.headers().clone();
+    let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await? {
         if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
             return Ok(Answer { status, headers, body: None });

@@ -182,7 +182,8 @@ impl Source {
             )
         });
         // Servers differ in whether a range includes its ends, so it is a little wider.
-        let (end, length) = (until_ms / 1000 + 1, (until_ms - after_ms) / 1000 + 3);
+        let end = until_ms / 1000 + 1;
+        let length = (until_ms - after_ms) / 1000 + 3;
         let parameters = [
             ("query", format!("{{{}}}[{length}s]", Vec::from_iter(matchers).join(","))),
             ("time", end.to_string()),

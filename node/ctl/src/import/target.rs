@@ -58,7 +58,8 @@ impl Target {
                 points.chunks(at_once(&points)).map(|part| (labels.clone(), part.to_vec())),
             )
         };
-        let (series, mut rejected) = (Vec::from_iter(series.into_iter().flat_map(parts)), 0);
+        let series = Vec::from_iter(series.into_iter().flat_map(parts));
+        let mut rejected = 0;
         for request in divide_into_requests(&series, REQUEST_SAMPLES) {
             let body = encode_write_request(request, Version::One);
             let answer =

@@ -22,7 +22,8 @@ pub(crate) async fn journal_is_let_go(
 ) -> Result<(), Violation> {
     let began = Instant::now();
     loop {
-        let (open, unacked) = (metrics.open_deltas.get(), metrics.outbox_messages.get());
+        let open = metrics.open_deltas.get();
+        let unacked = metrics.outbox_messages.get();
         let bytes = metrics.journal_bytes.get();
         if (open, unacked) == (0, 0) && bytes <= BYTES {
             return Ok(());

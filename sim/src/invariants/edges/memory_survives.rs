@@ -20,7 +20,8 @@ pub(crate) struct Counted {
 
 impl Counted {
     pub(crate) fn by(metrics: &EdgeMetrics) -> Self {
-        let (accepted, known) = (&metrics.requests_accepted, &metrics.requests_duplicate);
+        let accepted = &metrics.requests_accepted;
+        let known = &metrics.requests_duplicate;
         Counted { accepted: accepted.get(), known: known.get() }
     }
 }

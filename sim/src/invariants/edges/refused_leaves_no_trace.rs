@@ -26,7 +26,8 @@ pub(crate) fn refused_leaves_no_trace(held: &Tally, oracle: &Oracle) -> Result<(
     match refused.find(|marker| there.contains_key(marker.series)) {
         None => Ok(()),
         Some(marker) => {
-            let (series, tries) = (marker.series, marker.tries);
+            let series = marker.series;
+            let tries = marker.tries;
             violated(NAME, format!("{series} is there, and was refused each of {tries} times"))
         }
     }

@@ -10,7 +10,8 @@ pub(crate) fn repeats_count_once(held: &Tally, oracle: &Oracle) -> Result<(), Vi
     for marker in oracle.markers() {
         let times = there.get(marker.series).copied().unwrap_or(0);
         if times > marker.most.max(1) {
-            let (series, tries) = (marker.series, marker.tries);
+            let series = marker.series;
+            let tries = marker.tries;
             return violated(
                 "repeats count once",
                 format!("{series} counts {times} times, it was sent {tries} times"),

@@ -81,8 +81,8 @@ impl Prepared {
         while let Some(ended) = workers.join_next().await {
             ended.context("a worker failed")??;
         }
-        let (seconds, cpu_seconds) =
-            (began.elapsed().as_secs_f64(), cpu::of_process()? - cpu_before);
+        let seconds = began.elapsed().as_secs_f64();
+        let cpu_seconds = cpu::of_process()? - cpu_before;
         let mut state = run.state.lock();
         Ok(state.report(generator.catalogue(), seconds, cpu_seconds))
     }

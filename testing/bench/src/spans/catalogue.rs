@@ -148,7 +148,8 @@ impl Catalogue {
 }
 
 fn service_name(number: usize) -> String {
-    let (field, role) = (FIELDS[number % FIELDS.len()], ROLES[number / FIELDS.len() % ROLES.len()]);
+    let field = FIELDS[number % FIELDS.len()];
+    let role = ROLES[number / FIELDS.len() % ROLES.len()];
     match number / (FIELDS.len() * ROLES.len()) {
         0 => format!("{field}-{role}"),
         further => format!("{field}-{role}-{further}"),

@@ -86,7 +86,8 @@ impl Generator {
 
     fn resource_spans(&mut self, spans: usize) {
         let drawn = self.resources.draw(&mut self.rng);
-        let (service, instance) = (drawn / self.shape.instances, drawn % self.shape.instances);
+        let service = drawn / self.shape.instances;
+        let instance = drawn % self.shape.instances;
         let Scratch { of_resource, resource, .. } = &mut self.scratch;
         resource.clear();
         let Some(of) = self.catalogue.services.get(service) else { return };
@@ -128,7 +129,8 @@ impl Generator {
     fn span(&mut self, service: usize, begins_trace: bool) {
         let rng = &mut self.rng;
         let card = self.operations[service].draw(rng);
-        let (number, turn) = (card % self.shape.names, card / self.shape.names);
+        let number = card % self.shape.names;
+        let turn = card / self.shape.names;
         let operation = &self.catalogue.services[service].operations[number];
         let index = self.catalogue.outcome(operation, turn == FAILS_ONE_IN - 1);
         let group = self.catalogue.group(index);
@@ -187,7 +189,8 @@ fn event(span: &mut Piece, part: &mut Piece, group: &Group) -> u32 {
 
 fn link(span: &mut Piece, part: &mut Piece) -> (u32, u32) {
     part.clear();
-    let (trace, of) = (part.room_bytes(1, 16), part.room_bytes(2, 8));
+    let trace = part.room_bytes(1, 16);
+    let of = part.room_bytes(2, 8);
     span.put(13, part);
     let base = (span.bytes.len() - part.bytes.len()) as u32;
     (base + trace, base + of)

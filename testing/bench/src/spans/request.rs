@@ -73,7 +73,8 @@ impl Request {
     /// `end_ns`.
     pub fn stamp(&mut self, number: u64, end_ns: u64) {
         let mut ids = Rng::scattered(number);
-        let (mut trace, mut caller) = ([0; 16], [0; 8]);
+        let mut trace = [0; 16];
+        let mut caller = [0; 8];
         for mark in &self.marks {
             if mark.begins_trace {
                 trace[..8].copy_from_slice(&ids.next_u64().to_le_bytes());
@@ -94,7 +95,8 @@ impl Request {
                 write(&mut self.framed, mark.event_time, within.to_le_bytes());
             }
             if mark.link != 0 {
-                let (high, low) = (ids.next_u64().to_le_bytes(), ids.next_u64().to_le_bytes());
+                let high = ids.next_u64().to_le_bytes();
+                let low = ids.next_u64().to_le_bytes();
                 write(&mut self.framed, mark.link, high);
                 write(&mut self.framed, mark.link + 8, low);
                 write(&mut self.framed, mark.link_span, ids.next_u64().to_le_bytes());

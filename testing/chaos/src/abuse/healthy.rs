@@ -156,7 +156,8 @@ impl Connection {
 
     /// Sends the request until it is acknowledged. Returns false if it never was.
     async fn send(&mut self, request: Request, due: Instant, stop: &watch::Receiver<bool>) -> bool {
-        let (mut give_up, mut in_vain) = (None, 0);
+        let mut give_up = None;
+        let mut in_vain = 0;
         loop {
             let last = match self.wire.send(self.how, &request.body, &mut self.rng).await {
                 Outcome::Acked { rejected: 0 } => {

@@ -26,7 +26,8 @@ pub async fn run(options: &Options, dir: &Path) -> anyhow::Result<Report> {
     allow_open_files()?;
     let config = dir.join("config.yaml");
     std::fs::write(&config, configuration(options.ceiling_mib))?;
-    let (data, log) = (dir.join("data"), dir.join("server.log"));
+    let data = dir.join("data");
+    let log = dir.join("server.log");
     let server = Server::new(options.binary.clone(), data, log, None)?;
     let mut server = server.with_config(config);
     server.spawn()?;

@@ -130,7 +130,8 @@ impl Filesystem for Fuse {
         if !flags.is_empty() {
             return reply.error(Errno::EINVAL);
         }
-        let (from, to) = (ino(parent), ino(new_parent));
+        let from = ino(parent);
+        let to = ino(new_parent);
         let path = |volume: &Volume| volume.path(to).join(new_name);
         empty(reply, self.change(path, |volume| volume.rename((from, name), (to, new_name))));
     }
@@ -143,7 +144,8 @@ impl Filesystem for Fuse {
         new_name: &OsStr,
         reply: ReplyEntry,
     ) {
-        let (of, to) = (ino(of), ino(new_parent));
+        let of = ino(of);
+        let to = ino(new_parent);
         let path = |volume: &Volume| volume.path(to).join(new_name);
         entry(reply, self.change(path, |volume| volume.link(of, to, new_name)));
     }
@@ -167,7 +169,8 @@ impl Filesystem for Fuse {
         });
         match made {
             Ok(made) => {
-                let (handle, flags) = (FileHandle(made.ino.0), FopenFlags::FOPEN_KEEP_CACHE);
+                let handle = FileHandle(made.ino.0);
+                let flags = FopenFlags::FOPEN_KEEP_CACHE;
                 reply.created(&REMEMBERED, &attr(made), Generation(0), handle, flags);
             }
             Err(error) => reply.error(error),
@@ -300,7 +303,8 @@ impl Filesystem for Fuse {
 
     fn statfs(&self, _: &Request, _: INodeNo, reply: ReplyStatfs) {
         let room = self.power.look().faults.room_bytes.unwrap_or(ROOM_BYTES);
-        let (all, free) = (ROOM_BYTES, room / u64::from(BLOCK_BYTES));
+        let all = ROOM_BYTES;
+        let free = room / u64::from(BLOCK_BYTES);
         let blocks = all / u64::from(BLOCK_BYTES);
         reply.statfs(blocks, free, free, 1 << 20, 1 << 20, BLOCK_BYTES, 255, BLOCK_BYTES);
     }

@@ -53,7 +53,8 @@ async fn both_kinds_of_locks_hold() {
     let mut mounted = mounted();
     let path = mounted.disk.point().join("LOCK");
     let open = || fs::OpenOptions::new().write(true).create(true).truncate(false).open(&path);
-    let (first, second) = (open().unwrap(), open().unwrap());
+    let first = open().unwrap();
+    let second = open().unwrap();
     flock(&first, FlockOperation::NonBlockingLockExclusive).unwrap();
     let refused = flock(&second, FlockOperation::NonBlockingLockExclusive);
     assert_eq!(refused, Err(rustix::io::Errno::WOULDBLOCK));

@@ -107,7 +107,8 @@ impl Names {
     fn cut_to(&mut self, left: Left, rng: &mut impl Rng) {
         let pending = std::mem::take(&mut self.pending);
         let loss = 1.0 / (pending.len() as f64 + 1.0);
-        let (mut lost_slots, mut closed) = (HashSet::new(), HashSet::new());
+        let mut lost_slots = HashSet::new();
+        let mut closed = HashSet::new();
         let mut is_over = false;
         for operation in pending {
             let stands_on_lost = match left {
@@ -129,7 +130,8 @@ impl Names {
 
     /// Every file and folder that can be reached from `root`, with the folder and name that lead there.
     pub(crate) fn reachable(&self, root: Ino) -> Vec<(Ino, Slot)> {
-        let (mut found, mut open) = (Vec::new(), vec![root]);
+        let mut found = Vec::new();
+        let mut open = vec![root];
         while let Some(folder) = open.pop() {
             for (name, ino) in self.folder(folder) {
                 found.push((ino, (folder, name.to_owned())));

@@ -252,7 +252,8 @@ impl Client {
     fn check(&mut self, request: &Request, outcome: &Outcome) {
         match outcome {
             Outcome::Acked { rejected } if *rejected != request.rejected => {
-                let (expected, tries) = (request.rejected, request.unanswered);
+                let expected = request.rejected;
+                let tries = request.unanswered;
                 self.note_wrong(format!(
                     "{rejected} spans rejected, {expected} expected, after {tries} tries without an \
                      answer"

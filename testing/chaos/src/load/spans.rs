@@ -121,7 +121,8 @@ pub(crate) fn draw_recent(groups: &Groups, count: usize, now_ns: u64, rng: &mut 
     let mut spans = Vec::with_capacity(count);
     for _ in 0..count {
         let group = GroupId(rng.gen_range(0..NAMES) * SERVICES + service);
-        let (duration_ns, end_ns) = (draw_duration(rng), now_ns - rng.gen_range(0..SECOND_NS));
+        let duration_ns = draw_duration(rng);
+        let end_ns = now_ns - rng.gen_range(0..SECOND_NS);
         spans.push(span(groups, group, end_ns, duration_ns, rng));
         let delta = Delta::of_span(duration_ns.unwrap_or(0));
         drawn.deltas.push((group, WindowEnd::of(end_ns), delta));
@@ -216,7 +217,8 @@ mod tests {
 
     #[test]
     fn the_deltas_are_what_the_spans_say() {
-        let (mut rng, now_ns) = (StdRng::seed_from_u64(1), 2_000_000_000 * SECOND_NS);
+        let mut rng = StdRng::seed_from_u64(1);
+        let now_ns = 2_000_000_000 * SECOND_NS;
         let groups = Groups::new("run");
         for _ in 0..200 {
             let drawn = if rng.gen_bool(0.5) {

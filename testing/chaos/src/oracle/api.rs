@@ -85,8 +85,10 @@ enum Kind {
 
 fn group(labels: &Value, by_series: &HashMap<Series, GroupId>) -> anyhow::Result<GroupId> {
     let label = |name: &str| labels[name].as_str().unwrap_or_default().to_owned();
-    let (kind, status) = (label("span_kind"), label("status_code"));
-    let (service, name) = (label("service_name"), label("span_name"));
+    let kind = label("span_kind");
+    let status = label("status_code");
+    let service = label("service_name");
+    let name = label("span_name");
     let is_it = |series: &&Series| {
         series.service == service
             && series.name == name

@@ -55,7 +55,8 @@ impl fmt::Display for Field {
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Series { service, name, kind, status } = &self.series;
-        let (window, field) = (self.window.0 / 1000, self.field);
+        let window = self.window.0 / 1000;
+        let field = self.field;
         write!(f, "{service} {name} {kind} {status}, window ending {window}, {field}: ")?;
         write!(f, "expected {}", self.expected)?;
         match self.found {
@@ -88,7 +89,8 @@ fn of_group(
     ends.extend(acked.windows().into_iter().filter(|end| acked.get(&group, *end).is_some()));
     ends.sort_unstable();
     ends.dedup();
-    let (mut calls, mut off_before) = (0, 0);
+    let mut calls = 0;
+    let mut off_before = 0;
     let mut first = Vec::new();
     for end in ends {
         let total = acked.until(&group, end);

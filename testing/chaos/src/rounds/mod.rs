@@ -70,7 +70,8 @@ impl Run {
             Some(InjectedBug::InProduct(name)) => Some(name.to_owned()),
             _ => None,
         };
-        let (binary, log) = (options.binary.clone(), dir.join("server.log"));
+        let binary = options.binary.clone();
+        let log = dir.join("server.log");
         let config = dir.join("config.yaml");
         std::fs::write(&config, CONFIGURATION)?;
         let server = Server::new(binary, place.data(), log, bug)?.with_config(config);
@@ -232,7 +233,8 @@ impl Run {
     }
 
     fn progress(&mut self, number: u64, options: &Options) -> anyhow::Result<()> {
-        let (mode, rounds) = (options.mode.name(), options.rounds);
+        let mode = options.mode.name();
+        let rounds = options.rounds;
         let verdict = if self.report.is_sound() { "sound" } else { "BROKEN" };
         let seen = self.crew()?.seen();
         println!(

@@ -28,7 +28,8 @@ pub(super) async fn round(run: &mut Run, number: u64) -> anyhow::Result<()> {
     let load = run.take_crew()?.load(run.server.ports());
     let disk = run.place.disk().context("this mode has a disk of its own")?.power();
     disk.faults(|faults| faults.fail_step = Some(step));
-    let (port, began) = (run.server.api_port(), Instant::now());
+    let port = run.server.api_port();
+    let began = Instant::now();
     while disk.faults(|faults| faults.fail_step.is_some()) {
         if began.elapsed() > LIMIT + FLUSH * step.steps as u32 {
             bail!("{step:?} is never reached");

@@ -77,7 +77,8 @@ async fn take(handle: &EdgeHandle, requests: &[Vec<u8>]) -> anyhow::Result<()> {
 
 async fn read(disk: &MemoryDisk) -> anyhow::Result<Vec<Bytes>> {
     let (log, _) = SegmentLog::open(Arc::new(disk.clone()), DIR, log::Options::default()).await?;
-    let (mut reader, mut payloads) = (log.read_from(Index(0)), Vec::new());
+    let mut reader = log.read_from(Index(0));
+    let mut payloads = Vec::new();
     while let Some((_, payload)) = reader.next().await? {
         payloads.push(payload);
     }

@@ -56,8 +56,8 @@ pub(super) fn remote_write(is_version_2: bool) -> anyhow::Result<Vec<Vec<u8>>> {
         int64::encode(2, &time_ms, &mut sample);
         series.extend(field(2, sample));
     }
-    let (mut histogram, mut exemplar) =
-        ([field(11, [8, 2, 16, 2]), field(12, [2, 4])].concat(), Vec::new());
+    let mut histogram = [field(11, [8, 2, 16, 2]), field(12, [2, 4])].concat();
+    let mut exemplar = Vec::new();
     int64::encode(15, &NOW_MS, &mut histogram);
     int64::encode(3, &NOW_MS, &mut exemplar);
     series.extend(
@@ -95,12 +95,15 @@ pub(super) fn link_frames() -> Vec<Vec<u8>> {
 }
 
 fn batch(groups: usize) -> ProducerMessage {
-    let (tenant, layout, mut content) = (Tenant::default(), Layout::default(), DeltaSet::default());
+    let tenant = Tenant::default();
+    let layout = Layout::default();
+    let mut content = DeltaSet::default();
     for number in 0..groups {
         let group = Group { service: format!("service-{number}"), ..Group::default() };
         let mut delta = Delta::default();
         delta.observe(&layout, 1_000_000);
-        let (id, windows) = (group.id(&tenant), [(WindowEnd(10_000), delta)].into());
+        let id = group.id(&tenant);
+        let windows = [(WindowEnd(10_000), delta)].into();
         content
             .tenant(&tenant)
             .layout(layout.id(), &layout)

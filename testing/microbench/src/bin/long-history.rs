@@ -41,10 +41,12 @@ async fn main() -> anyhow::Result<()> {
         return Ok(());
     };
     let store = Running::open(folder).await?;
-    let (periods, shards) = (arguments.days * 3, store.handle.shards());
+    let periods = arguments.days * 3;
+    let shards = store.handle.shards();
     let mut end_ms = arguments.end * 1000 - periods * PERIOD_MS;
     let (content, spans) = period(&arguments, end_ms);
-    let (mut by_shard, mut sender) = (content.by_shard(shards), BatchSender::new(&store.handle));
+    let mut by_shard = content.by_shard(shards);
+    let mut sender = BatchSender::new(&store.handle);
     for _ in 0..periods {
         end_ms += PERIOD_MS;
         by_shard.values_mut().for_each(move_to_next_period);
@@ -67,8 +69,11 @@ async fn main() -> anyhow::Result<()> {
 
 /// Draws the period that ends at `end_ms`. Returns it with its number of spans.
 fn period(arguments: &Arguments, end_ms: i64) -> (DeltaSet, i64) {
-    let (tenant, layout, mut rng) = (Tenant::default(), Layout::default(), Rng::new(1));
-    let (mut content, mut spans) = (DeltaSet::default(), 0);
+    let tenant = Tenant::default();
+    let layout = Layout::default();
+    let mut rng = Rng::new(1);
+    let mut content = DeltaSet::default();
+    let mut spans = 0;
     for number in 0..arguments.groups {
         let group = Group {
             service: format!("service-{:03}", number % arguments.services),
@@ -85,7 +90,8 @@ fn period(arguments: &Arguments, end_ms: i64) -> (DeltaSet, i64) {
             }
             (WindowEnd(end_ms), delta)
         });
-        let (id, windows) = (group.id(&tenant), windows.collect());
+        let id = group.id(&tenant);
+        let windows = windows.collect();
         let of_layout = content.tenant(&tenant).layout(layout.id(), &layout);
         of_layout.groups.insert(id, GroupContent { group, windows });
     }

@@ -46,7 +46,8 @@ impl ManyToOne {
             many_has_value = many.columns.steps_with_values();
         }
         let columns = Columns::absent(0, many.columns.width(), meter)?;
-        let (out, meter) = (Frame { labels: Vec::new(), columns }, meter.clone());
+        let out = Frame { labels: Vec::new(), columns };
+        let meter = meter.clone();
         Ok(ManyToOne {
             many,
             one,

@@ -68,7 +68,8 @@ pub(crate) fn bucket_fraction(lower: f64, upper: f64, buckets: &mut Vec<Bucket>)
 /// The estimated number of observations up to a value.
 fn rank(value: f64, buckets: &[Bucket]) -> f64 {
     let starts_at_zero = buckets.first().is_some_and(|first| first.upper > 0.0);
-    let (mut below, mut count) = (if starts_at_zero { 0.0 } else { f64::NEG_INFINITY }, 0.0);
+    let mut below = if starts_at_zero { 0.0 } else { f64::NEG_INFINITY };
+    let mut count = 0.0;
     for bucket in buckets {
         if value <= below {
             break;
@@ -142,7 +143,8 @@ fn nearly_equal(a: f64, b: f64) -> bool {
     if a.is_nan() && b.is_nan() || a == b {
         return true;
     }
-    let (sum, difference) = (a.abs() + b.abs(), (a - b).abs());
+    let sum = a.abs() + b.abs();
+    let difference = (a - b).abs();
     if a == 0.0 || b == 0.0 || sum < f64::MIN_POSITIVE {
         return difference < SMALL_DIFFERENCE * f64::MIN_POSITIVE;
     }

@@ -60,7 +60,8 @@ impl HistogramQuantile {
                     histograms.len() - 1
                 })
             };
-            let (columns, written) = (&buckets.columns, labels.get(BOUND).unwrap_or_default());
+            let columns = &buckets.columns;
+            let written = labels.get(BOUND).unwrap_or_default();
             let is_native = |step: usize| columns.histogram(row, step).is_some();
             let has_natives = !columns.natives().is_empty() && (0..columns.width()).any(is_native);
             let native = has_natives.then(|| histogram_of(labels.iter().collect()));
@@ -130,8 +131,9 @@ impl Operator for HistogramQuantile {
 
     fn run(&mut self, unit: usize) -> Result<usize, Error> {
         let Histogram { labels, rows, native } = &self.histograms[unit];
-        let (columns, metric, mut work) =
-            (&self.buckets, labels.get(METRIC_NAME).unwrap_or_default(), 0);
+        let columns = &self.buckets;
+        let metric = labels.get(METRIC_NAME).unwrap_or_default();
+        let mut work = 0;
         let (values, present) = self.out.row_mut(unit);
         for step in 0..values.len() {
             self.current_buckets.clear();

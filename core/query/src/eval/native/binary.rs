@@ -24,7 +24,9 @@ pub(crate) struct CellOperation {
 
 impl CellOperation {
     pub(crate) fn new(op: BinaryOp, to_bool: bool, meter: &Meter) -> Self {
-        let (notes, undefined, work) = Default::default();
+        let notes = Default::default();
+        let undefined = Default::default();
+        let work = Default::default();
         CellOperation {
             of_floats: Elementwise::new(op, to_bool),
             op,

@@ -24,8 +24,9 @@ pub(crate) fn quantile(q: f64, histogram: &NativeHistogram) -> Estimate {
     }
     // The search begins at the nearer end, unless the NaN observations make the upper one unknown.
     let from_below = q < 0.5 || sum.is_nan();
-    let (rank, mut passed, mut buckets) =
-        (if from_below { q } else { 1.0 - q } * all, 0.0, histogram.buckets());
+    let rank = if from_below { q } else { 1.0 - q } * all;
+    let mut passed = 0.0;
+    let mut buckets = histogram.buckets();
     let mut bucket = HistogramBucket { lower: 0.0, upper: 0.0, count: 0.0 };
     while let Some(next) = if from_below { buckets.next() } else { buckets.next_back() } {
         bucket = next;

@@ -19,7 +19,8 @@ impl Operator for OfHistograms {
     }
 
     fn run(&mut self, unit: usize) -> Result<usize, Error> {
-        let (columns, mut work) = (&mut self.frame.columns, 0);
+        let columns = &mut self.frame.columns;
+        let mut work = 0;
         for step in 0..columns.width() {
             let histogram = columns.histogram(unit, step);
             work += histogram.map_or(1, |histogram| points_of(histogram));

@@ -48,8 +48,9 @@ impl NativeRanges {
         scalars: Option<Vec<f64>>,
         meter: &Meter,
     ) -> Result<Self, Error> {
-        let (out, (current, notes)) =
-            (Columns::absent(series.len(), ranges.steps.count(), meter)?, Default::default());
+        let out = Columns::absent(series.len(), ranges.steps.count(), meter)?;
+        let current = Default::default();
+        let notes = Default::default();
         Ok(NativeRanges {
             series,
             ranges,
@@ -67,7 +68,8 @@ impl NativeRanges {
         use RangeFunction::{
             Average, Changes, Count, First, InstantDelta, InstantRate, Last, Present, Resets, Sum,
         };
-        let (CellSeries { metric, cells, is_reset, .. }, function) = (&self.current, self.function);
+        let CellSeries { metric, cells, is_reset, .. } = &self.current;
+        let function = self.function;
         let cells = &cells[window.from..window.until];
         let number = |count: usize| Ok(Some(Cell::Float(count as f64)));
         match function {
@@ -111,7 +113,8 @@ impl NativeRanges {
         if self.function.is_extrapolated() {
             let coverage =
                 RangeCoverage::of(SampleRange { from: 0, until: values.len(), ..window }, &times);
-            let (mut value, mut is_present) = ([0.0], [false]);
+            let mut value = [0.0];
+            let mut is_present = [false];
             Extrapolation::new(self.function, self.ranges.length).fill(
                 &values,
                 &[coverage],
@@ -126,7 +129,9 @@ impl NativeRanges {
 
     /// Computes `rate`, `increase`, `delta`, `irate` or `idelta`.
     fn change(&mut self, window: SampleRange, step: usize) -> Result<Option<Cell>, Error> {
-        let (series, function, samples) = (&self.current, self.function, window.from..window.until);
+        let series = &self.current;
+        let function = self.function;
+        let samples = window.from..window.until;
         let histograms =
             Vec::from_iter(series.cells[samples.clone()].iter().filter_map(|cell| match cell {
                 Cell::Histogram(histogram) => Some(&**histogram),
@@ -197,7 +202,8 @@ impl CellSeries {
         is_counter: bool,
         notes: &mut Annotations,
     ) -> Option<NativeHistogram> {
-        let (first, last) = (histograms[0], histograms[histograms.len() - 1]);
+        let first = histograms[0];
+        let last = histograms[histograms.len() - 1];
         if is_counter && histograms.iter().any(|histogram| histogram.is_gauge) {
             notes.wrong_histogram_kind("counter", &self.metric);
         } else if !is_counter && [first, last].iter().any(|histogram| !histogram.is_gauge) {
@@ -233,7 +239,9 @@ impl Operator for NativeRanges {
     }
 
     fn run(&mut self, unit: usize) -> Result<usize, Error> {
-        let (row, step, mut work) = (unit / self.out.width(), unit % self.out.width(), 1);
+        let row = unit / self.out.width();
+        let step = unit % self.out.width();
+        let mut work = 1;
         if step == 0 {
             self.current = CellSeries::of(&self.series[row]);
             work += self.current.cells.iter().map(Cell::size).sum::<usize>();

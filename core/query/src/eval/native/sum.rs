@@ -47,7 +47,8 @@ impl Operator for NativeSum {
     }
 
     fn run(&mut self, unit: usize) -> Result<usize, Error> {
-        let (group, step) = (unit / self.out.width(), unit % self.out.width());
+        let group = unit / self.out.width();
+        let step = unit % self.out.width();
         let rows = &self.groups[group].1;
         let cells =
             Vec::from_iter(rows.iter().filter_map(|row| self.input.float_or_histogram(*row, step)));
@@ -71,7 +72,9 @@ pub(super) fn add_cells(
     meter: &Meter,
     notes: &mut Annotations,
 ) -> Result<Option<Cell>, Error> {
-    let (mut terms, mut mean, mut sum) = (Vec::new(), RunningMean::default(), (-0.0, 0.0));
+    let mut terms = Vec::new();
+    let mut mean = RunningMean::default();
+    let mut sum = (-0.0, 0.0);
     for cell in cells {
         match cell {
             Cell::Histogram(histogram) => terms.push((&**histogram, 1.0)),

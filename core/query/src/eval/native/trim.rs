@@ -7,7 +7,8 @@ use crate::plan::KeptSide;
 
 /// If observations are removed, the sum is estimated from the buckets that are left.
 pub(super) fn trim(histogram: &NativeHistogram, kept: KeptSide, bound: f64) -> NativeHistogram {
-    let (mut trimmed, mut has_changed) = (histogram.clone(), false);
+    let mut trimmed = histogram.clone();
+    let mut has_changed = false;
     let NativeHistogram { negative, zero_count, positive, count: all, sum, .. } = &mut trimmed;
     *all = 0.0;
     *sum = 0.0;

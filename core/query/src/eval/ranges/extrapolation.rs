@@ -74,7 +74,8 @@ impl RangeCoverage {
     /// `None` if the range has fewer than two samples.
     pub(crate) fn of(window: SampleRange, times: &[TimeMs]) -> Option<Self> {
         let count = window.until.saturating_sub(window.from);
-        let (first, last) = (window.from, window.until.saturating_sub(1));
+        let first = window.from;
+        let last = window.until.saturating_sub(1);
         let samples = (*times.get(first)?, *times.get(last)?);
         let coverage = Coverage::of(samples, count, (window.start, window.end))?;
         Some(RangeCoverage { first, last, coverage })
@@ -111,7 +112,8 @@ impl Extrapolation {
             self.resets.read(samples);
         }
         let has_resets = counter && !self.resets.is_empty();
-        let (mut from, mut until) = (0, 0);
+        let mut from = 0;
+        let mut until = 0;
         for ((window, value), present) in windows.iter().zip(values).zip(present) {
             let Some(window) = window else { continue };
             let first = samples[window.first];
@@ -143,7 +145,8 @@ mod tests {
         let from = times.iter().take_while(|&&t| t <= start).count();
         let until = times.iter().take_while(|&&t| t <= end).count();
         let windows = [RangeCoverage::of(SampleRange { start, end, from, until }, times)];
-        let (mut values, mut present) = ([0.0], [false]);
+        let mut values = [0.0];
+        let mut present = [false];
         let mut extrapolation = Extrapolation::new(RangeFunction::Increase, end - start);
         extrapolation.fill(samples, &windows, &mut values, &mut present);
         present[0].then_some(values[0])
@@ -152,20 +155,23 @@ mod tests {
     #[test]
     fn increments_after_a_zero_are_exact() {
         // The series starts with a zero, one step before its first increment.
-        let (times, samples) = ([590_000, 600_000], [0.0, 10.0]);
+        let times = [590_000, 600_000];
+        let samples = [0.0, 10.0];
         assert_eq!(increase(&times, &samples, 300_000, 600_000), Some(10.0));
     }
 
     #[test]
     fn change_is_extrapolated_to_near_ends_and_by_half_an_interval_to_far_ones() {
-        let (times, samples) = ([10_000, 20_000, 30_000], [100.0, 110.0, 120.0]);
+        let times = [10_000, 20_000, 30_000];
+        let samples = [100.0, 110.0, 120.0];
         assert_eq!(increase(&times, &samples, 0, 40_000), Some(40.0));
         assert_eq!(increase(&times, &samples, -60_000, 90_000), Some(30.0));
     }
 
     #[test]
     fn lower_value_is_a_counter_reset() {
-        let (times, samples) = ([10_000, 20_000, 30_000], [100.0, 5.0, 15.0]);
+        let times = [10_000, 20_000, 30_000];
+        let samples = [100.0, 5.0, 15.0];
         assert_eq!(increase(&times, &samples, 9_999, 30_000), Some(15.0 * 20.001 / 20.0));
     }
 

@@ -150,7 +150,8 @@ mod tests {
 
     #[test]
     fn series_with_the_same_times_are_adjacent() {
-        let (x, y): (Arc<[TimeMs]>, Arc<[TimeMs]>) = (vec![1].into(), vec![1].into());
+        let x: Arc<[TimeMs]> = vec![1].into();
+        let y: Arc<[TimeMs]> = vec![1].into();
         let all = [("a", &x), ("b", &y), ("c", &x), ("d", &y)];
         let all = all.map(|(job, times)| series(job, times.clone(), vec![0.0]));
         let prepared = prepare(all.into(), false, &mut Annotations::default()).expect("distinct");

@@ -295,10 +295,12 @@ async fn long_ranges_are_read_in_portions() {
     let history = History { bursts, deleted: None, is_cut_at_midnight: false, complete_to };
     let source = source(&world(&history).await);
     let query = "sum by (service_name, le) (increase(llm_traces_span_metrics_latency_bucket[1d]))";
-    let (start, step) = (MIDNIGHT, 86_400_000);
+    let start = MIDNIGHT;
+    let step = 86_400_000;
     let steps = Steps { start, end: start + 85 * step, step };
     let question = Question { query: query.into(), steps };
-    let (fast, slow) = (ask(&source, &question).await, ask(&OnlySeries(source), &question).await);
+    let fast = ask(&source, &question).await;
+    let slow = ask(&OnlySeries(source), &question).await;
     let Value::Matrix(series) = &fast.value else { panic!("not a matrix") };
     assert_eq!(series.len(), 2 * 17);
     assert_eq!(difference(&fast, &slow), None);
@@ -324,7 +326,8 @@ proptest! {
             let general = OnlySeries(source.clone());
             let split = HalfElsewhere::of(&source);
             for question in &questions {
-                let (fast, slow) = (ask(&source, question).await, ask(&general, question).await);
+                let fast = ask(&source, question).await;
+                let slow = ask(&general, question).await;
                 let of_others = ask(&split, question).await;
                 let differences = [difference(&fast, &slow), difference(&fast, &of_others)];
                 if let Some(difference) = differences.into_iter().flatten().next() {

@@ -67,7 +67,8 @@ impl SeriesAdder<'_> {
                 .collect();
             let mut extrapolation = Extrapolation::new(RangeFunction::Increase, ranges.length);
             for (cumulative, series) in cumulative {
-                let (mut values, mut present) = (vec![0.0; steps], vec![false; steps]);
+                let mut values = vec![0.0; steps];
+                let mut present = vec![false; steps];
                 extrapolation.fill(&series.values, &covered, &mut values, &mut present);
                 cumulative
                     .iter_mut()

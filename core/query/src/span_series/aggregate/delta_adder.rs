@@ -244,7 +244,8 @@ impl DeltaAdder {
         let Scratch { whole, positions, columns, sums, .. } = &self.scratch;
         for column in columns {
             let Some(sums_at) = column.sums_at else { continue };
-            let (sums, positions) = (&sums[sums_at..], &positions[column.layout]);
+            let sums = &sums[sums_at..];
+            let positions = &positions[column.layout];
             for steps in whole {
                 let row = &mut rows.bucket_sums[column.bucket * self.ranges.len()..][steps.clone()];
                 let steps = steps.start - positions.from_step..steps.end - positions.from_step;
@@ -261,7 +262,8 @@ impl DeltaAdder {
     fn may_be_below_zero(&self, buckets: usize) -> bool {
         let Scratch { whole, positions, columns, sums, .. } = &self.scratch;
         let (Some(first), Some(last)) = (whole.first(), whole.last()) else { return false };
-        let (first, last) = (first.start, last.end - 1);
+        let first = first.start;
+        let last = last.end - 1;
         let mut value = 0.0;
         let mut gain = 0.0;
         let mut columns = columns.iter().peekable();
@@ -330,7 +332,8 @@ impl Correction {
 
 impl Positions {
     fn find(&mut self, ends: &[WindowEnd], ranges: &StepRanges, steps: Range<usize>) {
-        let (mut first, mut last) = (0, 0);
+        let mut first = 0;
+        let mut last = 0;
         self.from_step = steps.start;
         self.first.clear();
         self.last.clear();

@@ -51,7 +51,8 @@ struct CurrentSteps {
 
 impl<'a> FineAdder<'a> {
     pub(super) fn new(request: &'a NodeRequest, cutoffs: RetentionCutoffs) -> Self {
-        let (target, current) = (request.reading.layout(), CurrentSteps::default());
+        let target = request.reading.layout();
+        let current = CurrentSteps::default();
         FineAdder {
             request,
             steps: request.aggregate.steps.count(),

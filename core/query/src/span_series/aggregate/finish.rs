@@ -34,7 +34,8 @@ impl Finish<'_> {
 
     /// Makes fine histograms of the outputs. Their rows count the spans that were seen.
     pub(super) fn fine_series(&self, mut outputs: Outputs) -> Vec<HistogramSeries> {
-        let (layout, unit_ns) = (self.reading.layout(), self.reading.naming.unit_ns as f64);
+        let layout = self.reading.layout();
+        let unit_ns = self.reading.naming.unit_ns as f64;
         let bounds: Arc<[f64]> =
             layout.fine_bounds_ns().iter().map(|ns| *ns as f64 / unit_ns).collect();
         let ranges = BTreeMap::from_iter(
@@ -43,7 +44,8 @@ impl Finish<'_> {
         let mut series = Vec::new();
         for (index, labels) in std::mem::take(&mut outputs.labels).into_iter().enumerate() {
             let steps = self.request.steps.count();
-            let (mut present, mut seen) = (vec![false; steps], vec![0.0; steps]);
+            let mut present = vec![false; steps];
+            let mut seen = vec![0.0; steps];
             for OfWidth { width_ms, rows } in &outputs.by_width {
                 let Some(Some(rows)) = rows.get(index) else { continue };
                 for (step, spans) in self.values(rows, &ranges[width_ms]).into_iter().enumerate() {
@@ -69,7 +71,8 @@ impl Finish<'_> {
         let Some(OfWidth { width_ms, rows }) = outputs.by_width.into_iter().next() else {
             return;
         };
-        let (steps, ranges) = (self.request.steps.count(), self.ranges(width_ms));
+        let steps = self.request.steps.count();
+        let ranges = self.ranges(width_ms);
         let wanted = self.wanted;
         answer.bounds = Some(wanted.iter().map(|series| series.le.clone()).collect());
         answer.values.reserve_exact(rows.len() * wanted.len() * steps);
@@ -88,10 +91,12 @@ impl Finish<'_> {
 
     /// One series after the other. Series that differ only in labels that the request does not keep become one.
     fn merged(&self, outputs: Outputs, keeps_bounds: bool, answer: &mut AggregatedSeries) {
-        let (steps, extreme) = (self.request.steps.count(), Extreme::of(self.request));
+        let steps = self.request.steps.count();
+        let extreme = Extreme::of(self.request);
         let mut all = BTreeMap::<Labels, Rows>::new();
         for OfWidth { width_ms, rows } in outputs.by_width {
-            let (wanted, ranges) = (self.wanted, self.ranges(width_ms));
+            let wanted = self.wanted;
+            let ranges = self.ranges(width_ms);
             for (labels, rows) in outputs.labels.iter().zip(rows) {
                 let Some(rows) = rows.filter(Rows::has_values) else { continue };
                 let values = self.values(&rows, &ranges);

@@ -96,8 +96,8 @@ impl SpanSeries {
         &self,
         request: &AggregateRequest,
     ) -> Result<Option<FineHistograms>, SourceError> {
-        let (requested, metric) =
-            (RequestedSeries::of(&request.matchers, &self.options.naming), Metric::Seen);
+        let requested = RequestedSeries::of(&request.matchers, &self.options.naming);
+        let metric = Metric::Seen;
         if !requested.is_whole_histogram() {
             return Ok(None);
         }
@@ -134,7 +134,8 @@ impl SpanSeries {
         let requested_to = selection.end.min(self.clock.now_ms());
         let lag = Lag::of(shards.completeness(), requested_to, &self.options);
         let reading = self.reading(&shards, &request.tenant, lag.complete_to);
-        let (mut outputs, points) = (Outputs::default(), Arc::default());
+        let mut outputs = Outputs::default();
+        let points = Arc::default();
         for (at, steps) in portions(request) {
             let aggregate = AggregateRequest { steps, ..request.clone() };
             let part = NodeRequest { aggregate, reading: reading.clone(), is_fine };
@@ -156,7 +157,8 @@ impl SpanSeries {
                 outputs.place(of_part, at, request.steps.count());
             }
         }
-        let (mut warnings, mut infos) = (shards.warnings.clone(), Vec::new());
+        let mut warnings = shards.warnings.clone();
+        let mut infos = Vec::new();
         if outputs.first_sample < TimeMs::MAX {
             infos =
                 resolution::infos(shards.cutoffs(&selection), outputs.first_sample, selection.end);

@@ -49,7 +49,8 @@ impl SpanSeries {
         else {
             return Ok(None);
         };
-        let (steps, unit_ns) = (request.steps.count(), naming.unit_ns as f64);
+        let steps = request.steps.count();
+        let unit_ns = naming.unit_ns as f64;
         let sums: HashMap<_, _> = sums.labels.iter().zip(sums.values.chunks(steps)).collect();
         let fine: HashMap<_, _> =
             fine.series.iter().map(|series| (&series.labels, series)).collect();
@@ -62,14 +63,16 @@ impl SpanSeries {
                 0.0,
             )
         };
-        let (mut natives, mut points) = (NativeColumn::default(), 0);
+        let mut natives = NativeColumn::default();
+        let mut points = 0;
         for (row, labels) in answer.labels.iter().enumerate() {
             let (Some(sums), Some(fine)) = (sums.get(labels), fine.get(labels)) else {
                 answer.present[row * steps..][..steps].fill(false);
                 continue;
             };
             for (step, buckets) in fine.map_steps(grid_buckets).into_iter().enumerate() {
-                let (cell, calls) = (row * steps + step, buckets.count);
+                let cell = row * steps + step;
+                let calls = buckets.count;
                 let count = std::mem::replace(&mut answer.values[cell], f64::NAN);
                 let scaled =
                     buckets.map(|number| if calls > 0.0 { number / calls * count } else { 0.0 });

@@ -93,7 +93,8 @@ impl Outputs {
     }
 
     pub(super) fn add(&mut self, other: Outputs, request: &AggregateRequest) {
-        let (extreme, steps) = (Extreme::of(request), request.steps.count());
+        let extreme = Extreme::of(request);
+        let steps = request.steps.count();
         let indexes: Vec<_> = other.labels.into_iter().map(|labels| self.index(labels)).collect();
         for OfWidth { width_ms, rows } in other.by_width {
             let rows = rows.into_iter().zip(&indexes);

@@ -115,7 +115,8 @@ async fn values(engine: &Engine, source: &SpanSeries, query: &str) -> Vec<f64> {
 
 #[tokio::test(start_paused = true)]
 async fn usual_queries_get_true_quantiles_and_others_those_of_prometheus() {
-    let (source, engine) = (source(&slow_service().await), Engine::default());
+    let source = source(&slow_service().await);
+    let engine = Engine::default();
     for (query, expected) in [
         ("histogram_quantile(0.5, sum by (le) (rate(B[5m])))", 30_000.0),
         (
@@ -146,7 +147,8 @@ async fn usual_queries_get_true_quantiles_and_others_those_of_prometheus() {
 
 #[tokio::test(start_paused = true)]
 async fn steps_are_read_in_parts_if_their_buckets_exceed_the_memory() {
-    let (whole, engine) = (source(&slow_service().await), Engine::default());
+    let whole = source(&slow_service().await);
+    let engine = Engine::default();
     let small = SpanSeries {
         options: Options { max_points: 7000, parallel_tasks: 1, ..whole.options.clone() },
         ..whole.clone()
@@ -188,7 +190,8 @@ proptest! {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build();
         runtime.expect("a runtime").block_on(async {
             let source = source(&world(&history).await);
-            let (general, split) = (OnlySeries(source.clone()), HalfElsewhere::of(&source));
+            let general = OnlySeries(source.clone());
+            let split = HalfElsewhere::of(&source);
             for (Question { steps, .. }, range_s) in questions {
                 compare(&source, &history, steps, range_s).await?;
                 compare(&split, &history, steps, range_s).await?;

@@ -63,7 +63,8 @@ impl Rows {
 
     /// Copies the rows of some of the steps, of which the first is `at`.
     pub(super) fn place(&mut self, part: &Rows, at: usize) {
-        let (steps, own_steps) = (part.groups.len(), self.groups.len());
+        let steps = part.groups.len();
+        let own_steps = self.groups.len();
         let copy = |all: &mut [f64], part: &[f64]| {
             for (all, part) in all.chunks_exact_mut(own_steps).zip(part.chunks_exact(steps)) {
                 all[at..at + steps].copy_from_slice(part);
@@ -99,7 +100,8 @@ impl Rows {
             SampleFunction::Rate { range_ms } => units * range_ms as f64 / 1_000.0,
             _ => units,
         };
-        let (mut values, mut sums) = (Vec::with_capacity(self.bucket_sums.len()), vec![0.0; steps]);
+        let mut values = Vec::with_capacity(self.bucket_sums.len());
+        let mut sums = vec![0.0; steps];
         for (bucket, bucket_sums) in self.bucket_sums.chunks_exact(steps).enumerate() {
             sums.iter_mut().zip(bucket_sums).for_each(|(sum, integer)| *sum += integer);
             values.extend(sums.iter().zip(&scales).map(|(sum, scale)| sum * scale / divisor));

@@ -56,7 +56,8 @@ impl ShardReader<'_> {
         metric: Metric,
         outputs: &mut Outputs,
     ) -> Result<(), SourceError> {
-        let (request, range) = (&node_request.aggregate, self.delta_range());
+        let request = &node_request.aggregate;
+        let range = self.delta_range();
         let groups = self.output_of_groups(request, range, outputs).await?;
         if groups.is_empty() {
             return Ok(());
@@ -143,7 +144,8 @@ impl ShardReader<'_> {
         outputs: &mut Outputs,
     ) -> Result<Vec<(GroupId, usize)>, SourceError> {
         let Selection { tenant, .. } = self.selection;
-        let (naming, matchers) = (&self.reading.naming, self.requested.store_matchers());
+        let naming = &self.reading.naming;
+        let matchers = self.requested.store_matchers();
         let found = self.view.find_groups(tenant, &matchers, naming, range.0, range.1).await;
         let grouping = request.aggregation.as_ref().map(|of| KeyOf::from(&of.grouping));
         let mut index = OutputIndex::new(naming, self.requested, grouping);
@@ -214,7 +216,8 @@ impl GroupReader<'_> {
             self.by_series.add(history, &times, rows);
         }
         if let Some(extreme) = self.extreme {
-            let (function, ranges) = (self.request.function, &self.adders[at].ranges);
+            let function = self.request.function;
+            let ranges = &self.adders[at].ranges;
             let values = self.one_group.values(function, ranges, self.by_series.units);
             extreme.fold(output_rows, &values, &self.one_group.groups);
         }

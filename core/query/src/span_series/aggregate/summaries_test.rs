@@ -85,7 +85,8 @@ fn dashboard_questions() -> impl Strategy<Value = Question> {
                 Some(range) => format!("{aggregation} (increase({selector}[{range}s]))"),
                 None => format!("{aggregation} ({selector})"),
             };
-            let (start, step) = (MIDNIGHT + start * HOUR_MS + shift * 1000, step * 1000);
+            let start = MIDNIGHT + start * HOUR_MS + shift * 1000;
+            let step = step * 1000;
             Question { query, steps: Steps { start, end: start + count * step, step } }
         },
     )
@@ -135,7 +136,8 @@ async fn hourly_steps_read_few_windows_with_all_late_spans() {
         cuts_ms: (0..=24).map(|hour| MIDNIGHT + hour * HOUR_MS).collect(),
         pause_ms: HOUR_MS,
     };
-    let (range, mut counter) = ((MIDNIGHT, MIDNIGHT + 24 * HOUR_MS), WindowCounter::default());
+    let range = (MIDNIGHT, MIDNIGHT + 24 * HOUR_MS);
+    let mut counter = WindowCounter::default();
     let projection = Projection { fine_after_ms: Some(MIDNIGHT), ..Projection::default() };
     for view in world.store.views() {
         view.read_histories(&tenant, &[group], range, &projection, Some(&precision), &mut counter)

@@ -127,7 +127,8 @@ pub(super) fn read_series(answer: Kind) -> Result<PartOfSeries> {
 }
 
 fn write_natives(natives: &NativeColumn) -> Vec<u8> {
-    let (mut w, mut last) = (Writer::new(), None);
+    let mut w = Writer::new();
+    let mut last = None;
     for (index, histogram) in natives.iter() {
         let is_repeated = last.replace(histogram).is_some_and(|last| Arc::ptr_eq(last, histogram));
         w.varint_u64(index as u64 * 2 + u64::from(is_repeated));
@@ -141,7 +142,9 @@ fn write_natives(natives: &NativeColumn) -> Vec<u8> {
 }
 
 fn read_natives(bytes: &[u8], samples: usize) -> Result<NativeColumn> {
-    let (mut r, mut natives, mut last) = (Reader::new(bytes), NativeColumn::default(), None);
+    let mut r = Reader::new(bytes);
+    let mut natives = NativeColumn::default();
+    let mut last = None;
     while !r.is_empty() {
         let head = r.varint()? as usize;
         check(head / 2 < samples, "index of a histogram")?;
@@ -202,7 +205,8 @@ pub(super) fn read_exemplars(answer: Kind) -> Result<ExemplarSet> {
     };
     let series = answer.series.into_iter().zip(labels).map(|(series, labels)| {
         let exemplars = series.exemplars.into_iter().map(exemplar).collect::<Result<_>>()?;
-        let (mut r, mut of_samples) = (Reader::new(&series.of_samples), Vec::new());
+        let mut r = Reader::new(&series.of_samples);
+        let mut of_samples = Vec::new();
         while !r.is_empty() {
             of_samples.push((
                 r.signed()?,

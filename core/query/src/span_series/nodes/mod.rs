@@ -185,8 +185,8 @@ impl SpanSeries {
                     .collect(),
             )
         });
-        let (naming, idle_ms) =
-            (self.options.naming.clone(), self.options.idle.as_millis() as TimeMs);
+        let naming = self.options.naming.clone();
+        let idle_ms = self.options.idle.as_millis() as TimeMs;
         Reading { naming, idle_ms, complete_to, bounds_ns: bounds_ns.into() }
     }
 

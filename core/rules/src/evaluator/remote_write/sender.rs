@@ -31,7 +31,8 @@ impl Sender {
     /// Prometheus rejects a whole request if it has one of its samples already. So a request that may be such a repetition is
     /// divided, until the new series have got through without the known ones.
     pub(super) async fn send(&self, series: &[SeriesPoints], mut may_be_known: bool) {
-        let (mut waiting, mut backoff) = (vec![series], INITIAL_BACKOFF);
+        let mut waiting = vec![series];
+        let mut backoff = INITIAL_BACKOFF;
         while let Some(series) = waiting.pop() {
             let samples = series.iter().map(|(_, points)| points.len() as u64).sum();
             match self

@@ -63,7 +63,8 @@ impl TargetTask {
         let metrics = Arc::new(TargetMetrics::default());
         metrics.sent_until_ms.set(position.sent_ms as u64);
         context.metrics.targets.lock().insert(target.name.clone(), metrics.clone());
-        let (sender, unsettled) = (Sender::new(target, metrics), VecDeque::new());
+        let sender = Sender::new(target, metrics);
+        let unsettled = VecDeque::new();
         let mut task = TargetTask { context, sender, key, position, unsettled, chunk_ms: 60_000 };
         if !task.sender.target.resend.is_zero() {
             task.position.sent_ms = task.position.settled_ms;
@@ -82,14 +83,16 @@ impl TargetTask {
 
     /// The time up to which samples can be sent, and the edges that are not waited for any longer.
     async fn complete_until(&self) -> Option<(i64, BTreeSet<EdgeId>)> {
-        let (context, target) = (&self.context, &self.sender.target);
+        let context = &self.context;
+        let target = &self.sender.target;
         let freshness = context.freshness().await;
         if !freshness.has_all_shards {
             self.sender.report_failure("some shards cannot be read");
             return None;
         }
-        let (catalogue, positions, now_ms) =
-            (context.rules.catalogue(), context.positions.borrow(), context.now_ms());
+        let catalogue = context.rules.catalogue();
+        let positions = context.positions.borrow();
+        let now_ms = context.now_ms();
         let is_selected =
             |rule: &Rule| target.selectors.iter().any(|selector| rule.may_match(selector));
         let groups = catalogue.groups.iter().filter(|group| {
@@ -163,8 +166,8 @@ impl TargetTask {
         end: i64,
         late_edges: &BTreeSet<EdgeId>,
     ) -> Result<Vec<SeriesPoints>, SourceError> {
-        let (source, mut all) =
-            (self.context.source.clone().not_awaiting(late_edges.clone()), BTreeMap::new());
+        let source = self.context.source.clone().not_awaiting(late_edges.clone());
+        let mut all = BTreeMap::new();
         for matchers in &self.sender.target.selectors {
             let selection = Selection {
                 tenant: self.sender.target.tenant.clone(),
@@ -239,8 +242,8 @@ impl TargetTask {
 /// Deletes the positions of targets that the configuration has lacked for a day. Until then, another core may still have them.
 pub(crate) async fn forget_removed_targets(context: Arc<Context>) -> Result<(), Deposed> {
     loop {
-        let (states, targets) =
-            (context.rules.cluster.rule_states(), &context.rules.options.remote_write);
+        let states = context.rules.cluster.rule_states();
+        let targets = &context.rules.options.remote_write;
         let removed = Kind::Target.all(&states.states).filter(|(tenant, name, saved)| {
             !targets.iter().any(|target| target.tenant == *tenant && target.name == *name)
                 && !unpack::<TargetPosition>(saved)

@@ -326,7 +326,8 @@ pub(super) fn decoded<'k>(
     let decode = |(at, found): (usize, &AttributeValue<'_>)| {
         let Some(value) = found.flatten() else { return Ok(None) };
         if value.get().len() > MAX_ATTRIBUTE_BYTES {
-            let (key, limit_bytes) = (key(at).to_owned(), MAX_ATTRIBUTE_BYTES);
+            let key = key(at).to_owned();
+            let limit_bytes = MAX_ATTRIBUTE_BYTES;
             let text = large_text(value).ok_or(Broken::LargeAttribute { key, limit_bytes })?;
             return Ok(Some(AnyValue { value: Some(Value::StringValue(text)) }));
         }

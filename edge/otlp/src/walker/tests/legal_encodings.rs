@@ -339,7 +339,8 @@ proptest! {
 
     #[test]
     fn descending_fields_are_read_as_prost_reads_them(request in requests()) {
-        let (config, tenant) = (config(), Tenant::default());
+        let config = config();
+        let tenant = Tenant::default();
         let bytes = descending(&request.encode_to_vec(), &REQUEST);
         let expected = Ok(expected(&request, &tenant, &config));
         let cold = TestWalker::new(&config).fold(&bytes, Encoding::Protobuf, &tenant);
@@ -376,7 +377,8 @@ proptest! {
     fn invalid_bytes_never_panic_and_change_nothing(
         request in requests(), flips in vec((any::<usize>(), any::<u8>()), 1..6), cut: usize,
     ) {
-        let (config, tenant) = (config(), Tenant::default());
+        let config = config();
+        let tenant = Tenant::default();
         let good = request.encode_to_vec();
         let mut bytes = good.clone();
         for (at, byte) in flips {

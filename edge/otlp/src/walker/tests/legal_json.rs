@@ -187,7 +187,8 @@ fn attributes(attributes: &[KeyValue], dice: &mut Dice) -> Option<Field> {
 
 fn span(span: &Span, dice: &mut Dice) -> String {
     let name = text(&span.name, dice);
-    let (start, end) = (long(span.start_time_unix_nano, dice), long(span.end_time_unix_nano, dice));
+    let start = long(span.start_time_unix_nano, dice);
+    let end = long(span.end_time_unix_nano, dice);
     let status = span.status.as_ref().map(|status| {
         let code = unless(status.code == 0, "code", status.code.to_string(), dice);
         let message = ("message", text(&status.message, dice));
@@ -249,7 +250,8 @@ proptest! {
 
     #[test]
     fn any_legal_json_is_read_as_protobuf(request in requests(), seed: u64) {
-        let (config, tenant) = (config(), Tenant::default());
+        let config = config();
+        let tenant = Tenant::default();
         let json = json(&request, &mut Dice(seed));
         let expected = Ok(expected(&request, &tenant, &config));
         let cold = TestWalker::new(&config).fold(json.as_bytes(), Encoding::Json, &tenant);
@@ -264,7 +266,8 @@ proptest! {
 
     #[test]
     fn json_written_by_serde_is_read_as_protobuf(request in requests()) {
-        let (config, tenant) = (config(), Tenant::default());
+        let config = config();
+        let tenant = Tenant::default();
         let json = serde_json::to_vec(&request).expect("serialises");
         let read: ExportTraceServiceRequest = serde_json::from_slice(&json).expect("its own");
         let expected = Ok(expected(&read, &tenant, &config));
@@ -279,7 +282,8 @@ proptest! {
         flips in proptest::collection::vec((any::<usize>(), 0..128u8), 1..4),
         cut: usize,
     ) {
-        let (config, tenant) = (config(), Tenant::default());
+        let config = config();
+        let tenant = Tenant::default();
         let good = json(&request, &mut Dice(seed));
         let mut bytes = good.clone().into_bytes();
         for (at, byte) in flips {

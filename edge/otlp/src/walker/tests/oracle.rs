@@ -204,9 +204,10 @@ fn derived(
         else {
             continue;
         };
-        let (family, dimensions) =
-            (Family::Sum(sum.name.clone()), labels(&sum.labels, &span.attributes));
-        let (service, external) = (group.service.clone(), group.external.clone());
+        let family = Family::Sum(sum.name.clone());
+        let dimensions = labels(&sum.labels, &span.attributes);
+        let service = group.service.clone();
+        let external = group.external.clone();
         groups.push((
             Group { family, service, dimensions, external, ..Group::default() },
             Some(value),
@@ -225,7 +226,8 @@ fn call(group: &Group, span: &Span, has_parent: bool) -> Option<(Group, Option<u
     let (kind, peer) = peer_keys.peer(&values).unwrap_or(unnamed);
     match (group.kind, kind) {
         (SpanKind::Server, _) if has_parent => {
-            let (service, external) = (group.service.clone(), group.external.clone());
+            let service = group.service.clone();
+            let external = group.external.clone();
             Some((
                 Group { family: Family::Inbound, service, external, ..Group::default() },
                 Some(0),

@@ -17,7 +17,8 @@ fn with(name: &str, attributes: &[(&str, &str)]) -> Span {
 /// Checks the name and the number of spans of each group: in both encodings, and with an empty and a filled cache.
 fn assert_groups(rules: SpanProcessing, spans: Vec<Span>, expected: &[(&str, u64)]) {
     let mut walker = TestWalker::new(&Config { rules, ..Config::default() });
-    let (sent, request) = (spans.len() as u64, request(spans));
+    let sent = spans.len() as u64;
+    let request = request(spans);
     let protobuf = (request.encode_to_vec(), Encoding::Protobuf);
     let json = (serde_json::to_vec(&request).unwrap(), Encoding::Json);
     for (bytes, encoding) in [&protobuf, &protobuf, &json] {

@@ -120,7 +120,8 @@ impl Walk<'_> {
     /// Adds to a group's cell, and returns the cell's index.
     #[inline(always)]
     fn observe(&mut self, known: u32, window: u32, span: Observation) -> Result<u32, Broken> {
-        let (group, partial) = (self.cache.known.get(known), &mut self.walked.partial);
+        let group = self.cache.known.get(known);
+        let partial = &mut self.walked.partial;
         if group.request == self.cache.request
             && partial.cells[group.cell as usize].window == window
             && partial.observe(group.cell, span)

@@ -205,10 +205,8 @@ impl Walk<'_> {
             && sign(signature, &raw, resource, values, self.grouping)
         {
             let hash = self.cache.known.hash(signature.blocks());
-            let (measured, ends_with_ids) = (
-                Measured::new(raw.start_ns, raw.end_ns, raw.parent, raw.trace_state),
-                raw.ends_with_ids,
-            );
+            let measured = Measured::new(raw.start_ns, raw.end_ns, raw.parent, raw.trace_state);
+            let ends_with_ids = raw.ends_with_ids;
             self.cache.pending.spans.push(PendingSpan {
                 range,
                 resource,
@@ -257,7 +255,8 @@ impl Walk<'_> {
     #[inline(never)]
     fn count_decoded(&mut self, bytes: &[u8], span: &PendingSpan, at: usize) -> Result<(), Broken> {
         let PendingSpan { ref range, resource, hash, measured, ends_with_ids } = *span;
-        let (grouping, mut found) = (self.grouping, FoundValues::default());
+        let grouping = self.grouping;
+        let mut found = FoundValues::default();
         let raw = read(bytes, range, grouping, &mut found);
         let raw = match raw {
             Some(raw) if found.all().iter().all(|(_, value)| span::is_scalar(value.bytes())) => raw,
@@ -315,7 +314,8 @@ impl Walk<'_> {
             known: self.known_of(&group, false),
             contribution,
         });
-        let (derived, encoded) = (Vec::from_iter(derived), encode(&group));
+        let derived = Vec::from_iter(derived);
+        let encoded = encode(&group);
         let known = self.cache.known.add(
             hash,
             self.cache.pending.signatures[at].blocks(),
@@ -359,15 +359,13 @@ impl Walk<'_> {
             return Ok(());
         };
         self.values = values;
-        let (known, measured) = (
-            self.known_of(&group, shortened),
-            self.with_rate(Measured::new(
-                span.start_ns,
-                span.end_ns,
-                span.parent,
-                span.trace_state,
-            )),
-        );
+        let known = self.known_of(&group, shortened);
+        let measured = self.with_rate(Measured::new(
+            span.start_ns,
+            span.end_ns,
+            span.parent,
+            span.trace_state,
+        ));
         let (window, duration) = self.count_duration(known, measured, weight, || span.ids)?;
         for (group, contribution) in derived {
             let known = self.known_of(&group, false);

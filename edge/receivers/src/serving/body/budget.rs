@@ -64,7 +64,8 @@ impl BodyBudget {
     pub(crate) fn permit(&self) -> BodyPermit {
         let permits =
             self.free.clone().try_acquire_many_owned(0).expect("the semaphore is never closed");
-        let (metrics, memory_limits) = (self.metrics.clone(), self.memory_limits.clone());
+        let metrics = self.metrics.clone();
+        let memory_limits = self.memory_limits.clone();
         BodyPermit {
             permits,
             metrics,

@@ -79,7 +79,8 @@ impl Inflate {
             Stream::Ended => return Err(self.invalid("there are bytes after the end")),
             Stream::Decoding(decoder) => decoder,
         };
-        let (consumed, produced) = (decoder.total_in(), decoder.total_out());
+        let consumed = decoder.total_in();
+        let produced = decoder.total_out();
         let (done, full) = match output.spare_capacity(4 * input.len())? {
             Some(spare) => {
                 let done = decoder.decompress_vec(input, spare, FlushDecompress::None);
@@ -90,7 +91,8 @@ impl Inflate {
             // The size limit is reached: more input is accepted only if it produces no output.
             None => (decoder.decompress(input, &mut [0], FlushDecompress::None), false),
         };
-        let (consumed, produced) = (decoder.total_in() - consumed, decoder.total_out() - produced);
+        let consumed = decoder.total_in() - consumed;
+        let produced = decoder.total_out() - produced;
         let status = done.map_err(|error| self.invalid(&error.to_string()))?;
         if produced > 0 && output.left_bytes() == 0 && !full {
             return Err(output.too_large());

@@ -129,7 +129,8 @@ impl Output {
     }
 
     fn reserve(&mut self, more: usize) -> Result<(), RejectReason> {
-        let (len, capacity) = (self.bytes.len(), self.bytes.capacity());
+        let len = self.bytes.len();
+        let capacity = self.bytes.capacity();
         let needed = len + more;
         if needed <= capacity {
             return Ok(());

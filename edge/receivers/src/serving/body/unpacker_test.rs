@@ -134,7 +134,8 @@ async fn only_large_bodies_wait_for_a_processing_permit() {
     while let Some(permit) = budget.processing_permit().now_or_never() {
         permits.push(permit);
     }
-    let (small, large) = (gzip(&mixed(60_000)), gzip(&mixed(LIMIT)));
+    let small = gzip(&mixed(60_000));
+    let large = gzip(&mixed(LIMIT));
     let parts = [&large[..]];
     let mut waiting = pin!(unpacked(Coding::Gzip, &parts, &budget));
     assert!(timeout(Duration::from_millis(50), waiting.as_mut()).await.is_err());

@@ -135,7 +135,8 @@ impl Rig {
             Edge::open(edge_options, fresh, files, clock, Arc::new(shards)).await.unwrap();
         let grpc = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let http = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (grpc_at, http_at) = (grpc.local_addr().unwrap(), http.local_addr().unwrap());
+        let grpc_at = grpc.local_addr().unwrap();
+        let http_at = http.local_addr().unwrap();
         let (stop, stopped) = Shutdown::channel();
         let (stop_others, others_stopped) = Shutdown::channel();
         let groups = store.groups().clone();

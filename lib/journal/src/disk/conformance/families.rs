@@ -134,7 +134,8 @@ async fn pages_continue_after_the_last_key(rig: &mut dyn Rig) {
     let rows: Vec<_> = names.iter().map(|key| (0, key.as_str(), "x")).collect();
     families.write(puts(&rows)).await.unwrap();
     let snapshot = families.snapshot();
-    let (mut from, mut found) = (b"k".to_vec(), Vec::new());
+    let mut from = b"k".to_vec();
+    let mut found = Vec::new();
     loop {
         let page = snapshot.page(0, (from.clone(), b"k20".to_vec()), 7).await.unwrap();
         assert!(page.len() <= 7);
@@ -272,7 +273,8 @@ async fn files(disk: &dyn Disk, dir: &str) -> Vec<(String, Vec<u8>)> {
 }
 
 async fn an_export_has_the_current_rows_and_never_changes(rig: &mut dyn Rig) {
-    let (families, disk) = (open(rig).await, rig.disk());
+    let families = open(rig).await;
+    let disk = rig.disk();
     families.write(puts(&[(0, "a", "1"), (1, "b", "1")])).await.unwrap();
     families.flush().await.unwrap();
     families.write(puts(&[(0, "a", "2"), (0, "c", "not flushed")])).await.unwrap();
@@ -310,7 +312,8 @@ async fn an_export_has_the_current_rows_and_never_changes(rig: &mut dyn Rig) {
 }
 
 async fn a_copy_without_all_of_its_files_is_refused(rig: &mut dyn Rig) {
-    let (families, disk) = (open(rig).await, rig.disk());
+    let families = open(rig).await;
+    let disk = rig.disk();
     families.write(puts(&[(0, "a", "1"), (1, "b", "1")])).await.unwrap();
     families.export("one").await.unwrap();
     for (round, (missing, _)) in files(&*disk, "one").await.iter().enumerate() {

@@ -63,7 +63,8 @@ async fn appends_continue_after_a_truncation(rig: &mut dyn Rig) {
 async fn synced_bytes_and_names_survive(rig: &mut dyn Rig) {
     for round in 0..20 {
         let disk = rig.disk();
-        let (dir, path) = (format!("d{round}/e"), format!("d{round}/e/f"));
+        let dir = format!("d{round}/e");
+        let path = format!("d{round}/e/f");
         disk.create_dir(&dir).await.unwrap();
         let file = disk.open(&path).await.unwrap();
         file.append_sync(Bytes::from_static(b"kept")).await.unwrap();

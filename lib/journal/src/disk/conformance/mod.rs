@@ -84,7 +84,8 @@ impl Rig for RealRig {
     /// Moves the folder away, so that RocksDB cannot create a table file. RocksDB treats this like
     /// an I/O error.
     fn fail_flushes(&mut self, dir: &str, fail: bool) {
-        let (here, away) = (self.dir.path().join(dir), self.dir.path().join("away"));
+        let here = self.dir.path().join(dir);
+        let away = self.dir.path().join("away");
         let (from, to) = if fail { (here, away) } else { (away, here) };
         std::fs::rename(from, to).unwrap();
     }

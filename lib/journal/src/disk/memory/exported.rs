@@ -79,7 +79,8 @@ pub(super) fn load(
 }
 
 fn rows(bytes: &[u8]) -> std::result::Result<Vec<KeyValue>, DecodeError> {
-    let (mut r, mut rows) = (Reader::new(bytes), Vec::new());
+    let mut r = Reader::new(bytes);
+    let mut rows = Vec::new();
     while !r.is_empty() {
         rows.push((Bytes::copy_from_slice(r.bytes()?), Bytes::copy_from_slice(r.bytes()?)));
     }

@@ -72,7 +72,8 @@ impl Drop for RealColumnFamilies {
 #[async_trait]
 impl ColumnFamilies for RealColumnFamilies {
     async fn write(&self, batch: Batch) -> Result<()> {
-        let (db, info) = (Arc::clone(&self.db), Arc::clone(&self.info));
+        let db = Arc::clone(&self.db);
+        let info = Arc::clone(&self.info);
         run_blocking(move || {
             info.put(&db, &batch)?;
             if batch.ops.iter().any(|op| matches!(op, Op::DeleteRange(..))) {
@@ -84,12 +85,14 @@ impl ColumnFamilies for RealColumnFamilies {
     }
 
     async fn flush(&self) -> Result<()> {
-        let (db, info) = (Arc::clone(&self.db), Arc::clone(&self.info));
+        let db = Arc::clone(&self.db);
+        let info = Arc::clone(&self.info);
         run_blocking(move || info.flush(&db)).await
     }
 
     async fn reclaim(&self, deleted: DeletedRange) -> Result<bool> {
-        let (db, info) = (Arc::clone(&self.db), Arc::clone(&self.info));
+        let db = Arc::clone(&self.db);
+        let info = Arc::clone(&self.info);
         let DeletedRange { family: of, range: (from, to), is_for_good } = deleted;
         run_blocking(move || {
             let family = info.family(&db, of)?;
@@ -122,7 +125,8 @@ impl ColumnFamilies for RealColumnFamilies {
 
     /// Links the table files, which never change, and copies the rest.
     async fn export(&self, dir: &str) -> Result<()> {
-        let (db, info) = (Arc::clone(&self.db), Arc::clone(&self.info));
+        let db = Arc::clone(&self.db);
+        let info = Arc::clone(&self.info);
         let full = resolve(&self.root, dir)?;
         run_blocking(move || {
             let exported = Checkpoint::new(&*db).and_then(|new| new.create_checkpoint(&full));

@@ -19,7 +19,8 @@ impl RealDisk {
         doing: &'static str,
         act: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
     ) -> Result<T> {
-        let (full, path) = (self.resolve(path)?, path.to_owned());
+        let full = self.resolve(path)?;
+        let path = path.to_owned();
         run_blocking(move || act(&full).map_err(|error| DiskError::io(path, doing, &error))).await
     }
 }
@@ -86,7 +87,8 @@ impl Files for RealDisk {
     }
 
     async fn lock(&self, path: &str) -> Result<Box<dyn Lock>> {
-        let (full, name) = (self.resolve(path)?, path.to_owned());
+        let full = self.resolve(path)?;
+        let name = path.to_owned();
         let lock = run_blocking(move || RealLock::take(&name, full)).await?;
         Ok(Box::new(lock))
     }

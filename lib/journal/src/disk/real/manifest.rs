@@ -63,7 +63,8 @@ fn try_cut(dir: &str, full: &Path) -> io::Result<()> {
 
 /// The offset of the first record that was written only in part.
 fn torn_from(log: &[u8]) -> Option<usize> {
-    let (mut at, mut record) = (0, 0);
+    let mut at = 0;
+    let mut record = 0;
     loop {
         at = skip_block_end(at);
         let kind = *log.get(at + HEAD_BYTES - 1)?;
@@ -124,7 +125,8 @@ const fn table() -> [u32; 256] {
     let mut table = [0; 256];
     let mut at = 0;
     while at < 256 {
-        let (mut crc, mut bit) = (at as u32, 0);
+        let mut crc = at as u32;
+        let mut bit = 0;
         while bit < 8 {
             crc = if crc & 1 == 1 { (crc >> 1) ^ 0x82f6_3b78 } else { crc >> 1 };
             bit += 1;

@@ -12,7 +12,8 @@ fn log(lengths: &[usize]) -> (Vec<u8>, Vec<usize>) {
 }
 
 fn log_of(records: impl IntoIterator<Item = Vec<u8>>) -> (Vec<u8>, Vec<usize>) {
-    let (mut log, mut starts) = (Vec::new(), Vec::new());
+    let mut log = Vec::new();
+    let mut starts = Vec::new();
     for mut rest in records {
         let mut is_first = true;
         loop {
@@ -139,7 +140,8 @@ async fn rocksdb_opens_what_a_cut_has_torn() {
         (next[0] + HEAD_BYTES..next[1] - ZEROS).step_by(17).map(|from| from..next[1])
     });
     for gap in ends.chain(gaps) {
-        let (from, dir) = (gap.start, format!("torn-{}-{}", gap.start, gap.end));
+        let from = gap.start;
+        let dir = format!("torn-{}-{}", gap.start, gap.end);
         copy(&db, &root.path().join(&dir));
         let mut torn = log.clone();
         torn[gap].fill(0);

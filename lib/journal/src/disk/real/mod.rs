@@ -77,8 +77,10 @@ impl Disk for RealDisk {
         dir: &str,
         names: &'static [&'static str],
     ) -> Result<Arc<dyn ColumnFamilies>> {
-        let (full, root) = (self.resolve(dir)?, Arc::clone(&self.root));
-        let (engine, dir) = (Arc::clone(&self.engine), dir.to_owned());
+        let full = self.resolve(dir)?;
+        let root = Arc::clone(&self.root);
+        let engine = Arc::clone(&self.engine);
+        let dir = dir.to_owned();
         let opened = run_blocking(move || {
             let db = families::open(&engine, &root, &dir, names)?;
             // RocksDB syncs its own folder, but not the folders above, which hold its name.

@@ -34,7 +34,8 @@ impl Drop for Version {
 
 impl RealSnapshot {
     pub(super) fn take(db: &Arc<DB>, info: &Arc<DatabaseInfo>) -> Self {
-        let (info, deletes_before) = (Arc::clone(info), info.open_snapshots.open());
+        let deletes_before = info.open_snapshots.open();
+        let info = Arc::clone(info);
         let snapshot = OwnedSnapshot::take(Arc::clone(db));
         RealSnapshot { version: Arc::new(Version { snapshot, info, deletes_before }) }
     }

@@ -45,7 +45,8 @@ pub(super) fn due(
     until: Position,
 ) -> Option<Position> {
     let oldest = state.segments.oldest_live().filter(|oldest| oldest.first < until)?;
-    let (limit, segment_bytes) = (options.append_limit(), options.segment_bytes);
+    let limit = options.append_limit();
+    let segment_bytes = options.segment_bytes;
     let dead = bytes.saturating_sub(state.segments.live_bytes());
     let few = oldest.live_bytes <= oldest.bytes / 4;
     let near = bytes >= limit / 4 * 3 && dead >= bytes / 4;
@@ -57,7 +58,8 @@ pub(super) fn due(
 impl CopyBatch {
     pub(super) fn take(state: &mut StreamsState, segment: Position) -> CopyBatch {
         let mut batch = CopyBatch { segment, ..CopyBatch::default() };
-        let (mut bytes, mut looked) = (0, 0);
+        let mut bytes = 0;
+        let mut looked = 0;
         while bytes < BATCH_COPY_BYTES && looked < BATCH_SCAN_INDEXES {
             let Some(from) = state.segments.segment_mut(segment) else { break };
             let runs = from.take_runs(SCAN_INDEXES);
@@ -80,7 +82,8 @@ impl CopyBatch {
 
     fn add(&mut self, state: &StreamsState, id: StreamId, indexes: Range<Index>) -> u64 {
         let Some(stream) = state.streams.get(&id) else { return 0 };
-        let (from, to) = (indexes.start.max(stream.first()), indexes.end.min(stream.next()));
+        let from = indexes.start.max(stream.first());
+        let to = indexes.end.min(stream.next());
         let mut bytes = 0;
         for index in (from.0..to.0).map(Index) {
             let Some(location) = stream.get(index) else { continue };

@@ -69,7 +69,8 @@ impl StreamReader {
 
     pub fn usage(&self) -> Usage {
         let state = self.state.read();
-        let (live_bytes, streams) = (state.segments.live_bytes(), state.streams.len());
+        let live_bytes = state.segments.live_bytes();
+        let streams = state.streams.len();
         Usage { live_bytes, streams, ..state.usage }
     }
 
@@ -103,11 +104,13 @@ impl StreamReader {
     ) -> Result<Vec<RecordRead>> {
         let state = self.state.read();
         let Some(stream) = state.streams.get(&id) else { return Ok(Vec::new()) };
-        let (given, first) = (indexes.start, stream.first());
+        let given = indexes.start;
+        let first = stream.first();
         if given < first {
             return Err(StreamError::Purged { stream: id, given, first });
         }
-        let (mut reads, mut bytes) = (Vec::new(), 0);
+        let mut reads = Vec::new();
+        let mut bytes = 0;
         for index in (given.0..indexes.end.min(stream.next()).0).map(Index) {
             let location = stream.get(index).unwrap_or(RecordLocation::LOST);
             let Some(next) = RecordRead::new(&state, id, index, location) else {
@@ -187,7 +190,8 @@ pub(super) async fn fetch(mut reads: &[RecordRead]) -> disk::Result<Vec<Option<B
 fn together(reads: &[RecordRead]) -> usize {
     let begin = u64::from(reads[0].location.at);
     let joins = |pair: &[RecordRead]| {
-        let (before, next) = (&pair[0], &pair[1]);
+        let before = &pair[0];
+        let next = &pair[1];
         let at = u64::from(next.location.at);
         Arc::ptr_eq(&before.file, &next.file)
             && (before.location.end()..=before.location.end() + GAP_BYTES).contains(&at)

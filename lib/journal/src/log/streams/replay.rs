@@ -131,8 +131,10 @@ impl Replay {
         }
         let mut at = end.from.0;
         for run in &end.runs {
-            let (begin, behind) = (at, at + u64::from(run.records));
-            let (from, to) = (positions.start.0.max(begin), positions.end.0.min(behind));
+            let begin = at;
+            let behind = at + u64::from(run.records);
+            let from = positions.start.0.max(begin);
+            let to = positions.end.0.min(behind);
             if from < to {
                 self.lost_in_run(run, from - begin..to - begin, Position(from));
             }
@@ -142,7 +144,8 @@ impl Replay {
 
     /// Applies some lost records of a run, the first of which was at `position`.
     fn lost_in_run(&mut self, run: &Run, records: Range<u64>, position: Position) {
-        let (state, stream) = (&mut self.state, run.stream);
+        let state = &mut self.state;
+        let stream = run.stream;
         match run.kind {
             RecordKind::Data => {
                 state.losses.lost_since_table += records.end - records.start;

@@ -45,8 +45,8 @@ impl StreamsService {
         }
         let (streams, recovered) = Streams::open(files, dir, options).await?;
         let (sender, requests) = mpsc::unbounded_channel();
-        let (room, queue_bytes) =
-            (Arc::new(Semaphore::new(options.queue_bytes)), options.queue_bytes);
+        let room = Arc::new(Semaphore::new(options.queue_bytes));
+        let queue_bytes = options.queue_bytes;
         let handle = StreamsHandle {
             requests: sender,
             room: Arc::clone(&room),

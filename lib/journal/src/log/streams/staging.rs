@@ -205,7 +205,8 @@ impl<'a> Staging<'a> {
     }
 
     fn put_metadata(&mut self, stream: StreamId, key: MetadataKey, value: &Bytes) -> Result<()> {
-        let (bytes, most) = (value.len(), MAX_METADATA_BYTES);
+        let bytes = value.len();
+        let most = MAX_METADATA_BYTES;
         if bytes > most {
             return Err(StreamError::TooLarge { stream, bytes, most });
         }

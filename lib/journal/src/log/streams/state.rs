@@ -86,7 +86,8 @@ impl StreamsState {
         position: Position,
     ) {
         let stream = self.streams.entry(id).or_insert_with(|| Stream::new(index, position));
-        let (first, next) = (stream.first(), stream.next());
+        let first = stream.first();
+        let next = stream.next();
         let freed = if index < first || index.0 > next.0 + self.losses.lost_since_table {
             // A purge or a drop of the stream was lost.
             stream.restart(index)
@@ -108,7 +109,8 @@ impl StreamsState {
         if self.losses.unknown > 0 {
             // The gap between this record and the known ones cannot be larger than the log.
             let most = location.position.0 - self.segments.first().0;
-            let (first, next) = (stream.first(), stream.next());
+            let first = stream.first();
+            let next = stream.next();
             if (first.0.saturating_sub(most)..first.0).contains(&index.0) {
                 stream.lose_from(index);
             } else if (next.0..next.0 + most).contains(&index.0) {

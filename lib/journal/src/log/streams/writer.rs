@@ -51,7 +51,8 @@ impl Streams {
         for damage in &damaged {
             warn!(dir, "{damage}");
         }
-        let (written, state) = (log.next_index().into(), Shared::new(state));
+        let written = log.next_index().into();
+        let state = Shared::new(state);
         let mut streams = Streams { log, options, state, pending, written };
         streams.trim().await;
         Ok((streams, Recovered { log: recovered, damaged }))
@@ -159,7 +160,8 @@ impl Streams {
     }
 
     fn staging<'a>(&'a self, state: &'a StreamsState) -> Staging<'a> {
-        let (bytes, next) = (self.log.bytes(), self.log.next_index().into());
+        let bytes = self.log.bytes();
+        let next = self.log.next_index().into();
         Staging::new(state, &self.options, bytes, next, self.pending.clone())
     }
 

@@ -126,7 +126,8 @@ proptest! {
         let needed = |end: WindowEnd, delta: &Delta| {
             (end, delta.count, delta.spans, (end.0 > wanted.buckets_after_ms).then(|| delta.buckets.clone()))
         };
-        let (value, mut read) = (encode(&windows, &layout, WIDTH_MS), Vec::new());
+        let value = encode(&windows, &layout, WIDTH_MS);
+        let mut read = Vec::new();
         each_window(&value, (&layout, WIDTH_MS), wanted, &mut Delta::default(), |end, delta| read.push(needed(end, delta))).expect("its own");
         prop_assert_eq!(read, Vec::from_iter(windows.iter().take(until as usize).map(|(end, delta)| needed(end, delta))));
     }
@@ -136,7 +137,8 @@ proptest! {
         let layout = Layout::default();
         let windows = windows((1..=2 * CHUNK_WINDOWS as i64 + 1).map(|row| row * WIDTH_MS).zip(deltas.into_iter().cycle()));
         let wanted = Wanted { after_ms: after * WIDTH_MS, until_ms: i64::MAX, buckets_after_ms: i64::MIN, sums: true };
-        let (value, mut read) = (encode(&windows, &layout, WIDTH_MS), Vec::new());
+        let value = encode(&windows, &layout, WIDTH_MS);
+        let mut read = Vec::new();
         each_window(&value, (&layout, WIDTH_MS), wanted, &mut Delta::default(), |end, delta| read.push((end, delta.clone()))).expect("its own");
         let skipped = windows.iter().count() - read.len();
         prop_assert!(skipped <= after as usize && after as usize - skipped < CHUNK_WINDOWS);
@@ -145,7 +147,8 @@ proptest! {
 
     #[test]
     fn changed_bytes_are_rejected_or_decoded(deltas in proptest::collection::vec(delta(), 1..4), changes: [(usize, u8); 2]) {
-        let (layout, mut w) = (Layout::default(), Writer::new());
+        let layout = Layout::default();
+        let mut w = Writer::new();
         write(&windows((1..).map(|row| row * WIDTH_MS).zip(deltas)), &layout, WIDTH_MS, &mut w);
         let mut bytes = w.into_bytes();
         let len = bytes.len();

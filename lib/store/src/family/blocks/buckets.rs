@@ -60,7 +60,8 @@ pub(super) fn encode_chunk(deltas: &[&Delta]) -> Vec<u8> {
     let mut w = Writer::new();
     w.varint(lowest);
     w.varint(u32::from(spread) << 4 | header.offset_bits);
-    let (mut bits, mut numbers) = (BitWriter::default(), Vec::new());
+    let mut bits = BitWriter::default();
+    let mut numbers = Vec::new();
     deltas.iter().for_each(|delta| header.write(delta, &mut numbers, &mut bits));
     w.raw(&bits.into_bytes());
     w.into_bytes()
@@ -104,7 +105,8 @@ impl Header {
     fn low_bits(self, spans: u32) -> u32 {
         // This is the logarithm of `spread / distances + 1/4`, without a division.
         let distances = spans.max(2) - 1;
-        let (dividend, divisor) = (4 * u32::from(self.spread) + distances, 4 * distances);
+        let dividend = 4 * u32::from(self.spread) + distances;
+        let divisor = 4 * distances;
         let bits = dividend.ilog2().saturating_sub(divisor.ilog2());
         bits.saturating_sub(u32::from(divisor << bits > dividend))
     }
@@ -158,7 +160,8 @@ impl<'a> ChunkReader<'a> {
             return Ok(None);
         }
         let mut r = Reader::new(chunk);
-        let (lowest, packed) = (u16::try_from(r.varint()?).map_err(|_| INVALID)?, r.varint()?);
+        let lowest = u16::try_from(r.varint()?).map_err(|_| INVALID)?;
+        let packed = r.varint()?;
         let spread = u16::try_from(packed >> 4).map_err(|_| INVALID)?;
         let header = Header { lowest, offset_bits: packed as u32 % 16, spread };
         Ok(Some(ChunkReader { header, bits: BitReader::new(r.raw(r.left())?), buckets }))
@@ -204,16 +207,21 @@ impl<'a> ChunkReader<'a> {
         into: &mut Vec<(u16, u64)>,
     ) -> Result<usize, DecodeError> {
         const VALID: u64 = (1 << PEEK_BITS) - 1;
-        let (bits, mut left) = (&mut self.bits, spans - 1);
-        let (mut low_at, mut word_at) = (bits.position, bits.position + left * low_bits as usize);
-        let (mut word, mut next_at) = (bits.peek(word_at) & VALID, word_at);
+        let bits = &mut self.bits;
+        let mut left = spans - 1;
+        let mut low_at = bits.position;
+        let mut word_at = bits.position + left * low_bits as usize;
+        let mut word = bits.peek(word_at) & VALID;
+        let mut next_at = word_at;
         into.resize(spans, (0, 0));
         let entries = &mut into[..];
-        let (mut bucket, mut units, mut at) = (first, weight, 0);
+        let mut bucket = first;
+        let mut units = weight;
+        let mut at = 0;
         entries[0] = (bucket as u16, units);
         while left > 0 {
-            let (mut lows, now) =
-                (bits.peek(low_at), left.min((PEEK_BITS / low_bits.max(1)) as usize));
+            let mut lows = bits.peek(low_at);
+            let now = left.min((PEEK_BITS / low_bits.max(1)) as usize);
             low_at += now * low_bits as usize;
             left -= now;
             for _ in 0..now {
@@ -249,13 +257,15 @@ impl<'a> ChunkReader<'a> {
         unit: u64,
         into: &mut Vec<(u16, u64)>,
     ) -> Result<usize, DecodeError> {
-        let (bits, end) = (&mut self.bits, first + PACK);
+        let bits = &mut self.bits;
+        let end = first + PACK;
         let end = end + PACK * bits.gamma() as usize;
         if end >= self.buckets + PACK {
             return Err(INVALID);
         }
         into.resize(end - first, (0, 0));
-        let (mut width, mut at) = (0u32, 0);
+        let mut width = 0u32;
+        let mut at = 0;
         for pack in (first..end).step_by(PACK) {
             let change = bits.gamma();
             width = width.wrapping_add(change >> 1 ^ (change & 1).wrapping_neg());

@@ -169,7 +169,8 @@ fn read(
     let sums = r.bytes()?;
     let sums = wanted.sums.then(|| Sums::decode(sums, ends.len(), layout)).transpose()?;
     for (first, ends) in (0..).step_by(CHUNK_WINDOWS).zip(ends.chunks(CHUNK_WINDOWS)) {
-        let (chunk, until) = (r.bytes()?, ends.partition_point(|end| end.0 <= wanted.until_ms));
+        let chunk = r.bytes()?;
+        let until = ends.partition_point(|end| end.0 <= wanted.until_ms);
         if ends.last().is_some_and(|last| last.0 <= wanted.after_ms) {
             continue;
         }
@@ -208,7 +209,9 @@ fn read_counts(
         values.resize(rows, 0);
         Ok::<_, DecodeError>(values)
     };
-    let (spans, weights, mut count) = (whole_column()?, whole_column()?, whole_column()?);
+    let spans = whole_column()?;
+    let weights = whole_column()?;
+    let mut count = whole_column()?;
     for ((count, spans), weight) in count.iter_mut().zip(&spans).zip(&weights) {
         *count = count.wrapping_add(spans.wrapping_mul(*weight));
     }

@@ -70,7 +70,9 @@ impl Resolution {
 
     /// The windows that a summary keeps.
     fn kept_windows(self, ends: &[WindowEnd], width_ms: i64) -> Vec<WindowEnd> {
-        let (mut kept, mut last_kept_ms, mut cut_ms) = (Vec::new(), i64::MIN, i64::MIN);
+        let mut kept = Vec::new();
+        let mut last_kept_ms = i64::MIN;
+        let mut cut_ms = i64::MIN;
         for (index, end) in ends.iter().enumerate() {
             if cut_ms < end.0 {
                 cut_ms = self.next_cut(end.0, width_ms);
@@ -85,7 +87,8 @@ impl Resolution {
     }
 
     fn encode(self, block: &Block, layout: &Layout) -> Vec<u8> {
-        let (windows, width_ms) = (&block.visible, Tier::Raw.width_ms(layout));
+        let windows = &block.visible;
+        let width_ms = Tier::Raw.width_ms(layout);
         let kept = self.kept_windows(&Vec::from_iter(windows.ends()), width_ms);
         // Deleted windows, and those without spans, make no samples.
         if !block.hidden.is_empty()

@@ -42,9 +42,11 @@ impl<'a> Sums<'a> {
         layout: &'a Layout,
     ) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
-        let (divisor, zigzag) = (r.varint_u128()?.max(1), r.varint_u128()?);
+        let divisor = r.varint_u128()?.max(1);
+        let zigzag = r.varint_u128()?;
         let least = (zigzag >> 1) ^ (zigzag & 1).wrapping_neg();
-        let (low, high) = (column::read(&mut r, rows)?, column::read(&mut r, rows)?);
+        let low = column::read(&mut r, rows)?;
+        let high = column::read(&mut r, rows)?;
         r.finish().map(|()| Sums { layout, divisor, least, low, high })
     }
 

@@ -15,8 +15,9 @@ use tributary_model::{NativeHistogram, SampleValue};
 use super::{floats, rows};
 
 pub(super) fn write<'a>(values: impl Iterator<Item = &'a SampleValue>, w: &mut Writer) {
-    let (mut exemplar_rows, mut exemplars, mut histogram_rows) =
-        (Vec::new(), Writer::new(), Vec::new());
+    let mut exemplar_rows = Vec::new();
+    let mut exemplars = Writer::new();
+    let mut histogram_rows = Vec::new();
     let mut columns = BTreeMap::<u32, (Vec<usize>, Vec<f64>)>::new();
     for (row, value) in values.enumerate() {
         if let Some(histogram) = value.histogram() {
@@ -54,7 +55,8 @@ pub(super) fn read(
         values[row] = Some(SampleValue::decode(r)?);
     }
     let histogram_rows = rows::read(r, of)?;
-    let (mut fields, mut key) = (vec![Vec::new(); histogram_rows.len()], 0u32);
+    let mut fields = vec![Vec::new(); histogram_rows.len()];
+    let mut key = 0u32;
     for _ in 0..r.varint()? {
         key = key.wrapping_add(r.varint()? as u32);
         let rows = rows::read(r, fields.len())?;

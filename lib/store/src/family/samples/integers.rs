@@ -162,7 +162,8 @@ fn read_differences(
     rows: usize,
     sparse: bool,
 ) -> Result<Vec<i64>, DecodeError> {
-    let (least, unit) = (r.signed()?, r.varint()?);
+    let least = r.signed()?;
+    let unit = r.varint()?;
     let value = |units: u64| least.wrapping_add(units.wrapping_mul(unit) as i64);
     if sparse {
         let sparse = rows::read(r, rows)?;

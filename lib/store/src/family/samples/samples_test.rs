@@ -173,7 +173,8 @@ fn a_row_keeps_floats_histograms_and_exemplars_and_a_bucket_takes_few_bits() {
     let mut points = every(15_000, [0.5; 1920]);
     for value in points.values_mut().skip(3) {
         counts.iter_mut().zip(&mut draws).for_each(|(count, draw)| *count += draw as f64 + 1.0);
-        let (positive, count) = ((-20..).zip(counts).collect(), counts.iter().sum());
+        let positive = (-20..).zip(counts).collect();
+        let count = counts.iter().sum();
         *value = (&tributary_model::NativeHistogram {
             schema: 3,
             count,

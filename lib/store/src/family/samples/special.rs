@@ -28,7 +28,8 @@ fn is_special(bits: u64) -> bool {
 
 /// Writes the special values and returns the others.
 pub(super) fn write(values: impl Iterator<Item = u64>, w: &mut Writer) -> Vec<f64> {
-    let (mut rows, mut special) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut special = Vec::new();
     let mut others = Vec::with_capacity(values.size_hint().1.unwrap_or(0));
     for (row, bits) in values.enumerate() {
         if is_special(bits) {

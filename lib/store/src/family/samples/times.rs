@@ -34,7 +34,8 @@ pub(super) fn write(times: &[i64], w: &mut Writer) {
 }
 
 pub(super) fn read(r: &mut Reader<'_>, rows: usize) -> Result<Vec<i64>, DecodeError> {
-    let (first, interval) = (r.signed()?, r.varint()?);
+    let first = r.signed()?;
+    let interval = r.varint()?;
     let mut skipped = column::read(r, rows - 1)?;
     skipped.resize(rows - 1, 0);
     let deviations = integers::read(r, rows - 1)?;

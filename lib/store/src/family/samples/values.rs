@@ -33,7 +33,8 @@ pub(super) fn write(values: &[f64], w: &mut Writer) {
         float_index(*value).wrapping_sub(float_index(*whole as f64 / power))
     };
     let corrections: Vec<i64> = values.iter().zip(&whole).map(correction).collect();
-    let (whole, corrections) = (Integers::of(&whole), Integers::of(&corrections));
+    let whole = Integers::of(&whole);
+    let corrections = Integers::of(&corrections);
     if corrections.bits() > 0 {
         let floats = floats();
         if floats.bits() < whole.bits() + corrections.bits() {
@@ -52,7 +53,8 @@ pub(super) fn read(r: &mut Reader<'_>, rows: usize) -> Result<Vec<f64>, DecodeEr
         return Ok(integers::read(r, rows)?.into_iter().map(float_at).collect());
     }
     let power = *POWERS.get(usize::from(form)).ok_or(DecodeError::Bad("samples: form"))?;
-    let (whole, corrections) = (integers::read(r, rows)?, integers::read(r, rows)?);
+    let whole = integers::read(r, rows)?;
+    let corrections = integers::read(r, rows)?;
     let value =
         |(whole, correction)| float_at(float_index(whole as f64 / power).wrapping_add(correction));
     Ok(whole.into_iter().zip(corrections).map(value).collect())

@@ -81,7 +81,8 @@ pub(crate) fn decode(record: &Bytes) -> Result<TimestampedCommand, DecodeError> 
         EXPIRE_SERIES => ExpireSeries::decode(&mut r)?.into(),
         EXPIRE_PRODUCERS => ShardCommand::ExpireProducers { until_ms: r.signed()? },
         RULE_SAMPLES => {
-            let (epoch, received_ms) = (r.varint()?, r.signed()?);
+            let epoch = r.varint()?;
+            let received_ms = r.signed()?;
             let write = RuleWrite::Samples(message::decompress(record, &mut r)?);
             let command = ShardCommand::FromEvaluator { epoch, write };
             return Ok(TimestampedCommand { command, received_ms });

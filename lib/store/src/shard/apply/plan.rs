@@ -220,11 +220,13 @@ impl StateChange {
             self.expired_counts.push((tenant.clone(), to_ms));
             return Ok(Ack::Applied);
         }
-        let (mut groups, mut series) = (groups.clone(), series.clone());
+        let mut groups = groups.clone();
+        let mut series = series.clone();
         groups.sort_unstable();
         series.sort_unstable();
         // Tombstones of expired series are never looked up by id.
-        let (id, range) = (DeleteId(0), TimeRange { from_ms: i64::MIN, to_ms });
+        let id = DeleteId(0);
+        let range = TimeRange { from_ms: i64::MIN, to_ms };
         let delete = Arc::new(DeleteCommand { id, tenant: tenant.clone(), groups, series, range });
         let at = context.applied;
         self.tombstones.push(Tombstone {
@@ -353,7 +355,8 @@ impl StateChange {
         // Series are assigned to shards in the same way as groups.
         let is_home = |id| GroupId(id).shard(context.shards) == context.shard.0;
         let mut expired = 0;
-        let (mut ahead, mut too_large) = (0, 0);
+        let mut ahead = 0;
+        let mut too_large = 0;
         let latest_ms = received_ms.saturating_add(MAX_AHEAD_MS);
         let head_batch = HeadBatch::read(
             payload,
@@ -449,7 +452,8 @@ mod tests {
 
     /// Plans a batch whose series have a label of this length, and a sample on each of some days.
     fn plan_series(series: usize, label_bytes: usize, days: i64) -> StateChange {
-        let (tenant, mut deltas) = (Tenant::default(), DeltaSet::default());
+        let tenant = Tenant::default();
+        let mut deltas = DeltaSet::default();
         for number in 0..series {
             let labels =
                 Labels::from_pairs([("a", "x".repeat(label_bytes)), ("n", number.to_string())]);

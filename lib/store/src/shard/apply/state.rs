@@ -57,8 +57,10 @@ struct Changed {
 
 impl ShardState {
     pub(crate) fn new(view: View, leader: Leader) -> Self {
-        let (frozen_until, written_until) = (view.applied, view.applied);
-        let (changed, frozen) = (Changed::default(), Changed::default());
+        let frozen_until = view.applied;
+        let written_until = view.applied;
+        let changed = Changed::default();
+        let frozen = Changed::default();
         ShardState {
             view,
             active_series: ActiveSeriesCache::default(),
@@ -73,7 +75,8 @@ impl ShardState {
     pub(crate) fn apply_context(&self, options: &ShardOptions) -> ApplyContext<'_> {
         let View { producers, cutoffs, deletes: tombstones, .. } = &self.view;
         let ShardOptions { shard, shards, .. } = *options;
-        let (active_series, applied) = (&self.active_series, self.view.applied + 1);
+        let active_series = &self.active_series;
+        let applied = self.view.applied + 1;
         let is_skipped = false;
         ApplyContext {
             shard,

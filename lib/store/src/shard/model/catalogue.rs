@@ -53,7 +53,8 @@ impl Catalogue {
         for family in [family::BLOCKS, family::ROLLUPS] {
             visit_prefixes(snapshot, family, |key, _| {
                 let (tenant, mut r) = KeyReader::tenant(key)?;
-                let (tier, month_ms) = (Tier::of_tag(r.u8()?)?, r.time()?);
+                let tier = Tier::of_tag(r.u8()?)?;
+                let month_ms = r.time()?;
                 let prefix = BlockKey::of_month(&tenant, tier, month_ms).done();
                 catalogue.months.insert((tenant, tier, month_ms));
                 Some(prefix)

@@ -139,7 +139,8 @@ impl View {
         let revisions = months.map(|(&(_, from_ms), &samples)| {
             let to_ms = TimePartition::Month.end(from_ms);
             let deletes = self.deletes.iter().filter(|tombstone| {
-                let (of, range) = (&tombstone.delete.tenant, tombstone.delete.range);
+                let of = &tombstone.delete.tenant;
+                let range = tombstone.delete.range;
                 !tombstone.is_expired_series
                     && of == tenant
                     && range.from_ms < to_ms

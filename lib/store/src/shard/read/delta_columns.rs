@@ -120,7 +120,8 @@ impl DeltaColumns {
         else {
             return;
         };
-        let (first, last) = (bucket(first.0), bucket(last.0));
+        let first = bucket(first.0);
+        let last = bucket(last.0);
         if self.buckets.len() <= last {
             self.buckets.resize(last + 1, Vec::new());
         }
@@ -150,7 +151,8 @@ impl DeltaColumns {
         let mut order = Vec::from_iter(0..self.len());
         // This sort is fast for input that consists of sorted runs.
         order.sort_by_key(|row| self.ends[*row]);
-        let (mut ends, mut new_rows) = (Vec::new(), vec![0; self.len()]);
+        let mut ends = Vec::new();
+        let mut new_rows = vec![0; self.len()];
         for row in order {
             if ends.last() != Some(&self.ends[row]) {
                 ends.push(self.ends[row]);
@@ -236,7 +238,8 @@ mod tests {
             let mut expected = BTreeMap::<_, Delta>::new();
             deltas.iter().for_each(|(end, delta)| expected.entry(WindowEnd(*end)).or_default().merge(delta));
             prop_assert_eq!(Vec::from_iter(columns.deltas()), Vec::from_iter(expected.clone()));
-            let (mut later, mut expected_later) = (CounterSum::default(), CounterSum::default());
+            let mut later = CounterSum::default();
+            let mut expected_later = CounterSum::default();
             columns.add_to(columns.until(from)..columns.len(), &mut later);
             expected.range(WindowEnd(from + 1)..).for_each(|(_, delta)| expected_later.add_delta(delta, usize::from));
             [&mut later, &mut expected_later].into_iter().for_each(|sum| sum.buckets.resize(5, 0));

@@ -226,11 +226,14 @@ impl View {
         if from_ms >= to_ms {
             return Ok(Vec::new());
         }
-        let (first, last) = (Day::of(from_ms.saturating_add(1)), Day::of(to_ms));
+        let first = Day::of(from_ms.saturating_add(1));
+        let last = Day::of(to_ms);
         let days = first..=last;
         let mut found = Vec::new();
-        let (mut in_head, mut labels) = (Vec::new(), Labels::default());
-        let (mut previous, mut head_bytes) = (None, 0);
+        let mut in_head = Vec::new();
+        let mut labels = Labels::default();
+        let mut previous = None;
+        let mut head_bytes = 0;
         let metric = metric_name(matchers);
         let batches = self.head.of_tenant(tenant);
         for entry in batches.flat_map(|head_batch| head_batch.pending_index.candidates(of, metric))
@@ -256,7 +259,8 @@ impl View {
         in_head.sort_unstable();
         let mut ids = self.search_index(tenant, of, matchers, carries, days).await?;
         ids.retain(|id| in_head.binary_search(id).is_err());
-        let (mut left, mut at_once) = (&ids[..], *DEFINITIONS_PER_READ.start());
+        let mut left = &ids[..];
+        let mut at_once = *DEFINITIONS_PER_READ.start();
         while let Some(ids) =
             left.split_off(..at_once.min(left.len())).filter(|ids| !ids.is_empty())
         {

@@ -110,7 +110,8 @@ impl<V: HistoryVisitor> HistoryBuilder<'_, V> {
         // Old windows are merged into wider ones.
         let old = until(self.cutoffs.raw_ms);
         for row in 0..old {
-            let (count, spans) = (counts.count[row], counts.spans[row]);
+            let count = counts.count[row];
+            let spans = counts.spans[row];
             self.add(counts.ends[row], &Delta { count, spans, ..Delta::default() }, false);
         }
         let first = until(self.range_ms.0).max(old);

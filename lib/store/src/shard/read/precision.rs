@@ -71,8 +71,10 @@ impl Precision {
     /// Divides the raw partitions from that which starts at `from_ms` up to `until_ms`, all within one month. They must all have
     /// windows as wide as those of `layout`.
     pub(super) fn runs(&self, layout: &Layout, from_ms: i64, until_ms: i64) -> Vec<PartitionRun> {
-        let (partition, width_ms) = (TimePartition::of(layout), i64::from(layout.window_ms()));
-        let (mut runs, mut start_ms) = (Vec::<PartitionRun>::new(), from_ms);
+        let partition = TimePartition::of(layout);
+        let width_ms = i64::from(layout.window_ms());
+        let mut runs = Vec::<PartitionRun>::new();
+        let mut start_ms = from_ms;
         while start_ms < until_ms {
             let end_ms = partition.end(start_ms);
             let later = &self.cuts_ms[self.cuts_ms.partition_point(|cut| *cut <= start_ms)..];

@@ -40,7 +40,8 @@ const MAX_FULL_ERRORS: u32 = 3;
 impl Database {
     pub(crate) async fn open(disk: Arc<dyn Disk>, dir: Arc<str>) -> disk::Result<Self> {
         let families = disk.families(&dir, family::NAMES).await?;
-        let (families, damage) = (Some(families), Damage::default());
+        let families = Some(families);
+        let damage = Damage::default();
         Ok(Database { disk, dir, families, has_failed: false, full_errors: 0, damage })
     }
 

@@ -37,11 +37,13 @@ pub(crate) async fn load(
     memory: Option<&View>,
 ) -> disk::Result<LoadedShard> {
     let snapshot = database.snapshot();
-    let (mut written, mut cleared) = (CheckpointRow::default(), 0);
+    let mut written = CheckpointRow::default();
+    let mut cleared = 0;
     let mut deletes = TombstoneSet::default();
     let mut producers = Producers::default();
     let mut cutoffs = CutoffsByTenant::new();
-    let (mut layouts, mut layouts_used_ms) = (Layouts::new(), std::collections::BTreeMap::new());
+    let mut layouts = Layouts::new();
+    let mut layouts_used_ms = std::collections::BTreeMap::new();
     let mut ingested = IngestedSamples::new();
     let rows = snapshot.scan(family::COMMIT, vec![(Vec::new(), vec![0xff])]).await?;
     for (key, value) in rows.concat() {

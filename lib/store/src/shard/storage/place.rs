@@ -81,7 +81,8 @@ impl Place {
     }
 
     pub(crate) fn dir(self) -> String {
-        let (shard, number) = (self.shard.0, self.number);
+        let shard = self.shard.0;
+        let number = self.number;
         if number == 0 { format!("{DIR}/{shard:05}") } else { format!("{DIR}/{shard:05}.{number}") }
     }
 

@@ -50,7 +50,8 @@ impl ShardLog {
     /// Checks the entries from `first` on for damage, and returns their number.
     pub(crate) async fn scrub(&self, first: Index) -> Result<u64> {
         let logged = self.reader.bounds(self.stream).unwrap_or_default();
-        let (mut from, mut entries) = (logged.start.max(first), 0);
+        let mut from = logged.start.max(first);
+        let mut entries = 0;
         while from < logged.end {
             match self.read(from, logged.end).await {
                 Ok(read) => {

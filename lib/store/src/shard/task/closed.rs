@@ -98,7 +98,8 @@ impl ClosedShard {
     /// Runs until the shard can be opened. Returns `None` on shutdown, or if every handle was dropped.
     pub(crate) async fn run(mut self, shutdown: Shutdown) -> Option<Reopened> {
         let (opened, waiter) = loop {
-            let (retry, shard) = (self.retry, self.context.options.shard);
+            let retry = self.retry;
+            let shard = self.context.options.shard;
             let stopped_at = self.failure.as_ref().and_then(|failure| failure.stopped_at);
             let consensus = self.context.consensus.clone();
             let is_due = async {

@@ -276,7 +276,8 @@ impl Proposer {
         let until_ms = view.cutoffs(tenant).month_ms();
         let after = Some(view.entries());
         drop(view);
-        let (groups, series) = (Vec::new(), Vec::new());
+        let groups = Vec::new();
+        let series = Vec::new();
         let mut command = ExpireSeries { tenant: tenant.clone(), groups, series, until_ms, after };
         for series_ref in expired {
             match series_ref {

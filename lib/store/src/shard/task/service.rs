@@ -121,7 +121,8 @@ impl ShardService {
         loop {
             self.begin_work().await;
             let damage = self.state.view.damage.clone();
-            let (retry, idle_from) = (self.retry, self.idle_from);
+            let retry = self.retry;
+            let idle_from = self.idle_from;
             let may_idle =
                 retry.is_none() && self.writer.has_compaction_work(CompactionEffort::Full);
             tokio::select! {

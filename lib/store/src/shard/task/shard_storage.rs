@@ -96,7 +96,8 @@ impl ShardStorage {
         if written.is_err() {
             next.remove(&*self.disk).await;
         }
-        let (opened, before) = (written?, self.place);
+        let opened = written?;
+        let before = self.place;
         self.switch_to(next, dir).await?;
         // An error does no harm: the next start drops the stream as well.
         let _ = self.streams.drop_lazily(before.stream()).await;
@@ -105,7 +106,8 @@ impl ShardStorage {
 
     /// Makes the shard absent, by switching to a folder that does not exist. `dir`: shared with the views of the old data.
     pub(crate) async fn discard(&mut self, dir: Arc<str>) -> disk::Result<()> {
-        let (before, next) = (self.place, self.next_unused().await?);
+        let before = self.place;
+        let next = self.next_unused().await?;
         self.may_create = false;
         self.switch_to(next, dir).await?;
         // An error does no harm: the next start drops the stream as well.
@@ -131,7 +133,8 @@ impl ShardStorage {
             let Part { commit, entries, leader, .. } = import.part;
             row = CheckpointRow { id: commit, applied: entries, leader };
         }
-        let (stream, first) = (next.stream(), Index(row.applied));
+        let stream = next.stream();
+        let first = Index(row.applied);
         self.streams.restart(stream, first).await?;
         for (key, value) in metadata {
             self.streams.put_metadata(stream, key, value).await?;

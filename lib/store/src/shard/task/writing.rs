@@ -127,7 +127,8 @@ impl ShardService {
         if let Some(error) = done.error() {
             self.note_damage(error);
         }
-        let (snapshot, catalogue) = (writer.snapshot(), writer.catalogue());
+        let snapshot = writer.snapshot();
+        let catalogue = writer.catalogue();
         self.metrics.samples_in_conflict.add(std::mem::take(&mut writer.conflicts));
         if writer.waits_for_readers() {
             self.idle_from = self.idle_from.max(Instant::now() + RETRY_BACKOFF);

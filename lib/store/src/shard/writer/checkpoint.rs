@@ -163,7 +163,8 @@ impl CheckpointBatch {
 
     fn add_deltas(&mut self, tenant: &Tenant, id: LayoutId, layout: &Layout, head: &Head) {
         let mut partitions = BTreeSet::new();
-        let (deletes, all) = (self.deletes.clone(), head.by_group(tenant, id));
+        let deletes = self.deletes.clone();
+        let all = head.by_group(tenant, id);
         for of_group in all.chunk_by(|a, b| a.0 == b.0) {
             let group = of_group[0].0;
             let tombstones = deletes.of(tenant, SeriesRef::Group(group));
@@ -202,7 +203,8 @@ impl CheckpointBatch {
         group: GroupId,
         block: &Block,
     ) {
-        let (partition, width_ms) = (TimePartition::of(layout), Tier::Raw.width_ms(layout));
+        let partition = TimePartition::of(layout);
+        let width_ms = Tier::Raw.width_ms(layout);
         let mut put = |partition_ms, block: &Block| {
             let recent =
                 RecentRows { tenant: tenant.clone(), partition_ms, kind: Kind::Deltas(id) };
@@ -234,7 +236,8 @@ impl CheckpointBatch {
         part: &HeadPoints<'_>,
         points: &mut Vec<Point>,
     ) {
-        let (series_ref, before) = (SeriesRef::Series(series), points.len());
+        let series_ref = SeriesRef::Series(series);
+        let before = points.len();
         points.extend(
             self.deletes
                 .of(tenant, series_ref)

@@ -97,7 +97,8 @@ impl Writer {
 
     /// Deletes a range of rows, and then frees its disk space in a job of its own.
     pub(super) async fn drop_rows(&mut self, deleted: DeletedRange) -> Result<(), ShardError> {
-        let (mut batch, (from, to)) = (Batch::default(), deleted.range.clone());
+        let mut batch = Batch::default();
+        let (from, to) = deleted.range.clone();
         batch.delete_range(deleted.family, from, to);
         self.database.write(batch).await?;
         self.job = Some(Job::Reclaim(vec![deleted]));

@@ -113,7 +113,8 @@ impl Writer {
         batch: &mut Batch,
     ) -> Result<(), ShardError> {
         let Kind::Deltas(id) = recent.kind else { return Ok(()) };
-        let (cutoffs, deletes) = (self.cutoffs_of(&recent.tenant), self.deletes.clone());
+        let cutoffs = self.cutoffs_of(&recent.tenant);
+        let deletes = self.deletes.clone();
         let month_ms = TimePartition::Month.start(recent.partition_ms.saturating_add(1));
         let keys: Vec<_> = series.iter().map(|(prefix, _)| block_key(recent, id, prefix)).collect();
         let months: Vec<_> = keys.iter().map(|key| month_key(key, month_ms).key()).collect();
@@ -298,7 +299,8 @@ fn merge_points<'a>(
     rows: impl IntoIterator<Item = &'a KeyValue>,
     tombstones: &SeriesTombstones<'_>,
 ) -> Result<(Points, u64), Damaged> {
-    let (mut merged, mut conflicts) = (Points::new(), 0);
+    let mut merged = Points::new();
+    let mut conflicts = 0;
     for (key, value) in rows {
         let mut points = samples::decode(value)?;
         tombstones.hide_points(WriteVersion::in_row(key), &mut points);

@@ -104,7 +104,8 @@ impl Writer {
         tombstones: &SeriesTombstones<'_>,
         batch: &mut Batch,
     ) -> Result<(), Damaged> {
-        let (family, version) = (target.family(), WriteVersion::in_row(key));
+        let family = target.family();
+        let version = WriteVersion::in_row(key);
         // Returns the block of the row with its layout, if the tombstones have changed it.
         let purged = |tenant: &Tenant, layout, tier: Tier| {
             let Some(layout) = self.layouts.get(&(tenant.clone(), layout)) else { return Ok(None) };
@@ -172,7 +173,8 @@ impl PurgeTarget {
 
     /// Returns the next groups or series of the tombstone that may have rows here, after the `purged` first ones.
     fn series_refs(&self, tombstone: &Tombstone, purged: usize) -> Vec<SeriesRef> {
-        let (groups, series) = (&tombstone.delete.groups, &tombstone.delete.series);
+        let groups = &tombstone.delete.groups;
+        let series = &tombstone.delete.series;
         match self {
             PurgeTarget::RecentRows(RecentRows { kind: Kind::Samples, .. })
             | PurgeTarget::MonthOfSamples(_) => series

@@ -41,7 +41,8 @@ async fn a_flipped_bit_in_any_file_makes_no_answer_wrong() {
             copy(sound.path(), folder.path());
             let path = paths.choose(&mut rng).expect("there is one");
             let mut bytes = fs::read(sound.path().join(path)).expect("reads");
-            let (at, bit) = (rng.gen_range(0..bytes.len()), rng.gen_range(0..8));
+            let at = rng.gen_range(0..bytes.len());
+            let bit = rng.gen_range(0..8);
             bytes[at] ^= 1 << bit;
             fs::write(folder.path().join(path), &bytes).expect("writes");
             let what = format!("{kind}, seed {seed}: bit {bit} of byte {at} in {path:?}");

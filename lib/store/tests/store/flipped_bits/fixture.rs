@@ -127,7 +127,8 @@ fn series(number: u16) -> Labels {
 }
 
 fn content(groups: u16, partition: i64, minute: i64) -> DeltaSet {
-    let (tenant, layout) = (Tenant::default(), Layout::default());
+    let tenant = Tenant::default();
+    let layout = Layout::default();
     let mut content = DeltaSet::default();
     let of_tenant = content.tenant(&tenant);
     for number in 0..groups {
@@ -167,7 +168,8 @@ impl Told {
     pub(crate) fn expected(&self, from_ms: i64) -> Vec<OfGroup> {
         let of_layout = &self.content.tenants[&Tenant::default()].layouts[&Layout::default().id()];
         let of_group = |id| {
-            let (mut opening, mut windows) = ((0u128, 0u128), Vec::new());
+            let mut opening = (0u128, 0u128);
+            let mut windows = Vec::new();
             for (end, delta) in &of_layout.groups[&id].windows {
                 if end.0 <= from_ms {
                     opening.0 += u128::from(delta.count);

@@ -34,7 +34,8 @@ impl Node {
     }
 
     async fn say(&self, shard: ShardId, seq: u64) -> Result<Ack, ProposeError> {
-        let (tenant, mut content) = (Tenant::default(), DeltaSet::default());
+        let tenant = Tenant::default();
+        let mut content = DeltaSet::default();
         content.tenant(&tenant).sample(&tenant, series(shard), time_ms(seq), seq as f64);
         self.store.propose(shard, batch_of(shard, seq, time_ms(seq), &content)).await
     }
@@ -43,7 +44,8 @@ impl Node {
     async fn told(&self) -> Vec<(ShardId, usize)> {
         let mut told = Vec::new();
         for view in self.store.views() {
-            let (tenant, shard) = (Tenant::default(), view.shard());
+            let tenant = Tenant::default();
+            let shard = view.shard();
             let id = SeriesId::of(&tenant, &series(shard));
             let found = view.samples(&tenant, &[id], 0, i64::MAX).await.expect("reads");
             told.push((shard, found[0].len()));

@@ -55,7 +55,8 @@ fn number(name: &str) -> Option<u64> {
 pub(crate) fn check(scenario: Scenario, kind: Kind, histories: u64) -> Tally {
     let first = number("SEED").unwrap_or(1);
     println!("{scenario:?} on {kind:?}: seeds {first} to {}", first + histories - 1);
-    let (began, names) = (Instant::now(), Names::new());
+    let began = Instant::now();
+    let names = Names::new();
     let seeds = Seeds { next: AtomicU64::new(first), end: AtomicU64::new(first + histories) };
     let work = || work(&seeds, |history| one(history, scenario, kind, &names));
     let threads = thread::available_parallelism().map_or(1, usize::from);
@@ -97,7 +98,8 @@ fn work(
     seeds: &Seeds,
     check: impl Fn(&History) -> Result<Tally, String>,
 ) -> (Tally, Option<Failed>) {
-    let (mut sum, names) = (Tally::default(), Names::new());
+    let mut sum = Tally::default();
+    let names = Names::new();
     loop {
         let seed = seeds.next.fetch_add(1, Ordering::Relaxed);
         if seed >= seeds.end.load(Ordering::Relaxed) {

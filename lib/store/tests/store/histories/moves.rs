@@ -41,7 +41,8 @@ impl Run<'_> {
         let mut ways: Vec<Vec<State>> =
             self.worlds.iter().map(|worlds| worlds.states().cloned().collect()).collect();
         let likely: Vec<_> = self.worlds.iter().map(|worlds| worlds.likely().clone()).collect();
-        let (subject, progress) = (&self.subject, Progress::default());
+        let subject = &self.subject;
+        let progress = Progress::default();
         let sending =
             send(subject, &mut self.edges, self.names, said, Pace::AtOnce, is_careful, &progress);
         let exporting = async {

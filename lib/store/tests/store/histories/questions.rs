@@ -86,7 +86,8 @@ impl Question {
             Question::Groups { tenant, groups, from, to } => {
                 let known = names.groups(shard, *tenant);
                 let ids: Vec<_> = groups.iter().map(|group| known[*group].0).collect();
-                let (tenant, range) = (&names.tenants[*tenant], (*from, *to));
+                let tenant = &names.tenants[*tenant];
+                let range = (*from, *to);
                 let buckets =
                     Projection { bounds_ns: Some(BOUNDS_NS.into()), ..Projection::default() };
                 let asked = view
@@ -358,7 +359,8 @@ fn range(rng: &mut StdRng, plain: &Plain) -> (i64, i64) {
     if rng.gen_ratio(1, 5) {
         return (i64::MIN, i64::MAX);
     }
-    let (one, other) = (time(rng, plain), time(rng, plain));
+    let one = time(rng, plain);
+    let other = time(rng, plain);
     (one.min(other), one.max(other))
 }
 

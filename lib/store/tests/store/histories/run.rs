@@ -359,7 +359,8 @@ impl Run<'_> {
         let view = self.subject.view(shard);
         let told = question.ask(&view, shard, self.names).await;
         let Some(told) = self.readable(shard, told, question)? else { return Ok(()) };
-        let (worlds, names) = (&mut self.worlds[shard], self.names);
+        let worlds = &mut self.worlds[shard];
+        let names = self.names;
         if worlds.keep(|state| question.expected(state, shard, names) == told) {
             return Ok(());
         }
@@ -375,7 +376,8 @@ impl Run<'_> {
         self.tally.held_questions += 1;
         let told = question.ask(&reader.view, reader.shard, self.names).await;
         let Some(told) = self.readable(reader.shard, told, question)? else { return Ok(reader) };
-        let (shard, names) = (reader.shard, self.names);
+        let shard = reader.shard;
+        let names = self.names;
         let expected = question.expected(&reader.states[0], shard, names);
         reader.states.retain(|state| question.expected(state, shard, names) == told);
         if reader.states.is_empty() {

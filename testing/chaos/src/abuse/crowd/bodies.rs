@@ -105,7 +105,8 @@ fn deep() -> Vec<Body> {
         }
     }
     let lists = |levels: usize| {
-        let (open, close) = (r#"{"arrayValue":{"values":["#, "]}}");
+        let open = r#"{"arrayValue":{"values":["#;
+        let close = "]}}";
         format!("{}{}{}", open.repeat(levels), r#"{"intValue":1}"#, close.repeat(levels))
     };
     let json = format!(
@@ -114,7 +115,8 @@ fn deep() -> Vec<Body> {
     );
     bodies.push(Body::json(json.as_bytes()));
     for (open, close) in [("[", "]"), (r#"{"a":"#, "}")] {
-        let (open, close) = (open.repeat(LEVELS), close.repeat(LEVELS));
+        let open = open.repeat(LEVELS);
+        let close = close.repeat(LEVELS);
         bodies.push(Body::json(format!(r#"{{"x":{open}1{close}}}"#).as_bytes()));
     }
     bodies
@@ -164,7 +166,8 @@ fn request_with(key: &str, value: Vec<u8>) -> Vec<u8> {
 /// Returns the prefix that makes a whole request of a text of `bytes` bytes, as the attribute of a
 /// span.
 fn before_text(bytes: u64) -> Vec<u8> {
-    let (key, name) = (message(1, b"large"), message(5, NAME.as_bytes()));
+    let key = message(1, b"large");
+    let name = message(5, NAME.as_bytes());
     // From the inside out: a tag around all that is there, and what stands before it in the same message.
     let steps: [(u8, &[u8]); 6] =
         [(0x0a, &[]), (0x12, &key), (0x4a, &name), (0x12, &[]), (0x12, &[]), (0x0a, &[])];
@@ -214,7 +217,8 @@ mod tests {
     #[test]
     fn what_is_deep_is_as_deep_as_it_says() {
         let value = nested(&[0x2a, 0x0a]);
-        let (mut at, mut levels) = (&value[..], 0);
+        let mut at = &value[..];
+        let mut levels = 0;
         while let Some((tag, mut rest)) = at.split_first() {
             assert_eq!(*tag, [0x2a, 0x0a][levels % 2]);
             let length = prost::decode_length_delimiter(&mut rest).unwrap();

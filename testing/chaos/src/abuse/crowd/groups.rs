@@ -31,7 +31,8 @@ pub(super) fn join(
 ) {
     let every = Duration::from_secs_f64((SPANS * u64::from(SENDERS)) as f64 / rate.max(1) as f64);
     for number in 0..SENDERS {
-        let (next, answers) = (next.clone(), answers.clone());
+        let next = next.clone();
+        let answers = answers.clone();
         crowd.spawn(async move {
             tokio::time::sleep(every * number / SENDERS).await;
             send(ports, every, &next, &answers).await;

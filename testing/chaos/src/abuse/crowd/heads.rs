@@ -63,7 +63,8 @@ async fn send(port: u16, filling: Filling, answers: &AnswersOf) -> anyhow::Resul
     let mut opening = frames::PREFACE.to_vec();
     frames::settings(&mut opening);
     to.write_all(&opening).await?;
-    let (mut listening, mut is_sent) = (Listening::default(), false);
+    let mut listening = Listening::default();
+    let mut is_sent = false;
     while let Some(heard) = listening.next(&mut from).await {
         frames::reply(heard, &mut to).await?;
         match heard {
@@ -126,7 +127,8 @@ mod tests {
         let mut builder = h2::server::Builder::new();
         builder.max_header_list_size(LIMIT).max_concurrent_streams(STREAMS);
         let mut served = builder.handshake::<_, bytes::Bytes>(server).await.unwrap();
-        let (mut calls, mut largest) = (Vec::new(), 0);
+        let mut calls = Vec::new();
+        let mut largest = 0;
         while calls.len() < STREAMS as usize {
             let (request, respond) = served.accept().await.unwrap().unwrap();
             let fields = request.headers().iter();

@@ -26,9 +26,11 @@ pub(crate) async fn feed(
     shape: &Shape,
     flush_windows: u32,
 ) -> anyhow::Result<(Summary, Used)> {
-    let (began, before) = (Instant::now(), cpu::of_other_threads()?);
+    let began = Instant::now();
+    let before = cpu::of_other_threads()?;
     let mut sender = BatchSender::new(store);
-    let (mut survey, mut content) = (Survey::of(shape), DeltaSet::default());
+    let mut survey = Survey::of(shape);
+    let mut content = DeltaSet::default();
     for (nth, window) in (1..=shape.windows()).zip(Feed::of(shape)) {
         survey.add(&window);
         let end_ms = window.end_ms;

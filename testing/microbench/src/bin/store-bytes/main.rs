@@ -87,9 +87,10 @@ async fn measure(arguments: &Arguments, folder: &Path) -> anyhow::Result<Report>
     anyhow::ensure!(read_back == load.filled, "{read_back} of {} windows were found", load.filled);
     store.stop(folder).await?;
     let mut scanned = Vec::new();
-    let (counts, bounds_ns) = (Projection::default(), Some(groups.layout.bounds_ns().into()));
-    let (buckets, sums) =
-        (Projection { bounds_ns, ..counts.clone() }, Projection { sums: true, ..counts.clone() });
+    let counts = Projection::default();
+    let bounds_ns = Some(groups.layout.bounds_ns().into());
+    let buckets = Projection { bounds_ns, ..counts.clone() };
+    let sums = Projection { sums: true, ..counts.clone() };
     for depth in [("counts", &counts), ("buckets", &buckets), ("sums", &sums)] {
         let store = Running::open(folder).await?;
         scanned.push(reading::scan(&store.handle, &groups, &arguments.shape, depth).await?);

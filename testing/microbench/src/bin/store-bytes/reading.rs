@@ -44,7 +44,8 @@ pub(crate) async fn scan(
     folder::forget_pages();
     let mut rates = Vec::new();
     for _ in 0..ROUNDS {
-        let (before, mut pairs) = (cpu::of_process()?, 0);
+        let before = cpu::of_process()?;
+        let mut pairs = 0;
         for (view, ids) in views.iter().zip(&of_shards) {
             for ids in ids.chunks(at_once) {
                 let found = view.group_histories(&groups.tenant, ids, range, depth).await?;
@@ -67,7 +68,8 @@ pub(crate) async fn compare(
     groups: &Groups,
     shape: &Shape,
 ) -> anyhow::Result<u64> {
-    let (views, mut found) = (store.views(), 0);
+    let views = store.views();
+    let mut found = 0;
     for (number, (id, group)) in groups.all.iter().enumerate() {
         let view = &views[usize::from(id.shard(store.shards()))];
         let expected: BTreeMap<i64, Delta> =

@@ -8,7 +8,8 @@ use tributary_bench::series::Shape;
 use super::Report;
 
 pub(crate) fn print(shape: &Shape, report: &Report) {
-    let (load, feeding) = (&report.load, &report.feeding);
+    let load = &report.load;
+    let feeding = &report.feeding;
     println!(
         "{} groups × {} h × 15 s, {:?}, seed {}: {} (group, window) pairs with calls ({:.1} %), {:.1} calls each, \
          {:.1} of {} buckets used, most of them in {:.0} %",

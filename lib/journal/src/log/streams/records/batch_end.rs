@@ -86,7 +86,8 @@ mod tests {
 
     #[test]
     fn the_bytes_of_a_batch_end_are_pinned() {
-        let (stream, epoch) = (StreamId(5), Position(0));
+        let stream = StreamId(5);
+        let epoch = Position(0);
         let mut end = BatchEnd::new(Position(8));
         for index in [3, 4, 5, 7].map(Index) {
             end.note(Item::Data { stream, index, epoch }.run());

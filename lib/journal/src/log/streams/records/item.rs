@@ -130,7 +130,8 @@ impl Item {
                 });
             }
             RecordKind::Metadata => {
-                let (stream, key) = (take.stream()?, take.metadata_key()?);
+                let stream = take.stream()?;
+                let key = take.metadata_key()?;
                 return Some(Item::Metadata { stream, key, value: take.rest() });
             }
             RecordKind::Truncate => Item::Truncate { stream: take.stream()?, from: take.index()? },
@@ -159,7 +160,8 @@ mod tests {
 
     #[test]
     fn the_bytes_of_each_kind_are_pinned() {
-        let (index, epoch) = (Index(7), Position(9));
+        let index = Index(7);
+        let epoch = Position(9);
         pinned(
             &Item::Data { stream: STREAM, index, epoch },
             &[1, 2, 1, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0],

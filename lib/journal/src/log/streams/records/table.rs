@@ -64,7 +64,8 @@ impl Table {
     }
 
     pub(crate) fn parse(take: &mut Take) -> Option<Table> {
-        let (unknown, count) = (take.u64()?, take.u32()?);
+        let unknown = take.u64()?;
+        let count = take.u32()?;
         let mut rows = Vec::new();
         for _ in 0..count {
             let stream = take.stream()?;

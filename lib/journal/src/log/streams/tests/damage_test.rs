@@ -111,7 +111,8 @@ impl Log {
     /// The start, end and content of each record in a file.
     fn records(&self, path: &str) -> Vec<(usize, usize, Item)> {
         let bytes = &self.files[path];
-        let (mut at, mut found) = (HEADER_BYTES, Vec::new());
+        let mut at = HEADER_BYTES;
+        let mut found = Vec::new();
         while let Some(record) = record::parse(&bytes.slice(at..)) {
             let end = at + record.size() as usize;
             found.push((at, end, Item::parse(&record.payload).unwrap()));
@@ -244,14 +245,16 @@ fn is_last(item: &Item) -> bool {
 fn any_run_of_damaged_records_is_reported_and_gives_no_wrong_record() {
     run(async {
         let log = Log::new().await;
-        let (mut by_stream, mut any_stream) = (0, 0);
+        let mut by_stream = 0;
+        let mut any_stream = 0;
         for path in log.files.keys() {
             let records = log.records(path);
             let last = records.iter().position(|(.., item)| is_last(item));
             let count = last.unwrap_or(records.len());
             for first in 0..count {
                 for behind in first + 1..=count {
-                    let (from, to) = (records[first].0, records[behind - 1].1);
+                    let from = records[first].0;
+                    let to = records[behind - 1].1;
                     let what: Vec<_> = records[first..behind].iter().map(|r| r.2.kind()).collect();
                     let when = format!("{path}: {from}..{to}, {what:?}");
                     let (reader, recovered) =

@@ -91,7 +91,8 @@ impl Model {
             StreamOp::Truncate { stream, from } => {
                 let Some(of) = self.0.get_mut(&stream.0) else { return Ok(()) };
                 let Some(keep) = from.0.checked_sub(of.first) else {
-                    let (given, first) = (*from, Index(of.first));
+                    let given = *from;
+                    let first = Index(of.first);
                     return Err(StreamError::Purged { stream: *stream, given, first });
                 };
                 of.records.truncate(keep as usize);
@@ -106,7 +107,8 @@ impl Model {
                 let new = ModelStream { first: next.0, ..ModelStream::default() };
                 let of = self.0.entry(stream.0).or_insert(new);
                 if next.0 < of.first {
-                    let (given, first) = (*next, Index(of.first));
+                    let given = *next;
+                    let first = Index(of.first);
                     return Err(StreamError::Purged { stream: *stream, given, first });
                 }
                 of.records.clear();

@@ -169,7 +169,8 @@ async fn a_dropped_stream_leaves_nothing_behind(rig: &mut dyn Rig) {
 async fn a_read_returns_as_much_as_fits(rig: &mut dyn Rig) {
     let mut streams = open(rig).await;
     for n in 0..20 {
-        let (one, other) = ("1".repeat(n as usize * 10), "2".repeat(n as usize * 30));
+        let one = "1".repeat(n as usize * 10);
+        let other = "2".repeat(n as usize * 30);
         write(&mut streams, &[append(1, n, &[&one]), append(2, n, &[&other])]).await;
     }
     let reader = again(rig, streams).await.reader();

@@ -28,7 +28,8 @@ fn an_idle_stream_does_not_stop_space_from_being_freed() {
         let mut streams = start(&disk).await.0;
         let idle = StreamId(64);
         streams.write(&[append(64, 3, &["all that it ever has"])]).await.unwrap();
-        let (mut most, mut copied) = (0, 0);
+        let mut most = 0;
+        let mut copied = 0;
         for n in 0..3000 {
             let record = Bytes::from(vec![n as u8; 40]);
             let ops = (0..64).flat_map(|stream| {
@@ -69,7 +70,8 @@ fn dead_records_are_freed_before_their_segment_is_full() {
         let record = Bytes::from(vec![7; 1 << 20]);
         let mut most = 0;
         for n in 0..20 {
-            let (stream, first) = (StreamId(1), Index(n));
+            let stream = StreamId(1);
+            let first = Index(n);
             let append = StreamOp::Append { stream, first, records: vec![record.clone()] };
             streams.write(&[append]).await.unwrap().remove(0).unwrap();
             streams.write(&[purge(1, n + 1)]).await.unwrap().remove(0).unwrap();
@@ -176,7 +178,8 @@ fn a_stream_can_write_beside_one_with_many_old_records() {
                 streams.write(&[append(1, lagging, &[&record])]).await.unwrap()[0].clone().unwrap();
                 lagging += 1;
             }
-            let (mut next, mut refused) = (0, 0);
+            let mut next = 0;
+            let mut refused = 0;
             while next < 4000 {
                 let long = "y".repeat(rng.gen_range(0..1500));
                 let ops = [append(2, next, &[&long]), purge(2, next)];

@@ -86,7 +86,8 @@ impl HeadBatch {
     ) -> Result<(Self, usize), InvalidBatch> {
         Limit::BATCH_BYTES.check(payload.len())?;
         let mut batch = HeadBatch::default();
-        let (mut has_strays, mut largest_group) = (false, 0);
+        let mut has_strays = false;
+        let mut largest_group = 0;
         // It does not depend on `active_series`, which differs between replicas.
         let mut indexed_bytes = payload.len();
         sections(payload, |section| {
@@ -215,7 +216,8 @@ fn days_of(
     ingested: &mut SamplesByDay,
     last_end: &mut WindowEnd,
 ) -> Result<(Vec<Day>, usize), DecodeError> {
-    let (mut days, mut windows) = (Vec::with_capacity(1), 0);
+    let mut days = Vec::with_capacity(1);
+    let mut windows = 0;
     deltas.each(None, &mut Delta::default(), |end, _| {
         let day = Day::of(end.0);
         ingested.add(day, samples);
@@ -335,7 +337,8 @@ impl LayoutBatch {
         let mut merged = LayoutBatch::new(self.id, self.layout.clone(), later.received_ms);
         merged.last_end = self.last_end.max(later.last_end);
         merged.deltas.reserve_exact(self.deltas.len() + later.deltas.len());
-        let (mut mine, mut theirs) = (self.groups().peekable(), later.groups().peekable());
+        let mut mine = self.groups().peekable();
+        let mut theirs = later.groups().peekable();
         while let Some(id) = mine.peek().into_iter().chain(theirs.peek()).map(|(id, _)| *id).min() {
             let first = mine.next_if(|(mine, _)| *mine == id);
             let second = theirs.next_if(|(theirs, _)| *theirs == id);

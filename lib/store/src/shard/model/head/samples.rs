@@ -32,7 +32,8 @@ const COMPOSITE: u8 = u8::MAX;
 impl SampleBatch {
     /// Adds a series with a greater id than all others.
     pub(super) fn push(&mut self, id: SeriesId, points: &[Point]) {
-        let (mut w, mut previous) = (Writer::onto(std::mem::take(&mut self.points)), ORIGIN);
+        let mut w = Writer::onto(std::mem::take(&mut self.points));
+        let mut previous = ORIGIN;
         for (time_ms, value) in points {
             w.varint_u64(time_ms.wrapping_sub(std::mem::replace(&mut previous.0, *time_ms)) as u64);
             match value {
@@ -57,7 +58,10 @@ impl SampleBatch {
     pub(super) fn add(&mut self, later: &SampleBatch) -> u64 {
         let earlier = std::mem::take(self);
         self.points.reserve_exact(earlier.points.len() + later.points.len());
-        let (mut mine, mut theirs, mut points, mut conflicts) = (0, 0, Vec::new(), 0);
+        let mut mine = 0;
+        let mut theirs = 0;
+        let mut points = Vec::new();
+        let mut conflicts = 0;
         loop {
             let order = match (earlier.series.get(mine), later.series.get(theirs)) {
                 (Some(mine), Some(theirs)) => mine.cmp(theirs),
@@ -175,7 +179,8 @@ mod tests {
         #[test]
         fn merged_batches_have_the_first_value_of_each_time(mut first in samples(), second in samples()) {
             let mut merged = batch(&first);
-            let (conflicts, mut expected_conflicts) = (merged.add(&batch(&second)), 0);
+            let conflicts = merged.add(&batch(&second));
+            let mut expected_conflicts = 0;
             for (id, points) in second {
                 for (time_ms, bits) in points {
                     let kept = *first.entry(id).or_default().entry(time_ms).or_insert(bits);

@@ -270,7 +270,8 @@ impl HistoryReader<'_> {
     }
 
     async fn scan_recent(&self) -> disk::Result<Vec<ScannedRows>> {
-        let (view, range) = (self.view, self.range);
+        let view = self.view;
+        let range = self.range;
         let mut found = Vec::new();
         for recent in view.catalogue.recent_rows_before(self.tenant, range.to_ms.max(range.from_ms))
         {

@@ -69,7 +69,8 @@ impl Draw<'_> {
 
     fn dense(&mut self) -> Vec<Drawn> {
         let Draw { rng, values, .. } = self;
-        let (shard, promise_ms) = (rng.gen_range(0..SHARDS), values.promise(rng));
+        let shard = rng.gen_range(0..SHARDS);
+        let promise_ms = values.promise(rng);
         let batch = |says| Said { edge: 0, shard, word: Word::DeltaBatch { says, promise_ms } };
         let said = values.dense_series(rng).into_iter().map(batch).collect();
         let say = Step::Say { said, pace: Pace::OneByOne, is_watched: false };
@@ -148,7 +149,8 @@ impl Draw<'_> {
     }
 
     fn exchange(&mut self) -> Step {
-        let (shard, imports) = (self.rng.gen_range(0..SHARDS), self.rng.gen_ratio(3, 4));
+        let shard = self.rng.gen_range(0..SHARDS);
+        let imports = self.rng.gen_ratio(3, 4);
         Step::Exchange { shard, imports, crash: self.interruption() }
     }
 

@@ -205,13 +205,14 @@ impl Edge {
 
 impl Proposal {
     fn of(shard: usize, entry: ShardCommand) -> Self {
-        let (says, deletes) = (Arc::default(), Arc::default());
+        let says = Arc::default();
+        let deletes = Arc::default();
         Proposal { shard, entry, says, deletes, came_ms: i64::MAX, is_sound: true }
     }
 
     fn delete(shard: usize, number: u128, deletes: &Deletion, names: &Names) -> Self {
-        let (groups, series) =
-            (names.groups(shard, deletes.tenant), names.series(shard, deletes.tenant));
+        let groups = names.groups(shard, deletes.tenant);
+        let series = names.series(shard, deletes.tenant);
         let delete = DeleteCommand {
             id: DeleteId(number),
             tenant: names.tenants[deletes.tenant].clone(),
@@ -223,8 +224,8 @@ impl Proposal {
     }
 
     fn forget(shard: usize, forgets: &Deletion, names: &Names) -> Self {
-        let (groups, series) =
-            (names.groups(shard, forgets.tenant), names.series(shard, forgets.tenant));
+        let groups = names.groups(shard, forgets.tenant);
+        let series = names.series(shard, forgets.tenant);
         let forget = ExpireSeries {
             tenant: names.tenants[forgets.tenant].clone(),
             groups: forgets.groups.iter().map(|group| groups[*group].0).collect(),

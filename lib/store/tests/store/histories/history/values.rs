@@ -133,9 +133,10 @@ impl<'a> Values<'a> {
 
     /// A sample of one series and a window of one group on each day.
     fn every_day_of_a_year(&self, rng: &mut StdRng, plain: &mut Plain) {
-        let (tenant, series) =
-            (rng.gen_range(0..self.layouts.len()), rng.gen_range(0..Names::SPOKEN.2));
-        let (group, layout) = (self.active[tenant][0], self.layouts[tenant]);
+        let tenant = rng.gen_range(0..self.layouts.len());
+        let series = rng.gen_range(0..Names::SPOKEN.2);
+        let group = self.active[tenant][0];
+        let layout = self.layouts[tenant];
         let last_ms = self.clock_ms - self.clock_ms.rem_euclid(MINUTE_MS);
         for time_ms in (0..366).map(|day| last_ms - day * DAY_MS) {
             plain.points.insert((tenant, series, time_ms), bits(rng));
@@ -148,8 +149,8 @@ impl<'a> Values<'a> {
 
     /// A million samples of one series within about a quarter of an hour, in batches that fit into an entry.
     pub(super) fn dense_series(&self, rng: &mut StdRng) -> Vec<Plain> {
-        let (tenant, series) =
-            (rng.gen_range(0..self.layouts.len()), rng.gen_range(0..Names::SPOKEN.2));
+        let tenant = rng.gen_range(0..self.layouts.len());
+        let series = rng.gen_range(0..Names::SPOKEN.2);
         let point =
             |back: i64| ((tenant, series, self.clock_ms - back), ((back % 7) as f64).to_bits());
         let batch = |first| Plain {
@@ -240,7 +241,8 @@ fn some_groups(rng: &mut StdRng) -> Vec<usize> {
 
 /// Draws a cell. Its values are as large as they can be without overflowing the sums of a history.
 fn cell(rng: &mut StdRng, buckets: usize) -> Cell {
-    let (mut cell, most_bits) = (Cell::default(), if rng.gen_ratio(1, 6) { 40 } else { 4 });
+    let mut cell = Cell::default();
+    let most_bits = if rng.gen_ratio(1, 6) { 40 } else { 4 };
     let mut weight = 1024;
     for _ in 0..rng.gen_range(1..6) {
         if rng.gen_ratio(1, 8) {

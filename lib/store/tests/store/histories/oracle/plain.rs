@@ -116,8 +116,8 @@ impl Plain {
             if end > to.max(from) {
                 continue;
             }
-            let (told, cell) =
-                (told.entry(*layout).or_default(), &cell.classic(&classic_buckets[*layout]));
+            let told = told.entry(*layout).or_default();
+            let cell = &cell.classic(&classic_buckets[*layout]);
             match (end <= from, is_silent) {
                 (true, _) => told.opening.add(cell),
                 (false, true) => told.hidden.entry(end).or_default().add(cell),
