@@ -259,9 +259,13 @@ impl<'a> Work<'a> {
                 }
                 Outcome::Scalar(values) => {
                     let times = substeps.iter().collect();
-                    let labels = Default::default();
-                    let natives = Default::default();
-                    vec![Series { labels, times, values, natives, complete_to: None }]
+                    vec![Series {
+                        labels: Default::default(),
+                        times,
+                        values,
+                        natives: Default::default(),
+                        complete_to: None,
+                    }]
                 }
                 Outcome::Matrix(_) | Outcome::Text(_) => {
                     return Err(Error::Internal("a subquery has no values".into()));

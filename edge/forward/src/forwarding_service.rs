@@ -140,9 +140,6 @@ impl ForwardingService {
             let (appends_in, appends) = mpsc::unbounded_channel();
             let (wanted_in, wanted) = watch::channel(destinations);
             let senders = Default::default();
-            let running = Default::default();
-            let removed = Default::default();
-            let usage = Default::default();
             let mut forwarder = ForwardingService {
                 options,
                 files,
@@ -150,10 +147,10 @@ impl ForwardingService {
                 appends,
                 wanted,
                 senders,
-                running,
+                running: Default::default(),
                 stored,
-                removed,
-                usage,
+                removed: Default::default(),
+                usage: Default::default(),
             };
             forwarder.use_wanted_destinations().await?;
             let handle = ForwardingHandle {

@@ -87,10 +87,15 @@ impl Outbox {
             }
         }
         let most_bytes = usize::try_from(segment_bytes / 2).unwrap_or(usize::MAX);
-        let acked = Default::default();
-        let purged = Default::default();
         let evict_above_bytes = limit_bytes / 2;
-        let outbox = Outbox { streams, acked, purged, evict_above_bytes, most_bytes, is_damaged };
+        let outbox = Outbox {
+            streams,
+            acked: Default::default(),
+            purged: Default::default(),
+            evict_above_bytes,
+            most_bytes,
+            is_damaged,
+        };
         for shard in outbox.shards() {
             // Damage may have shortened the stream.
             let cursor = outbox.saved_cursor(shard).0.min(outbox.bounds(shard).end);

@@ -95,13 +95,11 @@ impl EdgeHandle {
             Registration::InFlight(first) => IngestStage::Duplicate(first),
             Registration::New(registered) => {
                 let config = sender.walkers.config.clone();
-                let exemplars = Default::default();
-                let counts = Default::default();
                 let pending = PendingRequest {
                     deltas,
                     config,
-                    exemplars,
-                    counts,
+                    exemplars: Default::default(),
+                    counts: Default::default(),
                     uptime,
                     registered,
                     offset: request.offset,

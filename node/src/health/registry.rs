@@ -56,12 +56,15 @@ pub(super) struct ComponentStatus {
 impl Health {
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         let since_ms = clock.now_ms();
-        let starting = Default::default();
-        let stopping = Default::default();
-        let awaited = Default::default();
-        let components = Default::default();
         Health {
-            shared: Arc::new(Shared { clock, since_ms, starting, stopping, awaited, components }),
+            shared: Arc::new(Shared {
+                clock,
+                since_ms,
+                starting: Default::default(),
+                stopping: Default::default(),
+                awaited: Default::default(),
+                components: Default::default(),
+            }),
         }
     }
 

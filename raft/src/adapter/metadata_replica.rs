@@ -55,17 +55,15 @@ impl MetadataReplica {
             disk.replace(file, first.encode()).await?;
         }
         let stored = disk.read(file).await?;
-        let state = Default::default();
-        let outcomes = Default::default();
         let replica = MetadataReplica {
             id,
             file,
             node,
             disk,
             log,
-            state,
+            state: Default::default(),
             applied: Mutex::new(first),
-            outcomes,
+            outcomes: Default::default(),
         };
         match stored.map(|stored| Checkpoint::decode(&stored)) {
             Some(Some(checkpoint)) => replica.begin_at(checkpoint).await,

@@ -44,10 +44,16 @@ impl Exporter {
     ) -> Self {
         let region = clients.edges[edge].region;
         let request = clients.oracle.borrow_mut().note(&sent, region, clients.shards);
-        let first = Default::default();
-        let is_done = Default::default();
-        let is_forgettable = Default::default();
-        Exporter { number, request, sent, edge, habit, first, is_done, is_forgettable }
+        Exporter {
+            number,
+            request,
+            sent,
+            edge,
+            habit,
+            first: Default::default(),
+            is_done: Default::default(),
+            is_forgettable: Default::default(),
+        }
     }
 
     pub(super) async fn run(&self, clients: &Clients) -> Result<(), Violation> {

@@ -65,14 +65,12 @@ impl CoreNode {
             peers: Vec::new(),
             levels: Levels::SUPPORTED,
         });
-        let voted = Default::default();
-        let appended = Default::default();
         let setup = Arc::new(CoreSetup {
             surroundings,
             config,
             clock: SteppingClock::new(0),
-            voted,
-            appended,
+            voted: Default::default(),
+            appended: Default::default(),
         });
         let shared = setup.clone();
         let machine = Machine::new(

@@ -81,18 +81,15 @@ impl<L: Clone + Send + 'static> Machine<L> {
     /// Makes a machine that is switched off.
     pub(crate) fn new(name: String, ip: IpAddr, disk: SimDisk, program: Program<L>) -> Arc<Self> {
         let node = Handle::current().create_node().name(&name).build().id();
-        let reserved = Default::default();
-        let life = Default::default();
-        let stop = Default::default();
         Arc::new(Machine {
             name,
             ip,
             node,
             disk,
-            reserved,
-            life,
+            reserved: Default::default(),
+            life: Default::default(),
             exit: watch::Sender::new(Some((Exit::Killed, Instant::now()))),
-            stop,
+            stop: Default::default(),
             program,
         })
     }

@@ -55,11 +55,9 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Self {
-        let naming = Default::default();
-        let external = Default::default();
         Options {
-            naming,
-            external,
+            naming: Default::default(),
+            external: Default::default(),
             own_alerts: None,
             max_points: 25_000_000,
             fine_quantiles: true,

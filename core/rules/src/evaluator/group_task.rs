@@ -70,21 +70,17 @@ impl GroupTask {
                 context.now_ms();
         });
         let evaluation = GroupEvaluation::new(saved.unwrap_or_default());
-        let results = Default::default();
-        let recent = Default::default();
-        let absent = Default::default();
-        let unsaved = Default::default();
         let began_ms = context.now_ms();
         let mut task = GroupTask {
             began_ms,
             context,
             scheduled,
             evaluation,
-            results,
-            recent,
-            absent,
+            results: Default::default(),
+            recent: Default::default(),
+            absent: Default::default(),
             slow_evaluations: 0,
-            unsaved,
+            unsaved: Default::default(),
         };
         task.publish(false);
         let goes_on =

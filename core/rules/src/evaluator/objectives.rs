@@ -82,9 +82,14 @@ pub(super) async fn name_incidents(
     let naming = &context.rules.options.naming;
     let source = &context.source;
     let matchers = Vec::new();
-    let warnings = Default::default();
-    let reader =
-        Reader { source, tenant: &tenant, naming, matchers, complete_to_ms: time_ms, warnings };
+    let reader = Reader {
+        source,
+        tenant: &tenant,
+        naming,
+        matchers,
+        complete_to_ms: time_ms,
+        warnings: Default::default(),
+    };
     let period = Period { start_ms: time_ms - INCIDENT_RANGE_MS, end_ms: time_ms };
     // The notifications must be sent even if the search fails or panics.
     let search = AssertUnwindSafe(explain(&reader, None, period, None)).catch_unwind();

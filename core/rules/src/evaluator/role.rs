@@ -73,17 +73,13 @@ impl Role {
         cluster.change_rule_states(&RuleChange::Claim(evaluator)).await.ok()?;
         // The evaluator deletes the states of rule groups that it does not know, so it needs the latest rule files.
         cluster.change(MetadataCommand::Barrier).await.ok()?;
-        let has_ended = Default::default();
-        let confirmed = Default::default();
-        let unsaved = Default::default();
-        let proposing = Default::default();
         Some(Role(Arc::new(Shared {
             cluster: cluster.clone(),
             evaluator,
-            has_ended,
-            confirmed,
-            unsaved,
-            proposing,
+            has_ended: Default::default(),
+            confirmed: Default::default(),
+            unsaved: Default::default(),
+            proposing: Default::default(),
         })))
     }
 

@@ -57,9 +57,6 @@ impl World {
         };
         let tenants = ["a", "b"].map(|name| (Tenant::new(name).unwrap(), spec.clone())).into();
         let access = Arc::<Access>::default();
-        let published = Default::default();
-        let sampled = Default::default();
-        let unsampled = Default::default();
         access.offer(&Arc::new(TenantRegistry { tenants, ..TenantRegistry::first() }));
         let answer = Some(SharedDecisions { relay: 1, ..Default::default() }).into();
         Arc::new(World {
@@ -67,9 +64,9 @@ impl World {
             began: Instant::now(),
             access,
             answer,
-            published,
-            sampled,
-            unsampled,
+            published: Default::default(),
+            sampled: Default::default(),
+            unsampled: Default::default(),
         })
     }
 

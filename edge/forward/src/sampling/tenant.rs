@@ -90,22 +90,18 @@ impl TenantSampler {
         environment: Arc<Environment>,
     ) -> (Arc<Self>, mpsc::UnboundedReceiver<Append>) {
         let (appends, appended) = mpsc::unbounded_channel();
-        let metrics = Default::default();
-        let hurry = Default::default();
-        let log = Default::default();
-        let state = Default::default();
         let policies = Mutex::new(Arc::new(Policies::new(TailSampling::default())));
         environment.usage.tenants.add(1);
         (
             Arc::new(TenantSampler {
                 tenant,
                 environment,
-                metrics,
-                hurry,
-                log,
+                metrics: Default::default(),
+                hurry: Default::default(),
+                log: Default::default(),
                 appends,
                 policies,
-                state,
+                state: Default::default(),
             }),
             appended,
         )

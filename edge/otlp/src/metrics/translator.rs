@@ -89,18 +89,15 @@ impl Translator {
     ) -> Result<u64, InvalidMetrics> {
         let allowed = Limit::OTLP_DECODED_BYTES.allowed.min((1 << 20) + MAX_GROWTH * request.len());
         let limit = Limit::OTLP_DECODED_BYTES.set_to(Some(allowed as u64));
-        let identity = Default::default();
-        let promoted = Default::default();
-        let times_ns = Default::default();
         let mut translation = Translation {
             translator: self,
             sink,
             limit,
             decoded_bytes: 0,
             rejected_points: 0,
-            identity,
-            promoted,
-            times_ns,
+            identity: Default::default(),
+            promoted: Default::default(),
+            times_ns: Default::default(),
         };
         each_message(request, 1, |block| translation.add_resource(block))?;
         Ok(translation.rejected_points)

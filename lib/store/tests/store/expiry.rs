@@ -134,9 +134,9 @@ async fn a_series_that_was_deleted_and_has_expired_does_not_affect_others() {
     let tenant = Tenant::default();
     let all = TimeRange { from_ms: i64::MIN, to_ms: (MAY + 1) * DAY_MS };
     let series = Vec::new();
-    let naming = Default::default();
     let id = DeleteId(1);
-    let deletion = DeleteRequest { id, tenant, groups: None, naming, series, range: all };
+    let deletion =
+        DeleteRequest { id, tenant, groups: None, naming: Default::default(), series, range: all };
     running.store.delete(deletion).await.expect("the shard answers");
     running.store.checkpoint().await.expect("writes");
     crate::support::compactions_beyond(&running.store, 0).await;

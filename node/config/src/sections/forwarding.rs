@@ -65,35 +65,26 @@ pub enum Protocol {
 
 impl Default for Destination {
     fn default() -> Self {
-        let endpoint = Default::default();
-        let tenants = Default::default();
-        let headers = Default::default();
-        let tls = Default::default();
-        let proxy = Default::default();
-        let compression = Default::default();
-        let only = Default::default();
-        let leave_out = Default::default();
-        let attributes = Default::default();
         let protocol = Protocol::Grpc;
         let signals = vec![Signal::Traces];
         let max_message = None;
         let concurrency = 8;
         Destination {
-            endpoint,
+            endpoint: Default::default(),
             protocol,
             kafka: None,
             signals,
-            tenants,
+            tenants: Default::default(),
             sampled: false,
-            headers,
-            tls,
-            proxy,
-            compression,
+            headers: Default::default(),
+            tls: Default::default(),
+            proxy: Default::default(),
+            compression: Default::default(),
             max_message,
             concurrency,
-            only,
-            leave_out,
-            attributes,
+            only: Default::default(),
+            leave_out: Default::default(),
+            attributes: Default::default(),
         }
     }
 }

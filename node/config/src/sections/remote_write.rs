@@ -31,21 +31,16 @@ pub struct RemoteWrite {
 
 impl Default for RemoteWrite {
     fn default() -> Self {
-        let url = Default::default();
-        let selectors = Default::default();
-        let version = Default::default();
-        let headers = Default::default();
-        let tls = Default::default();
         let delay = Duration::seconds(20);
         let max_wait = Duration::minutes(5);
         let resend = Duration::seconds(0);
         RemoteWrite {
-            url,
+            url: Default::default(),
             tenant: Tenant::default().to_string(),
-            selectors,
-            version,
-            headers,
-            tls,
+            selectors: Default::default(),
+            version: Default::default(),
+            headers: Default::default(),
+            tls: Default::default(),
             delay,
             max_wait,
             resend,

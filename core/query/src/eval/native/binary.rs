@@ -24,16 +24,13 @@ pub(crate) struct CellOperation {
 
 impl CellOperation {
     pub(crate) fn new(op: BinaryOp, to_bool: bool, meter: &Meter) -> Self {
-        let notes = Default::default();
-        let undefined = Default::default();
-        let work = Default::default();
         CellOperation {
             of_floats: Elementwise::new(op, to_bool),
             op,
             meter: meter.clone(),
-            notes,
-            undefined,
-            work,
+            notes: Default::default(),
+            undefined: Default::default(),
+            work: Default::default(),
         }
     }
 

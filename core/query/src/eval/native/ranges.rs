@@ -49,17 +49,15 @@ impl NativeRanges {
         meter: &Meter,
     ) -> Result<Self, Error> {
         let out = Columns::absent(series.len(), ranges.steps.count(), meter)?;
-        let current = Default::default();
-        let notes = Default::default();
         Ok(NativeRanges {
             series,
             ranges,
             function,
             scalars,
-            current,
+            current: Default::default(),
             out,
             meter: meter.clone(),
-            notes,
+            notes: Default::default(),
         })
     }
 
