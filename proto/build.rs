@@ -1,4 +1,5 @@
-//! Generates the Rust types of the `.proto` files. `protox` parses them, so the build needs no `protoc`.
+//! Generates the Rust types of the `.proto` files. `protox` parses them, so the build needs no
+//! `protoc`.
 
 use std::error::Error;
 

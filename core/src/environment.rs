@@ -38,7 +38,8 @@ pub struct LinkPort {
 
 type Service = Arc<dyn LinkService>;
 
-/// Returns a future that runs the given one, on other threads if there are any. Dropping it cancels the work.
+/// Returns a future that runs the given one, on other threads if there are any. Dropping it cancels
+/// the work.
 pub type Executor = Arc<dyn Fn(BoxFuture<'static, ()>) -> BoxFuture<'static, ()> + Send + Sync>;
 
 impl Environment {

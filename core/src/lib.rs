@@ -5,8 +5,9 @@
 //! stop:   services (retention, rules, backup) ─▶ built-in edge ─▶ transfer leaderships, shards ─▶ link
 //! ```
 //!
-//! A core gets its disk, its link, its clock and its threads from an [`Environment`]. It opens no TCP port: the binary serves
-//! OTLP, the HTTP API and the admin API from the parts in a [`CoreHandle`].
+//! A core gets its disk, its link, its clock and its threads from an [`Environment`]. It opens no
+//! TCP port: the binary serves OTLP, the HTTP API and the admin API from the parts in a
+//! [`CoreHandle`].
 
 mod environment;
 mod error;

@@ -14,9 +14,11 @@ pub struct Options {
     pub store: tributary_store::Options,
     /// The time in which the scrubber reads all data once. With zero, it runs only on request.
     pub scrub_every: Duration,
-    /// How long a core serves on after its drain has begun, so that load balancers can move its clients.
+    /// How long a core serves on after its drain has begun, so that load balancers can move its
+    /// clients.
     pub drain_delay: Duration,
-    /// The built-in edge, which receives the core's own metrics and the data that is sent to it directly.
+    /// The built-in edge, which receives the core's own metrics and the data that is sent to it
+    /// directly.
     pub edge: tributary_edge::Options,
     /// The core adds what the cluster metadata says about tenants and edges.
     pub series: span_series::Options,

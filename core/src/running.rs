@@ -70,7 +70,8 @@ struct Stages {
 }
 
 impl Core {
-    /// Finds the core's cluster, and opens its data. A core without data waits until it has joined or bootstrapped a cluster.
+    /// Finds the core's cluster, and opens its data. A core without data waits until it has joined
+    /// or bootstrapped a cluster.
     pub fn start(
         mut environment: Environment,
         options: Options,
@@ -156,7 +157,8 @@ impl Core {
         })
     }
 
-    /// Fills the shards of a data folder that was prepared for a copy. It starts no edge and no service, so the data stays as it was.
+    /// Fills the shards of a data folder that was prepared for a copy. It starts no edge and no
+    /// service, so the data stays as it was.
     pub fn restore_copy(
         disk: Arc<dyn Disk>,
         clock: Arc<dyn Clock>,
@@ -179,8 +181,9 @@ impl Core {
         &self.handle
     }
 
-    /// Applies the retention, evaluates rules and takes part in changes of the cluster. Returns `Ok` when the core was drained and
-    /// has left. The caller may drop the future at any time, and then calls [`stop`](Self::stop) in any case.
+    /// Applies the retention, evaluates rules and takes part in changes of the cluster. Returns
+    /// `Ok` when the core was drained and has left. The caller may drop the future at any time, and
+    /// then calls [`stop`](Self::stop) in any case.
     pub fn run(&mut self) -> BoxFuture<'_, Result<(), CoreError>> {
         Box::pin(async move {
             self.start_services();
@@ -314,7 +317,8 @@ async fn start_edge(
     Ok(handle)
 }
 
-/// Makes the first operator key of a new cluster. After a crash in between, the next start makes another one.
+/// Makes the first operator key of a new cluster. After a crash in between, the next start makes
+/// another one.
 async fn finish_bootstrap(
     identity: &NodeIdentity,
     control: &Control,
@@ -343,7 +347,8 @@ async fn renew_certificates(
     }
 }
 
-/// Registers the built-in edge, so that queries on other cores do not wait for it while this core is down.
+/// Registers the built-in edge, so that queries on other cores do not wait for it while this core
+/// is down.
 async fn register_edge(cluster: Cluster, id: String, member: EdgeMember) {
     cluster.await_membership(|membership| membership.cores.len() > 1).await;
     if let Err(reason) = cluster.change_eventually(MetadataCommand::JoinEdge { id, member }).await {

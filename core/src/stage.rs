@@ -1,4 +1,5 @@
-//! Stages of shutdown. Tasks stop in the order of the data path: first those that receive data, last the store.
+//! Stages of shutdown. Tasks stop in the order of the data path: first those that receive data,
+//! last the store.
 
 use futures::StreamExt;
 use futures::future::BoxFuture;

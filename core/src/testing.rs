@@ -11,7 +11,8 @@ use tributary_store::View;
 
 /// The number of shards for which the batches are made.
 pub const SHARDS: u16 = 4;
-/// The time from which the watermarks count. It lies in the future, so that retention never expires their producer.
+/// The time from which the watermarks count. It lies in the future, so that retention never expires
+/// their producer.
 const BASE_MS: i64 = 4_000_000_000_000;
 pub const PRODUCER: ProducerId = ProducerId { edge: EdgeId([1; 16]), boot: BootId([1; 8]) };
 

@@ -4,8 +4,8 @@
 //! flush all windows ─▶ send the outbox ─▶ close the producers ─▶ wait for the backup ─▶ finish forwarding ─▶ sign off
 //! ```
 //!
-//! The first three steps are those of the recovery after a crash. So the edge can be killed at any moment, and its next start, or
-//! another call of [`leave`], does the rest.
+//! The first three steps are those of the recovery after a crash. So the edge can be killed at any
+//! moment, and its next start, or another call of [`leave`], does the rest.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -47,9 +47,11 @@ pub enum LeaveError {
     NotForwarded(String),
 }
 
-/// Sends all that an edge's folder holds within `patience`, and signs off. If it succeeds, the folder may be deleted.
+/// Sends all that an edge's folder holds within `patience`, and signs off. If it succeeds, the
+/// folder may be deleted.
 ///
-/// `forwarding` runs after the counts are sent, and says why the folder still has data for a destination.
+/// `forwarding` runs after the counts are sent, and says why the folder still has data for a
+/// destination.
 pub async fn leave(
     options: Options,
     files: Arc<dyn Files>,

@@ -1,4 +1,5 @@
-//! Opens an edge: recovers its journal, and connects the sequencer, the shard senders and the handle for receivers.
+//! Opens an edge: recovers its journal, and connects the sequencer, the shard senders and the
+//! handle for receivers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -128,7 +129,8 @@ impl Edge {
         Ok((opened, handle))
     }
 
-    /// Opens an edge that accepts no requests. It sends what earlier processes left to the store, and then ends.
+    /// Opens an edge that accepts no requests. It sends what earlier processes left to the store,
+    /// and then ends.
     pub async fn open_to_drain(
         options: Options,
         files: Arc<dyn Files>,
@@ -143,7 +145,8 @@ impl Edge {
         Self::start(options, None, 0, files, clock, shards, inputs).await
     }
 
-    /// Makes a draining edge run on until the backup has its data. The receiver learns when the shards have it.
+    /// Makes a draining edge run on until the backup has its data. The receiver learns when the
+    /// shards have it.
     pub(crate) fn run_until_backed_up(&mut self) -> oneshot::Receiver<()> {
         let (all_sent, receiver) = oneshot::channel();
         self.senders.all_sent = Some(all_sent);
@@ -155,8 +158,9 @@ impl Edge {
         self.sequencer.metrics()
     }
 
-    /// Runs until a shutdown is requested, or until a shard closes the edge's producer. All acknowledged requests are in
-    /// the journal by then. What the shards have not acknowledged is sent after the next start.
+    /// Runs until a shutdown is requested, or until a shard closes the edge's producer. All
+    /// acknowledged requests are in the journal by then. What the shards have not acknowledged is
+    /// sent after the next start.
     pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let Edge { sequencer, outbox, senders } = self;
@@ -248,7 +252,8 @@ impl Edge {
 }
 
 impl Senders {
-    /// Waits until the number of shards is known, connects a sender for each to the sequencer, and runs them.
+    /// Waits until the number of shards is known, connects a sender for each to the sequencer, and
+    /// runs them.
     async fn run(self, connect: oneshot::Sender<SenderChannels>, shutdown: Shutdown) {
         let shards = tokio::select! {
             () = shutdown.requested() => return,

@@ -1,8 +1,8 @@
 //! The slowest span of each group in each minute that is not over yet.
 //!
-//! They are sent with the next flush. If a slower span follows in the same minute, the shard replaces the exemplar.
-//! They are only kept in memory, so a crash loses those of the last seconds: with them the journal would be many
-//! times as large.
+//! They are sent with the next flush. If a slower span follows in the same minute, the shard
+//! replaces the exemplar. They are only kept in memory, so a crash loses those of the last seconds:
+//! with them the journal would be many times as large.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -36,11 +36,13 @@ struct OpenExemplar {
     is_shown: bool,
 }
 
-/// Maximum number of exemplars, one for each group and minute (about 5 MB). Further groups get none.
+/// Maximum number of exemplars, one for each group and minute (about 5 MB). Further groups get
+/// none.
 const MAX_EXEMPLARS: usize = 50_000;
 
 impl OpenExemplars {
-    /// Adds the exemplars of a request's cells. Returns how many were left out because the limit is reached.
+    /// Adds the exemplars of a request's cells. Returns how many were left out because the limit is
+    /// reached.
     pub(crate) fn add(
         &mut self,
         deltas: &RequestDeltas,
@@ -90,7 +92,8 @@ impl OpenExemplars {
         traces
     }
 
-    /// Returns the encoded exemplars that are new since the last call, by shard. Removes the minutes up to `over_ms`.
+    /// Returns the encoded exemplars that are new since the last call, by shard. Removes the
+    /// minutes up to `over_ms`.
     pub(crate) fn propose(
         &mut self,
         over_ms: i64,

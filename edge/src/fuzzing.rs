@@ -11,7 +11,8 @@ use crate::otlp_metrics::request_series::RequestSeries;
 use crate::otlp_metrics::tenant_metrics::TenantMetrics;
 use crate::remote_write::SeriesChecks;
 
-/// Decodes a journal record as a replay does, as if all groups and layouts were defined. Returns its encoding.
+/// Decodes a journal record as a replay does, as if all groups and layouts were defined. Returns
+/// its encoding.
 pub fn record(bytes: &Bytes) -> Result<Vec<u8>, DecodeError> {
     let record = Record::decode(bytes)?;
     if let Record::Request(request) = &record {
@@ -23,7 +24,8 @@ pub fn record(bytes: &Bytes) -> Result<Vec<u8>, DecodeError> {
     Ok(record.encode())
 }
 
-/// Translates a request with OTLP metrics, and checks that a replay could read what the journal would get.
+/// Translates a request with OTLP metrics, and checks that a replay could read what the journal
+/// would get.
 pub fn otlp_metrics(request: &[u8]) {
     let account = Access::default().account(&Tenant::default());
     let layout = Layout::default();

@@ -8,16 +8,20 @@
 //!                              └                                           ┘        └                            ┘
 //! ```
 //!
-//! A request is acknowledged when its record is on disk (invariant 3). All later steps depend only on the journal and its
-//! order: what a flush contains, its batches and their numbers. So a restarted edge proposes the same batches with
-//! the same numbers, and the shards count each batch once.
+//! A request is acknowledged when its record is on disk (invariant 3). All later steps depend only
+//! on the journal and its order: what a flush contains, its batches and their numbers. So a
+//! restarted edge proposes the same batches with the same numbers, and the shards count each batch
+//! once.
 //!
 //! Exemplars are sent along with the batches, but are not kept in the journal (`exemplars`).
 //!
-//! - [`Edge`] opens the journal and runs. Its [`EdgeHandle`] is the [`Consumer`](tributary_receivers::Consumer) that counts spans.
-//! - [`Shards`](tributary_proto::Shards) is the edge's interface to the store: one in the same process, or a cluster ([`RemoteShards`]).
+//! - [`Edge`] opens the journal and runs. Its [`EdgeHandle`] is the
+//!   [`Consumer`](tributary_receivers::Consumer) that counts spans.
+//! - [`Shards`](tributary_proto::Shards) is the edge's interface to the store: one in the same
+//!   process, or a cluster ([`RemoteShards`]).
 //! - [`leave`] sends all that a stopped edge still has, and signs it off.
-//! - [`TotalsHandle`] returns the totals since the first scrape, for a Prometheus server that scrapes them.
+//! - [`TotalsHandle`] returns the totals since the first scrape, for a Prometheus server that
+//!   scrapes them.
 //! - `windows`, `journal_state` and `dedup` contain the logic without IO.
 
 mod dedup;

@@ -191,7 +191,8 @@ impl Default for AckSeconds {
     }
 }
 
-/// For each shard with unacknowledged batches: when the last window of the first one ended, in milliseconds.
+/// For each shard with unacknowledged batches: when the last window of the first one ended, in
+/// milliseconds.
 #[derive(Debug, Default)]
 pub(crate) struct UnackedSince(Mutex<BTreeMap<ShardId, i64>>);
 
@@ -221,7 +222,8 @@ impl EdgeMetrics {
         self.unacked_age_seconds.set(age_ms.max(0) as u64 / 1000);
     }
 
-    /// Reports journal damage. `unreadable` is the number of intact records that need a damaged one.
+    /// Reports journal damage. `unreadable` is the number of intact records that need a damaged
+    /// one.
     pub(crate) fn observe_damage(&self, damaged: &[Damage], unreadable: u64, dropped_deltas: u64) {
         let records: u64 = damaged.iter().map(|damage| damage.to.0 - damage.from.0).sum();
         self.journal_records_damaged.set(records + unreadable);

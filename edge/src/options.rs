@@ -19,26 +19,33 @@ pub struct Options {
     pub access: Arc<Access>,
     /// Time between a window's end and its flush.
     pub grace: Duration,
-    /// Size of the journal, in bytes, above which requests are rejected until the outbox has taken older data.
+    /// Size of the journal, in bytes, above which requests are rejected until the outbox has taken
+    /// older data.
     pub journal_limit_bytes: u64,
-    /// Size of the outbox in bytes, which is never exceeded. While it is full, windows stay in the journal.
+    /// Size of the outbox in bytes, which is never exceeded. While it is full, windows stay in the
+    /// journal.
     pub outbox_limit_bytes: u64,
-    /// Size of a segment of the journal and of the fingerprint log, in bytes. The journal enlarges its segments if
-    /// there are many groups, since each segment defines them again.
+    /// Size of a segment of the journal and of the fingerprint log, in bytes. The journal enlarges
+    /// its segments if there are many groups, since each segment defines them again.
     pub segment_bytes: u64,
-    /// If windows had to wait, they are flushed in parts of about this many bytes in memory for each shard.
+    /// If windows had to wait, they are flushed in parts of about this many bytes in memory for
+    /// each shard.
     pub batch_bytes: usize,
     /// Memory for requests that wait for the journal, in bytes. Beyond it requests are rejected.
     pub queue_bytes: usize,
-    /// Maximum number of groups. Beyond it, spans of new groups count in their tenant's overflow group.
+    /// Maximum number of groups. Beyond it, spans of new groups count in their tenant's overflow
+    /// group.
     pub groups: usize,
-    /// Maximum memory of the groups, in bytes. Beyond it, spans of new groups count in the overflow group too.
+    /// Maximum memory of the groups, in bytes. Beyond it, spans of new groups count in the overflow
+    /// group too.
     pub group_bytes: usize,
     /// A group that received nothing for this long is removed from memory.
     pub group_idle: Duration,
-    /// A request that is repeated within this time is not counted again. Only time in which the edge runs counts.
+    /// A request that is repeated within this time is not counted again. Only time in which the
+    /// edge runs counts.
     pub dedup_window: Duration,
-    /// Memory for the fingerprints of earlier requests, in bytes. Beyond it the oldest are removed early.
+    /// Memory for the fingerprints of earlier requests, in bytes. Beyond it the oldest are removed
+    /// early.
     pub dedup_bytes: usize,
     pub memory_limits: MemoryLimits,
     /// The pods whose attributes are added to their spans, if the edge runs in Kubernetes.

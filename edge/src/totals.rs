@@ -1,17 +1,19 @@
-//! The totals of each group since the first scrape, in pages, for a Prometheus server that scrapes them.
+//! The totals of each group since the first scrape, in pages, for a Prometheus server that scrapes
+//! them.
 //!
 //! ```text
 //! TotalsHandle ── tenant, cursor ──▶ sequencer: reads a page between two syncs
 //!              ◀── rows, next ──────
 //! ```
 //!
-//! - A page is read while no request is partly merged, so each row is consistent. Requests that were rejected or are
-//!   not on disk yet are not included.
-//! - Groups are read in the order of their indexes. The first page determines which groups are included
-//!   ([`TotalsCursor`]): a group that is added or returns later has a higher number and is left out. So a reader gets
-//!   no group twice, and gets each group that exists during the whole scan.
-//! - Groups without any spans are left out. A group that was idle for long is removed, and starts at zero if it
-//!   returns.
+//! - A page is read while no request is partly merged, so each row is consistent. Requests that
+//!   were rejected or are not on disk yet are not included.
+//! - Groups are read in the order of their indexes. The first page determines which groups are
+//!   included ([`TotalsCursor`]): a group that is added or returns later has a higher number and is
+//!   left out. So a reader gets no group twice, and gets each group that exists during the whole
+//!   scan.
+//! - Groups without any spans are left out. A group that was idle for long is removed, and starts
+//!   at zero if it returns.
 //!
 //! The totals take no memory until the first request for a page, of any tenant. They begin with the
 //! windows that are open at that moment. Like all counters, they restart with the process.
@@ -26,7 +28,8 @@ use tributary_proto::ProducerId;
 
 use crate::journal::journal_state::JournalState;
 
-/// Maximum number of waiting requests for pages. Further ones wait until there is room in the queue.
+/// Maximum number of waiting requests for pages. Further ones wait until there is room in the
+/// queue.
 pub(crate) const MAX_WAITING: usize = 4;
 /// Maximum number of rows in a page.
 const PAGE_ROWS: usize = 512;
@@ -54,8 +57,8 @@ pub struct TotalsPage {
     pub next: Option<TotalsCursor>,
 }
 
-/// The totals of a group, by the layout that it was counted in. There is at least one, and none is empty. Their buckets are
-/// those of the classic histogram.
+/// The totals of a group, by the layout that it was counted in. There is at least one, and none is
+/// empty. Their buckets are those of the classic histogram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupTotals {
     pub id: GroupId,
@@ -74,7 +77,8 @@ enum TotalsQuery {
     Groups(Vec<GroupId>),
 }
 
-/// A page whose groups are still encoded. The reader decodes them, so that the sequencer is not delayed.
+/// A page whose groups are still encoded. The reader decodes them, so that the sequencer is not
+/// delayed.
 #[derive(Debug)]
 pub(crate) struct EncodedPage {
     layouts: BTreeMap<LayoutId, Layout>,
@@ -90,12 +94,14 @@ struct EncodedRow {
 }
 
 impl TotalsHandle {
-    /// A page of a tenant's groups, starting at a cursor, or the first page. `None` once the edge has ended.
+    /// A page of a tenant's groups, starting at a cursor, or the first page. `None` once the edge
+    /// has ended.
     pub async fn page(&self, tenant: &Tenant, from: Option<TotalsCursor>) -> Option<TotalsPage> {
         self.ask(tenant, TotalsQuery::PageFrom(from)).await
     }
 
-    /// The totals of the groups with these ids, as far as the edge has any. At most `PAGE_ROWS` ids may be given.
+    /// The totals of the groups with these ids, as far as the edge has any. At most `PAGE_ROWS` ids
+    /// may be given.
     pub async fn groups(&self, tenant: &Tenant, ids: Vec<GroupId>) -> Option<TotalsPage> {
         debug_assert!(ids.len() <= PAGE_ROWS, "more than a page");
         self.ask(tenant, TotalsQuery::Groups(ids)).await

@@ -74,7 +74,8 @@ impl World {
         reader.page(tenant, from).decode()
     }
 
-    /// Reads all pages, and calls `meanwhile` between them. Returns each row's name and number of spans.
+    /// Reads all pages, and calls `meanwhile` between them. Returns each row's name and number of
+    /// spans.
     fn walk(&mut self, mut meanwhile: impl FnMut(&mut World)) -> Vec<(String, u64)> {
         let mut found = Vec::new();
         let mut from = None;
@@ -142,8 +143,8 @@ fn a_group_index_that_is_reused_between_pages_shows_no_group_twice() {
     let all = names(0..1200);
     world.count(&tenant, &all, 10);
     world.flush(10);
-    // The second half stays active. The first half is removed between two pages, and returns at once with other
-    // indexes, before and after the cursor.
+    // The second half stays active. The first half is removed between two pages, and returns at
+    // once with other indexes, before and after the cursor.
     world.state.set_running_time(Duration::from_secs(90));
     world.count(&tenant, &all[600..], 100);
     world.flush(100);

@@ -6,7 +6,8 @@
 //!  9090, 8888 ─▶ its own state and metrics
 //! ```
 //!
-//! The first core that the edge reaches tells it the number of shards. Until then it keeps all spans in its journal.
+//! The first core that the edge reaches tells it the number of shards. Until then it keeps all
+//! spans in its journal.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -41,7 +42,8 @@ use crate::{forwarding, inputs, levels, self_metrics};
 /// The timeout for a core's response. A core reports an unavailable shard much sooner, so only one
 /// that hangs reaches it.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The flushes of all edges are spread over this many milliseconds, or over a tenth of a window if that is less.
+/// The flushes of all edges are spread over this many milliseconds, or over a tenth of a window if
+/// that is less.
 const FLUSH_SPREAD_MS: u64 = 1000;
 
 const DIR: &str = "edge";
@@ -230,7 +232,8 @@ fn follow_token(identity: &NodeIdentity, ports: &Ports, config: &mut Config) {
     }
 }
 
-/// Gives an edge its own moment to flush, so that edges with the same configuration do not all send at one instant.
+/// Gives an edge its own moment to flush, so that edges with the same configuration do not all send
+/// at one instant.
 fn spread_flushes(name: &str, config: &mut Config) {
     let spread_ms = FLUSH_SPREAD_MS.min(config.edge.window.as_ms() / 10).max(1);
     config.edge.grace = tributary_model::Duration::ms(
@@ -246,7 +249,8 @@ struct CoreList {
 }
 
 impl CoreList {
-    /// Each edge has an order of its own. So the edges spread evenly over the cores, also those of a core that fails.
+    /// Each edge has an order of its own. So the edges spread evenly over the cores, also those of
+    /// a core that fails.
     fn in_order(&self, known: &[CoreAddress]) -> Vec<String> {
         let mut cores = self.configured.clone();
         if cores.is_empty() {

@@ -1,10 +1,13 @@
-//! The parts of the `tributary` binary. They connect the edge, the store and the query engine to ports and signals.
+//! The parts of the `tributary` binary. They connect the edge, the store and the query engine to
+//! ports and signals.
 //!
 //! - [`core`]: the commands `core` and `dev`. [`edge`]: an edge that sends its counts to a core.
 //! - [`process`]: the ports, signals, data folder and stages of shutdown of both.
-//! - [`local`]: commands that concern the node on this machine, for health checks and for `install.sh`.
+//! - [`local`]: commands that concern the node on this machine, for health checks and for
+//!   `install.sh`.
 //! - `admin`: the admin port, which `tributary ctl` calls. [`web`]: the web UI at `/`.
-//! - `options`: turns the configuration into the options of each part. [`logs`]: the log on standard error.
+//! - `options`: turns the configuration into the options of each part. [`logs`]: the log on
+//!   standard error.
 //! - `backup`: opens buckets. [`restore`]: creates a data folder from a backup.
 //! - `inputs`: starts the receivers of an edge, with `forwarding` and the sources of [`kafka`].
 //! - [`scrape`]: the span metrics as an endpoint that Prometheus can scrape.
@@ -46,8 +49,8 @@ pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[
     self_metrics::process::SPECS,
 ];
 
-/// The format levels of this build. In the build with injected bugs, `TRIBUTARY_PREVIOUS_LEVEL` hides
-/// the newest one, so that tests of rolling upgrades can begin with the level before it.
+/// The format levels of this build. In the build with injected bugs, `TRIBUTARY_PREVIOUS_LEVEL`
+/// hides the newest one, so that tests of rolling upgrades can begin with the level before it.
 fn levels() -> Levels {
     let hides_newest =
         cfg!(feature = "injected-bugs") && std::env::var_os("TRIBUTARY_PREVIOUS_LEVEL").is_some();

@@ -1,7 +1,7 @@
 //! The log on standard error, as text or as one JSON object per line.
 //!
-//! A JSON object has `timestamp`, `level`, `target`, `message` and the event's fields. Panics are logged as JSON too,
-//! so that every line on standard error can be parsed.
+//! A JSON object has `timestamp`, `level`, `target`, `message` and the event's fields. Panics are
+//! logged as JSON too, so that every line on standard error can be parsed.
 //!
 //! A `tracing` span that the filter enables logs its busy and idle time when it closes. Tributary's
 //! spans have the level `debug`. In JSON, a line inside a span also has `span` and `spans`.
@@ -61,8 +61,8 @@ fn filter(log: &Log, from_env: Option<&str>) -> Result<EnvFilter> {
     }
 }
 
-/// The filter for a configured level. Libraries log at most at `info`: their debug output may contain requests, with
-/// credentials.
+/// The filter for a configured level. Libraries log at most at `info`: their debug output may
+/// contain requests, with credentials.
 fn filter_text(level: Level) -> String {
     match level {
         // openraft logs every step of every group, and each message that another node does not

@@ -21,8 +21,9 @@ use tributary_otlp::pod::{NAMESPACE, WORKLOAD};
 use tributary_proto::{Clock, SystemClock};
 use tributary_raft::MembershipError;
 
-/// How long a thread of the runtime waits for more blocking work before it ends. A long computation hands its thread's tasks to an idle
-/// one, so that in time all of them hold memory of the allocator, which only the end of a thread gives back.
+/// How long a thread of the runtime waits for more blocking work before it ends. A long computation
+/// hands its thread's tasks to an idle one, so that in time all of them hold memory of the
+/// allocator, which only the end of a thread gives back.
 const IDLE_THREAD_LIFETIME: Duration = Duration::from_millis(20);
 
 #[global_allocator]
@@ -87,7 +88,8 @@ struct NodeArgs {
     /// IP address of all ports, instead of loopback. The ports then require TLS and API keys
     #[arg(long, value_name = "IP")]
     listen: Option<String>,
-    /// Host name or IP address under which others reach this core. An edge has those that its token names
+    /// Host name or IP address under which others reach this core. An edge has those that its token
+    /// names
     #[arg(long = "host", value_name = "HOST")]
     hosts: Vec<String>,
     /// Number to add to every port
@@ -96,7 +98,8 @@ struct NodeArgs {
     /// Configuration file. docs/reference/configuration.md describes its fields
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Derives the memory limits that the configuration file leaves out from the memory of the machine or container
+    /// Derives the memory limits that the configuration file leaves out from the memory of the
+    /// machine or container
     #[arg(long)]
     fit_memory: bool,
     /// Prints the complete configuration, including defaults, and exits
@@ -111,7 +114,8 @@ struct NodeArgs {
 struct NodeArgsWithDemo {
     #[command(flatten)]
     node: NodeArgs,
-    /// Also receives generated traffic from a small web shop. With `dev`, it starts two more edges for this
+    /// Also receives generated traffic from a small web shop. With `dev`, it starts two more edges
+    /// for this
     #[arg(long)]
     demo: bool,
     /// Seed of the generated traffic
@@ -122,13 +126,15 @@ struct NodeArgsWithDemo {
 /// What a node needs only at its first start.
 #[derive(clap::Args)]
 struct JoinArgs {
-    /// Admin ports of cores, through which a new node joins. Its token is in TRIBUTARY_TOKEN or in --token-file
+    /// Admin ports of cores, through which a new node joins. Its token is in TRIBUTARY_TOKEN or in
+    /// --token-file
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     join: Vec<String>,
     /// File with the token, or - for standard input
     #[arg(long, value_name = "FILE", requires = "join")]
     token_file: Option<PathBuf>,
-    /// Name of a new node, if it is free and the token has none. The default is the name of the machine
+    /// Name of a new node, if it is free and the token has none. The default is the name of the
+    /// machine
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
 }
@@ -149,10 +155,12 @@ impl JoinArgs {
 struct CoreArgs {
     #[command(flatten)]
     node: NodeArgs,
-    /// Bootstraps a new cluster, with its CA and an operator key, unless the data folder already belongs to a cluster
+    /// Bootstraps a new cluster, with its CA and an operator key, unless the data folder already
+    /// belongs to a cluster
     #[arg(long, group = "first")]
     init: bool,
-    /// Restores the cluster whose backup is at this URL, unless the data folder already belongs to a cluster
+    /// Restores the cluster whose backup is at this URL, unless the data folder already belongs to
+    /// a cluster
     #[arg(long, value_name = "URL", group = "first")]
     restore: Option<BucketUrl>,
     /// Time to go back to, such as 2026-03-01T12:00:00Z. The default is the end of the backup
@@ -163,7 +171,8 @@ struct CoreArgs {
     /// Zone of the first core. The other cores get their zones from their tokens
     #[arg(long, value_name = "ZONE", requires = "first")]
     zone: Option<String>,
-    /// Host name or IP address at which other nodes reach this core, if it is not the first --host. It may differ at each start
+    /// Host name or IP address at which other nodes reach this core, if it is not the first --host.
+    /// It may differ at each start
     #[arg(long, value_name = "HOST")]
     advertise: Option<String>,
 }
@@ -174,7 +183,8 @@ struct EdgeArgs {
     node: NodeArgsWithDemo,
     #[command(flatten)]
     join: JoinArgs,
-    /// Region of a new edge whose token has the region '*'. Its certificate then has the names in --host
+    /// Region of a new edge whose token has the region '*'. Its certificate then has the names in
+    /// --host
     #[arg(long, requires = "join")]
     region: Option<String>,
     /// Only sends what the data folder of a stopped edge still holds, signs off, and exits
@@ -222,8 +232,8 @@ fn main() {
     }));
 }
 
-/// Ends the process without the destructors of RocksDB's globals. A thread may still be deleting a replica, and would abort
-/// the process at a mutex that no longer exists.
+/// Ends the process without the destructors of RocksDB's globals. A thread may still be deleting a
+/// replica, and would abort the process at a mutex that no longer exists.
 #[allow(unsafe_code, reason = "_exit has no safe interface")]
 fn exit(code: ExitCode) -> ! {
     let _ = std::io::stdout().flush();
@@ -268,8 +278,8 @@ fn parse_time(text: &str) -> Result<i64, &'static str> {
     Ok(time_ms)
 }
 
-/// Enables the deliberate bug that `TRIBUTARY_INJECTED_BUG` names. The suite `chaos` uses such builds to check that the
-/// chaos tests find bugs.
+/// Enables the deliberate bug that `TRIBUTARY_INJECTED_BUG` names. The suite `chaos` uses such
+/// builds to check that the chaos tests find bugs.
 #[cfg(feature = "injected-bugs")]
 fn enable_test_bug() -> Result<()> {
     const INJECTED_BUG: &str = "TRIBUTARY_INJECTED_BUG";
@@ -309,8 +319,9 @@ fn run<F: Future<Output = Result<()>>>(
     raise_file_limit();
     tune_for_limit(config.edge.memory.hard.in_memory());
     let format = config.log.format;
-    // Many shards read their logs at the same moment. That would start hundreds of threads, and each keeps about 10 MiB of the
-    // allocator's memory. Queries can take only eight threads for each processor, so some are always left for syncs.
+    // Many shards read their logs at the same moment. That would start hundreds of threads, and
+    // each keeps about 10 MiB of the allocator's memory. Queries can take only eight threads for
+    // each processor, so some are always left for syncs.
     let disk_threads = 16 + 10 * std::thread::available_parallelism().map_or(1, usize::from);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .max_blocking_threads(disk_threads)
@@ -359,7 +370,8 @@ fn run<F: Future<Output = Result<()>>>(
     }
 }
 
-/// Lets the process open as many files as the system allows it. The usual soft limit of 1,024 is too low for 64 shards.
+/// Lets the process open as many files as the system allows it. The usual soft limit of 1,024 is
+/// too low for 64 shards.
 fn raise_file_limit() {
     let maximum = getrlimit(Resource::Nofile).maximum;
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
@@ -367,7 +379,8 @@ fn raise_file_limit() {
     }
 }
 
-/// Replaces this process by a new one with the same command line and process id. Returns only if that fails.
+/// Replaces this process by a new one with the same command line and process id. Returns only if
+/// that fails.
 fn start_again() -> std::io::Error {
     let mut words = std::env::args_os();
     std::process::Command::new(words.next().unwrap_or_default()).args(words).exec()

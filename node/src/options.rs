@@ -1,4 +1,5 @@
-//! Converts the configuration into the options of the edge, the receivers, the store and the retention task.
+//! Converts the configuration into the options of the edge, the receivers, the store and the
+//! retention task.
 
 use std::sync::Arc;
 
@@ -196,7 +197,8 @@ pub(crate) fn receivers(receivers: &Receivers) -> receivers::Options {
     }
 }
 
-/// A hash of the span processing configuration, so that it has the same version in every edge and after every restart.
+/// A hash of the span processing configuration, so that it has the same version in every edge and
+/// after every restart.
 fn version(rules: &CountingConfig) -> ConfigVersion {
     let mut w = Writer::new();
     rules.layout.encode(&mut w);

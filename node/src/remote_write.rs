@@ -1,7 +1,9 @@
-//! `POST /api/v1/write`: samples of a Prometheus or a vmagent, by the remote write protocol 1.0 or 2.0.
+//! `POST /api/v1/write`: samples of a Prometheus or a vmagent, by the remote write protocol 1.0 or
+//! 2.0.
 //!
-//! They go through the journal of this process's own edge, and are acknowledged once they are durable there. So a sender
-//! repeats only what was not acknowledged, and a repeated sample changes nothing.
+//! They go through the journal of this process's own edge, and are acknowledged once they are
+//! durable there. So a sender repeats only what was not acknowledged, and a repeated sample changes
+//! nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,9 +25,11 @@ use tributary_prometheus::IMPORT_HEADER;
 use tributary_proto::{Clock, metrics};
 use tributary_receivers::IngestError;
 
-/// The requests of one tenant that run or wait. Each of them holds one of the connections that all tenants share.
+/// The requests of one tenant that run or wait. Each of them holds one of the connections that all
+/// tenants share.
 const MAX_WAITING: usize = 128;
-/// Requests that are handled at the same time. Further ones wait, and their bodies are not read yet.
+/// Requests that are handled at the same time. Further ones wait, and their bodies are not read
+/// yet.
 const MAX_REQUESTS: usize = 8;
 /// The timeout for receiving a request's body.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -113,7 +117,8 @@ async fn write(
             .into_response();
     }
     let is_import = headers.contains_key(IMPORT_HEADER);
-    // Without API keys, an unknown tenant stands for `default`. A year of history must not end up there by a typing error.
+    // Without API keys, an unknown tenant stands for `default`. A year of history must not end up
+    // there by a typing error.
     let unknown = tenant_in(&headers).filter(|named| is_import && *named != tenant.as_str());
     let outcome = match (unknown, Format::of(&headers)) {
         (Some(named), _) => Err((StatusCode::NOT_FOUND, format!("there is no tenant {named}"))),

@@ -1,6 +1,8 @@
-//! `tributary restore`: makes a data folder with a copy of a cluster's data, to look at on one machine.
+//! `tributary restore`: makes a data folder with a copy of a cluster's data, to look at on one
+//! machine.
 //!
-//! The copy is a cluster of its own, without the old CA and the old nodes, so it cannot disturb the original.
+//! The copy is a cluster of its own, without the old CA and the old nodes, so it cannot disturb the
+//! original.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! The web UI. Its files are built by `make web`, committed, and embedded here.
 //!
-//! The server inserts nothing but a nonce. Clients choose the names of their spans, so the web UI inserts data only as text, and its
-//! Content-Security-Policy allows only these files.
+//! The server inserts nothing but a nonce. Clients choose the names of their spans, so the web UI
+//! inserts data only as text, and its Content-Security-Policy allows only these files.
 
 use axum::extract::Path;
 use axum::http::{HeaderMap, StatusCode, header};
@@ -19,8 +19,8 @@ const ASSETS: [(&str, &str, &str); 4] = [
     ("licenses.txt", "text/plain", include_str!("../web/dist/licenses.txt")),
 ];
 
-/// The web UI has no data, so it needs no API key. All views are on one level, so that relative links work behind a proxy that adds
-/// a prefix.
+/// The web UI has no data, so it needs no API key. All views are on one level, so that relative
+/// links work behind a proxy that adds a prefix.
 #[rustfmt::skip]
 pub fn routes() -> Routes {
     Routes::default()
@@ -50,7 +50,8 @@ async fn page() -> impl IntoResponse {
     (headers, respond("text/html", HTML.replace("{{NONCE}}", &nonce)))
 }
 
-/// The names stay the same from release to release, so browsers have to ask whether their copy is current.
+/// The names stay the same from release to release, so browsers have to ask whether their copy is
+/// current.
 async fn asset(Path(name): Path<String>, request: HeaderMap) -> Response {
     let Some((_, kind, content)) = ASSETS.into_iter().find(|(known, ..)| *known == name) else {
         return StatusCode::NOT_FOUND.into_response();

@@ -6,6 +6,7 @@ use crate::link::{ShareDecisions, SharedDecisions};
 
 #[async_trait]
 pub trait DecisionRelay: Send + Sync + 'static {
-    /// An error is the reason why the relay cannot be reached. The decisions may then be published or not.
+    /// An error is the reason why the relay cannot be reached. The decisions may then be published
+    /// or not.
     async fn share(&self, request: ShareDecisions) -> Result<SharedDecisions, String>;
 }

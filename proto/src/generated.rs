@@ -1,4 +1,5 @@
-//! The code that `build.rs` generates. Its modules nest as the packages do, since they refer to each other by that path.
+//! The code that `build.rs` generates. Its modules nest as the packages do, since they refer to
+//! each other by that path.
 
 // An answer lives only until it is encoded or read, so a box would gain nothing.
 #[allow(clippy::large_enum_variant)]

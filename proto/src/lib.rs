@@ -15,8 +15,8 @@
 //! is in the backup, if the cluster has one. The payload is opaque here: `tributary_model` defines
 //! its encoding.
 //!
-//! The crate also holds the interfaces that every component shares: [`Clock`], [`Shutdown`], [`Metric`],
-//! [`Shards`], [`DecisionRelay`] and [`OtherNodes`].
+//! The crate also holds the interfaces that every component shares: [`Clock`], [`Shutdown`],
+//! [`Metric`], [`Shards`], [`DecisionRelay`] and [`OtherNodes`].
 
 mod clock;
 mod decision_relay;

@@ -8,8 +8,8 @@ use crate::{Digest, ProducerId, Seq, ShardId};
 /// A message from a producer to one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProducerMessage {
-    /// The producer has sent every window up to `watermark_ms`; the last batch of them for this shard has the
-    /// number `after`. The first watermark registers the producer with the shard.
+    /// The producer has sent every window up to `watermark_ms`; the last batch of them for this
+    /// shard has the number `after`. The first watermark registers the producer with the shard.
     Watermark {
         producer: ProducerId,
         after: Seq,
@@ -28,8 +28,8 @@ pub enum ProducerMessage {
         from: Seq,
         until: Seq,
     },
-    /// The producer's process has ended, and its last batch for this shard has the number `after`. With zero, the shard closes
-    /// the producer whichever batches it has.
+    /// The producer's process has ended, and its last batch for this shard has the number `after`.
+    /// With zero, the shard closes the producer whichever batches it has.
     Close {
         producer: ProducerId,
         after: Seq,
@@ -56,8 +56,8 @@ pub enum Ack {
     Duplicate,
     /// An earlier batch is missing. The value is the number from which to send again.
     OutOfSequence(Seq),
-    /// A batch with this number was applied with another digest, or too long ago to compare: two copies of an
-    /// edge's disk are sending as the same producer.
+    /// A batch with this number was applied with another digest, or too long ago to compare: two
+    /// copies of an edge's disk are sending as the same producer.
     DigestMismatch,
     /// The producer was closed, so the shard accepts no more batches from it.
     ProducerClosed,

@@ -1,5 +1,5 @@
-//! The metrics that a component reports about itself. Each component owns its metrics; the node collects
-//! them.
+//! The metrics that a component reports about itself. Each component owns its metrics; the node
+//! collects them.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

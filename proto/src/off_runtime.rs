@@ -3,8 +3,8 @@
 use std::future::poll_fn;
 use std::pin::pin;
 
-/// Runs a computation that may take long, while another thread takes over the other tasks of this one.
-/// The simulator, and a runtime with one thread, run it in place.
+/// Runs a computation that may take long, while another thread takes over the other tasks of this
+/// one. The simulator, and a runtime with one thread, run it in place.
 pub fn off_runtime<T>(work: impl FnOnce() -> T) -> T {
     #[cfg(not(madsim))]
     {

@@ -2,7 +2,8 @@
 
 use tokio::sync::watch;
 
-/// Tells a component when to stop. The stop is requested when the sender sends `true` or is dropped.
+/// Tells a component when to stop. The stop is requested when the sender sends `true` or is
+/// dropped.
 #[derive(Clone, Debug)]
 pub struct Shutdown(watch::Receiver<bool>);
 

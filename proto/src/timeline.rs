@@ -2,11 +2,13 @@
 
 use std::fmt;
 
-/// A history of a shard's log. A restore of the cluster or a rebuild of the shard begins a new one, which may lack the end of the
-/// one before. Within a timeline, an index always stands for the same committed entry.
+/// A history of a shard's log. A restore of the cluster or a rebuild of the shard begins a new one,
+/// which may lack the end of the one before. Within a timeline, an index always stands for the same
+/// committed entry.
 ///
-/// The high half is the **generation**, which counts the restores of the cluster. The low half counts the rebuilds of the shard
-/// since the last restore. The timeline is in turn the high half of each Raft term, so a later timeline wins every election.
+/// The high half is the **generation**, which counts the restores of the cluster. The low half
+/// counts the rebuilds of the shard since the last restore. The timeline is in turn the high half
+/// of each Raft term, so a later timeline wins every election.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Timeline(pub u32);
 

@@ -1,9 +1,11 @@
 //! The consistent-hash ring that assigns shards to nodes.
 //!
-//! Each node has many positions on a ring of hashes, and a shard has one. The nodes that follow the shard's position hold its
-//! replicas, in distinct zones while there are enough. So a node that joins or leaves moves only its own share.
+//! Each node has many positions on a ring of hashes, and a shard has one. The nodes that follow the
+//! shard's position hold its replicas, in distinct zones while there are enough. So a node that
+//! joins or leaves moves only its own share.
 //!
-//! The result depends on the shard and the members alone. Every node computes it, and leaders move replicas towards it.
+//! The result depends on the shard and the members alone. Every node computes it, and leaders move
+//! replicas towards it.
 
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
@@ -15,12 +17,14 @@ use xxhash_rust::xxh3::Xxh3;
 
 /// The number of replicas of each shard.
 pub const REPLICAS: usize = 3;
-/// The number of ring positions of each node. With more of them, nodes hold more equal numbers of shards.
+/// The number of ring positions of each node. With more of them, nodes hold more equal numbers of
+/// shards.
 const POSITIONS: usize = 128;
 
 pub struct Ring<'a> {
     cores: &'a Cores,
-    /// The ids of the cores, placed by their names: a core whose disk was lost gets a new id, but the same shards.
+    /// The ids of the cores, placed by their names: a core whose disk was lost gets a new id, but
+    /// the same shards.
     ring: StaticHashRing<'static, Name, u64, Bytes>,
 }
 
@@ -32,7 +36,8 @@ impl<'a> Ring<'a> {
         Ring { cores, ring: StaticHashRing::new(Bytes, nodes) }
     }
 
-    /// The replicas of each shard, in the order in which they should lead it. All cores are first about equally often.
+    /// The replicas of each shard, in the order in which they should lead it. All cores are first
+    /// about equally often.
     pub fn placement(&self, shards: u16) -> Vec<Vec<u64>> {
         let mut leaderships = BTreeMap::<u64, usize>::new();
         let place = |shard| {
@@ -48,7 +53,8 @@ impl<'a> Ring<'a> {
         (0..shards).map(place).collect()
     }
 
-    /// The ids of the cores that hold a shard. They are fewer than [`REPLICAS`] if the cluster has fewer cores.
+    /// The ids of the cores that hold a shard. They are fewer than [`REPLICAS`] if the cluster has
+    /// fewer cores.
     pub fn replicas(&self, shard: ShardId) -> Vec<u64> {
         let order: Vec<u64> =
             self.ring.calc_candidates(&Place(shard)).map(|node| node.value).collect();

@@ -25,7 +25,8 @@ pub(crate) struct SimBucket {
 }
 
 impl SimBucket {
-    /// One way of a request. Both ways can fail, so an upload may take effect although its sender gets an error.
+    /// One way of a request. Both ways can fail, so an upload may take effect although its sender
+    /// gets an error.
     async fn travel(&self) -> Result<()> {
         pause(1..if one_in(30) { between(2..3_000) } else { 30 }).await;
         self.check()

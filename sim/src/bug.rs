@@ -1,6 +1,7 @@
 //! Bugs that are injected from outside, to see that the scenario would notice them.
 //!
-//! Each is in a simulated disk or in a proxy in front of a node, so the code of production needs no switch for it.
+//! Each is in a simulated disk or in a proxy in front of a node, so the code of production needs no
+//! switch for it.
 //!
 //! | bug | what happens |
 //! |---|---|

@@ -1,4 +1,5 @@
-//! The rare paths of the product that a run has reached. Each is recognised by the line that it logs.
+//! The rare paths of the product that a run has reached. Each is recognised by the line that it
+//! logs.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -43,7 +44,8 @@ pub const RARE_PATHS: &[&str] = &[
     "the backup goes on with new tables",
 ];
 
-/// Prints each rare path when it is first reached. With `RUST_LOG=tributary=debug`, it prints the log of the nodes too.
+/// Prints each rare path when it is first reached. With `RUST_LOG=tributary=debug`, it prints the
+/// log of the nodes too.
 pub(crate) fn install() {
     // Enabled spans would only slow the run down.
     let events = filter_fn(|metadata| {

@@ -1,5 +1,5 @@
-//! Random numbers for `ring`, which asks the kernel by the system call itself. The simulator replaces only the
-//! functions of the C library, and keys would differ from run to run.
+//! Random numbers for `ring`, which asks the kernel by the system call itself. The simulator
+//! replaces only the functions of the C library, and keys would differ from run to run.
 
 #![allow(unsafe_code)]
 
@@ -15,8 +15,8 @@ unsafe extern "C" {
     fn getrandom(buffer: *mut u8, length: usize, flags: u32) -> isize;
 }
 
-/// Takes the place of the C library's `syscall`. Its arguments are variadic there, which uses the same registers as six
-/// fixed ones on x86-64 and ARM.
+/// Takes the place of the C library's `syscall`. Its arguments are variadic there, which uses the
+/// same registers as six fixed ones on x86-64 and ARM.
 ///
 /// # Safety
 ///

@@ -17,8 +17,9 @@ pub enum Run {
     Script(&'static Script),
 }
 
-/// Runs once in this process, and returns whether all invariants have held. Each line of the output begins with a word that says
-/// what it is: `timeline`, `reached`, `simulated`, `trace` or `violated`. `print` adds all events.
+/// Runs once in this process, and returns whether all invariants have held. Each line of the output
+/// begins with a word that says what it is: `timeline`, `reached`, `simulated`, `trace` or
+/// `violated`. `print` adds all events.
 pub fn run(seed: u64, run: Run, print: bool) -> bool {
     entropy::install();
     on_a_fresh_thread(move || {
@@ -46,10 +47,11 @@ pub fn run(seed: u64, run: Run, print: bool) -> bool {
     })
 }
 
-/// tokio's `select!` and its channels take their chance from a thread-local generator, seeded by the
-/// keys of the standard library's hash maps and a counter of the process. The simulator gives those
-/// keys to a thread that has made no hash map yet; so the counter must be new too, and no runtime of
-/// tokio may stand around the run: its `yield_now` would wait for that runtime's next turn.
+/// tokio's `select!` and its channels take their chance from a thread-local generator, seeded by
+/// the keys of the standard library's hash maps and a counter of the process. The simulator gives
+/// those keys to a thread that has made no hash map yet; so the counter must be new too, and no
+/// runtime of tokio may stand around the run: its `yield_now` would wait for that runtime's next
+/// turn.
 fn on_a_fresh_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let ended = std::thread::Builder::new().name("world".into()).stack_size(32 << 20).spawn(work);
     let ended = ended.expect("a thread can be had").join();

@@ -1,7 +1,8 @@
 //! One run of a seed, in a process of its own.
 //!
-//! A process is the only place where nothing is shared: addresses, hash keys and thread locals differ between two of them. So if
-//! one of these leaks into the simulation, two runs of a seed have different traces.
+//! A process is the only place where nothing is shared: addresses, hash keys and thread locals
+//! differ between two of them. So if one of these leaks into the simulation, two runs of a seed
+//! have different traces.
 
 use std::fmt;
 use std::process::Command;

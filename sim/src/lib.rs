@@ -8,9 +8,9 @@
 //!  oracle ◀─ what was sent and acked      what a View or a query says ─▶ invariants
 //! ```
 //!
-//! The code of production runs: ingestion, journal, outbox, QUIC with TLS, and whole cores. The simulator
-//! provides time, randomness and UDP, and disks are in memory. Every event goes into a trace, and a seed gives the same
-//! trace in every process.
+//! The code of production runs: ingestion, journal, outbox, QUIC with TLS, and whole cores. The
+//! simulator provides time, randomness and UDP, and disks are in memory. Every event goes into a
+//! trace, and a seed gives the same trace in every process.
 //!
 //! Not here: gRPC, HTTP and RocksDB, which have tests on real sockets and real files.
 

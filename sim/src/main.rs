@@ -1,4 +1,5 @@
-//! The simulator's command: it runs scenarios from many seeds. `make sim ARGS=--help` lists its flags.
+//! The simulator's command: it runs scenarios from many seeds. `make sim ARGS=--help` lists its
+//! flags.
 
 #[cfg(madsim)]
 mod arguments;

@@ -59,7 +59,8 @@ pub enum Fault {
 
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The faults that are on, each with its intensity. With 4, a fault is four times as frequent as with 1.
+    /// The faults that are on, each with its intensity. With 4, a fault is four times as frequent
+    /// as with 1.
     pub faults: BTreeMap<Fault, u64>,
     pub bug: Option<InjectedBug>,
     pub(crate) cores: u8,
@@ -76,7 +77,8 @@ pub struct Plan {
     /// How long an edge recognises a repeated request.
     pub(crate) dedup_window: Duration,
     pub(crate) replace_after_s: u64,
-    /// The time between two uploads of the log. With zero, there is no backup unless a fault needs one.
+    /// The time between two uploads of the log. With zero, there is no backup unless a fault needs
+    /// one.
     pub(crate) backup_every_s: u64,
 }
 
@@ -88,7 +90,8 @@ impl Plan {
         // With all faults on, little would work, and so little could go wrong.
         let share = pick(&[1, 2, 2, 3]);
         let faults = Fault::value_variants().iter().filter_map(|fault| {
-            // Damage excuses missing spans, and a restore switches other checks off, so these have to be rare.
+            // Damage excuses missing spans, and a restore switches other checks off, so these have
+            // to be rare.
             let draw =
                 if [Fault::JournalDamage, Fault::ShardLosses, Fault::Disasters].contains(fault) {
                     pick(&[0, 3, 3, 3, 3, 3])

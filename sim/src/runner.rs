@@ -14,10 +14,12 @@ use crate::job::{Job, Outcome};
 
 /// One in this number of seeds runs twice, to check that it is deterministic.
 const REPEAT_EVERY: usize = 50;
-/// Without one fault, all others come at different times. So shrinking tries this many variants before it keeps the fault.
+/// Without one fault, all others come at different times. So shrinking tries this many variants
+/// before it keeps the fault.
 const VARIANTS: u64 = 4;
 const TIMELINE_LINES: usize = 25;
-/// A run of this many seeds fails unless it reaches half of the rare paths, since a run without faults would prove nothing.
+/// A run of this many seeds fails unless it reaches half of the rare paths, since a run without
+/// faults would prove nothing.
 const SEEDS_FOR_COVERAGE: usize = 16;
 
 pub(crate) fn run(arguments: &Arguments) -> Result<bool> {
@@ -161,7 +163,8 @@ fn print_failure(failed: &Outcome) {
     println!("To repeat it: make sim ARGS=\"{}\"", failed.job);
 }
 
-/// A panic does not count as catching a bug, since no invariant has seen it. Nor does a seed that fails without the bug too.
+/// A panic does not count as catching a bug, since no invariant has seen it. Nor does a seed that
+/// fails without the bug too.
 fn catch_bugs(arguments: &Arguments, start: u64) -> Result<bool> {
     let mut are_all_caught = true;
     'bugs: for bug in InjectedBug::value_variants() {

@@ -25,7 +25,8 @@ impl Trace {
         Trace { began: Instant::now(), inner: Arc::new(Mutex::new(inner)) }
     }
 
-    /// Records an event. Its text must not depend on memory addresses or on the order of a hash map.
+    /// Records an event. Its text must not depend on memory addresses or on the order of a hash
+    /// map.
     pub(crate) fn event(&self, event: impl Display) {
         let line = format!("{:>12.6} {event}", self.began.elapsed().as_secs_f64());
         let mut inner = self.inner.lock();

@@ -100,7 +100,8 @@ fn span(tenant: &Tenant) -> SentSpan {
     }
 }
 
-/// Many spans with the longest names that an edge keeps: of one group, and so in one shard, or each of a group of its own.
+/// Many spans with the longest names that an edge keeps: of one group, and so in one shard, or each
+/// of a group of its own.
 fn extreme(tenant: &Tenant) -> Vec<SentSpan> {
     let groups = *[1_usize, 100].choose(&mut thread_rng()).expect("some");
     let like = span(tenant);

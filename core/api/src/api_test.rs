@@ -61,7 +61,8 @@ fn open_router(api: &Api) -> Router {
 }
 
 impl World {
-    /// Starts an API with two series: `sold{shop="a"}` is 3, and `sold{shop="b"}` is 4. It also has `up` and its metadata.
+    /// Starts an API with two series: `sold{shop="a"}` is 3, and `sold{shop="b"}` is 4. It also has
+    /// `up` and its metadata.
     async fn start() -> Self {
         let rig = Rig::start().await;
         let now_ms = SystemClock.now_ms();

@@ -14,7 +14,8 @@ pub struct Options {
     pub max_running: usize,
     /// Maximum number of waiting queries. Further ones are rejected.
     pub max_waiting: usize,
-    /// The threads that run queries. There must be more of them than `max_running`, or a small query may wait for a thread.
+    /// The threads that run queries. There must be more of them than `max_running`, or a small
+    /// query may wait for a thread.
     pub workers: Workers,
     /// Time in which a client has to send its form.
     pub form_timeout: Duration,

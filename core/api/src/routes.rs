@@ -27,7 +27,8 @@ use crate::state::Api;
 const READ: Permission = Permission::Data(Scope::Read);
 const DELETE: Permission = Permission::Data(Scope::Delete);
 
-/// All routes of the API. Those that parse a query or read a tenant's data run only after `admit` has let them in.
+/// All routes of the API. Those that parse a query or read a tenant's data run only after `admit`
+/// has let them in.
 pub fn routes(api: Api) -> Routes {
     let admitted = |routes: Routes<Api>| {
         routes.map(|router| router.route_layer(from_fn_with_state(api.clone(), admit)))
@@ -118,7 +119,8 @@ fn operations() -> Routes<Api> {
 /// Counts errors. If a handler panics, responds with an internal error.
 async fn guard(State(api): State<Api>, request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
-    // Unwind safe: handlers share only counters, and permits that are released when a handler unwinds.
+    // Unwind safe: handlers share only counters, and permits that are released when a handler
+    // unwinds.
     let outcome = AssertUnwindSafe(next.run(request)).catch_unwind().await;
     let response = outcome.unwrap_or_else(|_| {
         error!(path, "a request caused a panic; please report this bug with the query");

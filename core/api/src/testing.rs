@@ -1,4 +1,5 @@
-//! A node for tests: a store and an edge in memory, and real ports. The edge has windows of a second.
+//! A node for tests: a store and an edge in memory, and real ports. The edge has windows of a
+//! second.
 
 #![allow(clippy::unwrap_used, reason = "only tests use it")]
 
@@ -73,7 +74,8 @@ impl Rig {
         Shutdown::from_sender(&self.stop)
     }
 
-    /// Repeats an instant query until it returns at least `count` series, and returns them with their values.
+    /// Repeats an instant query until it returns at least `count` series, and returns them with
+    /// their values.
     pub async fn values(&self, query: &str, count: usize) -> Vec<(String, f64)> {
         let engine = Engine::default();
         let tenant = Tenant::default();

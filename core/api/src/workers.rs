@@ -14,8 +14,9 @@ use tokio::task::JoinSet;
 pub struct Workers(Option<Handle>);
 
 impl Workers {
-    /// Starts threads that last as long as the process: a connection to another core that their work has opened is needed after it.
-    /// With a `nice` value above 0, they get less of a busy processor than other threads.
+    /// Starts threads that last as long as the process: a connection to another core that their
+    /// work has opened is needed after it. With a `nice` value above 0, they get less of a busy
+    /// processor than other threads.
     pub fn start(name: &str, threads: usize, nice: i32) -> io::Result<Self> {
         let runtime = Builder::new_multi_thread()
             .thread_name(name)
@@ -27,7 +28,8 @@ impl Workers {
         Ok(Workers(Some(Box::leak(Box::new(runtime)).handle().clone())))
     }
 
-    /// Runs `work` on these threads. It is cancelled if the returned future is dropped, and its panic becomes the caller's.
+    /// Runs `work` on these threads. It is cancelled if the returned future is dropped, and its
+    /// panic becomes the caller's.
     pub async fn run<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,

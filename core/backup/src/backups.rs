@@ -85,7 +85,8 @@ impl Backups {
         })
     }
 
-    /// Restores all shards, if this core was prepared for a restore and has not finished it. The default source is its own bucket.
+    /// Restores all shards, if this core was prepared for a restore and has not finished it. The
+    /// default source is its own bucket.
     pub fn finish_restore<'a>(&'a self, source: Option<&'a Bucket>) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             if !self.cluster.membership().is_being_restored() {

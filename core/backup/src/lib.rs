@@ -1,7 +1,8 @@
 //! Backs a cluster up to object storage continuously, and restores it.
 //!
-//! A shard's state follows from its log. So a backup is each shard's **tables** at one entry, once a day, and its **log** after
-//! that entry, every ten seconds. Edges keep what the bucket lacks, and send it again after a restore.
+//! A shard's state follows from its log. So a backup is each shard's **tables** at one entry, once
+//! a day, and its **log** after that entry, every ten seconds. Edges keep what the bucket lacks,
+//! and send it again after a restore.
 //!
 //! ```text
 //! backup.json                 which cluster the bucket belongs to
@@ -12,7 +13,8 @@
 //! log/TIME-RANDOM             entries of several shards, from one core
 //! ```
 //!
-//! No object changes after it was written. The cluster never waits for the bucket. Decision 0054 gives the reasons.
+//! No object changes after it was written. The cluster never waits for the bucket. Decision 0054
+//! gives the reasons.
 //!
 //! The folders are layers, and each imports only from those below it:
 //!

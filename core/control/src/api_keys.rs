@@ -9,7 +9,8 @@ use crate::error::ControlError;
 use crate::registry_change::change_registry;
 use crate::status::ClusterStatus;
 
-/// The name of the operator key that a new cluster has, and that `tributary ctl key recover` replaces.
+/// The name of the operator key that a new cluster has, and that `tributary ctl key recover`
+/// replaces.
 const OPERATOR: &str = "operator";
 const MAX_NAME_BYTES: usize = 64;
 
@@ -26,7 +27,8 @@ impl ApiKeys {
         self.put_named_operator_key(OPERATOR.into(), fingerprint).await
     }
 
-    /// Adds the operator key of the core that has bootstrapped or restored the cluster. After a restore, the old one stays valid.
+    /// Adds the operator key of the core that has bootstrapped or restored the cluster. After a
+    /// restore, the old one stays valid.
     pub async fn put_first_operator_key(
         &self,
         fingerprint: Fingerprint,
@@ -85,7 +87,8 @@ impl ApiKeys {
         .await
     }
 
-    /// Adds an API key, or replaces the one with its name. Nothing happens if the cluster has it as it is.
+    /// Adds an API key, or replaces the one with its name. Nothing happens if the cluster has it as
+    /// it is.
     pub async fn put(&self, fingerprint: Fingerprint, info: KeyInfo) -> Result<(), ControlError> {
         let key = read_key(info, self.cluster.now_ms()).map_err(ControlError::invalid)?;
         let known = self.cluster.access().tenant_registry().keys.get(&fingerprint).cloned();

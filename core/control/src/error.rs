@@ -54,7 +54,8 @@ pub enum ControlError {
 }
 
 impl ControlError {
-    /// Whether the calling node lacks the right to what it asks for, so that it should not ask again.
+    /// Whether the calling node lacks the right to what it asks for, so that it should not ask
+    /// again.
     pub fn is_denial(&self) -> bool {
         matches!(
             self,

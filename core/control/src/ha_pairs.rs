@@ -1,7 +1,7 @@
 //! Chooses which of several Prometheus servers that write the same series counts (decision 0066).
 //!
-//! The choice for each pair is a document among the states of rules, which all cores have. It names the **elected** replica, and
-//! when that was last seen.
+//! The choice for each pair is a document among the states of rules, which all cores have. It names
+//! the **elected** replica, and when that was last seen.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,12 +14,14 @@ use tributary_metadata::{DocumentChanges, RuleChange};
 use tributary_model::{Limit, LimitExceeded, Tenant};
 use tributary_raft::{ChangeError, Cluster};
 
-/// How often the time of the elected replica is renewed, and how old it has to be for another one to take over.
+/// How often the time of the elected replica is renewed, and how old it has to be for another one
+/// to take over.
 const RENEW_AFTER_MS: i64 = 15_000;
 const FAILOVER_AFTER_MS: i64 = 30_000;
 /// A pair that has not written for this long is forgotten when its tenant has the next election.
 const FORGET_AFTER_MS: i64 = 3_600_000;
-/// How long a request waits for an election or a renewal. Meanwhile it holds a slot that other tenants need.
+/// How long a request waits for an election or a renewal. Meanwhile it holds a slot that other
+/// tenants need.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
@@ -36,7 +38,8 @@ pub enum ElectionError {
 }
 
 impl HaPairs {
-    /// Whether the samples of a replica count. It is elected if its pair has no other one that is writing.
+    /// Whether the samples of a replica count. It is elected if its pair has no other one that is
+    /// writing.
     pub async fn counts(
         &self,
         tenant: &Tenant,
@@ -78,7 +81,8 @@ impl HaPairs {
         states.extend(idle.into_iter().map(|(key, _)| (key.clone(), None)));
         timeout(CHANGE_TIMEOUT, put(states)).await.map_err(|_| ElectionError::Timeout)??;
         info!(%tenant, pair, replica, "a replica of an HA pair was elected");
-        // Another core may have elected the other replica at the same time, and the later election holds.
+        // Another core may have elected the other replica at the same time, and the later election
+        // holds.
         Ok(self
             .0
             .rule_states()

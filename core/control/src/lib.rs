@@ -4,8 +4,9 @@
 //! gRPC handler, or the simulator ──▶ service: checks the request ──▶ command in the cluster metadata
 //! ```
 //!
-//! A service checks what needs the clock, the cluster's status or a signature. A condition that two concurrent requests could
-//! break, such as the last use of a token, is checked again when the command is applied.
+//! A service checks what needs the clock, the cluster's status or a signature. A condition that two
+//! concurrent requests could break, such as the last use of a token, is checked again when the
+//! command is applied.
 //!
 //! [`Control`] has the services of one core. [`CoreService`] hands them the requests that arrive
 //! over the link, and passes those for replicas on to the crate `raft`.

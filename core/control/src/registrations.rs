@@ -1,4 +1,5 @@
-//! How nodes join and renew their certificates. Anyone can call this service, so it trusts only tokens and signatures.
+//! How nodes join and renew their certificates. Anyone can call this service, so it trusts only
+//! tokens and signatures.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -47,7 +48,8 @@ impl Registrations {
         Registrations { cluster, status, ca, caught_up: Mutex::default() }
     }
 
-    /// Registers a node that has a valid token. A node that is registered already gets its credentials again.
+    /// Registers a node that has a valid token. A node that is registered already gets its
+    /// credentials again.
     pub async fn join(&self, request: JoinRequest) -> Result<NodeCredentials, ControlError> {
         let JoinRequest { proof, secret, is_core, wanted_name, region, hosts } = request;
         let key = PublicKey::proven(&proof.unwrap_or_default(), "Join", &secret)?;
@@ -72,8 +74,9 @@ impl Registrations {
         self.credentials(&key, is_core)
     }
 
-    /// Registers a node for which its platform has vouched, as Kubernetes does for a pod. The platform runs only one node of a name
-    /// at a time, so an earlier one has lost its data folder, and is replaced.
+    /// Registers a node for which its platform has vouched, as Kubernetes does for a pod. The
+    /// platform runs only one node of a name at a time, so an earlier one has lost its data folder,
+    /// and is replaced.
     pub async fn join_vouched(
         &self,
         request: JoinRequest,
@@ -191,8 +194,8 @@ impl Registrations {
         Ok(self.cluster.change(MetadataCommand::Join(applicant)).await?)
     }
 
-    /// Checks the region and the hosts that an edge has named itself. With a certificate for a core's host, it could pose as
-    /// that core.
+    /// Checks the region and the hosts that an edge has named itself. With a certificate for a
+    /// core's host, it could pose as that core.
     fn check_choices(&self, Applicant { region, hosts, .. }: &Applicant) -> Result<(), String> {
         if region.is_empty() || region == Token::ANY_REGION {
             return Err(
@@ -237,7 +240,8 @@ impl Registrations {
         Ok(())
     }
 
-    /// Issues certificates for a registered public key. Only a call of `Join` by a core gets the CA's private key.
+    /// Issues certificates for a registered public key. Only a call of `Join` by a core gets the
+    /// CA's private key.
     fn credentials(&self, key: &PublicKey, is_core: bool) -> Result<NodeCredentials, ControlError> {
         let state = self.cluster.metadata();
         let membership = self.cluster.membership();
@@ -260,7 +264,8 @@ impl Registrations {
     }
 }
 
-/// The one spelling of a host name or an IP address. It is `localhost` for all addresses that lead to the own machine.
+/// The one spelling of a host name or an IP address. It is `localhost` for all addresses that lead
+/// to the own machine.
 fn canonical_host(host: &str) -> String {
     match host.trim_matches(['[', ']']).parse().map(|address: IpAddr| address.to_canonical()) {
         Ok(address) if address.is_loopback() || address.is_unspecified() => "localhost".into(),

@@ -17,7 +17,8 @@ use crate::status::ClusterStatus;
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(2);
 const SPREAD_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Changes the tenant registry, waits until the running nodes use the change, and names all nodes that do not.
+/// Changes the tenant registry, waits until the running nodes use the change, and names all nodes
+/// that do not.
 pub(crate) async fn change_registry(
     cluster: &Cluster,
     status: &ClusterStatus,

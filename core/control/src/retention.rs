@@ -7,12 +7,14 @@
 //!                  └───────────── then removes series without data, and producers closed for more than a year
 //! ```
 //!
-//! Cutoffs only move forward, by whole days, and setting one again has no effect. So the task keeps no state: each
-//! round sends the cutoffs of all tenants. The shards hide and delete the expired data.
+//! Cutoffs only move forward, by whole days, and setting one again has no effect. So the task keeps
+//! no state: each round sends the cutoffs of all tenants. The shards hide and delete the expired
+//! data.
 //!
-//! Expired data cannot be brought back, so no single core decides. The policies are those in the latest cluster metadata, and
-//! the time is one that most cores have reached. If that time is far ahead of all data at startup, or jumps later, the task
-//! waits, and the operator has time to correct the clocks.
+//! Expired data cannot be brought back, so no single core decides. The policies are those in the
+//! latest cluster metadata, and the time is one that most cores have reached. If that time is far
+//! ahead of all data at startup, or jumps later, the task waits, and the operator has time to
+//! correct the clocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,15 +31,15 @@ use tributary_store::{RetentionCutoffs, SetRetention, ShardCommand, View};
 const ROUND_EVERY: Duration = Duration::from_secs(3600);
 /// The backoff before the next round if a shard did not respond.
 const RETRY_BACKOFF: Duration = Duration::from_secs(60);
-/// If the clock is further ahead of the latest data than this, it may be wrong. A node may have been stopped for a
-/// week.
+/// If the clock is further ahead of the latest data than this, it may be wrong. A node may have
+/// been stopped for a week.
 const MAX_CLOCK_LEAD_MS: i64 = 7 * DAY_MS;
 /// If the clock gains more than this between two rounds, it may be wrong.
 const MAX_CLOCK_JUMP_MS: i64 = DAY_MS;
 /// The delay before the other cores are asked again.
 const AGREEMENT_POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// How long closed producers are remembered. An edge may be offline for this long and then deliver data of its earlier
-/// processes.
+/// How long closed producers are remembered. An edge may be offline for this long and then deliver
+/// data of its earlier processes.
 const PRODUCER_RETENTION_MS: i64 = 400 * DAY_MS;
 /// Time for the operator to correct a clock that is far ahead.
 const CLOCK_CORRECTION_TIME: Duration = Duration::from_secs(3600);
@@ -91,7 +93,8 @@ impl RetentionTask {
         }
     }
 
-    /// Waits until the core knows the latest settings and the time of most cores. A core that was down may have old settings.
+    /// Waits until the core knows the latest settings and the time of most cores. A core that was
+    /// down may have old settings.
     async fn agreed(&self) -> (Policies, i64) {
         loop {
             let is_current = self.cluster.is_alone()

@@ -15,7 +15,8 @@ impl ClusterSettings {
         self.cluster.membership().settings
     }
 
-    /// Replaces the settings, if they are still `from`. A shorter retention for any tenant needs `force`.
+    /// Replaces the settings, if they are still `from`. A shorter retention for any tenant needs
+    /// `force`.
     pub async fn change(
         &self,
         from: Settings,

@@ -42,8 +42,9 @@ impl ShardRepairs {
         self.cluster.change(MetadataCommand::SkipEntry(entry)).await
     }
 
-    /// Begins to rebuild these shards, or all without a majority if none is named. Returns the name of the core that rebuilds each.
-    /// Without `force`, it refuses a shard that works, and one that would be empty afterwards.
+    /// Begins to rebuild these shards, or all without a majority if none is named. Returns the name
+    /// of the core that rebuilds each. Without `force`, it refuses a shard that works, and one that
+    /// would be empty afterwards.
     pub async fn rebuild(
         &self,
         shards: &[u32],

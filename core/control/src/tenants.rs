@@ -61,8 +61,8 @@ impl Tenants {
         Ok((tenant, spec))
     }
 
-    /// Adds or changes a tenant. `spec` gets the tenant's present revision, and returns the configuration with the revision on which
-    /// it is based. A shorter retention needs `force`.
+    /// Adds or changes a tenant. `spec` gets the tenant's present revision, and returns the
+    /// configuration with the revision on which it is based. A shorter retention needs `force`.
     pub async fn apply(
         &self,
         name: Tenant,

@@ -73,8 +73,9 @@ impl Upgrades {
 
     /// Returns `None` if the node now holds the upgrade lock.
     ///
-    /// A core gets the upgrade lock only while the cluster is healthy. The previous core released the lock only once its replicas had
-    /// caught up, so the check stays valid even if that core has acquired and released the lock since.
+    /// A core gets the upgrade lock only while the cluster is healthy. The previous core released
+    /// the lock only once its replicas had caught up, so the check stays valid even if that core
+    /// has acquired and released the lock since.
     pub async fn acquire_lock(
         &self,
         node: PeerName,

@@ -1,8 +1,9 @@
 //! The tenants' usage across the whole cluster, and their limits of groups.
 //!
-//! A shard cannot enforce a limit of groups, since what it remembers of active series differs between its replicas. So the leader
-//! of the cluster metadata has the groups of the day counted, and marks the tenants that are full in the tenant registry. Edges then
-//! count their new groups as overflow.
+//! A shard cannot enforce a limit of groups, since what it remembers of active series differs
+//! between its replicas. So the leader of the cluster metadata has the groups of the day counted,
+//! and marks the tenants that are full in the tenant registry. Edges then count their new groups as
+//! overflow.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -156,7 +157,8 @@ impl UsageService {
         }
     }
 
-    /// The limits of all tenants, and their groups. Only the leader of the cluster metadata has these metrics.
+    /// The limits of all tenants, and their groups. Only the leader of the cluster metadata has
+    /// these metrics.
     pub(crate) fn collect_limits(&self) -> Vec<Metric> {
         let mut metrics = Vec::new();
         if self.cluster.leader(RaftGroupId::METADATA) != Some(self.cluster.id()) {

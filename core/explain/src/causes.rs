@@ -19,7 +19,8 @@ use crate::text;
 /// The number of outcomes of failures that are distinguished. All less frequent ones count as one
 /// without labels.
 const MAX_OUTCOMES: usize = 8;
-/// Instances are named if the share of their requests that are affected is this many times as high as with the best labels of spans.
+/// Instances are named if the share of their requests that are affected is this many times as high
+/// as with the best labels of spans.
 const CLEARER: f64 = 1.3;
 
 /// All times are in milliseconds. For traffic, the counts are those of all requests.
@@ -46,7 +47,8 @@ pub struct Cause {
     pub requests: f64,
     pub earlier_count: f64,
     pub earlier_requests: f64,
-    /// The mean durations of all these requests. If their labels are new, the earlier one is that of their operation.
+    /// The mean durations of all these requests. If their labels are new, the earlier one is that
+    /// of their operation.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub mean_ms: Option<f64>,
@@ -140,8 +142,8 @@ async fn table(
     Ok(table)
 }
 
-/// Separates the labels that a request has from its start from those that tell how it ended. All requests with the status code 500 fail,
-/// now as before, so their share says nothing.
+/// Separates the labels that a request has from its start from those that tell how it ended. All
+/// requests with the status code 500 fail, now as before, so their share says nothing.
 fn split(labels: &Labels, naming: &Naming) -> (Labels, Labels) {
     let labels = labels.iter().filter(|(name, _)| *name != naming.status);
     let (outcome, own): (Vec<_>, Vec<_>) = labels.partition(|(name, _)| is_outcome(name));

@@ -1,6 +1,7 @@
 //! Decides whether the requests of a service are unusual, and since when. No IO.
 //!
-//! What is usual comes from the earlier period. A service that had no requests then is compared with its own steps before the change.
+//! What is usual comes from the earlier period. A service that had no requests then is compared
+//! with its own steps before the change.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -15,7 +16,8 @@ use crate::statistics::{Share, split_at_pauses, unusual_steps};
 const DRIFT: f64 = 2.0;
 /// The factor for which the search looks first.
 const SEARCHED_FACTOR: f64 = 3.0;
-/// The lowest log-likelihood ratio that is reported. It is high, since each look tests many services, bounds and steps.
+/// The lowest log-likelihood ratio that is reported. It is high, since each look tests many
+/// services, bounds and steps.
 const LEAST_SCORE: f64 = 12.0;
 /// Requests count as slow if they take this many times as long as usual.
 const SLOWER: f64 = 1.4;
@@ -27,7 +29,8 @@ const STEADY_LATENCY_MS: i64 = 30_000;
 const MAX_SEARCHES: usize = 4;
 /// A change has ended, or a service has stopped, once so many failures or requests did not come.
 pub(crate) const MISSED_COUNT: f64 = 20.0;
-/// The steps for which a change of traffic has to last, and for which a service that stops has to have been steady.
+/// The steps for which a change of traffic has to last, and for which a service that stops has to
+/// have been steady.
 const STEADY_STEPS: usize = 5;
 /// Within a longer period, traffic changes with the time of day.
 const STEADY_TRAFFIC_MS: i64 = 2 * HOUR_MS;
@@ -96,7 +99,8 @@ impl Detector<'_> {
         [self.repeated(ChangeKind::Failures), self.repeated(ChangeKind::Slow)].concat()
     }
 
-    /// Searches again without the steps of what was found, so that an incident that has ended does not hide a smaller one.
+    /// Searches again without the steps of what was found, so that an incident that has ended does
+    /// not hide a smaller one.
     fn repeated(&self, kind: ChangeKind) -> Vec<Change> {
         let mut now = Cow::Borrowed(self.now);
         let mut found = Vec::<Change>::new();
@@ -132,8 +136,9 @@ impl Detector<'_> {
         self.higher_share(ChangeKind::Failures, failures, failures)
     }
 
-    /// The requests above a level are compared with those that are usually above a lower one. Otherwise a service whose requests end
-    /// close to a level would be unusual when they take a little longer.
+    /// The requests above a level are compared with those that are usually above a lower one.
+    /// Otherwise a service whose requests end close to a level would be unusual when they take a
+    /// little longer.
     fn slow(&self) -> Option<Change> {
         let above =
             |level| (self.now.above(level), self.earlier.map(|earlier| earlier.above(level)));
@@ -160,7 +165,8 @@ impl Detector<'_> {
         }))
     }
 
-    /// Finds steps in which the mean is clearly above the usual one. This sees a shift of all requests that is small beside their spread.
+    /// Finds steps in which the mean is clearly above the usual one. This sees a shift of all
+    /// requests that is small beside their spread.
     fn higher_mean(&self, first_steps: usize) -> Option<Change> {
         let (usual, before) = self.usual(first_steps);
         let unit_ms = Some(usual.totals(before).mean_ms()).filter(|mean_ms| *mean_ms > 0.0)?;
@@ -202,7 +208,8 @@ impl Detector<'_> {
         self.earlier.map_or((self.now, 0..start), |earlier| (earlier, 0..earlier.requests.len()))
     }
 
-    /// Whether enough steps differ. One pause of a process delays all its requests, and is no change of latency.
+    /// Whether enough steps differ. One pause of a process delays all its requests, and is no
+    /// change of latency.
     fn lasts(&self, steps: &Range<usize>, differs: impl Fn(usize) -> bool) -> bool {
         let step_ms = self.timeline.step_ms;
         let count = steps.clone().filter(|step| differs(*step)).count() as i64;
@@ -315,16 +322,18 @@ impl Detector<'_> {
             .then(|| self.change(ChangeKind::Stopped, &silent, false, [0.0, usual], missed))
     }
 
-    /// The first steps of the service, from which a search takes what is usual if there is no earlier period. A few are right for a
-    /// change that came early, and many for a service with few requests.
+    /// The first steps of the service, from which a search takes what is usual if there is no
+    /// earlier period. A few are right for a change that came early, and many for a service with
+    /// few requests.
     fn first_steps(&self) -> impl Iterator<Item = Range<usize>> {
         let active = self.now.active();
         let parts = if self.earlier.is_some() { &[1][..] } else { &[10, 3] };
         parts.iter().map(move |part| active.start..active.start + active.len().div_ceil(*part))
     }
 
-    /// The share of the requests that were seen, in the period in which it is lower. Chance depends on the spans that were seen, and
-    /// scores grow in proportion to counts, so they are multiplied by this.
+    /// The share of the requests that were seen, in the period in which it is lower. Chance depends
+    /// on the spans that were seen, and scores grow in proportion to counts, so they are multiplied
+    /// by this.
     pub(crate) fn seen_share(&self, kind: ChangeKind) -> f64 {
         let unseen = |of: &History| {
             if kind == ChangeKind::Failures { of.unseen_failures } else { of.unseen }

@@ -2,8 +2,8 @@ use super::ChangeKind::{Failures, Slow, Stopped, Traffic};
 use super::*;
 use crate::reader::Period;
 
-/// An hour. `counts` gives for each minute the requests, the failures, and in percent of the usual the durations of all requests and
-/// those of the slowest three percent. The usual mean is 14.8 ms.
+/// An hour. `counts` gives for each minute the requests, the failures, and in percent of the usual
+/// the durations of all requests and those of the slowest three percent. The usual mean is 14.8 ms.
 pub(crate) fn hour(counts: impl Fn(usize) -> [u32; 4]) -> History {
     let mut history = History::empty(60);
     for minute in 0..60 {
@@ -48,7 +48,8 @@ fn changes_are_found_with_their_times_whether_or_not_there_is_older_data() {
         (40..60, [200, 0, 100, 100], vec![(Traffic, 40, None)]),
         (30..50, [5000, 10, 100, 100], vec![(Traffic, 30, Some(50))]),
         (50..60, [0; 4], vec![(Stopped, 50, None)]),
-        // Requests take a little longer, fail a little more often, stall once, and come in one burst.
+        // Requests take a little longer, fail a little more often, stall once, and come in one
+        // burst.
         (40..60, [1000, 3, 130, 100], vec![]),
         (40..41, [1000, 2, 900, 100], vec![]),
         (40..42, [9000, 18, 100, 100], vec![]),

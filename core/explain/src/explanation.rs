@@ -24,8 +24,8 @@ pub struct Explanation {
     pub calls: Vec<CallSummary>,
 }
 
-/// Without a service, the explanation has the incidents of all, and no causes. Without an offset, each change is compared from when it
-/// began. With one, the whole period is.
+/// Without a service, the explanation has the incidents of all, and no causes. Without an offset,
+/// each change is compared from when it began. With one, the whole period is.
 pub fn explain<'a>(
     reader: &'a Reader<'a>,
     service: Option<&'a str>,
@@ -117,7 +117,8 @@ fn questions(
             change.until_ms.unwrap_or(end_ms),
         ));
     }
-    // The failures of a small part may not stand out among those of the whole service. Then it is unknown when they began.
+    // The failures of a small part may not stand out among those of the whole service. Then it is
+    // unknown when they began.
     if now.failures.iter().any(|failures| *failures > 0.0)
         && questions.iter().all(|question| question.kind != ChangeKind::Failures)
     {

@@ -78,8 +78,8 @@ pub struct CallSummary {
 }
 
 impl Graph {
-    /// Without an offset, the earlier period is the first one that has data for at least half as many steps. An offset at which
-    /// there is no data at all is ignored.
+    /// Without an offset, the earlier period is the first one that has data for at least half as
+    /// many steps. An offset at which there is no data at all is ignored.
     pub(crate) async fn read(
         reader: &Reader<'_>,
         period: Period,
@@ -219,8 +219,8 @@ impl Call {
 }
 
 impl Observed {
-    /// The window of one of its changes. It lacks the steps in which the change began and ended, and those that are not complete, as long
-    /// as others remain.
+    /// The window of one of its changes. It lacks the steps in which the change began and ended,
+    /// and those that are not complete, as long as others remain.
     pub(crate) fn window(&self, change: &Change, timeline: Timeline) -> Window {
         let Range { mut start, mut end } = change.steps;
         if timeline.complete >= start + 2 {
@@ -254,8 +254,9 @@ impl Observed {
         Window { steps: (start..end).collect(), usual, is_earlier: self.earlier.is_some() }
     }
 
-    /// The history that shows what is usual for a window, with its steps. Calls may lack an earlier period although their caller has
-    /// one, because the callee had other addresses then. They are compared with their own steps before the window.
+    /// The history that shows what is usual for a window, with its steps. Calls may lack an earlier
+    /// period although their caller has one, because the callee had other addresses then. They are
+    /// compared with their own steps before the window.
     pub(crate) fn usual(&self, window: &Window) -> (&History, Vec<usize>) {
         match (&self.earlier, window.is_earlier) {
             (_, false) => (&self.now, window.usual.clone()),

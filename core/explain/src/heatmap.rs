@@ -12,13 +12,15 @@ use crate::reader::{Period, Reader, Scope, by};
 #[derive(Debug, Default, Serialize, TS)]
 #[serde(rename_all = "camelCase")]
 pub struct Heatmap {
-    /// The bounds of the rows, one more than there are rows. They reach from the fastest request to the slowest.
+    /// The bounds of the rows, one more than there are rows. They reach from the fastest request to
+    /// the slowest.
     pub bounds_ms: Vec<f64>,
     /// For each row, the number of requests in each step.
     pub counts: Vec<Vec<f64>>,
 }
 
-/// The period is a whole number of steps. Requests beyond the ends of the grid count in its first and its last bucket.
+/// The period is a whole number of steps. Requests beyond the ends of the grid count in its first
+/// and its last bucket.
 pub fn heatmap<'a>(
     reader: &'a Reader<'a>,
     period: Period,

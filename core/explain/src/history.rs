@@ -16,7 +16,8 @@ pub(crate) const HOUR_MS: i64 = 3_600_000;
 const ROUND_STEPS_S: [i64; 12] = [10, 20, 30, 60, 120, 300, 600, 1800, 3600, 7200, 10_800, 21_600];
 const MAX_STEPS: i64 = 90;
 
-/// Round durations from a microsecond to 19 hours, in milliseconds. A **level** is an index into them.
+/// Round durations from a microsecond to 19 hours, in milliseconds. A **level** is an index into
+/// them.
 pub(crate) const LEVELS_MS: [f64; 66] = {
     let mut levels = [0.0; 66];
     let mut at = 0;

@@ -1,4 +1,5 @@
-//! Finds what has changed in the requests of services, where the change arises, and the labels that account for it.
+//! Finds what has changed in the requests of services, where the change arises, and the labels that
+//! account for it.
 //!
 //! ```text
 //! counts by service, and by call ─▶ History ─▶ Change: what, since when
@@ -6,8 +7,8 @@
 //!                                      └─▶ counts by group, of two periods ─ scan ─▶ Cause ─┘
 //! ```
 //!
-//! The requests of a service are its server and consumer spans, and its spans without a parent. Decisions 0041 and 0051 in
-//! `docs/decisions` give the reasons for the tests and their thresholds.
+//! The requests of a service are its server and consumer spans, and its spans without a parent.
+//! Decisions 0041 and 0051 in `docs/decisions` give the reasons for the tests and their thresholds.
 
 mod causes;
 mod change;

@@ -39,7 +39,8 @@ pub struct Overview {
 pub struct Service {
     pub service: String,
     pub requests: f64,
-    /// The number of spans from which the requests were counted. It is less than that of the requests if they were sampled.
+    /// The number of spans from which the requests were counted. It is less than that of the
+    /// requests if they were sampled.
     pub seen_spans: f64,
     pub failures: f64,
     pub p95_ms: Option<f64>,

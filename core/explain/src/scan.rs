@@ -1,8 +1,9 @@
 //! Searches the set of up to three labels whose requests account for a change. No IO.
 //!
-//! A **row** has the requests of one combination of labels, and counts some of them: the slow ones, or those that fail with one outcome.
-//! Each set of labels gets Kulldorff's scan statistic for the rows that it selects, less a penalty for each label. The search scores
-//! all single labels, and then extends the best sets by one label at a time.
+//! A **row** has the requests of one combination of labels, and counts some of them: the slow ones,
+//! or those that fail with one outcome. Each set of labels gets Kulldorff's scan statistic for the
+//! rows that it selects, less a penalty for each label. The search scores all single labels, and
+//! then extends the best sets by one label at a time.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -22,7 +23,8 @@ const LEAST_SCORE: f64 = 4.0;
 const SCORE_PER_LABEL: f64 = 2.0;
 /// The number of requests with the usual share that are added to the earlier ones of a row.
 const PRIOR_REQUESTS: f64 = 2000.0;
-/// A part of the requests is new if it had less than this fraction of its present share in the earlier period.
+/// A part of the requests is new if it had less than this fraction of its present share in the
+/// earlier period.
 const ESTABLISHED: f64 = 0.25;
 
 pub(crate) type Label<'a> = (&'a str, &'a str);
@@ -62,11 +64,13 @@ impl<'a> Row<'a> {
     }
 }
 
-/// Finds where a larger share of the requests is counted than before. `operation` names the label of operations.
+/// Finds where a larger share of the requests is counted than before. `operation` names the label
+/// of operations.
 pub(crate) fn higher_share<'a>(rows: &mut [Row<'a>], operation: &str) -> Option<Found<'a>> {
     set_expected(rows, operation);
     let best = search(rows, operation, |_, _| true);
-    // The expected count comes from an earlier one, which varies by chance too, and more so if there were fewer requests.
+    // The expected count comes from an earlier one, which varies by chance too, and more so if
+    // there were fewer requests.
     let [now, earlier] = [sum(rows, |row| row.now.of), sum(rows, |row| row.earlier.of)];
     let of = (earlier / now).min(1.0);
     let (count, expected) = totals(rows, &best.rows);
@@ -83,8 +87,8 @@ pub(crate) fn higher_share<'a>(rows: &mut [Row<'a>], operation: &str) -> Option<
     (score >= LEAST_SCORE + SCORE_PER_LABEL * best.labels.len() as f64).then(|| found(rows, best))
 }
 
-/// Finds where the count is above the expected one, while it is as expected in all other rows. A new version that takes over the requests
-/// of the old one is not reported.
+/// Finds where the count is above the expected one, while it is as expected in all other rows. A
+/// new version that takes over the requests of the old one is not reported.
 pub(crate) fn higher_count<'a>(rows: &[Row<'a>], operation: &str) -> Found<'a> {
     let [all_count, all_expected] = [sum(rows, |row| row.now.count), sum(rows, |row| row.expected)];
     let rest_is_usual = |count: f64, expected: f64| {
@@ -95,7 +99,8 @@ pub(crate) fn higher_count<'a>(rows: &[Row<'a>], operation: &str) -> Found<'a> {
     found(rows, search(rows, operation, rest_is_usual))
 }
 
-/// A row's earlier share is smoothed toward that of its operation, and that one toward the service's: new versions have no earlier requests.
+/// A row's earlier share is smoothed toward that of its operation, and that one toward the
+/// service's: new versions have no earlier requests.
 fn set_expected(rows: &mut [Row<'_>], operation: &str) {
     let mut sums = HashMap::<_, Share>::new();
     for row in &*rows {
@@ -130,12 +135,14 @@ fn search<'a>(
             .then(|| surprise(count, expected) - PENALTY * labels as f64)
     };
     let current = current(rows);
-    // All rows together have the penalty of one label. So a label wins if the other rows are as expected.
+    // All rows together have the penalty of one label. So a label wins if the other rows are as
+    // expected.
     let mut best =
         Set { labels: Vec::new(), score: score(&current, 1).unwrap_or(0.0), rows: current };
     let mut beam = vec![best.clone()];
     for size in 1..=MAX_LABELS {
-        // Labels that select the same rows are one cause, which is named by the operation if that is among them.
+        // Labels that select the same rows are one cause, which is named by the operation if that
+        // is among them.
         let mut sets = BTreeMap::new();
         for set in &beam {
             let mut parts = HashMap::<_, Vec<u32>>::new();

@@ -33,7 +33,8 @@ pub(crate) struct Description<'a> {
 }
 
 impl<'a> Description<'a> {
-    /// The change and its window are those of a symptom. They stand in if the root's own change was too small to be detected.
+    /// The change and its window are those of a symptom. They stand in if the root's own change was
+    /// too small to be detected.
     pub(crate) fn new(graph: &'a Graph, root: Root<'a>, change: &Change, window: &Window) -> Self {
         let observed = match root {
             Root::Service(service, _) => &graph.services[service],
@@ -55,7 +56,8 @@ impl<'a> Description<'a> {
         }
     }
 
-    /// The latency of a service that makes more calls for each request. Its labels can name the version that does so.
+    /// The latency of a service that makes more calls for each request. Its labels can name the
+    /// version that does so.
     pub(crate) fn of_slowed_caller(
         graph: &'a Graph,
         caller: &'a str,
@@ -232,7 +234,8 @@ impl fmt::Display for Description<'_> {
     }
 }
 
-/// `parts` has for each service the part of its change that the root accounts for, and the whole change.
+/// `parts` has for each service the part of its change that the root accounts for, and the whole
+/// change.
 pub(crate) fn impact(kind: ChangeKind, parts: &BTreeMap<&str, (f64, f64)>) -> Option<String> {
     let (part, whole) = parts.values().fold((0.0, 0.0), |sum, own| (sum.0 + own.0, sum.1 + own.1));
     let what = if kind == Slow { "latency" } else { "failures" };

@@ -2,7 +2,8 @@
 
 use std::ops::Range;
 
-/// A number of events, such as failures, with the number of requests or steps in which they were counted.
+/// A number of events, such as failures, with the number of requests or steps in which they were
+/// counted.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Share {
     pub(crate) count: f64,
@@ -18,7 +19,8 @@ impl Share {
         if self.of > 0.0 { self.count / self.of } else { 0.0 }
     }
 
-    /// How clearly this share is more than `factor` times another one, as a log-likelihood ratio. Both counts may vary by chance.
+    /// How clearly this share is more than `factor` times another one, as a log-likelihood ratio.
+    /// Both counts may vary by chance.
     pub(crate) fn exceeds(self, other: Share, factor: f64) -> f64 {
         let together = self.count + other.count;
         let expected = together * factor * self.of / (factor * self.of + other.of);
@@ -35,7 +37,8 @@ pub(crate) fn surprise(count: f64, expected: f64) -> f64 {
     if count > 0.0 { count * (count / expected).ln() - (count - expected) } else { expected }
 }
 
-/// The consecutive steps whose counts most look like `factor` times the expected ones, or more extreme. Empty if there are none.
+/// The consecutive steps whose counts most look like `factor` times the expected ones, or more
+/// extreme. Empty if there are none.
 pub(crate) fn unusual_steps(counts: &[f64], expected: &[f64], factor: f64) -> Range<usize> {
     let rough = best_steps(counts, expected, factor);
     // The real factor finds the ends more exactly.
@@ -43,7 +46,8 @@ pub(crate) fn unusual_steps(counts: &[f64], expected: &[f64], factor: f64) -> Ra
     if rough.is_empty() { rough } else { best_steps(counts, expected, real) }
 }
 
-/// Divides some steps where hardly any requests are counted, for so long that `missed` more would have been at the mean share.
+/// Divides some steps where hardly any requests are counted, for so long that `missed` more would
+/// have been at the mean share.
 pub(crate) fn split_at_pauses(
     counts: &[f64],
     requests: &[f64],

@@ -1,7 +1,8 @@
 //! Follows a change along the calls to where it arises. No IO.
 //!
-//! Latency and failures pass from callees to their callers, so they are followed down. Traffic passes from callers to their callees, so it
-//! is followed up. A step is taken if the next node's totals account for enough of the change.
+//! Latency and failures pass from callees to their callers, so they are followed down. Traffic
+//! passes from callers to their callees, so it is followed up. A step is taken if the next node's
+//! totals account for enough of the change.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +17,8 @@ const FOLLOWED_SHARE: f64 = 0.3;
 const MOST: f64 = 0.5;
 /// The factor from which on there are more requests, or more calls for each request.
 const MORE: f64 = 1.5;
-/// The number of nodes that one change is followed through, which also limits the depth of the recursion.
+/// The number of nodes that one change is followed through, which also limits the depth of the
+/// recursion.
 const MAX_VISITS: usize = 100;
 /// The number of roots that the change of one node may have.
 const MAX_ROOTS: usize = 4;
@@ -25,7 +27,8 @@ const MAX_ROOTS: usize = 4;
 pub(crate) enum Root<'a> {
     /// The change arises in the service itself.
     Service(&'a str, ChangeKind),
-    /// The calls are slow or fail, and no spans of the callee explain that. With `Traffic`, the caller makes more of them.
+    /// The calls are slow or fail, and no spans of the callee explain that. With `Traffic`, the
+    /// caller makes more of them.
     Call(&'a Call, ChangeKind),
 }
 
@@ -41,7 +44,8 @@ pub(crate) struct Finding<'a> {
 pub(crate) struct Tracer<'a, 'w> {
     graph: &'a Graph,
     window: &'w Window,
-    /// The findings for each node that was visited. They are empty while it is being traced, so a cycle of calls ends.
+    /// The findings for each node that was visited. They are empty while it is being traced, so a
+    /// cycle of calls ends.
     visited: BTreeMap<(&'a str, ChangeKind), Vec<Finding<'a>>>,
 }
 
@@ -156,7 +160,8 @@ impl<'a, 'w> Tracer<'a, 'w> {
             }
             // The caller gives up waiting.
             Failures if self.has_change(name, Slow) => self.service(name, Slow),
-            // The caller waits for a proxy that tries again, or the callee's overload shows only in its queue.
+            // The caller waits for a proxy that tries again, or the callee's overload shows only in
+            // its queue.
             Slow if self.has_change(name, Failures) => self.service(name, Failures),
             _ if self.is_flooded(name) => self.service(name, Traffic),
             Slow if self.is_stalled(&call.caller.name) => {
@@ -252,7 +257,8 @@ impl<'a, 'w> Tracer<'a, 'w> {
             .map(|(call, _)| call)
     }
 
-    /// Whether the service handles more requests than usual with success. Retries of failures do not do that.
+    /// Whether the service handles more requests than usual with success. Retries of failures do
+    /// not do that.
     fn is_flooded(&self, service: &str) -> bool {
         let Compared { now, usual } = self.graph.compare(service, self.window);
         let [now, usual] =
@@ -260,8 +266,9 @@ impl<'a, 'w> Tracer<'a, 'w> {
         self.has_change(service, Traffic) && now > MORE * usual
     }
 
-    /// Whether nearly all calls of a service take longer than their callees explain. A process that lacks CPU time reads its responses
-    /// late. Databases alone, or models alone, may rather share a server.
+    /// Whether nearly all calls of a service take longer than their callees explain. A process that
+    /// lacks CPU time reads its responses late. Databases alone, or models alone, may rather share
+    /// a server.
     fn is_stalled(&self, service: &str) -> bool {
         let calls = self.graph.calls_of(service);
         let calls = calls.map(|call| (call, call.observed.compare(self.window)));

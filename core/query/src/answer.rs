@@ -40,7 +40,8 @@ pub enum Value {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sample {
     pub labels: Labels,
-    /// In the result of a query, the evaluation time, even if the value is that of an earlier sample.
+    /// In the result of a query, the evaluation time, even if the value is that of an earlier
+    /// sample.
     pub time: TimeMs,
     /// The value, which is NaN if there is a histogram.
     pub value: f64,

@@ -6,7 +6,8 @@
 //! callee's edge:  the lowest parent id of a service's server spans, in each minute ──┘
 //! ```
 //!
-//! Nothing is stored, so a name applies to all calls to the address, also to those before it was learned.
+//! Nothing is stored, so a name applies to all calls to the address, also to those before it was
+//! learned.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -90,7 +91,8 @@ impl Callees {
         callees
     }
 
-    /// The caller and the callee of a series of dependencies. A queue is the caller of its consumers.
+    /// The caller and the callee of a series of dependencies. A queue is the caller of its
+    /// consumers.
     pub fn ends(&self, labels: &Labels, naming: &Naming) -> [Node; 2] {
         let label = |name: &str| labels.get(name).unwrap_or_default();
         let service = |name: &str| Node { name: name.into(), kind: PeerKind::Service };
@@ -107,7 +109,8 @@ impl Callees {
         }
     }
 
-    /// The caller's own calls count first, because an address such as `localhost:8080` means different things to different callers.
+    /// The caller's own calls count first, because an address such as `localhost:8080` means
+    /// different things to different callers.
     fn service_at(&self, address: &str, caller: &str) -> Option<&str> {
         let reached = self.reached.get(address).into_iter().flatten();
         let most = reached.max_by_key(|((of, _), calls)| (of == caller, **calls));

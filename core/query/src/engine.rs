@@ -166,7 +166,8 @@ struct Work<'a> {
 
 /// The memory that a step of a subquery takes, beside that of its values, as a number of samples.
 const SAMPLES_OF_STEP: usize = 3;
-/// A query is large if it computes more values (series × steps) than this, which takes some milliseconds.
+/// A query is large if it computes more values (series × steps) than this, which takes some
+/// milliseconds.
 const LARGE_CELLS: usize = 1 << 21;
 
 impl<'a> Work<'a> {
@@ -238,7 +239,8 @@ impl<'a> Work<'a> {
         });
     }
 
-    /// Evaluates the subqueries of a plan. Returns the series of each, with the index of its selector.
+    /// Evaluates the subqueries of a plan. Returns the series of each, with the index of its
+    /// selector.
     async fn subqueries(
         &self,
         plan: &mut Plan,
@@ -340,8 +342,8 @@ struct Fetcher<'a> {
 }
 
 impl Fetcher<'_> {
-    /// `None` if the source cannot compute the selector's function and its aggregation. Also returns whether the result is that of the
-    /// selector's statistic.
+    /// `None` if the source cannot compute the selector's function and its aggregation. Also
+    /// returns whether the result is that of the selector's statistic.
     async fn aggregate(
         &self,
         selector: &Selector,

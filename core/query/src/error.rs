@@ -68,7 +68,8 @@ pub enum Error {
 pub enum SourceError {
     #[error("store: {0}")]
     Store(String),
-    /// A node that read a part of the answer does not answer any more. The query may succeed if it is repeated.
+    /// A node that read a part of the answer does not answer any more. The query may succeed if it
+    /// is repeated.
     #[error("a core was lost during the query: {0}")]
     Lost(String),
     #[error("the query reads too much: {0}; narrow its time range or its matchers")]

@@ -36,7 +36,8 @@ pub struct Seconds(pub TimeMs);
 
 struct Point(TimeMs, f64);
 
-/// A native histogram, which is written as its count, its sum and a list of its buckets with their bounds.
+/// A native histogram, which is written as its count, its sum and a list of its buckets with their
+/// bounds.
 struct Histogram<'a>(&'a NativeHistogram);
 
 impl Serialize for Data<'_> {

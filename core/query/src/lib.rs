@@ -9,14 +9,15 @@
 //!                       columns ─eval─▶ columns ─▶ QueryResult ─json─▶ what clients read
 //! ```
 //!
-//! * Parsing rejects text that would overflow the stack of the underlying parser or make it panic (`parse`).
+//! * Parsing rejects text that would overflow the stack of the underlying parser or make it panic
+//!   (`parse`).
 //! * A plan is a flat postfix program, so neither planning nor evaluation recurses (`plan`).
-//! * Evaluation works on columns: every operator computes the values of a series for *all* evaluation times
-//!   at once. Evaluation does no IO, and is split into portions between which the engine yields to other
-//!   tasks (`eval`).
+//! * Evaluation works on columns: every operator computes the values of a series for *all*
+//!   evaluation times at once. Evaluation does no IO, and is split into portions between which the
+//!   engine yields to other tasks (`eval`).
 //!
-//! Storage is behind the interface in [`source`]; [`span_series`] implements it. HTTP is in another crate:
-//! [`json`] writes the `data` object of a response.
+//! Storage is behind the interface in [`source`]; [`span_series`] implements it. HTTP is in another
+//! crate: [`json`] writes the `data` object of a response.
 
 mod annotations;
 mod answer;

@@ -15,7 +15,8 @@ pub const POINT_BYTES: usize = 16;
 pub(crate) const MEMORY_IS_SHORT: &str =
     "running queries use all memory that they may have; try again, or raise query.memory";
 
-/// Queries with up to this many samples are allowed even if memory is short. They take some megabytes.
+/// Queries with up to this many samples are allowed even if memory is short. They take some
+/// megabytes.
 const FEW_SAMPLES: usize = 1 << 19;
 
 impl MemoryCheck {

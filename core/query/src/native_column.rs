@@ -6,7 +6,8 @@ use tributary_model::NativeHistogram;
 
 use crate::memory::POINT_BYTES;
 
-/// For each value, the histogram that takes its place. The float there is NaN. Without histograms, it takes no memory.
+/// For each value, the histogram that takes its place. The float there is NaN. Without histograms,
+/// it takes no memory.
 #[derive(Clone, Debug, Default)]
 pub struct NativeColumn(Vec<Option<Arc<NativeHistogram>>>);
 
@@ -49,7 +50,8 @@ impl NativeColumn {
         }
     }
 
-    /// The number of floats that would take as much memory. A histogram that is repeated counts once.
+    /// The number of floats that would take as much memory. A histogram that is repeated counts
+    /// once.
     pub(crate) fn points(&self) -> usize {
         let is_same = |a: &Option<Arc<_>>, b: &Option<Arc<_>>| {
             a.as_ref().map(Arc::as_ptr) == b.as_ref().map(Arc::as_ptr)
@@ -57,7 +59,8 @@ impl NativeColumn {
         self.0.chunk_by(is_same).filter_map(|same| same[0].as_deref()).map(points_of).sum()
     }
 
-    /// What the repetitions add to [`points`](Self::points), where each of them is written out or computed with.
+    /// What the repetitions add to [`points`](Self::points), where each of them is written out or
+    /// computed with.
     pub(crate) fn repeated_points(&self) -> usize {
         self.iter().map(|(_, histogram)| points_of(histogram)).sum::<usize>() - self.points()
     }

@@ -21,7 +21,8 @@ pub fn labels(text: &str) -> Result<Labels, String> {
     Ok(Labels::from_pairs(matchers.iter().map(|matcher| (matcher.name(), matcher.value()))))
 }
 
-/// Reads values such as `1 _ stale 5x2 0+10x3 _x4 {{count:1 buckets:[1]}}x2`. `None` stands for a time without a sample.
+/// Reads values such as `1 _ stale 5x2 0+10x3 _x4 {{count:1 buckets:[1]}}x2`. `None` stands for a
+/// time without a sample.
 pub fn values(text: &str) -> Result<Vec<Option<SampleValue>>, String> {
     let mut values = Vec::new();
     let mut depth = 0;

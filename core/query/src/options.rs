@@ -29,8 +29,8 @@ pub struct Options {
     pub timeout: Duration,
     /// The number of selections that a query fetches at the same time.
     pub parallel_selections: usize,
-    /// One slot for each large query that is evaluated at the same time. A query passes it on after each portion of its work. If there
-    /// are several processors, one is left for small queries.
+    /// One slot for each large query that is evaluated at the same time. A query passes it on after
+    /// each portion of its work. If there are several processors, one is left for small queries.
     pub large_queries: FairSlots,
     /// Called once it turns out that a query is large, before it waits for its slot.
     pub on_large: OnLarge,

@@ -1,10 +1,11 @@
 //! The interface through which the engine reads series.
 //!
-//! A source returns the series of a selection as columns: sorted timestamps and values. The engine does not
-//! need to know whether they were stored as samples or computed from span metric deltas; for the latter it
-//! only needs the time up to which they are complete.
+//! A source returns the series of a selection as columns: sorted timestamps and values. The engine
+//! does not need to know whether they were stored as samples or computed from span metric deltas;
+//! for the latter it only needs the time up to which they are complete.
 //!
-//! A source may also compute an aggregation by itself, so that only its result needs to become series.
+//! A source may also compute an aggregation by itself, so that only its result needs to become
+//! series.
 //!
 //! ```text
 //! Engine ── AggregateRequest{tenant, matchers, steps, function, aggregation} ──▶ SeriesSource
@@ -36,8 +37,8 @@ pub struct Selection {
     pub end: TimeMs,
 }
 
-/// A request for what a query computes from the series of one selector: a function of the samples in a time range before
-/// each evaluation time, and an aggregation over the series.
+/// A request for what a query computes from the series of one selector: a function of the samples
+/// in a time range before each evaluation time, and an aggregation over the series.
 #[derive(Clone, Debug)]
 pub struct AggregateRequest {
     pub tenant: Tenant,
@@ -78,7 +79,8 @@ pub enum SampleFunction {
     Rate {
         range_ms: TimeMs,
     },
-    /// The sum of the deltas whose windows end in the range: an increase without extrapolation. PromQL has no name for it.
+    /// The sum of the deltas whose windows end in the range: an increase without extrapolation.
+    /// PromQL has no name for it.
     Count {
         range_ms: TimeMs,
     },
@@ -136,7 +138,8 @@ pub struct AggregatedSeries {
     pub labels: Vec<Labels>,
     /// The `le` of all buckets, if the answer consists of histograms.
     pub bounds: Option<Vec<String>>,
-    /// For each series or bucket one value for each evaluation time. The buckets of a histogram follow each other.
+    /// For each series or bucket one value for each evaluation time. The buckets of a histogram
+    /// follow each other.
     pub values: Vec<f64>,
     pub natives: NativeColumn,
     /// For each series or histogram whether it has a value at each evaluation time.
@@ -153,9 +156,10 @@ pub struct Series {
     /// One value for each timestamp.
     pub values: Vec<f64>,
     pub natives: NativeColumn,
-    /// The time up to which the series is complete, for span metrics. The engine evaluates such a series as
-    /// of `min(t, complete_to)`, at most [`MAX_HOLD_MS`] earlier than `t`, so that graphs do not drop at
-    /// their right end while windows are still open. `None` for stored samples, which are used as they are.
+    /// The time up to which the series is complete, for span metrics. The engine evaluates such a
+    /// series as of `min(t, complete_to)`, at most [`MAX_HOLD_MS`] earlier than `t`, so that graphs
+    /// do not drop at their right end while windows are still open. `None` for stored samples,
+    /// which are used as they are.
     pub complete_to: Option<TimeMs>,
 }
 
@@ -222,15 +226,16 @@ pub struct ExemplarSet {
     pub infos: Vec<String>,
 }
 
-/// A callback that receives the labels of one series. Labels are passed one by one, since those of all series
-/// together may not fit in memory.
+/// A callback that receives the labels of one series. Labels are passed one by one, since those of
+/// all series together may not fit in memory.
 pub type LabelVisitor<'a> = &'a (dyn Fn(&Labels) + Sync);
 
 #[async_trait]
 pub trait SeriesSource: Send + Sync {
     async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError>;
 
-    /// Computes an aggregation. `None` if the source cannot do so: then the engine selects the series and computes it.
+    /// Computes an aggregation. `None` if the source cannot do so: then the engine selects the
+    /// series and computes it.
     async fn aggregate(
         &self,
         _request: &AggregateRequest,
@@ -238,8 +243,9 @@ pub trait SeriesSource: Send + Sync {
         Ok(None)
     }
 
-    /// Adds up the fine buckets of the histograms that the request selects. Its aggregation has to be a sum, or `None`, and its function
-    /// may not be `Latest`. Returns `None` if the request selects anything else than all `_bucket` series of one span metric.
+    /// Adds up the fine buckets of the histograms that the request selects. Its aggregation has to
+    /// be a sum, or `None`, and its function may not be `Latest`. Returns `None` if the request
+    /// selects anything else than all `_bucket` series of one span metric.
     async fn fine_histograms(
         &self,
         _request: &AggregateRequest,
@@ -247,9 +253,9 @@ pub trait SeriesSource: Send + Sync {
         Ok(None)
     }
 
-    /// Calls `visit` with the labels of each series that has a sample in the selection's time range, and
-    /// returns warnings. For long ranges whole days (UTC) are searched, and a series may be visited more than
-    /// once.
+    /// Calls `visit` with the labels of each series that has a sample in the selection's time
+    /// range, and returns warnings. For long ranges whole days (UTC) are searched, and a series may
+    /// be visited more than once.
     async fn labels(
         &self,
         selection: &Selection,

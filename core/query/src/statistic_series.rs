@@ -9,7 +9,8 @@ use crate::source::{AggregateRequest, AggregatedSeries, SeriesSource, SourceErro
 
 /// Returns `None` if the source has no fine buckets for the request.
 ///
-/// Fine buckets take several times the memory of classic ones. If those of all steps are too much, fewer steps are read at a time.
+/// Fine buckets take several times the memory of classic ones. If those of all steps are too much,
+/// fewer steps are read at a time.
 pub(crate) async fn statistic_series(
     source: &dyn SeriesSource,
     request: &AggregateRequest,

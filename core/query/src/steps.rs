@@ -41,8 +41,8 @@ impl Steps {
         if self.start < -MAX_TIME_MS || self.end > MAX_TIME_MS {
             return Err(Error::Times("time out of range"));
         }
-        // Prometheus compares the number of intervals with the limit, so one point more than the limit is
-        // accepted.
+        // Prometheus compares the number of intervals with the limit, so one point more than the
+        // limit is accepted.
         if (self.end - self.start) / self.step > max_points as i64 {
             return Err(Error::TooManyPoints { limit: max_points });
         }

@@ -24,8 +24,8 @@ pub(crate) struct Day<'a> {
     pub(crate) groups: Vec<(GroupId, Group)>,
 }
 
-/// The numbers of a day's spans. A late span raises the first, and a delete moves spans to the second, so every change of the day
-/// gives a pair that it has not had before.
+/// The numbers of a day's spans. A late span raises the first, and a delete moves spans to the
+/// second, so every change of the day gives a pair that it has not had before.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DayCounts {
     pub(crate) visible: u64,

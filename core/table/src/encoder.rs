@@ -12,7 +12,8 @@ use tributary_model::SPAN_WEIGHT;
 
 use crate::row::Row;
 
-/// The schema of all files. They outlive the data in the cluster, so a column's name, type and meaning must never change.
+/// The schema of all files. They outlive the data in the cluster, so a column's name, type and
+/// meaning must never change.
 const SCHEMA: &str = "
     message span_metrics {
         required int64 minute (TIMESTAMP(MILLIS, true));
@@ -132,8 +133,8 @@ impl Columns<'_> {
         self.plain::<DoubleType>(|row| value(row).unwrap_or(0.0))
     }
 
-    /// Writes one field of the items of a list or a map. In Parquet, the definition level 0 stands for an empty list, and the
-    /// repetition level 0 begins a row.
+    /// Writes one field of the items of a list or a map. In Parquet, the definition level 0 stands
+    /// for an empty list, and the repetition level 0 begins a row.
     fn repeated<T: DataType, Item>(
         &mut self,
         items: impl Fn(&Row) -> &[Item],

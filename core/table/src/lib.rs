@@ -5,15 +5,16 @@
 //! _manifests/shop/shard-07.json                  the revisions from which those files were written
 //! ```
 //!
-//! The leader of a shard writes its files. A file's name does not depend on the core or on the time, and the file is replaced
-//! atomically, so each span counts once however often its day is written.
+//! The leader of a shard writes its files. A file's name does not depend on the core or on the
+//! time, and the file is replaced atomically, so each span counts once however often its day is
+//! written.
 //!
 //! ```text
 //! the month's revision differs ─▶ count the spans of each day ─▶ the counts differ ─▶ write or remove the day's file
 //! ```
 //!
-//! Revisions and counts depend only on the shard's log, so another leader continues from the same manifest. A day that the shard no
-//! longer has by the minute is never touched again.
+//! Revisions and counts depend only on the shard's log, so another leader continues from the same
+//! manifest. A day that the shard no longer has by the minute is never touched again.
 
 mod day;
 mod encoder;

@@ -9,10 +9,12 @@ use tracing::warn;
 
 use crate::day::DayCounts;
 
-/// Readers of the table do not need the manifest. Without it, the files of all retained days are written again.
+/// Readers of the table do not need the manifest. Without it, the files of all retained days are
+/// written again.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Manifest {
-    /// The revision of each month whose files were all up to date, by the month's start in milliseconds.
+    /// The revision of each month whose files were all up to date, by the month's start in
+    /// milliseconds.
     pub(crate) months: BTreeMap<i64, (u64, u64)>,
     /// The counts from which each day's file was written, by the day's start in milliseconds.
     pub(crate) days: BTreeMap<i64, DayCounts>,

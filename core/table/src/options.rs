@@ -9,8 +9,8 @@ use object_store::ObjectStore;
 pub struct Options {
     /// The store whose root is the root of the table.
     pub bucket: Arc<dyn ObjectStore>,
-    /// Whether readers can see an unfinished upload beside its destination, as they can in a folder. Files are then uploaded to
-    /// `_staging`, which readers ignore, and renamed.
+    /// Whether readers can see an unfinished upload beside its destination, as they can in a
+    /// folder. Files are then uploaded to `_staging`, which readers ignore, and renamed.
     pub is_folder: bool,
     /// The time between two updates of a shard's files.
     pub every: Duration,

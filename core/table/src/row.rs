@@ -5,7 +5,8 @@ use std::sync::Arc;
 use parquet::data_type::ByteArray;
 use tributary_model::{Delta, Family, Group, Layout, Naming, StatusCode};
 
-/// The numbers are in the units of a [`Delta`], so that they are rounded only once, when they are encoded.
+/// The numbers are in the units of a [`Delta`], so that they are rounded only once, when they are
+/// encoded.
 pub(crate) struct Row {
     pub(crate) group: Arc<GroupColumns>,
     /// The start of the minute.
@@ -18,12 +19,14 @@ pub(crate) struct Row {
 }
 
 pub(crate) struct Bucket {
-    /// The exclusive lower bound, and the inclusive upper bound, which is `u64::MAX` if there is none.
+    /// The exclusive lower bound, and the inclusive upper bound, which is `u64::MAX` if there is
+    /// none.
     pub(crate) bounds_ns: (u64, u64),
     pub(crate) count: u64,
 }
 
-/// The values that all rows of a group share. Labels have their default names, so that the configuration cannot change the schema.
+/// The values that all rows of a group share. Labels have their default names, so that the
+/// configuration cannot change the schema.
 pub(crate) struct GroupColumns {
     /// The service, the span's name, its kind and its status. The last three are empty for a sum.
     pub(crate) fixed_labels: [ByteArray; 4],
@@ -39,7 +42,8 @@ impl Row {
         Row { group, minute_ms, count: 0, spans: 0, sum: 0, buckets: Vec::new() }
     }
 
-    /// Adds a window. Buckets are identified by their bounds, since the windows of a minute may have different layouts.
+    /// Adds a window. Buckets are identified by their bounds, since the windows of a minute may
+    /// have different layouts.
     pub(crate) fn add(&mut self, layout: &Layout, delta: &Delta) {
         self.count = self.count.wrapping_add(delta.count);
         self.spans = self.spans.wrapping_add(delta.spans);

@@ -1,4 +1,5 @@
-//! The part of the table that one shard writes: finds the days that have changed, and replaces their files.
+//! The part of the table that one shard writes: finds the days that have changed, and replaces
+//! their files.
 
 use object_store::ObjectStoreExt;
 use object_store::path::Path;

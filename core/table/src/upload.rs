@@ -1,13 +1,15 @@
 //! Uploads a file while it is encoded. Readers see the previous file until the upload has finished.
 //!
-//! The writers of `object_store` are not used, because they spawn tasks on a runtime that the simulator does not have.
+//! The writers of `object_store` are not used, because they spawn tasks on a runtime that the
+//! simulator does not have.
 
 use object_store::path::Path;
 use object_store::{MultipartUpload, ObjectStore, ObjectStoreExt, Result};
 
 use crate::options::Options;
 
-/// The size of all parts of a multipart upload but the last. S3 demands at least 5 MiB. A smaller file takes one request.
+/// The size of all parts of a multipart upload but the last. S3 demands at least 5 MiB. A smaller
+/// file takes one request.
 const PART_BYTES: usize = 8 << 20;
 
 pub(crate) struct Upload<'a> {

@@ -1,4 +1,5 @@
-//! Backups of a single core in a bucket in memory. The simulator covers several cores, edges and failing buckets.
+//! Backups of a single core in a bucket in memory. The simulator covers several cores, edges and
+//! failing buckets.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,7 +49,8 @@ impl Site {
     /// Starts a core that runs only the backup, so that no retention removes the batches of 1970.
     async fn start(&self, disk: MemoryDisk) -> Node {
         let mut options = Options::default();
-        // A checkpoint after each entry, and a log that keeps only some hundred entries of each shard.
+        // A checkpoint after each entry, and a log that keeps only some hundred entries of each
+        // shard.
         options.member.shards = SHARDS;
         options.store.head_bytes = 0;
         options.store.log.segment_bytes = 64 << 10;

@@ -1,4 +1,5 @@
-//! Tests of a single core on a disk in memory. Those of several cores are the scripts of the simulator.
+//! Tests of a single core on a disk in memory. Those of several cores are the scripts of the
+//! simulator.
 
 mod backup;
 mod control;

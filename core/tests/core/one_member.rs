@@ -1,4 +1,5 @@
-//! Groups with this node as their only member: what they acknowledged survives restarts and crashes.
+//! Groups with this node as their only member: what they acknowledged survives restarts and
+//! crashes.
 
 use std::sync::Arc;
 

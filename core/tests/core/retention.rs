@@ -1,4 +1,5 @@
-//! Tests of the retention task on a store in memory: they compare query results before and after data expires.
+//! Tests of the retention task on a store in memory: they compare query results before and after
+//! data expires.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +32,8 @@ struct World {
 }
 
 impl World {
-    /// Each tenant has one span at noon of each of the first ten days. The clock is at the end of the tenth day.
+    /// Each tenant has one span at noon of each of the first ten days. The clock is at the end of
+    /// the tenth day.
     async fn new(tenants: &[&str]) -> Self {
         let mut options = Options::default();
         let clock = Arc::new(ManualClock::at_ms(10 * DAY_MS));

@@ -25,7 +25,8 @@ use tributary_link::ClientTls;
 use tributary_model::Tenant;
 use tributary_receivers::serving::{RetryInfo, RpcStatus};
 
-/// A request may take this long, and the time that its body needs on a slow link which other requests share.
+/// A request may take this long, and the time that its body needs on a slow link which other
+/// requests share.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const SLOWEST_BYTES_PER_SECOND: u64 = 16 << 10;
 /// A connection of HTTP/2 carries all requests, so a dead one has to be noticed. gRPC servers

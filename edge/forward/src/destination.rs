@@ -61,8 +61,8 @@ pub enum Outcome {
     Accepted { rejected: u64, reason: String },
     /// The destination will never accept this request, because of its content.
     Rejected { reason: String },
-    /// The request has to wait, for `retry_after` if the destination has said so. Anyone can read the `reason`, so the
-    /// destination's own text is in `detail`, which only the log has.
+    /// The request has to wait, for `retry_after` if the destination has said so. Anyone can read
+    /// the `reason`, so the destination's own text is in `detail`, which only the log has.
     Unavailable { cause: Cause, reason: String, detail: String, retry_after: Option<Duration> },
 }
 

@@ -11,7 +11,8 @@ use flate2::bufread::GzDecoder;
 use tributary_model::{Signal, Tenant};
 
 const FORMAT: u8 = 1;
-/// The largest body in the queue. Only JSON with long lists of small numbers grows beyond the receivers' limit.
+/// The largest body in the queue. Only JSON with long lists of small numbers grows beyond the
+/// receivers' limit.
 pub(crate) const MAX_BODY_BYTES: usize = 64 << 20;
 const HEAD_BYTES: usize = 20;
 

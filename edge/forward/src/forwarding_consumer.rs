@@ -1,4 +1,5 @@
-//! The consumer that puts requests into the queue, and then passes traces and metrics on to the consumer that stores them.
+//! The consumer that puts requests into the queue, and then passes traces and metrics on to the
+//! consumer that stores them.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -69,7 +70,8 @@ impl Consumer for ForwardingConsumer {
 }
 
 impl ForwardingConsumer {
-    /// Hands a request to the tail sampler, the queue, or both. The futures have to be awaited in their order.
+    /// Hands a request to the tail sampler, the queue, or both. The futures have to be awaited in
+    /// their order.
     fn write(
         &self,
         request: &ExportRequest,

@@ -1,4 +1,5 @@
-//! The task that writes the queue, keeps it within its limit, stores the positions, and runs a sender for each destination.
+//! The task that writes the queue, keeps it within its limit, stores the positions, and runs a
+//! sender for each destination.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -32,15 +33,17 @@ metric_specs! {
     Counter "tributary_forward_damaged_requests_total" => DAMAGED_REQUESTS;
 }
 
-/// The time between two writes of the positions. What was sent since the last one is sent again after a crash. A backlog is
-/// sent much faster than it has arrived, so the positions are then written ten times as often.
+/// The time between two writes of the positions. What was sent since the last one is sent again
+/// after a crash. A backlog is sent much faster than it has arrived, so the positions are then
+/// written ten times as often.
 const STORE_EVERY: Duration = Duration::from_millis(500);
 /// How long the backlog of a removed destination is kept, in case that was a mistake.
 const KEEP_REMOVED: Duration = Duration::from_secs(600);
 /// How long a forwarder that stops waits for destinations that fail. A single rejection must not
 /// leave data behind.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
-/// How many large bodies are counted or sampled at once after their sync. The receivers have given up their own permit by then.
+/// How many large bodies are counted or sampled at once after their sync. The receivers have given
+/// up their own permit by then.
 const LARGE_BODIES: usize = 2;
 /// Memory for the latest records. Beyond it, the oldest are only on disk.
 const RECENT_BYTES: usize = 8 << 20;
@@ -49,13 +52,15 @@ const RECENT_BYTES: usize = 8 << 20;
 pub struct Options {
     /// The folder of the queue and the positions.
     pub dir: String,
-    /// The size of the queue on disk. Beyond it the oldest requests are dropped, unless `clients_wait` is set.
+    /// The size of the queue on disk. Beyond it the oldest requests are dropped, unless
+    /// `clients_wait` is set.
     pub limit_bytes: u64,
     /// Whether a full queue rejects new requests with a retryable error.
     pub clients_wait: bool,
     /// How long the senders may go on after a shutdown was requested.
     pub shutdown_timeout: Duration,
-    /// Whether opening fails if a destination with a backlog is missing. Otherwise that backlog is dropped later.
+    /// Whether opening fails if a destination with a backlog is missing. Otherwise that backlog is
+    /// dropped later.
     pub needs_all_destinations: bool,
 }
 
@@ -164,7 +169,8 @@ impl ForwardingService {
         })
     }
 
-    /// Runs until a shutdown is requested, and then for as long as `sampler` runs or a destination that has worked lately has a backlog.
+    /// Runs until a shutdown is requested, and then for as long as `sampler` runs or a destination
+    /// that has worked lately has a backlog.
     pub fn run(
         mut self,
         sampler: BoxFuture<'static, ()>,
@@ -276,7 +282,8 @@ impl ForwardingService {
         Err(IngestError::Queue(format!("{what} is full, because a destination is down or slow")))
     }
 
-    /// Removes segments until the queue is within its limit, and counts what each destination has not read of them.
+    /// Removes segments until the queue is within its limit, and counts what each destination has
+    /// not read of them.
     async fn drop_oldest(&mut self) -> Result<(), LogError> {
         while self.queue.extent().bytes > self.options.limit_bytes {
             let first = self.queue.extent().first;
@@ -309,7 +316,8 @@ impl ForwardingService {
         Ok(())
     }
 
-    /// Stores the positions, frees what all destinations have, and follows a change of the destinations.
+    /// Stores the positions, frees what all destinations have, and follows a change of the
+    /// destinations.
     async fn keep_up(&mut self) {
         let senders = self.senders.borrow().clone();
         self.removed.retain(|destination, (_, since)| {
@@ -320,7 +328,8 @@ impl ForwardingService {
             is_kept
         });
         let stored = self.store_positions(&senders).await.map_err(LogError::from);
-        // On a full disk the positions cannot be stored, and trimming is what makes room. A position before the first entry is harmless.
+        // On a full disk the positions cannot be stored, and trimming is what makes room. A
+        // position before the first entry is harmless.
         let done = self.positions(&senders).into_values().min();
         let done = done.map_or_else(|| self.queue.extent().next, Index);
         let mut result = stored.and(self.queue.trim(done).await);
@@ -343,7 +352,8 @@ impl ForwardingService {
         }
     }
 
-    /// A new destination has its position on disk before any request is accepted for it. Otherwise it would be new again after a crash.
+    /// A new destination has its position on disk before any request is accepted for it. Otherwise
+    /// it would be new again after a crash.
     async fn use_wanted_destinations(&mut self) -> Result<(), DiskError> {
         let wanted = self.wanted.borrow_and_update().clone();
         let next = self.queue.extent().next;

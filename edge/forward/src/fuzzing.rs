@@ -10,7 +10,8 @@ use crate::sampling::policies::Policies;
 use crate::sampling::record::Record;
 use crate::{AttributeEdits, Edits};
 
-/// Converts, edits and splits a request as each signal, and checks that no part is too large and no item is invented.
+/// Converts, edits and splits a request as each signal, and checks that no part is too large and no
+/// item is invented.
 pub fn check(input: &[u8]) {
     check_sampling(input);
     let attributes =
@@ -41,7 +42,8 @@ pub fn check(input: &[u8]) {
     }
 }
 
-/// Reads the input as a record with decisions, and as a request. A request that tail sampling accepts can be released in full.
+/// Reads the input as a record with decisions, and as a request. A request that tail sampling
+/// accepts can be released in full.
 fn check_sampling(input: &[u8]) {
     Record::decode(Bytes::copy_from_slice(input));
     let policies = r#"{"policies": [{"errors": true, "keep": "100%"}, {"slower_than": "1s", "service": "a.*", "keep": "50%"}, {"keep": "9%"}]}"#;

@@ -6,16 +6,20 @@
 //!                  └─ then, for traces and metrics ─▶ the consumer that counts and stores them
 //! ```
 //!
-//! The queue has each request once, as it arrived, and each destination has a position in it. A position passes a request only
-//! when the destination has accepted or rejected it, so a request is delivered at least once (invariant 11).
+//! The queue has each request once, as it arrived, and each destination has a position in it. A
+//! position passes a request only when the destination has accepted or rejected it, so a request is
+//! delivered at least once (invariant 11).
 //!
-//! A request is durable in the queue before the other consumer sees it. That consumer recognises retries, so in the other order a
-//! crash between the two would lose the request.
+//! A request is durable in the queue before the other consumer sees it. That consumer recognises
+//! retries, so in the other order a crash between the two would lose the request.
 //!
-//! - [`ForwardingService`] owns the queue and runs the senders. [`ForwardingConsumer`] is the [`Consumer`](tributary_receivers::Consumer) in front of it.
-//! - [`Sampler`] holds traces back until it is known whether they are kept, and then appends them to the queue.
+//! - [`ForwardingService`] owns the queue and runs the senders. [`ForwardingConsumer`] is the
+//!   [`Consumer`](tributary_receivers::Consumer) in front of it.
+//! - [`Sampler`] holds traces back until it is known whether they are kept, and then appends them
+//!   to the queue.
 //! - [`Exporter`] is the interface to the network.
-//! - `message` has the logic without IO: it edits and splits encoded messages without building them in memory.
+//! - `message` has the logic without IO: it edits and splits encoded messages without building them
+//!   in memory.
 
 mod destination;
 mod entry;

@@ -1,4 +1,5 @@
-//! How far a destination has come, and what has become of its items. It outlives changes of the destination's settings.
+//! How far a destination has come, and what has become of its items. It outlives changes of the
+//! destination's settings.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -96,7 +97,8 @@ impl Progress {
         state.in_flight.back().map_or(state.position, |batch| batch.end)
     }
 
-    /// Forgets the batches of an earlier sender, and returns the entry at which the next one begins. The queue begins at `first`.
+    /// Forgets the batches of an earlier sender, and returns the entry at which the next one
+    /// begins. The queue begins at `first`.
     pub(crate) fn restart(&self, first: Index) -> Index {
         let in_flight = std::mem::take(&mut self.state.lock().in_flight);
         let lost =

@@ -1,4 +1,5 @@
-//! The queue: a log on disk, whose latest entries are also in memory, so that a sender that keeps up reads no file.
+//! The queue: a log on disk, whose latest entries are also in memory, so that a sender that keeps
+//! up reads no file.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -36,7 +37,8 @@ pub(crate) struct Extent {
 }
 
 impl Queue {
-    /// The caller keeps the log within `limit_bytes`. The latest `recent_limit_bytes` of it are also in memory.
+    /// The caller keeps the log within `limit_bytes`. The latest `recent_limit_bytes` of it are
+    /// also in memory.
     pub(crate) async fn open(
         files: Arc<dyn Files>,
         dir: String,
@@ -117,7 +119,8 @@ pub(crate) fn record_bytes([head, body]: &[Bytes; 2]) -> usize {
     head.len() + body.len()
 }
 
-/// Reads the entries of a queue in order. It skips those that are damaged, or that were removed meanwhile.
+/// Reads the entries of a queue in order. It skips those that are damaged, or that were removed
+/// meanwhile.
 pub(crate) struct QueueReader {
     queue: Arc<Queue>,
     next: Index,

@@ -1,4 +1,5 @@
-//! Sends the entries of the queue to one destination, several requests at a time, and repeats each until it has an answer.
+//! Sends the entries of the queue to one destination, several requests at a time, and repeats each
+//! until it has an answer.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -24,7 +25,8 @@ const LINGER: Duration = Duration::from_millis(100);
 const JOINED_BYTES: usize = 1000 << 10;
 /// A batch ends after this many entries, including those for other destinations.
 const BATCH_ENTRIES: usize = 4096;
-/// Memory for the entries in flight. Beyond it the sender reads no more. A larger entry is sent alone.
+/// Memory for the entries in flight. Beyond it the sender reads no more. A larger entry is sent
+/// alone.
 const IN_FLIGHT_BYTES: u32 = 16 << 20;
 const FIRST_RETRY: Duration = Duration::from_millis(500);
 const LAST_RETRY: Duration = Duration::from_secs(10);
@@ -128,7 +130,8 @@ impl Sender {
             Bytes::from(Vec::from_iter(batch.entries.iter().map(|entry| &*entry.body)).concat());
         let items = batch.entries.iter().map(|entry| entry.items).sum();
         let joined = Entry { items, plain_bytes: body.len() as u32, body, ..first.clone() };
-        // Unless it goes through as one message, each entry is tried alone, so that only those at fault are dropped.
+        // Unless it goes through as one message, each entry is tried alone, so that only those at
+        // fault are dropped.
         if let Ok(Prepared { messages, filtered, too_large: 0 }) = self.prepare(&joined)
             && messages.len() <= 1
         {
@@ -165,7 +168,8 @@ impl Sender {
         }
     }
 
-    /// Edits, splits and compresses an entry. If nothing of that is needed, its bytes are sent as they are.
+    /// Edits, splits and compresses an entry. If nothing of that is needed, its bytes are sent as
+    /// they are.
     fn prepare(&self, entry: &Entry) -> Result<Prepared, String> {
         let Destination { edits, compression, message_bytes, .. } = &*self.destination;
         let signal = entry.signal;
@@ -241,15 +245,16 @@ impl Sender {
     }
 }
 
-/// The messages of an entry, each with its number of items, and the numbers of items that are in none of them.
+/// The messages of an entry, each with its number of items, and the numbers of items that are in
+/// none of them.
 struct Prepared {
     messages: Vec<(Export, u64)>,
     filtered: u64,
     too_large: u64,
 }
 
-/// Two protobuf messages in a row are one message. That holds neither for gzip members, of which tonic reads only the first,
-/// nor for profiles, which refer to a dictionary by position.
+/// Two protobuf messages in a row are one message. That holds neither for gzip members, of which
+/// tonic reads only the first, nor for profiles, which refer to a dictionary by position.
 fn is_joinable(entry: &Entry) -> bool {
     !entry.is_gzip && entry.signal != Signal::Profiles
 }

@@ -61,7 +61,8 @@ struct Message {
     body: Bytes,
 }
 
-/// The messages that were read and not yet counted, by their signal and the number of their partition.
+/// The messages that were read and not yet counted, by their signal and the number of their
+/// partition.
 type Round = BTreeMap<(Signal, i32), VecDeque<Message>>;
 
 impl SourceReader {
@@ -149,7 +150,8 @@ impl SourceReader {
         round.entry((*signal, number)).or_default().push_back(Message { offset, body });
     }
 
-    /// Takes messages from the front until the edge refuses one for now. Returns the end of those that were new.
+    /// Takes messages from the front until the edge refuses one for now. Returns the end of those
+    /// that were new.
     async fn count(
         &self,
         partition @ (signal, number): (Signal, i32),
@@ -176,7 +178,8 @@ impl SourceReader {
                 .range(..length)
                 .map(|message| message.offset)
                 .reduce(SourceOffset::followed_by)?;
-            // The record has to cover the timestamps of earlier messages that have none of their own.
+            // The record has to cover the timestamps of earlier messages that have none of their
+            // own.
             let end = self.sink.counted.followed_by(done.unwrap_or(end).followed_by(end));
             let body =
                 Vec::from_iter(messages.range(..length).map(|message| &*message.body)).concat();
@@ -256,7 +259,8 @@ impl SourceReader {
     }
 }
 
-/// Whether a message ends with a field. One that was cut short would swallow the beginning of the next if they were joined.
+/// Whether a message ends with a field. One that was cut short would swallow the beginning of the
+/// next if they were joined.
 fn is_whole(message: &[u8]) -> bool {
     each_message(message, 1, |_| Ok::<_, BrokenWire>(())).is_ok()
 }

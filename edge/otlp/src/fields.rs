@@ -57,7 +57,8 @@ pub fn values(message: &[u8], number: u32) -> impl Iterator<Item = &[u8]> {
     fields(message).flatten().filter(move |field| field.is(number)).map(|field| field.value)
 }
 
-/// The value of a field that is not repeated. As for all decoders, the last one counts, and a missing one is empty.
+/// The value of a field that is not repeated. As for all decoders, the last one counts, and a
+/// missing one is empty.
 pub fn value(message: &[u8], number: u32) -> &[u8] {
     values(message, number).last().unwrap_or_default()
 }
@@ -68,8 +69,9 @@ pub fn put_message(out: &mut Vec<u8>, number: u32, content: &[u8]) {
     out.extend_from_slice(content);
 }
 
-/// Writes a message of the path to the items. `put_child` writes the content of a field `number`, and returns whether it has an
-/// item. Children without one are left out. `put_other` gets each other field, with its key.
+/// Writes a message of the path to the items. `put_child` writes the content of a field `number`,
+/// and returns whether it has an item. Children without one are left out. `put_other` gets each
+/// other field, with its key.
 pub fn put_level<'a, E: From<BrokenWire>>(
     out: &mut Vec<u8>,
     message: &'a [u8],

@@ -1,17 +1,18 @@
 //! The table of an edge's active groups.
 //!
-//! A group is looked up by its id once. Afterwards it is referred to by a [`GroupIndex`], an index into
-//! tables, and in the journal by a [`GroupNumber`]. Indexes are reused. Numbers are never reused within a
-//! process, so a number in a journal record always means the same group.
+//! A group is looked up by its id once. Afterwards it is referred to by a [`GroupIndex`], an index
+//! into tables, and in the journal by a [`GroupNumber`]. Indexes are reused. Numbers are never
+//! reused within a process, so a number in a journal record always means the same group.
 //!
-//! **Limit.** Once the table or a tenant is full, new groups are counted in overflow groups, which keep the service, the kind
-//! and the status. So the rate, errors and durations of each service stay exact, and only names and dimensions are lost.
-//! Instances and the addresses of dependencies come and go in any number, so each of these gets at most a quarter of the room.
-//! Groups that are no longer used are retired, which makes room again.
+//! **Limit.** Once the table or a tenant is full, new groups are counted in overflow groups, which
+//! keep the service, the kind and the status. So the rate, errors and durations of each service
+//! stay exact, and only names and dimensions are lost. Instances and the addresses of dependencies
+//! come and go in any number, so each of these gets at most a quarter of the room. Groups that are
+//! no longer used are retired, which makes room again.
 //!
-//! **Retiring while requests are in progress.** A request that was read before a group was retired may still
-//! refer to its index. So the index is not reused until the last request of its [`Generation`] is gone. If
-//! such a request names the group, the group becomes active again.
+//! **Retiring while requests are in progress.** A request that was read before a group was retired
+//! may still refer to its index. So the index is not reused until the last request of its
+//! [`Generation`] is gone. If such a request names the group, the group becomes active again.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicUsize;
@@ -31,8 +32,8 @@ pub struct GroupIndex(pub u32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupNumber(pub u32);
 
-/// Keeps indexes from being reused while a request that refers to them is in progress. A new generation
-/// begins whenever groups are retired.
+/// Keeps indexes from being reused while a request that refers to them is in progress. A new
+/// generation begins whenever groups are retired.
 #[derive(Clone, Debug)]
 pub struct Generation(Arc<()>);
 
@@ -70,20 +71,24 @@ pub struct Interned {
 
 /// The attribute that marks an overflow group; OpenTelemetry's SDKs use the same name.
 const OVERFLOW: &str = "otel.metric.overflow";
-/// A tenant with this many overflow groups gets further ones without a service: clients choose the names of services too.
+/// A tenant with this many overflow groups gets further ones without a service: clients choose the
+/// names of services too.
 const MAX_OVERFLOW_GROUPS: usize = 5_000;
-/// The reserves of all tenants together are this fraction of the memory for groups, which they can exceed by as much.
+/// The reserves of all tenants together are this fraction of the memory for groups, which they can
+/// exceed by as much.
 const RESERVE_FRACTION: usize = 16;
 /// The memory of a group beside its encoding, with two open windows.
 const USUAL_GROUP_BYTES: usize = 512;
-/// Each volatile family gets at most this fraction of the table. A tenant may have the same fraction of its limit in addition to it.
+/// Each volatile family gets at most this fraction of the table. A tenant may have the same
+/// fraction of its limit in addition to it.
 const VOLATILE_FRACTION: usize = 4;
 
 /// The maximum number of groups that each tenant may have in the table.
 #[derive(Clone, Debug, Default)]
 pub struct TenantLimits {
     pub by_tenant: BTreeMap<Tenant, usize>,
-    /// Whether a tenant may have only as many groups, and bytes of groups, as the table has room left, so that others find room too.
+    /// Whether a tenant may have only as many groups, and bytes of groups, as the table has room
+    /// left, so that others find room too.
     pub is_shared: bool,
 }
 
@@ -94,8 +99,8 @@ pub struct GroupTable {
     limit_bytes: AtomicUsize,
     other_bytes: AtomicUsize,
     table: RwLock<Table>,
-    /// The current generation; it changes only under the table's write lock. It has its own lock so that
-    /// requests without new groups need not wait for the table.
+    /// The current generation; it changes only under the table's write lock. It has its own lock so
+    /// that requests without new groups need not wait for the table.
     generation: Mutex<Generation>,
 }
 
@@ -199,7 +204,8 @@ impl GroupTable {
         Definitions(self.table.read())
     }
 
-    /// Limits the memory of the groups. `other_bytes` is what they take outside the table, in totals and open windows.
+    /// Limits the memory of the groups. `other_bytes` is what they take outside the table, in
+    /// totals and open windows.
     pub fn set_memory(&self, limit_bytes: usize, other_bytes: usize) {
         self.limit_bytes.store(limit_bytes, Relaxed);
         self.other_bytes.store(other_bytes, Relaxed);
@@ -224,7 +230,8 @@ impl GroupTable {
         self.len() == 0
     }
 
-    /// Looks up groups of one tenant by id and encoding. Adds those that are missing, up to the limit.
+    /// Looks up groups of one tenant by id and encoding. Adds those that are missing, up to the
+    /// limit.
     pub fn intern<'a>(
         &self,
         tenant: &Tenant,
@@ -239,8 +246,9 @@ impl GroupTable {
         }
     }
 
-    /// Looks up groups of a volatile family that belong together, such as the buckets of a histogram. If there is room for one more, and for
-    /// the labels of all, those that are missing are added. Otherwise it returns `None`, and uses no overflow group.
+    /// Looks up groups of a volatile family that belong together, such as the buckets of a
+    /// histogram. If there is room for one more, and for the labels of all, those that are missing
+    /// are added. Otherwise it returns `None`, and uses no overflow group.
     pub fn intern_together(
         &self,
         tenant: &Tenant,
@@ -263,8 +271,8 @@ impl GroupTable {
         )
     }
 
-    /// Looks up groups and adds those that are missing, regardless of the limit. Replaying a journal uses
-    /// this, so that each group stays what it was.
+    /// Looks up groups and adds those that are missing, regardless of the limit. Replaying a
+    /// journal uses this, so that each group stays what it was.
     pub fn intern_all<'a>(
         &self,
         tenant: &Tenant,
@@ -278,7 +286,8 @@ impl GroupTable {
         }
     }
 
-    /// Makes the group of a request active again if it was retired meanwhile, and returns its current index.
+    /// Makes the group of a request active again if it was retired meanwhile, and returns its
+    /// current index.
     pub fn revive(&self, slot: GroupIndex) -> GroupIndex {
         self.table.write().revive(slot)
     }
@@ -390,8 +399,9 @@ impl Table {
         let free = capacity.groups.saturating_sub(self.by_id.len());
         let free_bytes = capacity.bytes.saturating_sub(used_bytes);
         let fits = if *is_shared {
-            // All groups count alike for the memory that is not their encoding. So a tenant whose spans fill very many open windows is
-            // charged too little, and each tenant has a reserve that nothing can take from it.
+            // All groups count alike for the memory that is not their encoding. So a tenant whose
+            // spans fill very many open windows is charged too little, and each tenant has a
+            // reserve that nothing can take from it.
             let bytes_of_each = (used_bytes - self.encoded_bytes) / self.by_id.len().max(1);
             let reserve_bytes = capacity.bytes / RESERVE_FRACTION / self.tenants.len();
             free > own.groups
@@ -527,8 +537,8 @@ impl Table {
         slots
     }
 
-    /// Oldest generation first: a request of an older generation may also refer to indexes that were retired
-    /// later.
+    /// Oldest generation first: a request of an older generation may also refer to indexes that
+    /// were retired later.
     fn free_retired(&mut self) {
         while let Some(oldest) = self.retired.first()
             && Arc::strong_count(&oldest.generation.0) == 1

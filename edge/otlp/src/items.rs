@@ -1,7 +1,8 @@
 //! Counts the data points or log records of a request that is forwarded, or rejected as a whole.
 //!
-//! The request is scanned without building it in memory, so a request of many tiny parts costs no memory. Only the
-//! levels above the counted items are parsed: an error inside an item is not found.
+//! The request is scanned without building it in memory, so a request of many tiny parts costs no
+//! memory. Only the levels above the counted items are parsed: an error inside an item is not
+//! found.
 
 use std::fmt;
 
@@ -56,7 +57,8 @@ pub fn log_records(bytes: &[u8], encoding: Encoding) -> Result<u64, String> {
     count(bytes, encoding, LOG_RECORDS, "logs")
 }
 
-/// Counts the spans, log records or profiles of a request in protobuf, which all have the same field numbers.
+/// Counts the spans, log records or profiles of a request in protobuf, which all have the same
+/// field numbers.
 pub fn in_scopes(bytes: &[u8], signal: &str) -> Result<u64, String> {
     count(bytes, Encoding::Protobuf, LOG_RECORDS, signal)
 }

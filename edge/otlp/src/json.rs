@@ -9,8 +9,8 @@ use thiserror::Error;
 /// The maximum nesting of JSON, which is also that of serde_json's parser.
 const MAX_LEVELS: usize = 127;
 
-/// An error in OTLP's JSON: its kind and position. It quotes nothing from the request, because serde's own
-/// messages may contain all of it.
+/// An error in OTLP's JSON: its kind and position. It quotes nothing from the request, because
+/// serde's own messages may contain all of it.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum JsonError {
     #[error("the JSON is not UTF-8")]
@@ -55,7 +55,8 @@ impl JsonError {
         JsonError::At { what, line: error.line(), column: error.column() }
     }
 
-    /// Converts the position of an error in `piece`, which is a part of `text`, to the position in `text`.
+    /// Converts the position of an error in `piece`, which is a part of `text`, to the position in
+    /// `text`.
     pub(crate) fn within(self, text: &str, piece: &str) -> Self {
         let JsonError::At { what, line, column } = self else { return self };
         let begin = piece.as_ptr().addr().saturating_sub(text.as_ptr().addr());
@@ -71,8 +72,8 @@ impl JsonError {
     }
 }
 
-/// Checks that the bytes are UTF-8 and not nested too deeply. The check is needed because serde_json skips
-/// ignored values at any depth, using a byte of memory for each level.
+/// Checks that the bytes are UTF-8 and not nested too deeply. The check is needed because
+/// serde_json skips ignored values at any depth, using a byte of memory for each level.
 pub fn json_text(bytes: &[u8]) -> Result<&str, JsonError> {
     if is_deep(bytes) {
         return Err(JsonError::Deep);

@@ -68,7 +68,8 @@ impl Visitor<'_> for Name {
     }
 }
 
-/// Writes a field, or one for each element of a list. All decoders accept lists of numbers that are not packed.
+/// Writes a field, or one for each element of a list. All decoders accept lists of numbers that are
+/// not packed.
 struct Value<'a> {
     out: &'a mut Vec<u8>,
     field: &'static schema::Field,

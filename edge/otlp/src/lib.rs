@@ -6,10 +6,10 @@
 //!                └────────── GroupTable ──────────┘
 //! ```
 //!
-//! - [`Walker`] reads a request and assigns each span to a group and a window, by the span's own attributes
-//!   and end time.
-//! - [`RequestDeltas`] and [`WindowDeltas`] hold deltas in flat tables, indexed by the [`GroupIndex`] of an edge's
-//!   [`GroupTable`].
+//! - [`Walker`] reads a request and assigns each span to a group and a window, by the span's own
+//!   attributes and end time.
+//! - [`RequestDeltas`] and [`WindowDeltas`] hold deltas in flat tables, indexed by the
+//!   [`GroupIndex`] of an edge's [`GroupTable`].
 //! - [`metrics`] translates OTLP metrics to the series of Prometheus.
 //! - [`json_to_protobuf`] converts a request by its [`schema`]. [`fields`] reads and writes encoded
 //!   messages field by field.

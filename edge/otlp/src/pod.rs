@@ -6,7 +6,8 @@ use std::sync::Arc;
 pub const POD_NAME: &str = "k8s.pod.name";
 pub const POD_UID: &str = "k8s.pod.uid";
 pub const NAMESPACE: &str = "k8s.namespace.name";
-/// The dimension that stands for the name of a pod's Deployment, StatefulSet, DaemonSet, CronJob or Job.
+/// The dimension that stands for the name of a pod's Deployment, StatefulSet, DaemonSet, CronJob or
+/// Job.
 pub const WORKLOAD: &str = "k8s.workload.name";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

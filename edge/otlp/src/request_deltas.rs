@@ -1,9 +1,10 @@
 //! The deltas of one request, in flat tables.
 //!
-//! A [`Cell`] holds what one group got in one window from spans of one weight. A request may have several cells for the same group
-//! and window; they are added up when the request is merged into the open windows. In the journal a cell refers
-//! to its group by number, and the group's definition is in an earlier record, so a cell takes only a few
-//! bytes, and one or two more for the bucket of each span.
+//! A [`Cell`] holds what one group got in one window from spans of one weight. A request may have
+//! several cells for the same group and window; they are added up when the request is merged into
+//! the open windows. In the journal a cell refers to its group by number, and the group's
+//! definition is in an earlier record, so a cell takes only a few bytes, and one or two more for
+//! the bucket of each span.
 //!
 //! ```text
 //! layout id (8 bytes) · number of windows, their ends · number of cells, each (group, [window], spans, [weight], buckets, sum)
@@ -124,8 +125,8 @@ impl RequestDeltas {
         cell
     }
 
-    /// Adds a span to a cell. Returns false if the cell has another weight, or if its sum would overflow; the span then needs another
-    /// cell.
+    /// Adds a span to a cell. Returns false if the cell has another weight, or if its sum would
+    /// overflow; the span then needs another cell.
     #[inline(always)]
     pub fn observe(&mut self, cell: u32, span: Observation) -> bool {
         let cell = &mut self.cells[cell as usize];
@@ -179,8 +180,8 @@ impl RequestDeltas {
         }
     }
 
-    /// Decodes the deltas. `slot` looks up a group by its number, `buckets` returns the number of buckets of
-    /// a layout.
+    /// Decodes the deltas. `slot` looks up a group by its number, `buckets` returns the number of
+    /// buckets of a layout.
     pub fn decode(
         r: &mut Reader<'_>,
         buckets: impl Fn(LayoutId) -> Option<usize>,

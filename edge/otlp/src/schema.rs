@@ -50,7 +50,8 @@ pub fn levels(signal: Signal) -> Option<[Schema; 3]> {
     }
 }
 
-/// The values of OTLP's enums, which some clients write by name. A severity has four, from `SEVERITY_NUMBER_INFO` to `…INFO4`.
+/// The values of OTLP's enums, which some clients write by name. A severity has four, from
+/// `SEVERITY_NUMBER_INFO` to `…INFO4`.
 pub(crate) fn enum_value(name: &str) -> Option<i64> {
     let position = |prefix, names: &[&str]| {
         let name = name.strip_prefix(prefix)?;

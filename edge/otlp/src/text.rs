@@ -1,5 +1,5 @@
-//! Converts an attribute's value to a label value, as the Collector does: lists and maps become JSON, bytes
-//! become base64.
+//! Converts an attribute's value to a label value, as the Collector does: lists and maps become
+//! JSON, bytes become base64.
 
 use std::fmt::Write;
 

@@ -1,7 +1,7 @@
 //! Reads protobuf's wire format from a byte slice, without copying or allocating.
 //!
-//! It accepts the same encodings as `prost`: overlong varints are read, unknown fields and groups are
-//! skipped.
+//! It accepts the same encodings as `prost`: overlong varints are read, unknown fields and groups
+//! are skipped.
 
 use std::ops::Range;
 
@@ -190,8 +190,8 @@ pub fn each_message<'a, E: From<BrokenWire>>(
     each_message_range(message, 0..message.len(), field, |range| visit(&message[range]))
 }
 
-/// Calls `visit` with the position in `bytes` of each sub-message in the field `field`. The message itself
-/// is at `range`.
+/// Calls `visit` with the position in `bytes` of each sub-message in the field `field`. The message
+/// itself is at `range`.
 #[inline(always)]
 pub(crate) fn each_message_range<E: From<BrokenWire>>(
     bytes: &[u8],

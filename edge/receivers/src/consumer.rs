@@ -23,7 +23,8 @@ pub trait Consumer: Send + Sync + 'static {
         Box::pin(async {})
     }
 
-    /// Checks whether there is room for another request of this tenant. It is called before the body is read.
+    /// Checks whether there is room for another request of this tenant. It is called before the
+    /// body is read.
     fn admit(&self, tenant: &Tenant) -> Result<(), IngestError>;
 
     /// Whether requests should come with [`ExportRequest::gzip`].
@@ -36,7 +37,8 @@ pub trait Consumer: Send + Sync + 'static {
         false
     }
 
-    /// Does the work that needs the body, and returns a future that ends when the result is durable.
+    /// Does the work that needs the body, and returns a future that ends when the result is
+    /// durable.
     ///
     /// The call itself may compute for long: for a large body it runs outside the async runtime.
     fn consume(&self, request: ExportRequest) -> Consumed<'_>;
@@ -51,13 +53,16 @@ pub struct ExportRequest {
     pub signal: Signal,
     pub tenant: Tenant,
     pub encoding: Encoding,
-    /// The decompressed message. It counts against the receivers' memory for bodies until its last clone is dropped.
+    /// The decompressed message. It counts against the receivers' memory for bodies until its last
+    /// clone is dropped.
     pub body: Bytes,
-    /// The message as it arrived, if that was one gzip member and the consumer wants it. It counts with `body`.
+    /// The message as it arrived, if that was one gzip member and the consumer wants it. It counts
+    /// with `body`.
     pub gzip: Option<Bytes>,
     /// The address at the other end of the connection, unless the headers show that it is a proxy.
     pub sender: Option<IpAddr>,
-    /// Where the request was read, if it comes from Kafka. The journal has it in one record with the counts.
+    /// Where the request was read, if it comes from Kafka. The journal has it in one record with
+    /// the counts.
     pub offset: Option<SourceOffset>,
 }
 
@@ -67,7 +72,8 @@ impl ExportRequest {
     }
 }
 
-/// The number of spans, data points or log records that were rejected in an accepted request, and why.
+/// The number of spans, data points or log records that were rejected in an accepted request, and
+/// why.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartialSuccess {
     pub rejected: u64,

@@ -6,8 +6,9 @@
 //!   windows  http1             size-limited
 //! ```
 //!
-//! The receivers know nothing of what a request contains. The edge, which counts spans, is a consumer. The servers are in
-//! `serving`, behind the feature `server`, so that a consumer can run in the simulator without them.
+//! The receivers know nothing of what a request contains. The edge, which counts spans, is a
+//! consumer. The servers are in `serving`, behind the feature `server`, so that a consumer can run
+//! in the simulator without them.
 
 #![cfg_attr(
     not(feature = "testing"),

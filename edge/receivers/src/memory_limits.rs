@@ -1,7 +1,8 @@
 //! The memory limits of an edge, and what it rejects as memory use grows.
 //!
-//! The limits apply to the whole process. The edge gets its memory use from a function. As use grows, the edge
-//! rejects more and more, in an order that protects clients with small requests longest:
+//! The limits apply to the whole process. The edge gets its memory use from a function. As use
+//! grows, the edge rejects more and more, in an order that protects clients with small requests
+//! longest:
 //!
 //! ```text
 //!  0                            3/4 soft             soft             half way           hard
@@ -10,18 +11,20 @@
 //!                                    │ rejected         │ are rejected     │ being read, too  │ for flushes
 //! ```
 //!
-//! Large bodies are rejected well before small ones, since the buffers that a growing body frees stay resident for some
-//! milliseconds. A flush cannot be rejected, and needs memory to be encoded and stored. Groups have a limit of their
-//! own, since what is counted must not depend on what else uses memory.
+//! Large bodies are rejected well before small ones, since the buffers that a growing body frees
+//! stay resident for some milliseconds. A flush cannot be rejected, and needs memory to be encoded
+//! and stored. Groups have a limit of their own, since what is counted must not depend on what else
+//! uses memory.
 
 use std::fmt;
 use std::sync::Arc;
 
-/// Size in bytes above which a request's body counts as large. Exporters stay well below it by default.
+/// Size in bytes above which a request's body counts as large. Exporters stay well below it by
+/// default.
 pub const LARGE_BYTES: usize = 2 << 20;
 
-/// The soft and the hard limit of the process's memory, and a function that returns how much is in use. Memory of
-/// queries does not count.
+/// The soft and the hard limit of the process's memory, and a function that returns how much is in
+/// use. Memory of queries does not count.
 #[derive(Clone)]
 pub struct MemoryLimits {
     pub soft_bytes: usize,
@@ -36,7 +39,8 @@ impl MemoryLimits {
         (used > self.soft_bytes).then_some(used)
     }
 
-    /// Whether a body that holds `held` bytes may take `more`. With 0 bytes held, the body is a new one.
+    /// Whether a body that holds `held` bytes may take `more`. With 0 bytes held, the body is a new
+    /// one.
     pub fn allows(&self, held: usize, more: usize) -> bool {
         let limit = match held {
             _ if held.saturating_add(more) > LARGE_BYTES => self.soft_bytes / 4 * 3,

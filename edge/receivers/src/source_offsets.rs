@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
 
-/// The most partitions that an edge remembers. Beyond it, the one whose last message is oldest is forgotten.
+/// The most partitions that an edge remembers. Beyond it, the one whose last message is oldest is
+/// forgotten.
 const MAX_PARTITIONS: usize = 4096;
 
 /// A message in a partition, or the end of a run of messages.
@@ -13,7 +14,8 @@ pub struct SourceOffset {
     /// A hash of the source's name, the topic and the partition's number.
     pub partition: u64,
     pub offset: u64,
-    /// The latest timestamp of the messages. A topic that is created again repeats the offsets, but with later timestamps.
+    /// The latest timestamp of the messages. A topic that is created again repeats the offsets, but
+    /// with later timestamps.
     pub time_ms: i64,
 }
 

@@ -17,8 +17,8 @@ pub(crate) struct CompletedRequest {
 }
 
 impl Fingerprint {
-    /// The fingerprint's hash in a hash table. Clients can search for bodies whose fingerprints share bits. Without
-    /// the key they cannot find out which fingerprints collide in a table.
+    /// The fingerprint's hash in a hash table. Clients can search for bodies whose fingerprints
+    /// share bits. Without the key they cannot find out which fingerprints collide in a table.
     pub(super) fn hash_with(self, key: u64) -> u64 {
         let low = self.0 as u64;
         let high = (self.0 >> 64) as u64;

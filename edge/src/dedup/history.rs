@@ -1,15 +1,17 @@
 //! The responses of earlier requests, oldest first, with a hash index.
 //!
-//! The index is a hash table with chaining: each bucket has a link to its newest entry, and each entry has a link to
-//! the next older one in its bucket. So the oldest entry is always the last one of its chain, and can be removed
-//! without moving others. The table has as many buckets as entries. It grows by one bucket at a time and splits one
-//! chain for each ("Linear Hashing", Litwin, 1980). So no insertion waits until a whole table is rebuilt, and memory
-//! grows page by page.
+//! The index is a hash table with chaining: each bucket has a link to its newest entry, and each
+//! entry has a link to the next older one in its bucket. So the oldest entry is always the last one
+//! of its chain, and can be removed without moving others. The table has as many buckets as
+//! entries. It grows by one bucket at a time and splits one chain for each ("Linear Hashing",
+//! Litwin, 1980). So no insertion waits until a whole table is rebuilt, and memory grows page by
+//! page.
 //!
 //! An entry takes 36 bytes and its bucket 4. A response that is too large to be packed takes
 //! another 24.
 //!
-//! [`DedupTable`](super::table::DedupTable) decides when entries expire, and enforces the memory limit.
+//! [`DedupTable`](super::table::DedupTable) decides when entries expire, and enforces the memory
+//! limit.
 
 use std::ops::Range;
 

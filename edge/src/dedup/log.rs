@@ -6,8 +6,8 @@
 //!   at a start:        open ─▶ remember … , then the fingerprints in the journal ─▶ remember …
 //! ```
 //!
-//! A crash between the append and the trim leaves entries in both logs, and a failed append that is repeated may
-//! leave some entries twice. So `remember` must ignore duplicates.
+//! A crash between the append and the trim leaves entries in both logs, and a failed append that is
+//! repeated may leave some entries twice. So `remember` must ignore duplicates.
 //!
 //! A trim deletes whole segments, so expired entries may be loaded again at a start.
 
@@ -25,7 +25,8 @@ use super::{CompletedRequest, Dedup, Fingerprint, Uptime};
 use crate::input::answer::TraceResponse;
 
 const PRODUCTION_SEGMENT_BYTES: u64 = 4 << 20;
-/// Size of a segment in bytes. It is small in the simulator, so that segments are deleted during a run.
+/// Size of a segment in bytes. It is small in the simulator, so that segments are deleted during a
+/// run.
 const SEGMENT_BYTES: u64 = if cfg!(madsim) { 512 } else { PRODUCTION_SEGMENT_BYTES };
 const RECORD_BYTES: usize = 64 << 10;
 /// Maximum number of records in one sync. They fit into a segment, so that segments stay small.
@@ -55,7 +56,8 @@ pub(crate) enum FingerprintLogError {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LoadSummary {
     pub(crate) entries: u64,
-    /// Number of lost records, of up to [`RECORD_ENTRIES`] entries each. Repeats of their requests count again.
+    /// Number of lost records, of up to [`RECORD_ENTRIES`] entries each. Repeats of their requests
+    /// count again.
     pub(crate) damaged_records: u64,
     pub(crate) damaged_bytes: u64,
 }
@@ -67,8 +69,8 @@ pub(crate) struct FingerprintLog {
 }
 
 impl FingerprintLog {
-    /// Opens the log in `dir`, which must contain nothing else, and passes its entries to `dedup` in order. Damaged
-    /// records are skipped and reported.
+    /// Opens the log in `dir`, which must contain nothing else, and passes its entries to `dedup`
+    /// in order. Damaged records are skipped and reported.
     pub(crate) async fn open(
         files: Arc<dyn Files>,
         dir: &str,
@@ -122,7 +124,8 @@ impl FingerprintLog {
         Ok(loaded)
     }
 
-    /// Appends entries and syncs them. After an error some may be on disk; the same entries can be appended again.
+    /// Appends entries and syncs them. After an error some may be on disk; the same entries can be
+    /// appended again.
     pub(crate) async fn append(&mut self, entries: &[CompletedRequest]) -> Result<(), LogError> {
         for batch in entries.chunks(BATCH_RECORDS * RECORD_ENTRIES) {
             let records = batch.chunks(RECORD_ENTRIES);
@@ -133,7 +136,8 @@ impl FingerprintLog {
         Ok(())
     }
 
-    /// Deletes the segments whose entries are all older than `oldest`. After an error, the next call deletes them.
+    /// Deletes the segments whose entries are all older than `oldest`. After an error, the next
+    /// call deletes them.
     pub(crate) async fn trim(&mut self, oldest: Uptime) -> Result<(), LogError> {
         while self.newest.front().is_some_and(|(_, newest)| *newest < oldest) {
             self.newest.pop_front();

@@ -198,7 +198,8 @@ fn the_largest_entries_fit_a_record() {
     assert_eq!(decode(&bytes), Ok(entries));
 }
 
-/// After any crash, entries that were appended and not trimmed must exist. Entries of failed appends may exist.
+/// After any crash, entries that were appended and not trimmed must exist. Entries of failed
+/// appends may exist.
 #[tokio::test]
 async fn random_histories_keep_what_was_appended() {
     let seeds = std::env::var("SEEDS").ok().and_then(|n| n.parse().ok()).unwrap_or(150);
@@ -210,7 +211,8 @@ async fn random_histories_keep_what_was_appended() {
 async fn history(seed: u64) {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut disk = MemoryDisk::new();
-    // Entries below `durable` are on disk, those below `tried` may be, and those from `kept` on must not be trimmed.
+    // Entries below `durable` are on disk, those below `tried` may be, and those from `kept` on
+    // must not be trimmed.
     let mut durable = 0;
     let mut tried = 0;
     let mut kept = 0;

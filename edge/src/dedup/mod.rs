@@ -1,4 +1,5 @@
-//! Recognizes repeated requests: a repeat gets the response of the first request, and is not counted again (invariant 3).
+//! Recognizes repeated requests: a repeat gets the response of the first request, and is not
+//! counted again (invariant 3).
 //!
 //! ```text
 //!   all connections                  Dedup, one lock                       sequencer

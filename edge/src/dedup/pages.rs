@@ -1,5 +1,5 @@
-//! A queue that is stored in pages: it grows and shrinks by a page at a time, never moves an item, and knows its
-//! exact size.
+//! A queue that is stored in pages: it grows and shrinks by a page at a time, never moves an item,
+//! and knows its exact size.
 //!
 //! Items are numbered from zero in the order in which they were added, and keep their numbers.
 
@@ -88,7 +88,8 @@ impl<T: Copy> PagedQueue<T> {
         Self::PAGE_ITEMS * size_of::<T>()
     }
 
-    /// By how many elements the list of pages grows with the next page: by none, or to twice its capacity.
+    /// By how many elements the list of pages grows with the next page: by none, or to twice its
+    /// capacity.
     fn list_due(&self) -> usize {
         let places = self.pages.capacity();
         if self.pages.len() < places { 0 } else { places.max(4) }

@@ -1,11 +1,13 @@
-//! The dedup table that all connections share, and the repeated requests that wait for the first one's sync.
+//! The dedup table that all connections share, and the repeated requests that wait for the first
+//! one's sync.
 //!
 //! A request that registered a fingerprint holds a guard. The guard is completed after the sync, or
 //! dismissed if there is nothing to sync. If it is dropped in any other way (the request was
 //! rejected, or its task panicked), the registration is removed, and the waiting requests try
 //! again. So no fingerprint stays in flight without a request.
 //!
-//! The lock is held for a look-up or an insertion, but never across an await, and no task is woken while it is held.
+//! The lock is held for a look-up or an insertion, but never across an await, and no task is woken
+//! while it is held.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -20,7 +22,8 @@ use super::table::{DedupTable, LookupResult, Occupancy, Options};
 use super::{CompletedRequest, Fingerprint, HistoryIndex, Uptime};
 use crate::input::answer::TraceResponse;
 
-/// Maximum number of requests that wait for another one with the same content. Further ones must try again.
+/// Maximum number of requests that wait for another one with the same content. Further ones must
+/// try again.
 const MAX_WAITERS: usize = 16 << 10;
 /// Approximate memory of a waiting request in bytes: its channel and its entry in the list.
 const WAITER_BYTES: usize = 256;
@@ -36,7 +39,8 @@ pub(crate) struct Dedup {
 pub(crate) enum Registration {
     /// The first request with this fingerprint. Others are not `New` until the guard is finished.
     New(RegistrationGuard),
-    /// The same request is being written to disk. The receiver gets its outcome, or a retryable error.
+    /// The same request is being written to disk. The receiver gets its outcome, or a retryable
+    /// error.
     InFlight(oneshot::Receiver<Outcome>),
     Known(TraceResponse),
 }
@@ -77,7 +81,8 @@ impl Dedup {
         }
     }
 
-    /// Whether a request with this fingerprint was accepted within the time in which retries are recognised.
+    /// Whether a request with this fingerprint was accepted within the time in which retries are
+    /// recognised.
     pub(crate) fn is_known(&self, fingerprint: Fingerprint, now: Uptime) -> bool {
         self.shared.lock().table.lookup(fingerprint, now).is_some()
     }
@@ -106,13 +111,14 @@ impl Dedup {
         self.shared.lock().table.oldest()
     }
 
-    /// The index of the next completed request. If it is noted with a journal record, all requests before that record
-    /// have a lower index.
+    /// The index of the next completed request. If it is noted with a journal record, all requests
+    /// before that record have a lower index.
     pub(crate) fn end(&self) -> HistoryIndex {
         self.shared.lock().table.end()
     }
 
-    /// The entries of this range that still exist. Callers limit the range, since all entries are copied.
+    /// The entries of this range that still exist. Callers limit the range, since all entries are
+    /// copied.
     pub(crate) fn entries(&self, range: Range<HistoryIndex>) -> Vec<CompletedRequest> {
         self.shared.lock().table.entries(range).collect()
     }

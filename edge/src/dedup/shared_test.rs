@@ -173,7 +173,8 @@ fn one_of_several_identical_requests_is_new() {
     assert_eq!(dedup.in_flight(), 0);
 }
 
-/// Clients send the same bodies repeatedly, and the first request fails now and then. Each body counts once.
+/// Clients send the same bodies repeatedly, and the first request fails now and then. Each body
+/// counts once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retries_over_many_connections_count_each_body_once() {
     const BODIES: u64 = 200;

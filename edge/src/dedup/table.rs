@@ -1,13 +1,15 @@
-//! The table by which repeated requests are recognized. It has no lock and no clock: callers pass the time.
+//! The table by which repeated requests are recognized. It has no lock and no clock: callers pass
+//! the time.
 //!
 //! The fingerprint of a request is **in flight** from its registration until the request has been
 //! counted or has failed. If it was counted, its response is kept for the dedup window. A look-up
 //! compares the uptime at which the request arrived with the current one, so it never returns an
 //! expired entry. Expired entries are removed from memory a few at a time, with each call.
 //!
-//! **Memory limit**: if `bytes()` would exceed the limit, the oldest entries are removed, and counted as evicted if
-//! they had not expired. Fingerprints in flight are never evicted, since a repeat would then count twice. The queue
-//! of requests limits their number. They count against the limit too, so they leave less memory for the entries.
+//! **Memory limit**: if `bytes()` would exceed the limit, the oldest entries are removed, and
+//! counted as evicted if they had not expired. Fingerprints in flight are never evicted, since a
+//! repeat would then count twice. The queue of requests limits their number. They count against the
+//! limit too, so they leave less memory for the entries.
 //!
 //! Memory is allocated in pages of 16 KiB. It may exceed the limit by one page each for entries,
 //! hash buckets and large responses, and by the fingerprints in flight.
@@ -21,7 +23,8 @@ use super::history::{ENTRY_BYTES, History, MAX_BYTES};
 use super::{CompletedRequest, Fingerprint, HistoryIndex, Uptime};
 use crate::input::answer::TraceResponse;
 
-/// Maximum number of expired entries that a call removes. A call adds at most one entry, so they do not accumulate.
+/// Maximum number of expired entries that a call removes. A call adds at most one entry, so they do
+/// not accumulate.
 const EXPIRED_PER_CALL: usize = 8;
 
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +43,8 @@ impl Default for Options {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LookupResult {
-    /// The fingerprint was unknown and is now registered. The caller must call `complete` or `unregister`.
+    /// The fingerprint was unknown and is now registered. The caller must call `complete` or
+    /// `unregister`.
     New,
     /// The same request was registered before, and is not finished yet.
     InFlight,
@@ -137,7 +141,8 @@ impl DedupTable {
         }
     }
 
-    /// Adds a request that was counted. It is ignored if it has expired or its fingerprint has a newer entry.
+    /// Adds a request that was counted. It is ignored if it has expired or its fingerprint has a
+    /// newer entry.
     pub(crate) fn remember(&mut self, request: CompletedRequest) {
         self.advance_clock(request.uptime);
         let known = self.history.find(request.fingerprint);

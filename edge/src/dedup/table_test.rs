@@ -201,8 +201,8 @@ fn a_lower_uptime_does_not_bring_back_expired_entries() {
     assert_eq!(table.lookup_or_register(Fingerprint(3), Uptime(50)), LookupResult::New);
 }
 
-/// Adds `n` entries, a hundred for each millisecond. Checks at each step that the newest ones are kept, and that those
-/// that were removed before they expired are counted.
+/// Adds `n` entries, a hundred for each millisecond. Checks at each step that the newest ones are
+/// kept, and that those that were removed before they expired are counted.
 fn flood(table: &mut DedupTable, n: u64, at_each: impl Fn(&DedupTable)) {
     let mut gone = table.end().0 - table.len();
     let first = table.end().0;

@@ -1,7 +1,9 @@
-//! The total time for which an edge has run, over all its processes. The dedup window is measured by it.
+//! The total time for which an edge has run, over all its processes. The dedup window is measured
+//! by it.
 //!
-//! It does not advance while the edge is down. A new process continues from the highest recorded uptime. The time
-//! that the last process ran after its last record is lost, so ages may come out too low, but never too high.
+//! It does not advance while the edge is down. A new process continues from the highest recorded
+//! uptime. The time that the last process ran after its last record is lost, so ages may come out
+//! too low, but never too high.
 
 use std::time::Duration;
 

@@ -20,8 +20,8 @@ struct Mark {
 }
 
 impl BackupMarks {
-    /// Takes note that the shard had the messages before `next` at `progress`. Returns the index before which the backup has all
-    /// messages, if that has changed.
+    /// Takes note that the shard had the messages before `next` at `progress`. Returns the index
+    /// before which the backup has all messages, if that has changed.
     pub(crate) fn note(&mut self, next: Index, progress: ShardProgress) -> Option<Index> {
         if self.0.back().is_none_or(|last| last.next < next) {
             self.0.truncate(MAX_MARKS - 1);

@@ -1,4 +1,5 @@
-//! The cluster to which an edge belongs, in the file `CLUSTER` of its data folder. A core has it in the cluster metadata.
+//! The cluster to which an edge belongs, in the file `CLUSTER` of its data folder. A core has it in
+//! the cluster metadata.
 
 use std::fmt;
 use std::num::ParseIntError;

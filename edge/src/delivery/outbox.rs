@@ -9,9 +9,9 @@
 //! A message leaves the journal once it is here. So a shard that does not respond holds up its own
 //! stream alone.
 //!
-//! A crash between the two logs leads to a message that is here twice. A shard counts the first copy, and recognizes
-//! the second by its number as long as it is one of the last 128 of its producer. So the cursor must be durable at
-//! intervals ([`Outbox::acked`]).
+//! A crash between the two logs leads to a message that is here twice. A shard counts the first
+//! copy, and recognizes the second by its number as long as it is one of the last 128 of its
+//! producer. So the cursor must be durable at intervals ([`Outbox::acked`]).
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -39,7 +39,8 @@ const SEGMENT_BYTES: u64 = 16 << 20;
 /// The number of acknowledged messages after which the cursor is saved.
 const SAVE_CURSOR_EVERY: u64 = 64;
 
-/// The metadata of a stream: the cursor, and the timeline in which the shard has acknowledged all kept messages.
+/// The metadata of a stream: the cursor, and the timeline in which the shard has acknowledged all
+/// kept messages.
 const CURSOR: MetadataKey = MetadataKey(0);
 /// The size of one read, in bytes.
 const READ_BYTES: usize = 1 << 20;
@@ -104,8 +105,8 @@ impl Outbox {
         Ok((service, outbox))
     }
 
-    /// Adds messages to the streams of their shards, and waits until they are durable. Each durable one is removed
-    /// from `messages`: after an error, the call can be repeated with the rest.
+    /// Adds messages to the streams of their shards, and waits until they are durable. Each durable
+    /// one is removed from `messages`: after an error, the call can be repeated with the rest.
     pub(crate) async fn append(
         &self,
         messages: &mut BTreeMap<ShardId, Vec<ProducerMessage>>,
@@ -121,7 +122,8 @@ impl Outbox {
                 let mut records = Vec::new();
                 let mut bytes = 0;
                 for message in messages {
-                    // Labels that repeat compress so well that one append can stand for very many bytes.
+                    // Labels that repeat compress so well that one append can stand for very many
+                    // bytes.
                     encoded_bytes += message.payload_bytes();
                     let record = off_runtime_if_large(encoded_bytes, || encode_message(message));
                     bytes += record.len();
@@ -143,7 +145,8 @@ impl Outbox {
                 let first = messages.get_mut(&shard).and_then(|messages| messages.first_mut());
                 match (appended, first) {
                     (Ok(()), _) => {}
-                    // Only the flush of a damaged journal is not cut into small batches. The shard still needs the number.
+                    // Only the flush of a damaged journal is not cut into small batches. The shard
+                    // still needs the number.
                     (
                         Err(StreamError::TooLarge { bytes, .. }),
                         Some(ProducerMessage::Batch(lost)),
@@ -187,8 +190,8 @@ impl Outbox {
         purged.max(self.bounds(shard).start)..self.waiting(shard).start
     }
 
-    /// Returns the next encoded messages from `from` on, at least one if any waits. A message that was lost to damage
-    /// is an error if it is the first.
+    /// Returns the next encoded messages from `from` on, at least one if any waits. A message that
+    /// was lost to damage is an error if it is the first.
     pub(crate) async fn read(
         &self,
         shard: ShardId,
@@ -198,7 +201,8 @@ impl Outbox {
         self.streams.reader().read(stream(shard), from..end, READ_BYTES).await
     }
 
-    /// Moves the cursor to `next`, since the shard has acknowledged the messages before it. After a crash, some may be sent again.
+    /// Moves the cursor to `next`, since the shard has acknowledged the messages before it. After a
+    /// crash, some may be sent again.
     pub(crate) async fn acked(
         &self,
         shard: ShardId,
@@ -223,7 +227,8 @@ impl Outbox {
         self.streams.put_metadata(stream(shard), CURSOR, encoded.into()).await
     }
 
-    /// The cursor and the timeline that were saved last. If they are damaged, all messages are sent again.
+    /// The cursor and the timeline that were saved last. If they are damaged, all messages are sent
+    /// again.
     pub(crate) fn saved_cursor(&self, shard: ShardId) -> (Index, Timeline) {
         let decoded = || {
             let encoded = self.streams.reader().metadata(stream(shard), CURSOR).ok()??;
@@ -236,7 +241,8 @@ impl Outbox {
         decoded().unwrap_or_default()
     }
 
-    /// Removes the messages before `next`, which must be acknowledged. After a crash, some may come back.
+    /// Removes the messages before `next`, which must be acknowledged. After a crash, some may come
+    /// back.
     pub(crate) async fn purge(&self, shard: ShardId, next: Index) -> Result<(), StreamError> {
         if next <= self.kept(shard).start {
             return Ok(());
@@ -267,13 +273,15 @@ impl Outbox {
         self.shards().map(|shard| self.kept(shard)).map(|kept| kept.end.0 - kept.start.0).sum()
     }
 
-    /// While the cores are down, most messages wait. The few kept ones may be the only copy then, and would free little space.
+    /// While the cores are down, most messages wait. The few kept ones may be the only copy then,
+    /// and would free little space.
     fn should_evict(&self) -> bool {
         self.live_bytes() > self.evict_above_bytes
             && 4 * self.kept_messages() >= self.waiting_messages()
     }
 
-    /// Removes all kept messages. The shards have them, so they would only be missed after the loss of all replicas.
+    /// Removes all kept messages. The shards have them, so they would only be missed after the loss
+    /// of all replicas.
     async fn evict(&self, metrics: &EdgeMetrics) -> Result<(), StreamError> {
         let messages = self.kept_messages();
         for shard in self.shards() {

@@ -1,5 +1,5 @@
-//! The file `TENANTS` of an edge's data folder: the last tenant registry that the edge has received, so that it knows the API keys
-//! after a start without a core.
+//! The file `TENANTS` of an edge's data folder: the last tenant registry that the edge has
+//! received, so that it knows the API keys after a start without a core.
 
 use tracing::warn;
 use tributary_access::TenantRegistry;

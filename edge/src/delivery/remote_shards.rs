@@ -1,4 +1,5 @@
-//! A cluster as an edge sees it: its shards, its tenants and API keys, and the addresses of its cores.
+//! A cluster as an edge sees it: its shards, its tenants and API keys, and the addresses of its
+//! cores.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -90,7 +91,8 @@ impl RemoteShards {
         })
     }
 
-    /// Keeps the edge in touch with its cluster. Returns when the edge was removed: it would not hear of revoked API keys any more.
+    /// Keeps the edge in touch with its cluster. Returns when the edge was removed: it would not
+    /// hear of revoked API keys any more.
     pub async fn keep_in_touch(
         self: Arc<Self>,
         edge: EdgeId,
@@ -126,7 +128,8 @@ impl RemoteShards {
                 self.cores.send_replace(answer.cores);
             }
             match Stored::decode(&answer.tenant_registry) {
-                // The edge uses it even if its disk is full, since an API key may have been revoked.
+                // The edge uses it even if its disk is full, since an API key may have been
+                // revoked.
                 Some(tenant_registry) => self.access.offer(&Arc::new(tenant_registry)),
                 None if answer.tenant_registry.is_empty() => {}
                 None => {
@@ -146,7 +149,8 @@ impl RemoteShards {
         }
     }
 
-    /// Introduces the edge to its cluster, and reports its status: every ten seconds, and when it has a new tenant registry.
+    /// Introduces the edge to its cluster, and reports its status: every ten seconds, and when it
+    /// has a new tenant registry.
     async fn report(&self, edge: EdgeId, metrics: Arc<EdgeMetrics>) -> Removed {
         let mut registries = self.access.subscribe();
         loop {
@@ -181,7 +185,8 @@ impl RemoteShards {
                     Err(error) => warn!(%error, "the cluster cannot be remembered; will retry"),
                 },
             }
-            // Otherwise the edges would gather on the cores that have been running for the longest time.
+            // Otherwise the edges would gather on the cores that have been running for the longest
+            // time.
             let returned = timeout(REPORT_EVERY, self.link.return_to_preferred(hello));
             tokio::select! {
                 _ = async { tokio::join!(returned, sleep(REPORT_EVERY)) } => {}
@@ -197,7 +202,8 @@ impl RemoteShards {
         Ok(())
     }
 
-    /// Waits while the cluster may still take this edge for one that has signed off, and would not miss its counts.
+    /// Waits while the cluster may still take this edge for one that has signed off, and would not
+    /// miss its counts.
     pub async fn await_signed_on(&self) {
         let _ = self.is_signed_off.subscribe().wait_for(|is_signed_off| !is_signed_off).await;
     }

@@ -1,10 +1,11 @@
-//! Sends an edge's messages to one shard, in order, and repeats each one until the shard acknowledges it.
+//! Sends an edge's messages to one shard, in order, and repeats each one until the shard
+//! acknowledges it.
 //!
-//! Batches come from the outbox. Once it has none for the shard, the newest watermark and exemplars follow, which are
-//! only kept in memory.
+//! Batches come from the outbox. Once it has none for the shard, the newest watermark and exemplars
+//! follow, which are only kept in memory.
 //!
-//! Batches of earlier processes that the shard rejects are dropped and counted: the end of the journal may have been
-//! lost, or a record damaged (decision 0009).
+//! Batches of earlier processes that the shard rejects are dropped and counted: the end of the
+//! journal may have been lost, or a record damaged (decision 0009).
 //!
 //! Acknowledged messages stay in the outbox until they are in the cluster's backup. If the shard
 //! responds from another timeline, it was restored, and the sender sends them all again (decision
@@ -41,7 +42,8 @@ pub(crate) struct Latest {
     pub(crate) exemplars_set: u64,
 }
 
-/// The producer has sent all windows before `watermark_ms`, with the batches up to the number `after`.
+/// The producer has sent all windows before `watermark_ms`, with the batches up to the number
+/// `after`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Watermark {
     pub(crate) after: Seq,
@@ -56,7 +58,8 @@ pub(crate) struct ShardSender {
     pub(crate) metrics: Arc<EdgeMetrics>,
     /// The producer of this process.
     pub(crate) current: Option<ProducerId>,
-    /// Producers of earlier processes whose batches may have gaps, since records of the journal are damaged.
+    /// Producers of earlier processes whose batches may have gaps, since records of the journal are
+    /// damaged.
     pub(crate) damaged: Arc<BTreeSet<ProducerId>>,
     /// Notified when a shard has closed the producer of this process.
     pub(crate) closed: Arc<Notify>,
@@ -65,7 +68,8 @@ pub(crate) struct ShardSender {
     pub(crate) latest: watch::Receiver<Latest>,
     /// The timeline of the shard's latest response.
     pub(crate) timeline: Timeline,
-    /// The producer of the last new batch that the shard has applied, and the shard's timeline then.
+    /// The producer of the last new batch that the shard has applied, and the shard's timeline
+    /// then.
     pub(crate) in_step: Option<(ProducerId, Timeline)>,
     pub(crate) marks: BackupMarks,
 }
@@ -85,7 +89,8 @@ enum Delivery {
 /// The backoff before a message is resent. It doubles with each attempt, up to `MAX_BACKOFF`.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
-/// How long a shard may be unavailable before it is logged. A new leader is elected within this time.
+/// How long a shard may be unavailable before it is logged. A new leader is elected within this
+/// time.
 const UNLOGGED: Duration = Duration::from_secs(5);
 const ASK_FOR_BACKUP_EVERY: Duration = Duration::from_secs(1);
 /// After this time without a message, the watermark is repeated. Only a response reveals that the
@@ -96,7 +101,8 @@ const LONGEST_SILENCE: Duration = Duration::from_secs(20);
 const LOG_EVERY: Duration = Duration::from_secs(60);
 
 impl ShardSender {
-    /// Runs until a shutdown is requested, or until the sequencer has ended and all messages are sent. Then it returns the sender.
+    /// Runs until a shutdown is requested, or until the sequencer has ended and all messages are
+    /// sent. Then it returns the sender.
     pub(crate) async fn run(mut self, shutdown: Shutdown) -> Option<Self> {
         tokio::select! {
             biased;
@@ -139,7 +145,8 @@ impl ShardSender {
         let mut sent_exemplars = 0;
         let mut answered = Instant::now();
         loop {
-            // Taken before the outbox is read, so that the batches before this watermark are sent first.
+            // Taken before the outbox is read, so that the batches before this watermark are sent
+            // first.
             let latest = self.latest.borrow_and_update().clone();
             if !self.outbox.waiting(self.shard).is_empty() {
                 self.send_waiting_messages(&mut sent_watermark_ms).await?;
@@ -209,7 +216,8 @@ impl ShardSender {
                         *sent_watermark_ms = (*watermark_ms).max(*sent_watermark_ms);
                     }
                 }
-                // If this fails, the message is sent again after a restart, and the shard recognizes it.
+                // If this fails, the message is sent again after a restart, and the shard
+                // recognizes it.
                 if let Err(error) =
                     self.outbox.acked(self.shard, Index(index.0 + 1), self.timeline).await
                 {
@@ -226,7 +234,8 @@ impl ShardSender {
         Ok(())
     }
 
-    /// Sends the kept messages to the shard's new timeline. The saved timeline changes last, so a crash begins this again.
+    /// Sends the kept messages to the shard's new timeline. The saved timeline changes last, so a
+    /// crash begins this again.
     async fn send_kept_messages(&mut self) -> Result<(), TimelineChanged> {
         let Range { start: mut next, end } = self.outbox.kept(self.shard);
         if next < end {
@@ -250,7 +259,8 @@ impl ShardSender {
         Ok(())
     }
 
-    /// Reads at least one record from `next` on. A record is `None` if it is damaged, or was evicted.
+    /// Reads at least one record from `next` on. A record is `None` if it is damaged, or was
+    /// evicted.
     async fn read(&mut self, next: Index) -> Vec<(Index, Option<Bytes>)> {
         let mut backoff = INITIAL_BACKOFF;
         loop {
@@ -310,7 +320,8 @@ impl ShardSender {
                 let ended_ms = Some(batch.watermark_ms).filter(|ended_ms| *ended_ms > 0);
                 self.metrics.unacked_since.set(self.shard, ended_ms, now_ms);
             }
-            // A batch that came again after the close would be taken for one that the shard does not have.
+            // A batch that came again after the close would be taken for one that the shard does
+            // not have.
             ProducerMessage::Close { .. } => self.save_cursor().await,
             ProducerMessage::Watermark { .. }
             | ProducerMessage::Gap { .. }
@@ -318,8 +329,9 @@ impl ShardSender {
         }
     }
 
-    /// Sends a message until the shard acknowledges it, or until it is dropped. A batch of this process that the shard
-    /// rejects is kept until an operator steps in, and those after it as well.
+    /// Sends a message until the shard acknowledges it, or until it is dropped. A batch of this
+    /// process that the shard rejects is kept until an operator steps in, and those after it as
+    /// well.
     async fn deliver(
         &mut self,
         message: &ProducerMessage,
@@ -375,8 +387,8 @@ impl ShardSender {
                 Ok(Ack::OutOfSequence(_)) | Err(ProposeError::Unavailable { .. }) if is_logged => {
                     None
                 }
-                // Each message is sent after the one before was acknowledged. So a gap means that the shard has lost
-                // data that it had acknowledged.
+                // Each message is sent after the one before was acknowledged. So a gap means that
+                // the shard has lost data that it had acknowledged.
                 Ok(Ack::OutOfSequence(from)) => {
                     log_next = Instant::now() + LOG_EVERY;
                     error!(shard, %from, %producer, "the shard has lost acknowledged data, and accepts no new data: put its data back, or run 'tributary ctl shard rebuild --force' (docs/guides/backup.md)");
@@ -415,8 +427,8 @@ impl ShardSender {
         }
     }
 
-    /// Whether there is a known reason why the shard lacks batches in front of this message. The last batch before a `Close` may
-    /// have been rejected and dropped.
+    /// Whether there is a known reason why the shard lacks batches in front of this message. The
+    /// last batch before a `Close` may have been rejected and dropped.
     fn may_have_lost(&self, message: &ProducerMessage) -> bool {
         self.outbox.is_damaged
             || self.damaged.contains(&message.producer())

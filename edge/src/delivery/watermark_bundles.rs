@@ -1,7 +1,8 @@
 //! Sends the watermarks of many shards in one request.
 //!
-//! Each flush wakes the senders of all shards at once. Those without a batch have the same watermark to send. The first of
-//! them opens a bundle, which the others join within a few milliseconds.
+//! Each flush wakes the senders of all shards at once. Those without a batch have the same
+//! watermark to send. The first of them opens a bundle, which the others join within a few
+//! milliseconds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

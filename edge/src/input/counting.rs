@@ -1,4 +1,5 @@
-//! The edge as a consumer of OTLP requests: it counts spans, stores metrics, and rejects the other signals.
+//! The edge as a consumer of OTLP requests: it counts spans, stores metrics, and rejects the other
+//! signals.
 
 use std::net::IpAddr;
 

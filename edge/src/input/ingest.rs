@@ -127,7 +127,8 @@ pub(crate) enum IngestStage {
     Duplicate(oneshot::Receiver<Outcome>),
 }
 
-/// Approximate size of a command in bytes, without its record and payload, so that many small ones are limited too.
+/// Approximate size of a command in bytes, without its record and payload, so that many small ones
+/// are limited too.
 const COMMAND_BYTES: usize = 512;
 
 impl EdgeHandle {
@@ -163,7 +164,8 @@ impl EdgeHandle {
         &self.config
     }
 
-    /// Has the edge pass the traces of exemplars to `keep` before it sends the exemplars. Only the first call has an effect.
+    /// Has the edge pass the traces of exemplars to `keep` before it sends the exemplars. Only the
+    /// first call has an effect.
     pub fn keep_exemplar_traces(
         &self,
         keep: impl Fn(ExemplarTraces) -> BoxFuture<'static, ()> + Send + Sync + 'static,
@@ -177,8 +179,8 @@ impl EdgeHandle {
         self.answer(stage).await
     }
 
-    /// Does all work that needs the request's body, and then frees the body. It never waits between the registration of
-    /// the request and the journal's queue.
+    /// Does all work that needs the request's body, and then frees the body. It never waits between
+    /// the registration of the request and the journal's queue.
     pub(crate) fn begin(&self, request: TraceRequest, from: Origin) -> IngestStage {
         self.metrics.requests_received.add(1);
         self.try_begin(request, from).unwrap_or_else(IngestStage::Rejected)
@@ -259,7 +261,8 @@ impl EdgeHandle {
         }
     }
 
-    /// Counts a new request and sends its record to the journal. A request without spans needs no record.
+    /// Counts a new request and sends its record to the journal. A request without spans needs no
+    /// record.
     fn queue(
         &self,
         request: TraceRequest,
@@ -332,8 +335,8 @@ impl EdgeHandle {
         Ok(IngestStage::Queued(answer, synced))
     }
 
-    /// Whether a new request is accepted at all. Receivers check it before they read a body; the edge's own limits are
-    /// checked again once the body is there.
+    /// Whether a new request is accepted at all. Receivers check it before they read a body; the
+    /// edge's own limits are checked again once the body is there.
     pub(crate) fn admit_spans(&self, tenant: &Tenant) -> Result<(), IngestError> {
         let sender = &self.tenants.get(tenant);
         let admitted =

@@ -10,7 +10,8 @@ use super::*;
 use crate::edge::{BootIdentity, Edge};
 use crate::options::Options;
 
-/// A clock that sends the same request a second time when it is read, while the first is in progress.
+/// A clock that sends the same request a second time when it is read, while the first is in
+/// progress.
 #[derive(Default)]
 struct ResendingClock {
     handle: OnceLock<EdgeHandle>,

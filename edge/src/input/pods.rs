@@ -1,7 +1,8 @@
 //! The pods of the Kubernetes cluster in which the edge runs, by their ids and their IP addresses.
 //!
-//! Kubernetes reports a pod's address a moment after its containers have started. So the first request from an unknown address
-//! waits for that report. A pod that has ended stays for a while, since a Collector may still pass on its spans.
+//! Kubernetes reports a pod's address a moment after its containers have started. So the first
+//! request from an unknown address waits for that report. A pod that has ended stays for a while,
+//! since a Collector may still pass on its spans.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::net::IpAddr;
@@ -15,7 +16,8 @@ use tributary_otlp::pod::{Pod, PodKey};
 
 /// How long a connection from an unknown address waits. Exporters give up after 10 s.
 const WAIT_FOR_POD: Duration = Duration::from_secs(5);
-/// How long an address that has turned out to be no pod's does not wait again, after its last connection.
+/// How long an address that has turned out to be no pod's does not wait again, after its last
+/// connection.
 const REMEMBER_STRANGER: Duration = Duration::from_secs(3600);
 /// The maximum number of unknown addresses. Once it is reached, no connection waits.
 const MAX_STRANGERS: usize = 4096;
@@ -28,7 +30,8 @@ pub struct PodTable {
     by_ip: HashMap<IpAddr, String>,
     /// The ids of the pods that have ended, in that order.
     ended: VecDeque<(Instant, String)>,
-    /// The networks (/16, or /32 in IPv6) in which pods have had addresses. Other addresses are not waited for.
+    /// The networks (/16, or /32 in IPv6) in which pods have had addresses. Other addresses are not
+    /// waited for.
     networks: BTreeSet<u32>,
 }
 

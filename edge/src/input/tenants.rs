@@ -1,7 +1,8 @@
 //! An edge's state for each tenant: the walkers with its span processing, and its shares of the
 //! resources that all tenants use.
 //!
-//! The first request after a change of the tenant registry applies that change, so no task has to watch the registry.
+//! The first request after a change of the tenant registry applies that change, so no task has to
+//! watch the registry.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
@@ -192,7 +193,8 @@ impl EdgeTenant {
     }
 }
 
-/// The cores count only every few seconds, so an edge also keeps its own groups of a tenant below the limit.
+/// The cores count only every few seconds, so an edge also keeps its own groups of a tenant below
+/// the limit.
 fn group_limits(tenant_registry: &TenantRegistry) -> TenantLimits {
     let limits = tenant_registry.tenants.iter().filter_map(|(name, spec)| {
         let limit =

@@ -1,13 +1,13 @@
-//! The state that an edge derives from its journal: open windows, flushes whose batches are not in the outbox yet, and
-//! each producer's last batch numbers.
+//! The state that an edge derives from its journal: open windows, flushes whose batches are not in
+//! the outbox yet, and each producer's last batch numbers.
 //!
-//! The same code applies records live and at replay, so a restarted edge derives the same batches with the same
-//! numbers. No IO and no clock.
+//! The same code applies records live and at replay, so a restarted edge derives the same batches
+//! with the same numbers. No IO and no clock.
 //!
-//! A damaged record may have been a flush. The windows that it took must not be sent with a later batch number, or a
-//! shard could count them twice. So the windows that were open at the damaged record stay in doubt until a later record
-//! states the producer's last batch numbers. If those have changed, a flush was lost: the windows are dropped, and
-//! counted as dropped (decision 0009).
+//! A damaged record may have been a flush. The windows that it took must not be sent with a later
+//! batch number, or a shard could count them twice. So the windows that were open at the damaged
+//! record stay in doubt until a later record states the producer's last batch numbers. If those
+//! have changed, a flush was lost: the windows are dropped, and counted as dropped (decision 0009).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -53,7 +53,8 @@ pub(crate) struct JournalState {
 #[derive(Debug, Default)]
 struct ProducerState {
     open: OpenWindows,
-    /// Windows that were open at a damaged record, until it is known whether that record was a flush.
+    /// Windows that were open at a damaged record, until it is known whether that record was a
+    /// flush.
     in_doubt: OpenWindows,
     /// The last batch number given to each shard.
     last_seqs: LastSeqs,
@@ -68,7 +69,8 @@ struct ProducerState {
 /// The batches of one flush. Shards without a batch only receive the flush's watermark.
 pub(crate) type FlushedBatches = Vec<DeltaBatch>;
 
-/// A flush whose record is not in the journal yet. It is encoded already, since the record states the number of its batches.
+/// A flush whose record is not in the journal yet. It is encoded already, since the record states
+/// the number of its batches.
 pub(crate) struct PreparedFlush {
     pub(crate) record: FlushRecord,
     payloads: Payloads,
@@ -90,8 +92,8 @@ impl JournalState {
         }
     }
 
-    /// Applies the record at index `at`, and returns the batches if it is a flush. Fails if a request refers to a group
-    /// or a layout that no earlier record defines.
+    /// Applies the record at index `at`, and returns the batches if it is a flush. Fails if a
+    /// request refers to a group or a layout that no earlier record defines.
     pub(crate) fn apply(
         &mut self,
         at: Index,
@@ -138,9 +140,9 @@ impl JournalState {
         damaged.map(|(producer, _)| *producer).collect()
     }
 
-    /// Ends the replay: from here on requests carry group indexes. Windows still in doubt are sent with their
-    /// producer's next batch numbers. If a flush was lost, the shards already have these numbers, and reject the
-    /// batches.
+    /// Ends the replay: from here on requests carry group indexes. Windows still in doubt are sent
+    /// with their producer's next batch numbers. If a flush was lost, the shards already have these
+    /// numbers, and reject the batches.
     pub(crate) fn end_replay(&mut self) {
         self.defined = HashMap::new();
         self.producers.values_mut().for_each(ProducerState::restore_in_doubt);
@@ -151,10 +153,11 @@ impl JournalState {
         self.layouts.entry(layout.id()).or_insert_with(|| layout.clone());
     }
 
-    /// The watermark of a partial flush, if the ended windows hold more than `bytes`; otherwise `None`.
+    /// The watermark of a partial flush, if the ended windows hold more than `bytes`; otherwise
+    /// `None`.
     ///
-    /// A damaged producer is never flushed in parts: a shard that already has the number of the first part may have
-    /// counted the contents of the other parts with it.
+    /// A damaged producer is never flushed in parts: a shard that already has the number of the
+    /// first part may have counted the contents of the other parts with it.
     pub(crate) fn first_part_end(
         &self,
         producer: ProducerId,
@@ -173,7 +176,8 @@ impl JournalState {
         state.open.deltas().window_ends().next().map(|end| end.0)
     }
 
-    /// Prepares the flush of a producer's windows to this number of shards, or returns `None` if there is nothing to flush.
+    /// Prepares the flush of a producer's windows to this number of shards, or returns `None` if
+    /// there is nothing to flush.
     pub(crate) fn prepare_flush(
         &self,
         producer: ProducerId,
@@ -183,7 +187,8 @@ impl JournalState {
     ) -> Option<PreparedFlush> {
         let state = self.producers.get(&producer);
         let state = state.filter(|state| state.open.would_take(scope, watermark_ms))?;
-        // A shard that has the number of a damaged producer's first batch may have counted the others with it.
+        // A shard that has the number of a damaged producer's first batch may have counted the
+        // others with it.
         let max_batches = |_| if state.is_damaged { 1 } else { usize::MAX };
         let payloads = state.open.batches(scope, watermark_ms, shards, max_batches, &self.groups);
         let counts = payloads.iter().map(|(shard, all)| (ShardId(*shard), all.len() as u32));
@@ -193,7 +198,8 @@ impl JournalState {
         Some(PreparedFlush { record, payloads })
     }
 
-    /// A checkpoint of this state. It leaves out the flush `stored`, whose batches are in the outbox.
+    /// A checkpoint of this state. It leaves out the flush `stored`, whose batches are in the
+    /// outbox.
     pub(crate) fn checkpoint(&self, stored: Option<Index>) -> Record {
         let producers = self.producers.iter().map(|(producer, state)| ProducerCheckpoint {
             producer: *producer,
@@ -212,8 +218,8 @@ impl JournalState {
         self.unstored.contains_key(&flush)
     }
 
-    /// The first record that is still needed. The last checkpoint always is: without it, and without a later flush, a
-    /// restarted edge would number its batches from one again.
+    /// The first record that is still needed. The last checkpoint always is: without it, and
+    /// without a later flush, a restarted edge would number its batches from one again.
     pub(crate) fn first_needed(&self, checkpoint_at: Index) -> Index {
         let open = self.producers.values().filter_map(|producer| producer.open.first_needed());
         open.chain(self.unstored.values().copied()).fold(checkpoint_at, Index::min)
@@ -285,7 +291,8 @@ impl JournalState {
         self.totals_bytes() + last_flushes.sum::<usize>()
     }
 
-    /// Sets how long the edge has run. Idle times of groups are measured by it, since the clock may step.
+    /// Sets how long the edge has run. Idle times of groups are measured by it, since the clock may
+    /// step.
     pub(crate) fn set_running_time(&mut self, running: Duration) {
         self.running_ms = whole_ms(running);
     }
@@ -342,7 +349,8 @@ impl JournalState {
         self.flush(at, PreparedFlush { record, payloads })
     }
 
-    /// Applies the flush whose record has the index `at`. No other record may have been applied since it was prepared.
+    /// Applies the flush whose record has the index `at`. No other record may have been applied
+    /// since it was prepared.
     pub(crate) fn flush(&mut self, at: Index, prepared: PreparedFlush) -> FlushedBatches {
         let PreparedFlush { record: flush, mut payloads } = prepared;
         let running_ms = self.running_ms;
@@ -378,8 +386,8 @@ impl JournalState {
         batches
     }
 
-    /// Applies a checkpoint: producers that it does not name are closed, and flushes that it does not name are in the
-    /// outbox.
+    /// Applies a checkpoint: producers that it does not name are closed, and flushes that it does
+    /// not name are in the outbox.
     fn apply_checkpoint(&mut self, checkpoint: JournalCheckpoint) {
         let named: BTreeSet<_> = checkpoint.producers.iter().map(|of| of.producer).collect();
         self.producers.retain(|producer, _| named.contains(producer));
@@ -391,8 +399,8 @@ impl JournalState {
         self.offsets.extend(checkpoint.offsets);
     }
 
-    /// Sets a producer's last batch numbers as a record states them. If they differ from the derived ones, a flush
-    /// was lost.
+    /// Sets a producer's last batch numbers as a record states them. If they differ from the
+    /// derived ones, a flush was lost.
     fn set_last_seqs(&mut self, producer: ProducerId, last_seqs: &LastSeqs) {
         let state = self.producer(producer);
         let shards = state.last_seqs.len().max(last_seqs.len());

@@ -1,4 +1,5 @@
-//! Scenarios that check which batches the state derives from a journal, and that a replay derives the same ones.
+//! Scenarios that check which batches the state derives from a journal, and that a replay derives
+//! the same ones.
 
 use std::fmt::Write;
 
@@ -272,7 +273,8 @@ fn a_checkpoint_keeps_the_batch_numbers_after_a_trim() {
 
 #[test]
 fn an_acknowledged_flush_with_some_of_its_requests_trimmed_changes_nothing() {
-    // Segments are trimmed as a whole, so some requests of an acknowledged flush may still be there.
+    // Segments are trimmed as a whole, so some requests of an acknowledged flush may still be
+    // there.
     let mut edge = TestEdge::new();
     edge.boot(1);
     edge.request(1, &[("cart", 10), ("pay", 10)]);
@@ -504,7 +506,8 @@ fn windows_open_at_a_damaged_flush_are_dropped_and_later_ones_are_kept() {
     assert_eq!(next.state.damaged_producers(), BTreeSet::from([producer(1)]));
 }
 
-/// The damaged record may have been a flush. In that case the shards have its batch numbers, and reject these batches.
+/// The damaged record may have been a flush. In that case the shards have its batch numbers, and
+/// reject these batches.
 #[test]
 fn windows_open_at_damage_at_the_journals_end_are_sent_with_the_next_number() {
     let mut edge = TestEdge::new();

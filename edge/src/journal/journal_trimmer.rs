@@ -1,5 +1,5 @@
-//! Prepares the journal for being trimmed. Before old records are deleted, their fingerprints are copied to a log of
-//! their own, so that repeated requests are still recognized.
+//! Prepares the journal for being trimmed. Before old records are deleted, their fingerprints are
+//! copied to a log of their own, so that repeated requests are still recognized.
 //!
 //! The sequencer owns the journal; it appends and trims.
 
@@ -16,16 +16,16 @@ pub(crate) struct JournalTrimmer {
     fingerprints: FingerprintLog,
     /// Fingerprints before this index are in their log.
     copied_until: HistoryIndex,
-    /// The segments of the journal that this process began, each with the index of the first fingerprint that its
-    /// records add.
+    /// The segments of the journal that this process began, each with the index of the first
+    /// fingerprint that its records add.
     segments: VecDeque<(Index, HistoryIndex)>,
     /// Index of the last checkpoint that this process wrote.
     pub(crate) checkpoint_at: Option<Index>,
 }
 
 impl JournalTrimmer {
-    /// `copied_until`: fingerprints before it are in their log. `checkpoint_at`: the checkpoint that this process
-    /// wrote.
+    /// `copied_until`: fingerprints before it are in their log. `checkpoint_at`: the checkpoint
+    /// that this process wrote.
     pub(crate) fn new(
         fingerprints: FingerprintLog,
         copied_until: HistoryIndex,
@@ -34,8 +34,9 @@ impl JournalTrimmer {
         JournalTrimmer { fingerprints, copied_until, segments: VecDeque::new(), checkpoint_at }
     }
 
-    /// Notes that the record `first` begins a segment, and that the dedup history ended at `history_end` by then.
-    /// Returns false if that is known already. Otherwise the segment needs its own definitions.
+    /// Notes that the record `first` begins a segment, and that the dedup history ended at
+    /// `history_end` by then. Returns false if that is known already. Otherwise the segment needs
+    /// its own definitions.
     pub(crate) fn begin_segment(&mut self, first: Index, history_end: HistoryIndex) -> bool {
         if self.segments.back().is_some_and(|(known, _)| *known == first) {
             return false;
@@ -44,8 +45,8 @@ impl JournalTrimmer {
         true
     }
 
-    /// Copies the fingerprints of all records before `until` to their log. Must be called before these records are
-    /// deleted.
+    /// Copies the fingerprints of all records before `until` to their log. Must be called before
+    /// these records are deleted.
     pub(crate) async fn save_fingerprints(
         &mut self,
         until: Index,

@@ -5,11 +5,12 @@
 //! Boot(M)  Checkpoint  Flush(N, all)  Definitions  Request(M) …  Checkpoint  Closed(N) …
 //! ```
 //!
-//! A request refers to groups by number. An earlier record of the same segment defines these numbers. A flush contains
-//! the requests before it, so its position in the journal determines its content.
+//! A request refers to groups by number. An earlier record of the same segment defines these
+//! numbers. A flush contains the requests before it, so its position in the journal determines its
+//! content.
 //!
-//! Each [`FlushRecord`] and each [`JournalCheckpoint`] states the last batch numbers given out before it. By them a
-//! replay recognizes whether a damaged record was a flush (decision 0009).
+//! Each [`FlushRecord`] and each [`JournalCheckpoint`] states the last batch numbers given out
+//! before it. By them a replay recognizes whether a damaged record was a flush (decision 0009).
 
 use std::collections::BTreeMap;
 
@@ -45,8 +46,8 @@ pub(crate) enum Record {
     },
 }
 
-/// The groups and layouts that a producer's requests refer to, in this segment of the journal. Each segment has its
-/// own.
+/// The groups and layouts that a producer's requests refer to, in this segment of the journal. Each
+/// segment has its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DefinitionsRecord {
     pub(crate) producer: ProducerId,
@@ -65,7 +66,8 @@ pub(crate) struct GroupDefinition {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RequestRecord {
     pub(crate) header: RequestHeader,
-    /// The encoded [`RequestDeltas`]. They refer to groups and a layout that earlier records define.
+    /// The encoded [`RequestDeltas`]. They refer to groups and a layout that earlier records
+    /// define.
     pub(crate) deltas: Bytes,
 }
 
@@ -94,12 +96,13 @@ pub(crate) struct FlushRecord {
     pub(crate) batches: BTreeMap<ShardId, u32>,
 }
 
-/// The state of the journal at this point, so that earlier records can be trimmed. A producer that is missing here is
-/// closed, and the batches of a flush that is missing here are in the outbox.
+/// The state of the journal at this point, so that earlier records can be trimmed. A producer that
+/// is missing here is closed, and the batches of a flush that is missing here are in the outbox.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct JournalCheckpoint {
     pub(crate) producers: Vec<ProducerCheckpoint>,
-    /// The flushes whose batches are not in the outbox yet, by their index in the journal, in order.
+    /// The flushes whose batches are not in the outbox yet, by their index in the journal, in
+    /// order.
     pub(crate) unstored: Vec<Index>,
     /// The offsets up to which the partitions of Kafka are counted.
     pub(crate) offsets: Vec<SourceOffset>,
@@ -117,8 +120,8 @@ pub(crate) struct ProducerCheckpoint {
 /// The subset of a producer's open windows that a flush contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FlushScope {
-    /// Windows that end at or before the watermark, and those that end more than `ahead_ms` after it: otherwise a span
-    /// with a time in the future would keep the journal from being trimmed.
+    /// Windows that end at or before the watermark, and those that end more than `ahead_ms` after
+    /// it: otherwise a span with a time in the future would keep the journal from being trimmed.
     Ended { ahead_ms: i64 },
     /// The first of the ended windows, where all of them would make batches that are too large.
     FirstPart,

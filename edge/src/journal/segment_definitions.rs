@@ -1,5 +1,5 @@
-//! The groups and layouts that the journal's current segment defines. Each segment defines those that its requests
-//! need.
+//! The groups and layouts that the journal's current segment defines. Each segment defines those
+//! that its requests need.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,8 @@ use crate::journal::record::{DefinitionsRecord, GroupDefinition, Record};
 pub(crate) struct SegmentDefinitions {
     producer: ProducerId,
     groups: Arc<GroupTable>,
-    /// For each group index, the number that the segment defines for it, plus one. Indexes are reused, numbers are not.
+    /// For each group index, the number that the segment defines for it, plus one. Indexes are
+    /// reused, numbers are not.
     defined: Vec<u32>,
     layouts: BTreeSet<LayoutId>,
 }
@@ -29,8 +30,8 @@ pub(crate) struct PendingDefinitions {
     pub(crate) bytes: usize,
 }
 
-/// Size in bytes at which a record of definitions ends. It stays well below the maximum size of a record, even if the
-/// last group has many labels.
+/// Size in bytes at which a record of definitions ends. It stays well below the maximum size of a
+/// record, even if the last group has many labels.
 const RECORD_BYTES: usize = 1 << 20;
 /// Size of a definition's number and of its length fields, in bytes.
 const FIXED_BYTES: usize = 16;

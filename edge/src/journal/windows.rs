@@ -1,6 +1,7 @@
 //! The open windows of one producer: what its requests added since the last flush.
 //!
-//! They know the first journal record that contributed to them, since the journal must keep all records from there on.
+//! They know the first journal record that contributed to them, since the journal must keep all
+//! records from there on.
 
 use std::collections::BTreeMap;
 

@@ -13,11 +13,13 @@ use crate::input::ingest::{EdgeHandle, IngestStage, PendingRequest, SampleDelive
 use crate::input::tenants::EdgeTenant;
 use crate::remote_write::SeriesChecks;
 
-/// A request that fails has cost work too. It counts against the tenant's rate as if it had consisted of buckets.
+/// A request that fails has cost work too. It counts against the tenant's rate as if it had
+/// consisted of buckets.
 const BUCKET_BYTES: u64 = 16;
 
 impl EdgeHandle {
-    /// The samples are written first, since writing them again does no harm. Once the deltas are durable, a retry is recognised.
+    /// The samples are written first, since writing them again does no harm. Once the deltas are
+    /// durable, a retry is recognised.
     pub(crate) fn consume_metrics(&self, request: ExportRequest) -> Consumed<'_> {
         let sender = self.tenants.get(&request.tenant);
         let series = self.read_metrics(&sender, &request);

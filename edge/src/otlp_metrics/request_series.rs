@@ -13,10 +13,11 @@ use tributary_otlp::{GroupTable, Interned, Observation, RequestDeltas};
 use super::tenant_metrics::TenantMetrics;
 use crate::remote_write::{MAX_NAME_CHARS, Rejected, SeriesChecks};
 
-/// The points of a counter bring a zero at its start time along until it is this old. A repeated sample changes nothing, so the edge
-/// need not know which point is the first.
+/// The points of a counter bring a zero at its start time along until it is this old. A repeated
+/// sample changes nothing, so the edge need not know which point is the first.
 const YOUNG_MS: i64 = 15 * 60_000;
-/// A cell has 64 bits for its value. A larger increment takes a second cell, whose weight is two to this power.
+/// A cell has 64 bits for its value. A larger increment takes a second cell, whose weight is two to
+/// this power.
 const HIGH_SHIFT: u32 = 31;
 
 pub(crate) struct RequestSeries {
@@ -162,7 +163,8 @@ impl Collector<'_> {
         self.add_deltas(window, &Vec::from_iter(series))
     }
 
-    /// Adds all series of a point or none, because the buckets of a histogram would otherwise disagree for ever.
+    /// Adds all series of a point or none, because the buckets of a histogram would otherwise
+    /// disagree for ever.
     fn add_deltas(&mut self, window: WindowEnd, series: &[PointSeries<'_>]) -> bool {
         let mut wanted = Vec::new();
         let mut increments = Vec::new();

@@ -21,7 +21,8 @@ pub struct SeriesChecks<'a> {
     oldest_ms: i64,
     latest_ms: i64,
     pub(crate) rejected: Rejected,
-    /// The series that this request has made active. They are forgotten unless it is read to its end.
+    /// The series that this request has made active. They are forgotten unless it is read to its
+    /// end.
     new_series: Vec<SeriesId>,
 }
 

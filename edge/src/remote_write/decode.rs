@@ -1,4 +1,5 @@
-//! Reads the body of a request in place: labels go from its bytes straight into the journal's encoding.
+//! Reads the body of a request in place: labels go from its bytes straight into the journal's
+//! encoding.
 
 use std::collections::BTreeMap;
 
@@ -93,7 +94,8 @@ impl Format {
 pub struct Decoded {
     pub samples: RequestSamples,
     pub rejected: Rejected,
-    /// The sender, if the first series has both labels of an HA pair. The label of the replica was then removed from all series.
+    /// The sender, if the first series has both labels of an HA pair. The label of the replica was
+    /// then removed from all series.
     pub sender: Option<HaReplica>,
 }
 
@@ -224,7 +226,8 @@ impl<'a> SeriesReader<'a> {
     }
 }
 
-/// Reads a series or an exemplar, whose first field has its labels. `other` reads or skips each other field.
+/// Reads a series or an exemplar, whose first field has its labels. `other` reads or skips each
+/// other field.
 #[inline]
 fn read_labelled<'a>(
     message: &'a [u8],
@@ -261,7 +264,8 @@ fn read_labelled<'a>(
     name.map_or(Ok(()), |_| Err(BadMessage::Labels("a label has a name and no value")))
 }
 
-/// `series_bytes` is the size of the series' exemplars so far, which references to symbols can make far larger than the message.
+/// `series_bytes` is the size of the series' exemplars so far, which references to symbols can make
+/// far larger than the message.
 fn read_exemplar<'a>(
     message: &'a [u8],
     symbols: Option<&[&'a str]>,
@@ -354,7 +358,8 @@ mod tests {
         field(2, sample)
     }
 
-    /// Decodes the body of a tenant that may have two active series. Returns the reasons of rejected samples too.
+    /// Decodes the body of a tenant that may have two active series. Returns the reasons of
+    /// rejected samples too.
     fn decoded(format: Format, body: &[u8]) -> Result<(RequestSamples, Vec<String>), String> {
         let account = Access::default().account(&Tenant::default());
         let limits = Limits { active_series: Some(2), ..Limits::default() };

@@ -1,5 +1,5 @@
-//! Flushes windows: their batches go to the outbox, from which the shard senders take them. Closes the producers of
-//! earlier processes.
+//! Flushes windows: their batches go to the outbox, from which the shard senders take them. Closes
+//! the producers of earlier processes.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -15,7 +15,8 @@ use crate::error::EdgeError;
 use crate::journal::journal_state::FlushedBatches;
 use crate::journal::record::{FlushScope, Record};
 
-/// Windows that end more than this many widths after the watermark are flushed at once, not when they are over.
+/// Windows that end more than this many widths after the watermark are flushed at once, not when
+/// they are over.
 const AHEAD_WINDOWS: i64 = 3;
 
 /// Messages that are to be added to the outbox, by shard.
@@ -25,8 +26,9 @@ pub(super) type ByShard = BTreeMap<ShardId, Vec<ProducerMessage>>;
 const KEEP_TRACES_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
 
 impl Sequencer {
-    /// Flushes the windows that are over, or only the first of them if many have waited. The watermark never goes back:
-    /// if the clock is behind it, the watermark stays, and only late spans are flushed.
+    /// Flushes the windows that are over, or only the first of them if many have waited. The
+    /// watermark never goes back: if the clock is behind it, the watermark stays, and only late
+    /// spans are flushed.
     pub(super) async fn flush_ended_windows(&mut self) {
         self.has_more_parts = false;
         // Each flush takes all samples.
@@ -175,8 +177,8 @@ impl Sequencer {
         }
     }
 
-    /// The shards get the first watermark of this process before the others are closed, so that there is always a
-    /// producer that holds the completeness time back.
+    /// The shards get the first watermark of this process before the others are closed, so that
+    /// there is always a producer that holds the completeness time back.
     async fn close(&mut self, old: &[ProducerId]) -> Result<(), EdgeError> {
         self.store_batches().await?;
         for producer in old {

@@ -1,5 +1,5 @@
-//! Appends records to the journal and trims it. Each of its segments starts with the definitions that its requests
-//! need.
+//! Appends records to the journal and trims it. Each of its segments starts with the definitions
+//! that its requests need.
 
 use bytes::Bytes;
 use tokio::time::Instant;
@@ -8,13 +8,15 @@ use tributary_journal::log::{Index, LogError};
 
 use super::Sequencer;
 
-/// Size of the group table, in bytes, above which segments are enlarged. Smaller definitions are cheap to repeat.
+/// Size of the group table, in bytes, above which segments are enlarged. Smaller definitions are
+/// cheap to repeat.
 const MANY_BYTES: u64 = 2 << 20;
 /// The journal's limit must hold at least this many segments: only whole segments can be trimmed.
 const LEAST_SEGMENTS: u64 = 8;
 
 impl Sequencer {
-    /// Prepares an append: if it begins a segment, all groups must be defined again, since each segment stands alone.
+    /// Prepares an append: if it begins a segment, all groups must be defined again, since each
+    /// segment stands alone.
     pub(super) fn enter_segment(&mut self) {
         if self.log.begins_segment() {
             // This enlarges the last segment, which may then take the append as well.
@@ -27,8 +29,8 @@ impl Sequencer {
         }
     }
 
-    /// Sets the segment size so that definitions take at most a quarter of a segment, but never above the journal's
-    /// limit divided by `LEAST_SEGMENTS`.
+    /// Sets the segment size so that definitions take at most a quarter of a segment, but never
+    /// above the journal's limit divided by `LEAST_SEGMENTS`.
     fn enlarge_segments(&mut self) {
         let defined_bytes = self.groups.bytes() as u64;
         if defined_bytes > MANY_BYTES {
@@ -43,8 +45,8 @@ impl Sequencer {
         }
     }
 
-    /// Deletes the segments that neither an open window nor a flush that is not in the outbox yet needs. The last
-    /// checkpoint stays.
+    /// Deletes the segments that neither an open window nor a flush that is not in the outbox yet
+    /// needs. The last checkpoint stays.
     pub(super) async fn trim(&mut self) {
         if let Err(error) = self.try_trim().await {
             warn!(%error, "the journal could not be trimmed; will retry");

@@ -1,8 +1,9 @@
-//! The task that owns the journal. It alone writes records, and changes the state that is derived from them.
+//! The task that owns the journal. It alone writes records, and changes the state that is derived
+//! from them.
 //!
-//! All waiting requests are appended together and synced once. Only then are they merged into the open windows and
-//! acknowledged. A flush is a journal record too, and its position in the journal decides which requests it contains
-//! (`flushing`).
+//! All waiting requests are appended together and synced once. Only then are they merged into the
+//! open windows and acknowledged. A flush is a journal record too, and its position in the journal
+//! decides which requests it contains (`flushing`).
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -40,7 +41,8 @@ use crate::totals::TotalsRequest;
 
 /// Maximum number of requests in one sync.
 pub(crate) const BATCH_REQUESTS: usize = 1024;
-/// Size of the group definitions in one sync, in bytes. The request that reaches it is the last one of the sync.
+/// Size of the group definitions in one sync, in bytes. The request that reaches it is the last one
+/// of the sync.
 const BATCH_DEFINITION_BYTES: usize = 8 << 20;
 /// How often the size of the open windows is measured, for the metrics.
 const OBSERVE_EVERY: Duration = Duration::from_secs(1);
@@ -61,7 +63,8 @@ pub(crate) struct Sequencer {
     groups: Arc<GroupTable>,
     group_limit: usize,
     group_limit_bytes: usize,
-    /// Whether it is for lack of memory if a group overflows now. A tenant among others can fill half of it.
+    /// Whether it is for lack of memory if a group overflows now. A tenant among others can fill
+    /// half of it.
     is_group_memory_full: bool,
     /// A group that received nothing for this long is removed.
     group_idle: Duration,
@@ -76,7 +79,8 @@ pub(crate) struct Sequencer {
     dedup: Dedup,
     trimmer: JournalTrimmer,
     outbox: Outbox,
-    /// The shard senders, by shard. Empty until the number of shards is known. Until then nothing is flushed.
+    /// The shard senders, by shard. Empty until the number of shards is known. Until then nothing
+    /// is flushed.
     senders: SenderChannels,
     inputs: SequencerInputs,
     watermark_ms: i64,
@@ -98,7 +102,8 @@ pub(crate) struct SequencerInputs {
     pub(crate) totals_requests: mpsc::Receiver<TotalsRequest>,
 }
 
-/// The sequencer's ends of the channels to the [`ShardSender`](crate::delivery::shard_sender::ShardSender)s.
+/// The sequencer's ends of the channels to the
+/// [`ShardSender`](crate::delivery::shard_sender::ShardSender)s.
 pub(crate) type SenderChannels = Vec<watch::Sender<Latest>>;
 
 /// The state that an edge recovered from its disk.
@@ -178,16 +183,16 @@ impl Sequencer {
         &self.metrics
     }
 
-    /// Runs until a shutdown is requested, or, without a producer of its own, until the outbox has all data. `connected`:
-    /// yields the shard senders, once the number of shards is known.
+    /// Runs until a shutdown is requested, or, without a producer of its own, until the outbox has
+    /// all data. `connected`: yields the shard senders, once the number of shards is known.
     pub(crate) async fn run(
         mut self,
         shutdown: Shutdown,
         mut connected: oneshot::Receiver<SenderChannels>,
     ) {
         let mut waiting = Vec::new();
-        // Keep one timer for the whole loop: if an iteration takes longer than the remaining time, the timer must have
-        // elapsed, and not start again for the next window.
+        // Keep one timer for the whole loop: if an iteration takes longer than the remaining time,
+        // the timer must have elapsed, and not start again for the next window.
         let flush_due = tokio::time::sleep(self.until_next_flush());
         tokio::pin!(flush_due);
         while self.current.is_some()
@@ -195,8 +200,8 @@ impl Sequencer {
             || !self.journal_state.producers_except(self.current).is_empty()
         {
             tokio::select! {
-                // Requests come last: otherwise a flood of them would delay flushes and totals. The other events are
-                // rare.
+                // Requests come last: otherwise a flood of them would delay flushes and totals. The
+                // other events are rare.
                 biased;
                 () = shutdown.requested() => break,
                 Ok(senders) = &mut connected, if self.senders.is_empty() => {
@@ -210,7 +215,8 @@ impl Sequencer {
                 Some(request) = self.inputs.totals_requests.recv() => {
                     self.journal_state.keep_totals();
                     request.answer(&self.journal_state, &self.groups, self.current);
-                    // Take requests after each page, so that a client that reads page after page cannot block them.
+                    // Take requests after each page, so that a client that reads page after page
+                    // cannot block them.
                     self.take_commands(&mut waiting);
                     self.commit(&mut waiting).await;
                     self.bring_forward(flush_due.as_mut());
@@ -254,8 +260,8 @@ impl Sequencer {
         }
     }
 
-    /// Sends what earlier processes left, and then the first watermark of this one. The watermark must not cover
-    /// windows whose acknowledged spans are still to be sent.
+    /// Sends what earlier processes left, and then the first watermark of this one. The watermark
+    /// must not cover windows whose acknowledged spans are still to be sent.
     async fn start(&mut self) {
         // Spans may have waited for the number of shards.
         let waited = self.current.and_then(|producer| self.journal_state.first_open(producer));
@@ -285,7 +291,8 @@ impl Sequencer {
         }
     }
 
-    /// Splits off the commands that one sync takes, and collects the definitions that must precede them.
+    /// Splits off the commands that one sync takes, and collects the definitions that must precede
+    /// them.
     fn next_batch(&mut self, commands: &mut Vec<Command>) -> (PendingDefinitions, Vec<Command>) {
         self.enter_segment();
         let definitions =
@@ -383,8 +390,8 @@ impl Sequencer {
         }
     }
 
-    /// Tells the table of groups how much memory is left: beyond it, spans of new groups count in an overflow group. The
-    /// memory of open windows is as of the last observation.
+    /// Tells the table of groups how much memory is left: beyond it, spans of new groups count in
+    /// an overflow group. The memory of open windows is as of the last observation.
     fn limit_groups(&mut self) {
         let other_bytes =
             self.journal_state.flushed_groups_bytes() + self.metrics.open_bytes.get() as usize;
@@ -394,7 +401,8 @@ impl Sequencer {
             used >= 0.5 && used > self.groups.len() as f64 / self.group_limit as f64;
     }
 
-    /// Measures the open windows at most once per `OBSERVE_EVERY`: there may be a hundred thousand of them.
+    /// Measures the open windows at most once per `OBSERVE_EVERY`: there may be a hundred thousand
+    /// of them.
     fn observe_open_at_times(&mut self) {
         if Instant::now() >= self.observe_next {
             self.observe_open();
@@ -425,7 +433,8 @@ impl Sequencer {
         self.journal_state.apply(at, record).expect("only requests can refer to undefined groups");
     }
 
-    /// The watermark that a flush may have now: the end of the last window that is over for the grace period.
+    /// The watermark that a flush may have now: the end of the last window that is over for the
+    /// grace period.
     fn flushable_until_ms(&self) -> i64 {
         self.window_before(self.clock.now_ms() - self.grace.as_millis() as i64)
     }

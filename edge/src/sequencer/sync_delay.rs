@@ -30,7 +30,8 @@ impl SyncDelay {
         is_due
     }
 
-    /// Learns from a delay that ended with this number of requests, none of which came in the last `silence`.
+    /// Learns from a delay that ended with this number of requests, none of which came in the last
+    /// `silence`.
     pub(super) fn ended(&mut self, requests: usize, silence: Duration) {
         // Twice the average time between two requests, and half of the delay at most.
         if requests > 1 && silence <= 2 * DELAY / requests.max(4) as u32 {

@@ -52,7 +52,8 @@ impl Access {
         self.tenant_registry.subscribe()
     }
 
-    /// Uses a tenant registry from now on, unless the process has a newer one: a revoked API key must not come back.
+    /// Uses a tenant registry from now on, unless the process has a newer one: a revoked API key
+    /// must not come back.
     pub fn offer(&self, offered: &Arc<TenantRegistry>) {
         self.tenant_registry.send_if_modified(|known| {
             let is_newer = offered.version > known.version;
@@ -78,12 +79,14 @@ impl Access {
         authorizer.authorize(policy, headers, wanted)
     }
 
-    /// The API key with which the process checks its own ports. Its requests belong to the tenant `system`.
+    /// The API key with which the process checks its own ports. Its requests belong to the tenant
+    /// `system`.
     pub fn probe_key(&self) -> &str {
         &self.probe_key.0
     }
 
-    /// Whether a tenant has to leave room for others. The tenant `default` of a cluster without others may use everything.
+    /// Whether a tenant has to leave room for others. The tenant `default` of a cluster without
+    /// others may use everything.
     pub fn is_shared(&self, tenant: &Tenant) -> bool {
         !tenant.is_built_in()
             || !self.tenant_registry.borrow().tenants.keys().all(Tenant::is_built_in)

@@ -91,12 +91,14 @@ impl Account {
         }
     }
 
-    /// Forgets the series that have become idle, and returns the number of active ones. Call it before each request.
+    /// Forgets the series that have become idle, and returns the number of active ones. Call it
+    /// before each request.
     pub fn count_active_series(&self) -> usize {
         self.active_series.lock().advance_to(Instant::now())
     }
 
-    /// Checks that a series is active, or that the tenant may have one more. Returns whether it is new.
+    /// Checks that a series is active, or that the tenant may have one more. Returns whether it is
+    /// new.
     pub fn admit_series(&self, id: SeriesId, limit: Limit) -> Result<bool, LimitExceeded> {
         self.active_series.lock().admit(id, limit)
     }

@@ -14,11 +14,12 @@ use crate::tenant_registry::TenantRegistry;
 /// The policy by which a port finds the tenant of a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum KeyPolicy {
-    /// Every request is allowed, as on loopback. An API key or a header picks a tenant if the cluster knows it, and all other
-    /// requests belong to `default`.
+    /// Every request is allowed, as on loopback. An API key or a header picks a tenant if the
+    /// cluster knows it, and all other requests belong to `default`.
     #[default]
     Optional,
-    /// A proxy in front of the node checks the clients. The header names any tenant, and a request without it is an operator's.
+    /// A proxy in front of the node checks the clients. The header names any tenant, and a request
+    /// without it is an operator's.
     Ignored,
     Required,
 }
@@ -39,7 +40,8 @@ pub enum Permission {
 /// A request that is allowed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Caller {
-    /// The tenant to whose shares the request counts. With [`Permission::Data`], the request may also use its data.
+    /// The tenant to whose shares the request counts. With [`Permission::Data`], the request may
+    /// also use its data.
     pub tenant: Tenant,
     /// Whether the response may contain the cluster status and the names of other tenants.
     pub is_operator: bool,

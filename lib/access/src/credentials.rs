@@ -1,4 +1,5 @@
-//! Finds the API key and the name of the tenant in the headers of a request, in all forms that clients send today.
+//! Finds the API key and the name of the tenant in the headers of a request, in all forms that
+//! clients send today.
 
 use std::borrow::Cow;
 
@@ -30,7 +31,8 @@ pub(crate) fn key_in(headers: &HeaderMap) -> Option<Cow<'_, [u8]>> {
     Some(user_and_key.split_off(colon + 1).into())
 }
 
-/// The tenant that a request names. A header that is repeated or is no text gives a name that no tenant has.
+/// The tenant that a request names. A header that is repeated or is no text gives a name that no
+/// tenant has.
 pub fn tenant_in(headers: &HeaderMap) -> Option<&str> {
     let mut values = headers.get_all(ORG_ID).into_iter().chain(headers.get_all(TENANT_ID));
     let first = values.next()?;

@@ -9,8 +9,9 @@ use tributary_model::Tenant;
 
 use crate::share::fits_share;
 
-/// A semaphore that is fair to tenants, however many requests each of them has. A free slot goes to the waiting tenant that holds the
-/// fewest, and among those to the one that was served longest ago. The requests of one tenant are served in order. Clones share the slots.
+/// A semaphore that is fair to tenants, however many requests each of them has. A free slot goes to
+/// the waiting tenant that holds the fewest, and among those to the one that was served longest
+/// ago. The requests of one tenant are served in order. Clones share the slots.
 #[derive(Clone, Debug)]
 pub struct FairSlots(Arc<Mutex<State>>);
 

@@ -17,7 +17,8 @@ pub struct Key {
 pub enum Role {
     /// The API key gives access to the data of these tenants.
     Tenants { tenants: BTreeSet<Tenant>, scopes: BTreeSet<Scope> },
-    /// The API key gives access to the cluster's administration. The only data that it can read is that of the tenant `system`.
+    /// The API key gives access to the cluster's administration. The only data that it can read is
+    /// that of the tenant `system`.
     Operator { is_read_only: bool },
 }
 

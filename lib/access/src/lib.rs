@@ -6,11 +6,14 @@
 //! request ── headers and a Permission ──▶ Access::authorize ────────┴──▶ Caller, or Denied
 //! ```
 //!
-//! - The [`TenantRegistry`] lists the tenants and the hashes of all API keys. Each change raises its version.
-//! - [`Access`] holds the newest tenant registry that a process has, and an [`Account`] with the use of each tenant.
+//! - The [`TenantRegistry`] lists the tenants and the hashes of all API keys. Each change raises
+//!   its version.
+//! - [`Access`] holds the newest tenant registry that a process has, and an [`Account`] with the
+//!   use of each tenant.
 //! - [`FairSlots`] divide what tenants share fairly among them, such as the slots for queries.
 //! - [`ConnectionSlots`] choose the connection that a full port closes for a new one.
-//! - A [`KeyPolicy`] says whether a port requires API keys. It depends on where the node listens, never on the request.
+//! - A [`KeyPolicy`] says whether a port requires API keys. It depends on where the node listens,
+//!   never on the request.
 
 mod access;
 mod account;

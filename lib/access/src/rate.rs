@@ -21,8 +21,8 @@ pub struct OverLimit {
     pub retry_after_s: u64,
 }
 
-/// A leaky bucket. The size of a request is known only once it is read, so the last request may overfill the bucket, and
-/// the next ones wait for that much longer.
+/// A leaky bucket. The size of a request is known only once it is read, so the last request may
+/// overfill the bucket, and the next ones wait for that much longer.
 #[derive(Debug)]
 pub(crate) struct Rate {
     level: f64,

@@ -2,16 +2,17 @@
 
 use std::collections::VecDeque;
 
-/// Whether a tenant may hold `held` of a resource of which `free` remains beside that. So one tenant gets at most a half, two
-/// get a third each, and some is always left for the next one. Network switches divide their buffers by this rule.
+/// Whether a tenant may hold `held` of a resource of which `free` remains beside that. So one
+/// tenant gets at most a half, two get a third each, and some is always left for the next one.
+/// Network switches divide their buffers by this rule.
 pub fn fits_share(held: u64, free: u64) -> bool {
     held <= free
 }
 
 /// The part that one tenant has of a queue that loses its oldest items first, such as a journal.
 ///
-/// Positions count all that was ever added to the queue, by any tenant. Neighbouring additions are merged, so the part is
-/// overestimated by at most one of `RUNS` parts of the capacity.
+/// Positions count all that was ever added to the queue, by any tenant. Neighbouring additions are
+/// merged, so the part is overestimated by at most one of `RUNS` parts of the capacity.
 #[derive(Debug, Default)]
 pub struct QueueShare {
     runs: VecDeque<Run>,
@@ -29,7 +30,8 @@ struct Run {
 impl QueueShare {
     const RUNS: u64 = 64;
 
-    /// Takes note that the tenant has added `amount`, after which the queue ends at the position `end`.
+    /// Takes note that the tenant has added `amount`, after which the queue ends at the position
+    /// `end`.
     pub fn add(&mut self, amount: u64, end: u64, capacity: u64) {
         self.held += amount;
         match self.runs.back_mut() {
@@ -42,7 +44,8 @@ impl QueueShare {
         self.forget_before(end.saturating_sub(capacity));
     }
 
-    /// Whether the tenant may add more to a queue that ends at `end` and has `length` of its `capacity` in use.
+    /// Whether the tenant may add more to a queue that ends at `end` and has `length` of its
+    /// `capacity` in use.
     pub fn has_room(&mut self, end: u64, length: u64, capacity: u64) -> bool {
         self.forget_before(end.saturating_sub(length));
         fits_share(self.held, capacity.saturating_sub(length))

@@ -8,7 +8,8 @@ use tributary_model::{
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TenantSpec {
-    /// The version of the tenant registry in which the tenant changed last. It is zero for a tenant that was never applied.
+    /// The version of the tenant registry in which the tenant changed last. It is zero for a tenant
+    /// that was never applied.
     pub revision: u64,
     pub retention: Retention,
     pub limits: Limits,
@@ -84,7 +85,8 @@ impl Limits {
         all.into_iter().filter_map(|(name, limit)| Some((name, limit?)))
     }
 
-    /// Like a Prometheus, the tenant `default` has no limit of active series unless its file sets one.
+    /// Like a Prometheus, the tenant `default` has no limit of active series unless its file sets
+    /// one.
     pub fn of_series(&self, tenant: &Tenant) -> SeriesLimits {
         let is_limited = self.active_series.is_some() || !tenant.is_built_in();
         SeriesLimits {
@@ -127,7 +129,8 @@ pub struct MetricRules {
     pub bounds_ns: Option<Vec<u64>>,
     pub spans: SpanProcessing,
     pub sampling: Sampling,
-    /// Whether spans are also counted by instance and by dependency, and whether tokens are counted. All are unless this says otherwise.
+    /// Whether spans are also counted by instance and by dependency, and whether tokens are
+    /// counted. All are unless this says otherwise.
     pub instances: Option<bool>,
     pub dependencies: Option<bool>,
     pub tokens: Option<bool>,

@@ -1,4 +1,5 @@
-//! The tenants and API keys of a cluster, and the changes to them. Each change is safe to apply twice.
+//! The tenants and API keys of a cluster, and the changes to them. Each change is safe to apply
+//! twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +22,8 @@ pub struct TenantRegistry {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RegistryChange {
-    /// Adds or changes a tenant. The revision in `spec` must be that which the tenant has now, and zero for a new one.
+    /// Adds or changes a tenant. The revision in `spec` must be that which the tenant has now, and
+    /// zero for a new one.
     PutTenant {
         name: Tenant,
         spec: Box<TenantSpec>,

@@ -41,7 +41,8 @@ impl FromStr for BucketUrl {
     }
 }
 
-/// `object_store` panics at its first request if an endpoint, or a name that becomes part of one, is malformed.
+/// `object_store` panics at its first request if an endpoint, or a name that becomes part of one,
+/// is malformed.
 pub(crate) fn is_endpoint(text: &str) -> bool {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-._~:/[]".contains(c);
     (text.starts_with("https://") || text.starts_with("http://"))

@@ -19,7 +19,8 @@ use crate::error::OpenError;
 /// How long one request may take. An object of 64 MiB then needs 2 Mbit/s.
 const REQUEST_TIMEOUT: &str = "5m";
 
-/// How long a failed request is repeated. The callers try again later, and report the error meanwhile.
+/// How long a failed request is repeated. The callers try again later, and report the error
+/// meanwhile.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_RETRIES: usize = 4;
 
@@ -45,14 +46,15 @@ macro_rules! configured {
 }
 
 impl BucketUrl {
-    /// Returns a store whose root is the URL's prefix. It sends no request yet. The variables in `credentials_file` win over
-    /// those of the environment.
+    /// Returns a store whose root is the URL's prefix. It sends no request yet. The variables in
+    /// `credentials_file` win over those of the environment.
     pub fn open(&self, credentials_file: Option<&Path>) -> Result<Arc<dyn ObjectStore>, OpenError> {
         let url = &self.0;
         let Some(host) = url.host_str() else {
             return open_folder(&url.to_file_path().expect("the URL has an absolute path"));
         };
-        // The HTTP client uses the provider of the process. The call fails only if there is one already.
+        // The HTTP client uses the provider of the process. The call fails only if there is one
+        // already.
         #[expect(deprecated, reason = "the nodes use the same provider")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let bucket = format!("{}://{host}", url.scheme());

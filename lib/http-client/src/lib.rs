@@ -1,4 +1,5 @@
-//! The HTTP client for the servers that a user names: destinations, Alertmanagers, targets of remote write and sources of imports.
+//! The HTTP client for the servers that a user names: destinations, Alertmanagers, targets of
+//! remote write and sources of imports.
 
 use std::time::Duration;
 
@@ -43,7 +44,8 @@ pub enum TlsError {
     UnusableKey { file: String, source: rustls::Error },
 }
 
-/// Reads the files of `tls`. The client follows no redirect, which would take secrets to another server.
+/// Reads the files of `tls`. The client follows no redirect, which would take secrets to another
+/// server.
 pub fn builder(url: &str, tls: &ClientTls) -> Result<ClientBuilder, TlsError> {
     let ClientTls { ca_file, certificate_file, key_file } = tls;
     let certificates = |file: &str| {
@@ -98,7 +100,8 @@ pub fn is_https(url: &str) -> bool {
     url.to_ascii_lowercase().starts_with("https:")
 }
 
-/// Returns the head of a response with the trailers among its headers, and the beginning of its body.
+/// Returns the head of a response with the trailers among its headers, and the beginning of its
+/// body.
 pub async fn read(
     response: reqwest::Response,
 ) -> reqwest::Result<(http::StatusCode, HeaderMap, Bytes)> {

@@ -1,7 +1,8 @@
 //! A stream that escapes quotes and angle brackets in request lines.
 //!
-//! They are not allowed there, so the HTTP parser rejects URLs such as `/api/v1/query?query=up{job="a"}`, without a
-//! useful error. Prometheus accepts them, so they are escaped before the parser reads them.
+//! They are not allowed there, so the HTTP parser rejects URLs such as
+//! `/api/v1/query?query=up{job="a"}`, without a useful error. Prometheus accepts them, so they are
+//! escaped before the parser reads them.
 //!
 //! ```text
 //! GET /?a="b" HTTP/1.1 ⏎  Host: x ⏎  ⏎  GET …           after headers without a body, the next request line follows

@@ -15,7 +15,8 @@ use tributary_proto::{Clock, Counter};
 
 use crate::routes::Routes;
 
-/// Returns the permission that a request for an existing route needs, or `None` if it needs no API key.
+/// Returns the permission that a request for an existing route needs, or `None` if it needs no API
+/// key.
 type Requirement = Arc<dyn Fn(&Request, &MatchedPath) -> Option<Permission> + Send + Sync>;
 
 #[derive(Clone)]
@@ -28,8 +29,8 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// Checks each request for the permission that its route declares. Handlers find a [`Caller`](tributary_access::Caller)
-    /// among the extensions of the request.
+    /// Checks each request for the permission that its route declares. Handlers find a
+    /// [`Caller`](tributary_access::Caller) among the extensions of the request.
     pub fn protect(&self, routes: Routes) -> Router {
         let declared: HashMap<_, _> =
             routes.table().iter().map(|route| (route.path, route.permission)).collect();
@@ -39,7 +40,8 @@ impl Guard {
         self.layer(routes.into_unguarded(), Arc::new(requirement))
     }
 
-    /// The same for gRPC services, whose methods are declared in their `.proto` files. `permission_of` gets a request's path.
+    /// The same for gRPC services, whose methods are declared in their `.proto` files.
+    /// `permission_of` gets a request's path.
     pub fn protect_grpc(
         &self,
         router: Router,
@@ -96,7 +98,8 @@ fn grpc_refusal(denied: &Denied) -> Status {
 /// An error in the form of Prometheus's API.
 fn refusal(denied: &Denied) -> Response {
     let (error_type, advice) = match denied.status() {
-        // After a challenge for Basic authentication, a browser would send the key along with the requests of other sites.
+        // After a challenge for Basic authentication, a browser would send the key along with the
+        // requests of other sites.
         StatusCode::UNAUTHORIZED => ("unauthorized", Some((header::WWW_AUTHENTICATE, "Bearer"))),
         StatusCode::FORBIDDEN => ("forbidden", None),
         _ => ("unavailable", Some((header::RETRY_AFTER, "2"))),

@@ -1,5 +1,5 @@
-//! The table of a port's routes. A route is declared once, and the router, the check of API keys, the request counters and
-//! `docs/reference/routes.md` all follow from that declaration.
+//! The table of a port's routes. A route is declared once, and the router, the check of API keys,
+//! the request counters and `docs/reference/routes.md` all follow from that declaration.
 
 use axum::Router;
 use axum::handler::Handler;
@@ -28,7 +28,8 @@ pub struct Route {
     pub summary: &'static str,
 }
 
-/// A router together with the declarations of its routes. `S` is the state that its handlers still need.
+/// A router together with the declarations of its routes. `S` is the state that its handlers still
+/// need.
 pub struct Routes<S = ()> {
     router: Router<S>,
     table: Vec<Route>,
@@ -66,8 +67,8 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
         Routes { router: self.router.merge(other.router), ..self }
     }
 
-    /// Adds middleware, a fallback or the state to the router. A route that is added here has no declaration, so the
-    /// [`Guard`](crate::Guard) requires an operator's API key for it.
+    /// Adds middleware, a fallback or the state to the router. A route that is added here has no
+    /// declaration, so the [`Guard`](crate::Guard) requires an operator's API key for it.
     pub fn map<R>(self, change: impl FnOnce(Router<S>) -> Router<R>) -> Routes<R> {
         Routes { router: change(self.router), table: self.table }
     }

@@ -1,8 +1,8 @@
 //! Serves one router on several listeners.
 //!
-//! On shutdown the server accepts no more connections and closes idle ones at once. Running requests may finish
-//! within a grace period; then their connections are closed too, so that no client can keep the process alive. When
-//! `serve` returns, all connections are closed.
+//! On shutdown the server accepts no more connections and closes idle ones at once. Running
+//! requests may finish within a grace period; then their connections are closed too, so that no
+//! client can keep the process alive. When `serve` returns, all connections are closed.
 //!
 //! When all connections are taken, one is closed to make room: see [`ConnectionSlots`].
 
@@ -31,8 +31,8 @@ use tributary_proto::Shutdown;
 use crate::escape_request::EscapeRequest;
 use crate::write_timeout::WriteTimeout;
 
-/// HTTP/2 has no timeout for headers, so this keeps idle strangers from holding all connections. `tributary ctl` connects for
-/// each call.
+/// HTTP/2 has no timeout for headers, so this keeps idle strangers from holding all connections.
+/// `tributary ctl` connects for each call.
 const MAX_HTTP2_AGE: Duration = Duration::from_secs(300);
 /// The requests that run at the same time on one HTTP/2 connection.
 const MAX_HTTP2_STREAMS: u32 = 16;
@@ -46,7 +46,8 @@ pub struct Options {
     pub max_connections: usize,
     /// A connection is closed if the headers of the next request have not arrived after this time.
     pub header_timeout: Duration,
-    /// A connection is closed if its client reads less than 64 KiB of a waiting response in this time.
+    /// A connection is closed if its client reads less than 64 KiB of a waiting response in this
+    /// time.
     pub write_timeout: Duration,
     /// How long running requests may take after shutdown begins.
     pub grace: Duration,

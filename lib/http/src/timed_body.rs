@@ -1,7 +1,8 @@
 //! A response body that its client has to read in time.
 //!
-//! A server polls a body only while its client reads. So a body cannot time out by itself, and would hold its memory, its file and its
-//! queue slot for as long as the client likes. Here a task holds all that, and gives up.
+//! A server polls a body only while its client reads. So a body cannot time out by itself, and
+//! would hold its memory, its file and its queue slot for as long as the client likes. Here a task
+//! holds all that, and gives up.
 
 use std::io;
 use std::pin::pin;
@@ -17,7 +18,8 @@ pub const CHUNK_BYTES: usize = 64 << 10;
 /// How long a client may take to read one chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Sends `chunks`, and drops them after the last one, when the client stalls, or after `limit`. The client sees an incomplete body fail.
+/// Sends `chunks`, and drops them after the last one, when the client stalls, or after `limit`. The
+/// client sees an incomplete body fail.
 pub fn timed_body(
     chunks: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
     limit: Duration,

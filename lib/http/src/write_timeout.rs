@@ -1,7 +1,8 @@
 //! A stream that fails if the client stops reading the response.
 //!
-//! Without a timeout, a client that does not read would occupy the response's memory and one of the connections
-//! forever. Only time in which data waits to be sent counts, not the time between two requests.
+//! Without a timeout, a client that does not read would occupy the response's memory and one of the
+//! connections forever. Only time in which data waits to be sent counts, not the time between two
+//! requests.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -11,8 +12,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-/// Number of bytes that a client has to read within the timeout. Otherwise a client could keep its connection by
-/// reading a few bytes now and then.
+/// Number of bytes that a client has to read within the timeout. Otherwise a client could keep its
+/// connection by reading a few bytes now and then.
 const MIN_READ_BYTES: usize = 64 << 10;
 
 pub(crate) struct WriteTimeout<S> {

@@ -1,4 +1,5 @@
-//! The file `IDENTITY` of a data folder: the node's private key, and what its cluster has issued for that key.
+//! The file `IDENTITY` of a data folder: the node's private key, and what its cluster has issued
+//! for that key.
 
 use serde::{Deserialize, Serialize};
 use tributary_admin_proto::NodeCredentials;
@@ -15,10 +16,12 @@ pub const OPERATOR_KEY_FILE: &str = "operator.key";
 
 #[derive(Clone, Serialize, Deserialize)]
 pub struct IdentityRecord {
-    /// The private key as PEM. It is saved before the node joins, so that a crash does not waste the token.
+    /// The private key as PEM. It is saved before the node joins, so that a crash does not waste
+    /// the token.
     pub key: String,
     pub credentials: Option<NodeCredentials>,
-    /// Whether the node has created the CA, and still has to bootstrap its cluster and create the first operator key.
+    /// Whether the node has created the CA, and still has to bootstrap its cluster and create the
+    /// first operator key.
     pub is_bootstrapping: bool,
 }
 
@@ -35,7 +38,8 @@ impl IdentityRecord {
         files.read(FILE).await?.map(|stored| Self::parse(&stored)).transpose()
     }
 
-    /// Reads the private key and the credentials of the registered node that may be running in a data folder.
+    /// Reads the private key and the credentials of the registered node that may be running in a
+    /// data folder.
     pub fn read(folder: &std::path::Path) -> Result<(NodeKey, NodeCredentials)> {
         let path = folder.join(FILE);
         let stored =

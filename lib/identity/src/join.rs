@@ -33,7 +33,8 @@ pub async fn is_registered(files: &dyn Files) -> Result<bool> {
     Ok(IdentityRecord::load(files).await?.is_some_and(|record| record.credentials.is_some()))
 }
 
-/// Creates the CA of a new cluster, unless it is restored with its old `ca`. Its first core keeps `hosts` for later starts, as other nodes keep those of their tokens.
+/// Creates the CA of a new cluster, unless it is restored with its old `ca`. Its first core keeps
+/// `hosts` for later starts, as other nodes keep those of their tokens.
 pub async fn bootstrap(
     files: &dyn Files,
     name: String,

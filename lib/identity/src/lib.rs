@@ -5,7 +5,8 @@
 //! core or edge --join ───── token, public key ──▶ admin port of a core ──▶ name, certificates, addresses of the cores
 //! ```
 //!
-//! A core has the CA's private key, and issues its own certificates. An edge asks a core for new ones, with its own private key as proof.
+//! A core has the CA's private key, and issues its own certificates. An edge asks a core for new
+//! ones, with its own private key as proof.
 
 mod error;
 mod identity_record;

@@ -25,7 +25,8 @@ metric_specs! {
     Gauge "tributary_link_certificate_remaining_seconds" => CERTIFICATE_REMAINING;
 }
 
-/// The lifetime of the certificate with which a core starts. The cluster's own setting applies once the core is open.
+/// The lifetime of the certificate with which a core starts. The cluster's own setting applies once
+/// the core is open.
 const FIRST_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 pub struct IdentityOptions {
@@ -104,7 +105,8 @@ impl NodeIdentity {
         ca_of(&self.credentials())
     }
 
-    /// Whether this core has created the CA, and its cluster may not exist yet or lack an operator key.
+    /// Whether this core has created the CA, and its cluster may not exist yet or lack an operator
+    /// key.
     pub fn is_bootstrapping(&self) -> bool {
         self.record.lock().is_bootstrapping
     }
@@ -132,7 +134,8 @@ impl NodeIdentity {
         record.save(&**files).await
     }
 
-    /// The seconds that the certificate for the link has left, and those that it had when it was issued.
+    /// The seconds that the certificate for the link has left, and those that it had when it was
+    /// issued.
     pub(crate) fn remaining_and_lifetime_s(&self) -> (i64, i64) {
         let validity = self.link.validity();
         (validity.expires_s - self.clock.now_ms() / 1000, validity.expires_s - validity.issued_s)

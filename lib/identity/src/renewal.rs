@@ -19,7 +19,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 const ASK_EVERY: Duration = Duration::from_secs(30);
 const LOG_EVERY: Duration = Duration::from_secs(300);
 
-/// Issues new certificates for this core when half of their lifetime is over, or the cluster's setting has changed.
+/// Issues new certificates for this core when half of their lifetime is over, or the cluster's
+/// setting has changed.
 pub async fn renew_as_core(
     identity: Arc<NodeIdentity>,
     lifetime: impl Fn() -> Duration,
@@ -48,7 +49,8 @@ pub async fn renew_as_core(
     }
 }
 
-/// Asks the cores for new certificates when half of their lifetime is over. Returns when the edge was removed.
+/// Asks the cores for new certificates when half of their lifetime is over. Returns when the edge
+/// was removed.
 ///
 /// `joined` are the addresses on the command line. `problem` says whether the link is down, in
 /// which case `found` gets the addresses in the response.

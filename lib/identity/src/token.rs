@@ -9,7 +9,8 @@ use crate::error::{CredentialsError, Result};
 
 const PREFIX: &str = "trb1";
 
-/// The hash lets the node recognise the cluster before it sends the secret, by which the cluster recognises the node.
+/// The hash lets the node recognise the cluster before it sends the secret, by which the cluster
+/// recognises the node.
 #[derive(Clone)]
 pub struct JoinToken {
     pub ca: Fingerprint,

@@ -1,13 +1,13 @@
-//! The data directory of a node. One process at a time may use it, and its format version must be the one of this
-//! build.
+//! The data directory of a node. One process at a time may use it, and its format version must be
+//! the one of this build.
 
 use bytes::Bytes;
 use thiserror::Error;
 
 use crate::disk::{Disk, DiskError, Files, Lock};
 
-/// Version of the directory's format. A new version makes builds refuse all older folders, so from the first
-/// release on, new encodings get a format level instead (decision 0033).
+/// Version of the directory's format. A new version makes builds refuse all older folders, so from
+/// the first release on, new encodings get a format level instead (decision 0033).
 pub const FORMAT: u32 = 20;
 
 const LOCK_FILE: &str = "LOCK";
@@ -43,7 +43,8 @@ impl DataDir {
 
     /// The same for a node that has no shards.
     pub async fn take_files(disk: &dyn Files) -> Result<DataDir, DataDirError> {
-        // Leave a directory that is not a data directory untouched: do not even create the lock file.
+        // Leave a directory that is not a data directory untouched: do not even create the lock
+        // file.
         if disk.read(FORMAT_FILE).await?.is_none() {
             // The root of a new ext4 file system has `lost+found`.
             let own = |name: &String| {

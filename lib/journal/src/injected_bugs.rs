@@ -1,7 +1,8 @@
-//! Injected bugs, which `make check SUITE=chaos` must find: this proves that the chaos tests can find bugs at all.
+//! Injected bugs, which `make check SUITE=chaos` must find: this proves that the chaos tests can
+//! find bugs at all.
 //!
-//! Only builds with the feature `injected-bugs` contain them, and there `inject` switches one on. In every other build [`is`]
-//! is constantly `false`, so the compiler removes their code.
+//! Only builds with the feature `injected-bugs` contain them, and there `inject` switches one on.
+//! In every other build [`is`] is constantly `false`, so the compiler removes their code.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InjectedBug {

@@ -1,8 +1,8 @@
 //! The storage layer that edges and cores share. This crate does not know what shards store.
 //!
 //! - [`disk`]: the disk interface, with an implementation on a real disk and one in memory.
-//! - [`log`]: the segment log, which edges use as their journal. [`log::streams`] keeps many streams in one log: the
-//!   outbox of an edge, and the log of a core's shards.
+//! - [`log`]: the segment log, which edges use as their journal. [`log::streams`] keeps many
+//!   streams in one log: the outbox of an edge, and the log of a core's shards.
 //! - [`message`]: the record in which an edge's message is stored and sent.
 //! - [`DataDir`]: the lock and the format version of a node's directory.
 //! - [`injected_bugs`]: bugs that a special build can switch on, to test the tests.

@@ -1,7 +1,8 @@
-//! The encoding of an edge's message as a record: in the edge's outbox, on the link, and in the log of a shard.
+//! The encoding of an edge's message as a record: in the edge's outbox, on the link, and in the log
+//! of a shard.
 //!
-//! A record starts with a version and a kind. Batches are compressed, since their labels repeat: to a third of the
-//! size, for a tenth of the time that applying a batch takes.
+//! A record starts with a version and a kind. Batches are compressed, since their labels repeat: to
+//! a third of the size, for a tenth of the time that applying a batch takes.
 
 use std::ops::RangeInclusive;
 
@@ -14,7 +15,8 @@ use crate::log::MAX_RECORD_BYTES;
 /// The first byte of a record.
 pub const RECORD_V1: u8 = 1;
 
-// Kind 3 is no longer written. The store uses the kinds 4, 5, 7 to 9, 11 and 12 for its own commands.
+// Kind 3 is no longer written. The store uses the kinds 4, 5, 7 to 9, 11 and 12 for its own
+// commands.
 const WATERMARK: u8 = 1;
 const BATCH: u8 = 2;
 const EXEMPLARS: u8 = 6;
@@ -113,7 +115,8 @@ pub fn decode_received(record: &Bytes) -> Result<(ProducerMessage, i64), DecodeE
     Ok((message, NO_TIME))
 }
 
-/// The length that a compressed batch states for its payload. Zero for other records, and for those that cannot be decoded.
+/// The length that a compressed batch states for its payload. Zero for other records, and for those
+/// that cannot be decoded.
 pub fn inflated_bytes(record: &[u8]) -> usize {
     let stated = |r: &mut Reader<'_>| {
         if r.fixed()? != [RECORD_V1, BATCH] {
@@ -134,8 +137,8 @@ pub fn inflated_bytes(record: &[u8]) -> usize {
     stated.filter(|len| COMPRESSED_BYTES.contains(len)).unwrap_or(0)
 }
 
-/// Lengths of payloads that are compressed, in bytes. Shorter ones gain too little. Longer ones exceed the limit of a
-/// log record, and a damaged length must not make the decoder allocate more.
+/// Lengths of payloads that are compressed, in bytes. Shorter ones gain too little. Longer ones
+/// exceed the limit of a log record, and a damaged length must not make the decoder allocate more.
 const COMPRESSED_BYTES: RangeInclusive<usize> = 512..=MAX_RECORD_BYTES;
 /// The zstd compression level. It is low, since speed matters more than size.
 const ZSTD_LEVEL: i32 = 1;

@@ -1,4 +1,5 @@
-//! The memory that the requests of other nodes may take on a core. An edge may be stolen, so each has only a share of it.
+//! The memory that the requests of other nodes may take on a core. An edge may be stolen, so each
+//! has only a share of it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -10,7 +11,8 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::pki::PeerName;
 
-/// The memory for requests as they arrive, and as much again for what they are inflated to: for all edges, and for all cores.
+/// The memory for requests as they arrive, and as much again for what they are inflated to: for all
+/// edges, and for all cores.
 const POOL_BYTES: usize = 256 << 20;
 /// The part of each pool that one edge may hold. A larger request runs alone.
 const EDGE_BYTES: usize = 32 << 20;
@@ -19,7 +21,8 @@ const STREAM_WINDOW_BYTES: usize = 5 << 18;
 /// The bytes that QUIC may buffer for an edge's waiting requests. Further requests are rejected,
 /// and the edge sends them again.
 const WAITING_BYTES: usize = 48 << 20;
-/// The bytes that QUIC buffers for one connection of an edge. Waiting requests cannot fill them, so those that run get their data.
+/// The bytes that QUIC buffers for one connection of an edge. Waiting requests cannot fill them, so
+/// those that run get their data.
 pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 2 * WAITING_BYTES as u32;
 /// The maximum number of connections of one edge. A further one closes the oldest.
 const MAX_CONNECTIONS: usize = 4;
@@ -32,7 +35,8 @@ pub(crate) struct Budget {
     edges: Mutex<BTreeMap<String, Weak<PeerBudget>>>,
 }
 
-/// One permit for each byte. A request takes from `received` first, so no two requests wait for each other.
+/// One permit for each byte. A request takes from `received` first, so no two requests wait for
+/// each other.
 struct Pools {
     received: Semaphore,
     inflated: Semaphore,

@@ -82,7 +82,8 @@ pub enum LinkError {
 }
 
 impl Link {
-    /// `addresses` must not be empty. `response_timeout` is for a core that hangs: QUIC notices a dead one within seconds.
+    /// `addresses` must not be empty. `response_timeout` is for a core that hangs: QUIC notices a
+    /// dead one within seconds.
     pub fn new(
         endpoint: Endpoint,
         identity: Identity,
@@ -120,7 +121,8 @@ impl Link {
         self.open_connection().map(|open| open.connection.rtt())
     }
 
-    /// Changes to a core that is preferred to the current one, if such a core accepts the request `probe`.
+    /// Changes to a core that is preferred to the current one, if such a core accepts the request
+    /// `probe`.
     pub async fn return_to_preferred<R: Request>(&self, probe: R) {
         let preferred = {
             let state = self.state.lock();
@@ -176,7 +178,8 @@ impl Link {
                 let (mut send, mut receive) = connection.open_bi().await?;
                 frame::write(&mut send, &LinkRequest { to: self.to, kind: Some(kind) }, bulk)
                     .await?;
-                // A slow network may take longer for the request, but not the core for its response.
+                // A slow network may take longer for the request, but not the core for its
+                // response.
                 send.stopped().await.map_err(std::io::Error::other)?;
                 let answer = async {
                     let lengths = frame::read_lengths(&mut receive, MAX_RESPONSE_BYTES).await?;
@@ -198,7 +201,8 @@ impl Link {
                     Err(LinkError::Timeout { address, timeout: response_timeout })
                 }
                 Err(error) => {
-                    // The reason for which the connection was closed says more than the broken stream.
+                    // The reason for which the connection was closed says more than the broken
+                    // stream.
                     let reason = connection
                         .close_reason()
                         .map_or(error.to_string(), |reason| explain(&reason));
@@ -226,7 +230,8 @@ impl Link {
             let connecting = self.connecting.clone().lock_owned().await;
             if self.open_connection().is_none() && self.state.lock().failures == failures {
                 let attempt = self.connect();
-                // This goes on if the caller gives up: the next one finds the connection, instead of making another.
+                // This goes on if the caller gives up: the next one finds the connection, instead
+                // of making another.
                 let attempted = tokio::spawn(async move {
                     let _connecting = connecting;
                     attempt.await;
@@ -268,7 +273,8 @@ impl Link {
         }
     }
 
-    /// After a renewal, new requests get a new connection, and the old one ends with its last request.
+    /// After a renewal, new requests get a new connection, and the old one ends with its last
+    /// request.
     fn open_connection(&self) -> Option<OpenConnection> {
         let open = self.state.lock().connection.clone()?;
         let is_usable = open.connection.close_reason().is_none()

@@ -12,7 +12,8 @@ use crate::pki::CORE_DNS_NAME;
 
 /// The timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a core is tried alone before the next one is tried too. A dead core costs only this time.
+/// How long a core is tried alone before the next one is tried too. A dead core costs only this
+/// time.
 const HEAD_START: Duration = Duration::from_millis(200);
 
 /// Returns the position of the address that responded, with the connection. The error is that of

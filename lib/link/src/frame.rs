@@ -1,4 +1,5 @@
-//! How a message lies on a stream: its length and that of the bulk data, in four bytes each, and then both.
+//! How a message lies on a stream: its length and that of the bulk data, in four bytes each, and
+//! then both.
 
 use std::io;
 
@@ -33,8 +34,8 @@ pub struct Lengths {
     pub bulk: usize,
 }
 
-/// Reads the start of a frame whose message may have `most` bytes. Here and below, an error of the kind `InvalidData` means that the peer
-/// has violated the protocol.
+/// Reads the start of a frame whose message may have `most` bytes. Here and below, an error of the
+/// kind `InvalidData` means that the peer has violated the protocol.
 pub async fn read_lengths(
     stream: &mut (impl AsyncRead + Unpin),
     most: usize,

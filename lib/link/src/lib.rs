@@ -7,10 +7,11 @@
 //!        ◀── length, response
 //! ```
 //!
-//! QUIC brings flow control, cancellation and independence of the requests. Both sides show a certificate of the same
-//! CA ([`pki`]), which names them, so that no node can speak for another.
+//! QUIC brings flow control, cancellation and independence of the requests. Both sides show a
+//! certificate of the same CA ([`pki`]), which names them, so that no node can speak for another.
 //!
-//! The caller passes in the QUIC endpoint, so that the simulator can use its own network. `tcp` has TLS for the other ports.
+//! The caller passes in the QUIC endpoint, so that the simulator can use its own network. `tcp` has
+//! TLS for the other ports.
 
 mod budget;
 mod client;

@@ -1,4 +1,5 @@
-//! The certificate authority (CA) of a cluster, the private keys of its nodes, and the names in its certificates.
+//! The certificate authority (CA) of a cluster, the private keys of its nodes, and the names in its
+//! certificates.
 //!
 //! A node has one private key and two certificates. The certificate for the link identifies the
 //! node, and is valid for a day. The one for clients has its host names, and is valid for months,
@@ -21,7 +22,8 @@ use time::OffsetDateTime;
 use tributary_access::{Fingerprint, new_secret};
 use tributary_proto::node::KeyProof;
 
-/// The DNS name that only the certificates of cores have. Nodes and `tributary ctl` check it instead of a host name.
+/// The DNS name that only the certificates of cores have. Nodes and `tributary ctl` check it
+/// instead of a host name.
 pub const CORE_DNS_NAME: &str = "core.tributary";
 /// The DNS name that all certificates for clients have. A node checks its own ports by it.
 pub const NODE_DNS_NAME: &str = "node.tributary";
@@ -95,7 +97,8 @@ impl fmt::Display for PeerName {
 }
 
 impl PeerName {
-    /// Reads `core/NAME` or `edge/NAME` with any name. That of the core of `tributary dev` is empty.
+    /// Reads `core/NAME` or `edge/NAME` with any name. That of the core of `tributary dev` is
+    /// empty.
     pub fn parse_unchecked(text: &str) -> Option<Self> {
         match text.split_once('/')? {
             ("core", name) => Some(PeerName::Core(name.into())),
@@ -158,8 +161,9 @@ impl CertificateAuthority {
         self.sign(params, key)
     }
 
-    /// Issues the certificate that a node shows to clients. It is valid for `hosts`, and that of a core also for loopback. An edge
-    /// with such a certificate could pass for a core at the end of an SSH tunnel or a `kubectl port-forward`.
+    /// Issues the certificate that a node shows to clients. It is valid for `hosts`, and that of a
+    /// core also for loopback. An edge with such a certificate could pass for a core at the end of
+    /// an SSH tunnel or a `kubectl port-forward`.
     pub fn server_certificate(
         &self,
         name: &PeerName,

@@ -26,7 +26,8 @@ struct Reported {
     logged_at: Option<Instant>,
 }
 
-/// The shortest time between two lines in the log. A failed request is repeated several times a second.
+/// The shortest time between two lines in the log. A failed request is repeated several times a
+/// second.
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
 impl ProtocolErrors {

@@ -44,7 +44,8 @@ pub trait LinkService: Send + Sync + 'static {
         false
     }
 
-    /// The size to which [`LinkService::answer`] would inflate the bulk data. The server reserves that memory first.
+    /// The size to which [`LinkService::answer`] would inflate the bulk data. The server reserves
+    /// that memory first.
     fn inflated_bytes(&self, _request: &RequestKind, _bulk: &[u8]) -> usize {
         0
     }
@@ -66,12 +67,13 @@ struct Shared {
     logged: Mutex<Option<Instant>>,
 }
 
-/// The handshakes that may be under way. Above the first number, a peer has to show that it receives packets at its address.
-/// One address may have twice that number.
+/// The handshakes that may be under way. Above the first number, a peer has to show that it
+/// receives packets at its address. One address may have twice that number.
 const FEW_HANDSHAKES: usize = 64;
 const MAX_HANDSHAKES: usize = 1024;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// A message of up to this size, without bulk data, waits for no memory. So heartbeats and reports pass a backlog of batches.
+/// A message of up to this size, without bulk data, waits for no memory. So heartbeats and reports
+/// pass a backlog of batches.
 const SMALL_BYTES: usize = 16 << 10;
 /// How long requests may take to end once the shutdown was requested.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -81,7 +83,8 @@ const BULK_TIMEOUT: Duration = Duration::from_secs(120);
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
 impl LinkServer {
-    /// The endpoint must accept connections: see [`Identity::server_config`](crate::Identity::server_config).
+    /// The endpoint must accept connections: see
+    /// [`Identity::server_config`](crate::Identity::server_config).
     pub fn new(endpoint: Endpoint, service: Arc<dyn LinkService>) -> Self {
         LinkServer {
             endpoint,
@@ -115,7 +118,8 @@ impl LinkServer {
     }
 }
 
-/// The handshakes under way, which anyone can begin. Each has its peer's address, and lasts as long as its [`Handshake`].
+/// The handshakes under way, which anyone can begin. Each has its peer's address, and lasts as long
+/// as its [`Handshake`].
 #[derive(Default)]
 struct Handshakes(Vec<Weak<IpAddr>>);
 

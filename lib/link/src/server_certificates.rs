@@ -19,13 +19,15 @@ pub struct ServerCertificates {
 }
 
 impl ServerCertificates {
-    /// Sets the certificate of the cluster's CA. Both texts are PEM, and the chain ends with the CA's certificate.
+    /// Sets the certificate of the cluster's CA. Both texts are PEM, and the chain ends with the
+    /// CA's certificate.
     pub fn set_of_cluster(&self, chain: &str, key: &str) -> Result<(), IdentityError> {
         *self.of_cluster.write() = Some(parse(chain, key)?);
         Ok(())
     }
 
-    /// Sets the operator's own certificate. All clients get it, except those that ask for the cluster's own names.
+    /// Sets the operator's own certificate. All clients get it, except those that ask for the
+    /// cluster's own names.
     pub fn set_of_files(&self, chain: &str, key: &str) -> Result<(), IdentityError> {
         *self.of_files.write() = Some(parse(chain, key)?);
         Ok(())

@@ -24,7 +24,8 @@ const ALPN: &[u8] = b"tributary/1";
 /// A connection without any response for this long is dead.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 const KEEP_ALIVE: Duration = Duration::from_millis(500);
-/// The round trip that QUIC assumes at first. It repeats an unanswered first packet after three times as long.
+/// The round trip that QUIC assumes at first. It repeats an unanswered first packet after three
+/// times as long.
 const INITIAL_ROUND_TRIP: Duration = Duration::from_millis(100);
 /// The number of requests that a peer may have under way.
 const MAX_REQUESTS: u32 = 1024;
@@ -80,7 +81,8 @@ pub enum IdentityError {
 }
 
 impl Identity {
-    /// The certificates are PEM. That of the node may have expired: the node then runs, and renews it once it reaches a core.
+    /// The certificates are PEM. That of the node may have expired: the node then runs, and renews
+    /// it once it reaches a core.
     pub fn new(ca: &str, certificate: &str, key: &NodeKey) -> Result<Self, IdentityError> {
         let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(tls)?;
         let key = PrivateKeyDer::from_pem_slice(key.pem().as_bytes()).map_err(tls)?;
@@ -100,7 +102,8 @@ impl Identity {
             .with_single_cert(vec![certificate.clone()], key.clone_key())
             .map_err(tls)?;
         server.alpn_protocols = vec![ALPN.to_vec()];
-        // A resumed session would stand for the certificate with which it began, also after a renewal.
+        // A resumed session would stand for the certificate with which it began, also after a
+        // renewal.
         server.send_tls13_tickets = 0;
         let server = QuicServerConfig::try_from(server).map_err(tls)?;
         let server = quinn::ServerConfig::with_crypto(Arc::new(server));
@@ -124,7 +127,8 @@ impl Identity {
         Identity { transport: transport(control), ..self }
     }
 
-    /// Uses the certificate of `new` for all later connections. An endpoint needs the new `server_config` afterwards.
+    /// Uses the certificate of `new` for all later connections. An endpoint needs the new
+    /// `server_config` afterwards.
     pub fn renew(&self, new: &Identity) -> Result<(), IdentityError> {
         if new.name != self.name {
             return Err(IdentityError::OtherName { own: self.name.clone(), new: new.name.clone() });

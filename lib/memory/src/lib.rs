@@ -1,12 +1,13 @@
 //! The process's allocator, and the memory use that the configured memory limits are compared with.
 //!
-//! The allocator is mimalloc. It reuses freed memory for the next requests, where the C library's allocator would
-//! return it to the kernel and cause page faults. Each thread counts its allocations and adds them to the total in
-//! batches, so the total may be off by up to `THREAD_BATCH_BYTES` for each thread.
+//! The allocator is mimalloc. It reuses freed memory for the next requests, where the C library's
+//! allocator would return it to the kernel and cause page faults. Each thread counts its
+//! allocations and adds them to the total in batches, so the total may be off by up to
+//! `THREAD_BATCH_BYTES` for each thread.
 //!
-//! Memory in use also includes resident memory from elsewhere: RocksDB's caches and write buffers, which C++ allocates,
-//! the program's code, stacks, and freed memory that was not returned to the kernel yet. It changes slowly, so it is
-//! read from the kernel at intervals.
+//! Memory in use also includes resident memory from elsewhere: RocksDB's caches and write buffers,
+//! which C++ allocates, the program's code, stacks, and freed memory that was not returned to the
+//! kernel yet. It changes slowly, so it is read from the kernel at intervals.
 //!
 //! The memory of queries is counted apart, in `queries`.
 
@@ -77,7 +78,8 @@ impl ThreadCount {
     }
 }
 
-/// Memory in use by the process: allocated memory, and other resident memory as of the last reading.
+/// Memory in use by the process: allocated memory, and other resident memory as of the last
+/// reading.
 pub fn used_bytes() -> usize {
     allocated_bytes() + OTHER_MEMORY.bytes()
 }
@@ -122,8 +124,9 @@ static OTHER_MEMORY: OtherMemory = OtherMemory {
     next_collection_ms: AtomicU64::new(0),
 };
 
-/// If the process holds more than this beyond what it has allocated, freed memory is returned at once. The allocator returns
-/// it only while more is being freed, which does not happen while an edge rejects all requests.
+/// If the process holds more than this beyond what it has allocated, freed memory is returned at
+/// once. The allocator returns it only while more is being freed, which does not happen while an
+/// edge rejects all requests.
 static COLLECT_ABOVE_BYTES: AtomicU64 = AtomicU64::new(256 << 20);
 const COLLECTION_INTERVAL_MS: u64 = 1000;
 /// The same after a collection that returned little: the memory is RocksDB's, or in use.
@@ -175,10 +178,11 @@ fn page_bytes() -> u64 {
     u64::try_from(bytes).unwrap_or(4096)
 }
 
-/// A memory limit below this counts as low: freed memory is then returned sooner, at the cost of page faults.
+/// A memory limit below this counts as low: freed memory is then returned sooner, at the cost of
+/// page faults.
 const LOW_LIMIT_BYTES: usize = 512 << 20;
-/// How long freed memory is kept before it is returned to the kernel. Requests reuse it within milliseconds, while
-/// memory that is freed at the end of a window is not needed for seconds.
+/// How long freed memory is kept before it is returned to the kernel. Requests reuse it within
+/// milliseconds, while memory that is freed at the end of a window is not needed for seconds.
 const PURGE_DELAY_MS: libc::c_long = 100;
 /// The same with a low memory limit.
 const LOW_PURGE_DELAY_MS: libc::c_long = 10;
@@ -186,8 +190,9 @@ const LOW_PURGE_DELAY_MS: libc::c_long = 10;
 /// Number of heaps of the C library's allocator with a low memory limit.
 const LOW_C_HEAPS: usize = 2;
 
-/// Configures both allocators to return freed memory to the kernel soon. By default mimalloc keeps it for a second, and
-/// the C library's allocator, which RocksDB uses, keeps it in up to eight heaps for each processor.
+/// Configures both allocators to return freed memory to the kernel soon. By default mimalloc keeps
+/// it for a second, and the C library's allocator, which RocksDB uses, keeps it in up to eight
+/// heaps for each processor.
 pub fn tune_for_limit(limit_bytes: usize) {
     if limit_bytes < LOW_LIMIT_BYTES {
         set_purge_delay(LOW_PURGE_DELAY_MS);

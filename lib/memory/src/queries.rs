@@ -26,7 +26,8 @@ use crate::{OF_QUERIES, THREAD_COUNT, queries_bytes};
 #[derive(Debug, Default)]
 struct QueryMemory {
     bytes: AtomicI64,
-    /// `None` for a query that cannot wait for the memory lock, as that of a rule. It may use all memory that is free.
+    /// `None` for a query that cannot wait for the memory lock, as that of a rule. It may use all
+    /// memory that is free.
     tenant: Option<Tenant>,
     lock: OnceLock<Slot>,
     /// Whether the query was denied memory because another query had the lock.
@@ -36,7 +37,8 @@ struct QueryMemory {
 static MEMORY_LOCK: LazyLock<FairSlots> = LazyLock::new(|| FairSlots::new(1));
 static LOCK_HOLDER: Mutex<Weak<QueryMemory>> = Mutex::new(Weak::new());
 
-/// Whether the large query that this thread is polling has to stop. If it needs the memory lock and that is free, it takes it.
+/// Whether the large query that this thread is polling has to stop. If it needs the memory lock and
+/// that is free, it takes it.
 pub fn is_short_for_query(limit_bytes: usize) -> bool {
     let all = queries_bytes();
     let shared = limit_bytes / 4;
@@ -94,7 +96,8 @@ impl CountedQuery<()> {
         CountedQuery { part: None, memory: Arc::new(memory) }
     }
 
-    /// Whether a part has failed because another query had the memory lock. It is `false` again after the call.
+    /// Whether a part has failed because another query had the memory lock. It is `false` again
+    /// after the call.
     pub fn needs_lock(&self) -> bool {
         self.memory.was_refused.swap(false, Relaxed)
     }

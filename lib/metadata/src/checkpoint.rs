@@ -7,7 +7,8 @@ use crate::cluster_metadata::ClusterMetadata;
 use crate::rejection::Rejection;
 use crate::rule_states::RuleStates;
 
-/// The content of a Raft group after a number of entries, the last of which is from the leader `node` in `term`.
+/// The content of a Raft group after a number of entries, the last of which is from the leader
+/// `node` in `term`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
     pub entries: u64,

@@ -1,4 +1,5 @@
-//! The cluster metadata: the membership, the tenant registry, the node registrations, the rule files, and where the replicas are.
+//! The cluster metadata: the membership, the tenant registry, the node registrations, the rule
+//! files, and where the replicas are.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,10 +31,12 @@ pub struct ClusterMetadata {
     pub backup: Arc<BackupState>,
 }
 
-/// A committed membership of a Raft group, as its leader has reported it. The Raft group may be one step further.
+/// A committed membership of a Raft group, as its leader has reported it. The Raft group may be one
+/// step further.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placement {
-    /// The timeline, and the length of the log with the entry of this membership. They put the reports in order.
+    /// The timeline, and the length of the log with the entry of this membership. They put the
+    /// reports in order.
     pub timeline: Timeline,
     pub entries: u64,
     pub voters: BTreeSet<u64>,
@@ -43,12 +46,13 @@ pub struct Placement {
 /// The cluster's record of an edge.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EdgeMember {
-    /// The name in its certificate. Each edge id belongs to the name that used it first: another one has a copy of that
-    /// edge's data folder.
+    /// The name in its certificate. Each edge id belongs to the name that used it first: another
+    /// one has a copy of that edge's data folder.
     pub name: PeerName,
     pub region: String,
     pub levels: Levels,
-    /// When the edge has ended after sending all its data. It is `None` again once the edge reports.
+    /// When the edge has ended after sending all its data. It is `None` again once the edge
+    /// reports.
     pub signed_off_ms: Option<i64>,
 }
 
@@ -65,7 +69,8 @@ impl EdgeMember {
         self.signed_off_ms.is_some_and(|at_ms| at_ms + Self::EXPIRES_AFTER_MS <= now_ms)
     }
 
-    /// Cores also have an edge, for their own metrics and for the spans that are sent to them. Queries do not wait for it.
+    /// Cores also have an edge, for their own metrics and for the spans that are sent to them.
+    /// Queries do not wait for it.
     pub fn is_core(&self) -> bool {
         self.name.is_core()
     }

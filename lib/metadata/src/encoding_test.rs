@@ -1,4 +1,5 @@
-//! Pins the bytes of the cluster metadata. Data folders and other releases depend on them: only add lines to `encoding.txt`.
+//! Pins the bytes of the cluster metadata. Data folders and other releases depend on them: only add
+//! lines to `encoding.txt`.
 
 use std::fmt::Debug;
 

@@ -1,7 +1,8 @@
-//! The part of the cluster metadata that a core needs before any Raft group runs: the cores, the settings and the format level.
+//! The part of the cluster metadata that a core needs before any Raft group runs: the cores, the
+//! settings and the format level.
 //!
-//! Only metadata commands change the membership, and each change raises its version. So a core can take a newer
-//! membership from any other core.
+//! Only metadata commands change the membership, and each change raises its version. So a core can
+//! take a newer membership from any other core.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,17 +25,22 @@ pub struct Membership {
     pub settings: Settings,
     /// All cores, also those that are leaving.
     pub cores: Cores,
-    /// The cores that are leaving or have left. An id stays here for ever, so that it cannot join again.
+    /// The cores that are leaving or have left. An id stays here for ever, so that it cannot join
+    /// again.
     pub departures: BTreeMap<u64, Departure>,
-    /// The hashes of the public keys of cores that were removed or drained. They stay for ever, since cores renew their own certificates.
+    /// The hashes of the public keys of cores that were removed or drained. They stay for ever,
+    /// since cores renew their own certificates.
     pub(crate) revoked_keys: BTreeSet<String>,
-    /// The ids of the cores' own edges, in hexadecimal digits. A core needs them for its very first query.
+    /// The ids of the cores' own edges, in hexadecimal digits. A core needs them for its very first
+    /// query.
     pub(crate) edges_of_cores: BTreeSet<String>,
-    /// The entries that no replica could apply, and that an operator has skipped. A core needs them before it applies any log.
+    /// The entries that no replica could apply, and that an operator has skipped. A core needs them
+    /// before it applies any log.
     pub skipped_entries: BTreeSet<SkippedEntry>,
     /// The number of times that the cluster was restored from its backup.
     pub generation: u16,
-    /// The timelines of the shards that were rebuilt in this generation. A replica of an earlier timeline is deleted.
+    /// The timelines of the shards that were rebuilt in this generation. A replica of an earlier
+    /// timeline is deleted.
     pub(crate) timelines: BTreeMap<u16, Timeline>,
     /// The shards that are being rebuilt. None of their replicas runs meanwhile.
     pub rebuilds: BTreeMap<u16, Rebuild>,
@@ -46,7 +52,8 @@ pub struct Rebuild {
     pub core: u64,
     /// The time up to which the backup is restored, unless all of it is.
     pub until_ms: Option<i64>,
-    /// Whether the shard begins empty if neither a replica nor the backup has it. Otherwise it waits for the operator.
+    /// Whether the shard begins empty if neither a replica nor the backup has it. Otherwise it
+    /// waits for the operator.
     pub may_be_empty: bool,
 }
 
@@ -98,7 +105,8 @@ impl Membership {
         }
     }
 
-    /// The present timeline of a shard. The other Raft groups stay in the first one of the generation.
+    /// The present timeline of a shard. The other Raft groups stay in the first one of the
+    /// generation.
     pub fn timeline_of(&self, shard: u16) -> Timeline {
         self.timelines.get(&shard).copied().unwrap_or(Timeline::first_of(self.generation))
     }
@@ -166,7 +174,8 @@ impl Membership {
         releases.len() > 1 || self.staying().any(|(_, core)| newest_level(core) > self.level)
     }
 
-    /// Checks whether enough cores would remain without a dead one. The error says why it may not be replaced.
+    /// Checks whether enough cores would remain without a dead one. The error says why it may not
+    /// be replaced.
     pub(crate) fn may_replace(
         &self,
         dead: u64,

@@ -38,11 +38,13 @@ pub enum MetadataCommand {
     RemoveEdges {
         ids: Vec<String>,
     },
-    /// Forgets the edges that have signed off long ago. Their keys are not revoked, so they can join again with their data folders.
+    /// Forgets the edges that have signed off long ago. Their keys are not revoked, so they can
+    /// join again with their data folders.
     ExpireEdges {
         now_ms: i64,
     },
-    /// Adds a core, or changes its address, zone or build. A new core replaces an earlier one with its name.
+    /// Adds a core, or changes its address, zone or build. A new core replaces an earlier one with
+    /// its name.
     PutCore {
         id: u64,
         member: CoreMember,
@@ -97,7 +99,8 @@ pub enum MetadataCommand {
     },
     /// Makes all replicas of a shard discard the data of an entry.
     SkipEntry(SkippedEntry),
-    /// Stops all replicas of a shard, and has a core begin this timeline, unless the shard has reached it already.
+    /// Stops all replicas of a shard, and has a core begin this timeline, unless the shard has
+    /// reached it already.
     BeginRebuild {
         shard: u16,
         timeline: Timeline,
@@ -322,7 +325,8 @@ impl ClusterMetadata {
         Ok(())
     }
 
-    /// Checks whether the cluster may replace a dead core without an operator. The error says why it may not.
+    /// Checks whether the cluster may replace a dead core without an operator. The error says why
+    /// it may not.
     pub fn may_replace(
         &self,
         dead: u64,
@@ -333,7 +337,8 @@ impl ClusterMetadata {
         if !membership.cores.keys().any(|id| membership.is_lost(*id)) {
             return Ok(());
         }
-        // Cores are replaced one at a time, unless the earlier replacement waits for this dead core to take a replica.
+        // Cores are replaced one at a time, unless the earlier replacement waits for this dead core
+        // to take a replica.
         let wanted = Topology::new(Arc::new(membership.clone())).voters;
         let waits_for_dead = self.placements.iter().any(|(id, Placement { voters, .. })| {
             voters.iter().any(|voter| membership.is_lost(*voter))
@@ -355,8 +360,8 @@ impl ClusterMetadata {
 
     /// Removes a leaving core from the membership once no Raft group needs it any more.
     fn forget_departed_cores(&mut self) {
-        // A learner of a shard may have become a voter since the report. In the other Raft groups, every core is
-        // a learner.
+        // A learner of a shard may have become a voter since the report. In the other Raft groups,
+        // every core is a learner.
         let is_needed = |core: &u64| {
             self.placements.iter().any(|(id, placement)| {
                 placement.voters.contains(core)

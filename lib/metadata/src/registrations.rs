@@ -1,6 +1,7 @@
 //! The nodes that may take part in the cluster, and the tokens by which new ones join.
 //!
-//! A node is known by the hash of its public key, in hexadecimal digits. Of a token, only the hash is stored.
+//! A node is known by the hash of its public key, in hexadecimal digits. Of a token, only the hash
+//! is stored.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,8 @@ use tributary_access::Fingerprint;
 use tributary_link::pki::PeerName;
 use tributary_proto::DAY_MS;
 
-/// How long the public key of a removed edge is remembered. No certificate for the link lives as long.
+/// How long the public key of a removed edge is remembered. No certificate for the link lives as
+/// long.
 const REMEMBER_ENDED_MS: i64 = 32 * DAY_MS;
 /// The time for which an expired token is remembered, so that a joining node learns why it is
 /// rejected.
@@ -19,7 +21,8 @@ pub struct Registrations {
     pub tokens: BTreeMap<Fingerprint, Token>,
 
     pub nodes: BTreeMap<PeerName, Registration>,
-    /// The public keys of removed edges, whose certificates may still be valid, each with the time of the removal.
+    /// The public keys of removed edges, whose certificates may still be valid, each with the time
+    /// of the removal.
     pub ended: BTreeMap<String, i64>,
 }
 

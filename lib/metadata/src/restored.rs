@@ -69,7 +69,8 @@ impl RestoredState {
         }
     }
 
-    /// A version above all of the old cluster. Nodes take only newer versions, and may have seen some that the backup lacks.
+    /// A version above all of the old cluster. Nodes take only newer versions, and may have seen
+    /// some that the backup lacks.
     fn first_version(&self) -> u64 {
         u64::from(self.generation) << 36
     }

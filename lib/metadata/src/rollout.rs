@@ -1,11 +1,13 @@
-//! Rolling upgrades: which release each node runs, and which node holds the upgrade lock, which allows it to restart with a new release.
+//! Rolling upgrades: which release each node runs, and which node holds the upgrade lock, which
+//! allows it to restart with a new release.
 //!
 //! ```text
 //! install.sh ─ acquire lock ──▶ restart ──▶ healthy? ── report ──▶ the next node may acquire the lock
 //!                                              └─ no: go back ── report the failure ──▶ no node tries this release again
 //! ```
 //!
-//! One core and one edge can hold an upgrade lock at a time, and edges upgrade after the cores. Nothing that an edge says holds up a core.
+//! One core and one edge can hold an upgrade lock at a time, and edges upgrade after the cores.
+//! Nothing that an edge says holds up a core.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +20,8 @@ const MAX_FAILURES: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rollout {
-    /// The release for which a core has last acquired the upgrade lock, or which it has last reported.
+    /// The release for which a core has last acquired the upgrade lock, or which it has last
+    /// reported.
     pub latest: String,
 
     pub nodes: BTreeMap<PeerName, Installation>,
@@ -70,7 +73,8 @@ impl Installation {
 }
 
 impl Rollout {
-    /// Checks all conditions for the upgrade lock except the health of the shards, which the cluster metadata does not know.
+    /// Checks all conditions for the upgrade lock except the health of the shards, which the
+    /// cluster metadata does not know.
     pub fn check_lock(
         &self,
         node: &PeerName,
@@ -79,7 +83,8 @@ impl Rollout {
     ) -> Result<(), LockRejection> {
         let relevant = || self.nodes.iter().filter(|(other, _)| other.is_core() || !node.is_core());
         for (other, installation) in relevant() {
-            // Whatever the configuration of an edge is, it cannot get an archive that the cores have not got.
+            // Whatever the configuration of an edge is, it cannot get an archive that the cores
+            // have not got.
             let is_by_archive = other.is_core()
                 && !node.is_core()
                 && archive_of(&installation.release) != archive_of(release);
@@ -146,7 +151,8 @@ impl Rollout {
     }
 }
 
-/// The part of a release's name that stands for its archive. The rest stands for the node's configuration.
+/// The part of a release's name that stands for its archive. The rest stands for the node's
+/// configuration.
 pub fn archive_of(release: &str) -> &str {
     release.split_once('+').map_or(release, |(archive, _)| archive)
 }

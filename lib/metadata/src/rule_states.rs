@@ -1,7 +1,7 @@
 //! The evaluation progress of the rules, and the core that evaluates them.
 //!
-//! Each evaluation changes a state. So the states have a Raft group of their own, in which they delay no change of the cluster
-//! metadata. This crate keeps the documents without reading them.
+//! Each evaluation changes a state. So the states have a Raft group of their own, in which they
+//! delay no change of the cluster metadata. This crate keeps the documents without reading them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

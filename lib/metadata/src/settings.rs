@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use tributary_access::Retention;
 use tributary_model::Duration;
 
-/// The election timeout of cores without any distance between them. It lets two heartbeats come late.
+/// The election timeout of cores without any distance between them. It lets two heartbeats come
+/// late.
 const BASE_ELECTION_TIMEOUT: Duration = Duration::ms(700);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +22,8 @@ pub struct Settings {
     pub retention: RetentionPolicy,
 }
 
-/// How long data is retained: windows at full resolution, by the minute and by the hour, and exemplars.
+/// How long data is retained: windows at full resolution, by the minute and by the hour, and
+/// exemplars.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetentionPolicy {
     pub raw: Duration,
@@ -66,7 +68,8 @@ impl Settings {
         settings
     }
 
-    /// How long a leader may be silent before the others elect a new one. A lost packet costs about three round trips.
+    /// How long a leader may be silent before the others elect a new one. A lost packet costs about
+    /// three round trips.
     pub fn election_timeout(&self) -> std::time::Duration {
         BASE_ELECTION_TIMEOUT.get() + 3 * self.max_round_trip.get()
     }
@@ -90,7 +93,8 @@ impl Settings {
 }
 
 impl RetentionPolicy {
-    /// The policy that applies to a tenant with its `own` values. In it, no resolution expires before a finer one.
+    /// The policy that applies to a tenant with its `own` values. In it, no resolution expires
+    /// before a finer one.
     pub fn effective(self, own: Retention) -> Self {
         let raw = own.raw_ms.map_or(self.raw, Duration::ms);
         let minutes = own.minutes_ms.map_or(self.minutes, Duration::ms).max(raw);

@@ -25,7 +25,8 @@ impl Topology {
         Topology { membership, voters }
     }
 
-    /// The cores that should have a replica. Every core needs a replica of the cluster metadata, even while it leaves.
+    /// The cores that should have a replica. Every core needs a replica of the cluster metadata,
+    /// even while it leaves.
     pub fn holders(&self, id: RaftGroupId) -> Vec<u64> {
         if id.is_shard() {
             self.voters[&id].clone()

@@ -99,7 +99,8 @@ impl Writer {
 #[derive(Clone, Debug)]
 pub struct Reader<'a>(&'a [u8]);
 
-/// Reads the integer at the beginning of a word, and its length in bytes. `None` if it is longer than the word.
+/// Reads the integer at the beginning of a word, and its length in bytes. `None` if it is longer
+/// than the word.
 #[inline]
 fn short_varint(word: u64) -> Result<Option<(u64, usize)>, DecodeError> {
     let last = last_bytes(word);

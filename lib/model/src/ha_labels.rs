@@ -1,4 +1,5 @@
-//! The section `ha_pairs` of a tenant's file: the labels by which Prometheus servers that write the same series are recognised.
+//! The section `ha_pairs` of a tenant's file: the labels by which Prometheus servers that write the
+//! same series are recognised.
 
 use serde::{Deserialize, Serialize};
 

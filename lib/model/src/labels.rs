@@ -24,7 +24,8 @@ pub struct Labels {
     len: usize,
 }
 
-/// A length is written in ASCII characters of six bits each, the lowest first. This bit says that another one follows.
+/// A length is written in ASCII characters of six bits each, the lowest first. This bit says that
+/// another one follows.
 const HAS_MORE: usize = 64;
 
 impl Labels {

@@ -1,12 +1,15 @@
-//! The data that edges and cores share: tenants, labels, groups, deltas and samples, and their encoding. No IO, no clock.
+//! The data that edges and cores share: tenants, labels, groups, deltas and samples, and their
+//! encoding. No IO, no clock.
 //!
-//! - A [`Group`] is one label set of a metric [`Family`]. A [`Delta`] is what its spans add in one window, and a [`Layout`]
-//!   gives the length of the windows and the buckets of the histogram.
-//! - [`DeltaSet`] holds deltas by tenant, layout, group and window. Merging two sets adds them up, in any
-//!   order. [`sections`] reads an encoded set without copying it.
+//! - A [`Group`] is one label set of a metric [`Family`]. A [`Delta`] is what its spans add in one
+//!   window, and a [`Layout`] gives the length of the windows and the buckets of the histogram.
+//! - [`DeltaSet`] holds deltas by tenant, layout, group and window. Merging two sets adds them up,
+//!   in any order. [`sections`] reads an encoded set without copying it.
 //! - [`Exemplars`] are the slowest spans of each group. They add nothing to the counters.
-//! - [`Naming`] turns a group into metric names and labels. It has no influence on where data is stored.
-//! - A [`SampleValue`] of a stored series is a float, a [`NativeHistogram`] or a [`SampleExemplar`].
+//! - [`Naming`] turns a group into metric names and labels. It has no influence on where data is
+//!   stored.
+//! - A [`SampleValue`] of a stored series is a float, a [`NativeHistogram`] or a
+//!   [`SampleExemplar`].
 //! - [`Limit`] is the table of limits on what clients send.
 
 mod batches;

@@ -1,11 +1,14 @@
-//! The table of limits on what a client may send or ask. `docs/reference/limits.md` explains each of them, and a test keeps both equal.
+//! The table of limits on what a client may send or ask. `docs/reference/limits.md` explains each
+//! of them, and a test keeps both equal.
 //!
-//! A limit is checked where the request arrives, before the work that it bounds. The limits of a shard are checked again when an
-//! entry is applied, since an edge can be stolen. A tenant's file can change the first five.
+//! A limit is checked where the request arrives, before the work that it bounds. The limits of a
+//! shard are checked again when an entry is applied, since an edge can be stolen. A tenant's file
+//! can change the first five.
 
 use thiserror::Error;
 
-/// How far ahead of its time of receipt a sample may be. So a wrong clock creates no partitions in the future.
+/// How far ahead of its time of receipt a sample may be. So a wrong clock creates no partitions in
+/// the future.
 pub const MAX_AHEAD_MS: i64 = 10 * 60 * 1000;
 
 /// An upper bound on a size or a number.

@@ -1,7 +1,8 @@
 //! A metric's metadata: its type, help text and unit.
 //!
-//! Metadata is stored as a series whose labels hold it, so it is retained, found, deleted and expired like
-//! any other series. A metric may have several such series if nodes run different versions.
+//! Metadata is stored as a series whose labels hold it, so it is retained, found, deleted and
+//! expired like any other series. A metric may have several such series if nodes run different
+//! versions.
 
 use crate::labels::{Labels, METRIC_NAME};
 

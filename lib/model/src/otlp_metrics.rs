@@ -1,4 +1,5 @@
-//! The section `otlp_metrics` of a tenant's file: what is stored of the metrics that arrive over OTLP.
+//! The section `otlp_metrics` of a tenant's file: what is stored of the metrics that arrive over
+//! OTLP.
 
 use serde::{Deserialize, Serialize};
 

@@ -36,7 +36,8 @@ impl SeriesId {
 /// One sample of a series: its time in milliseconds, and its value.
 pub type Point = (i64, SampleValue);
 
-/// Sorts points by time, and keeps the first of each time. Returns how many of the others had another value.
+/// Sorts points by time, and keeps the first of each time. Returns how many of the others had
+/// another value.
 pub fn keep_first_values(points: &mut Vec<Point>) -> u64 {
     let mut conflicts = 0;
     if !points.is_sorted_by(|a, b| a.0 < b.0) {
@@ -49,7 +50,8 @@ pub fn keep_first_values(points: &mut Vec<Point>) -> u64 {
     conflicts
 }
 
-/// The size of points in bytes, as limits count it: 16 for each, and the buckets and labels of histograms and exemplars.
+/// The size of points in bytes, as limits count it: 16 for each, and the buckets and labels of
+/// histograms and exemplars.
 pub fn points_bytes(points: &[Point]) -> usize {
     points.iter().map(|(_, value)| size_of::<(i64, f64)>() + value.heap_bytes()).sum()
 }

@@ -7,12 +7,14 @@ use crate::histogram::NativeHistogram;
 use crate::labels::Labels;
 use crate::limits::Limit;
 
-/// Values are compared by their bytes, so every NaN equals itself and is read back as it was written.
+/// Values are compared by their bytes, so every NaN equals itself and is read back as it was
+/// written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SampleValue {
     /// The bits of a float.
     Float(u64),
-    /// A histogram or an exemplar: a byte that says which, and its encoding. It was checked when it was made or read.
+    /// A histogram or an exemplar: a byte that says which, and its encoding. It was checked when it
+    /// was made or read.
     Composite(Arc<[u8]>),
 }
 
@@ -25,7 +27,8 @@ pub struct SampleExemplar {
 
 const HISTOGRAM: u8 = 1;
 const EXEMPLAR: u8 = 2;
-/// A NaN that stands in the place of a float if the bytes of a composite value follow. If these are empty, it stands for itself.
+/// A NaN that stands in the place of a float if the bytes of a composite value follow. If these are
+/// empty, it stands for itself.
 const COMPOSITE_FOLLOWS: u64 = 0x7ff0_0000_0000_0003;
 
 impl SampleValue {
@@ -88,7 +91,8 @@ impl SampleValue {
         }
     }
 
-    /// Only the bytes that this code would write are accepted, since the store takes histograms apart and builds them again.
+    /// Only the bytes that this code would write are accepted, since the store takes histograms
+    /// apart and builds them again.
     fn decode_composite(bytes: &[u8]) -> Result<Self, DecodeError> {
         let value = match bytes {
             [] => return Ok(SampleValue::Float(COMPOSITE_FOLLOWS)),
@@ -118,7 +122,8 @@ impl SampleValue {
 }
 
 impl SampleExemplar {
-    /// The exemplars of a series are the samples of a second one, which has the same labels and this one. Queries do not show it.
+    /// The exemplars of a series are the samples of a second one, which has the same labels and
+    /// this one. Queries do not show it.
     pub const LABEL: (&str, &str) = ("__exemplars__", "1");
 
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {

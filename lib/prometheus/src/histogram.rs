@@ -1,7 +1,7 @@
 //! The message for a native histogram, which is the same in all versions.
 //!
-//! Its counts are either all integers, whose buckets are differences from the one before, or all floats. **Spans** say which buckets
-//! these are.
+//! Its counts are either all integers, whose buckets are differences from the one before, or all
+//! floats. **Spans** say which buckets these are.
 
 use prost::Message;
 use tributary_model::{InvalidHistogram, NativeHistogram, Point, SampleValue};
@@ -51,7 +51,8 @@ struct Span {
     length: u32,
 }
 
-/// The `reset_hint` of a gauge. The others are not kept: like Prometheus, queries find resets by comparing samples.
+/// The `reset_hint` of a gauge. The others are not kept: like Prometheus, queries find resets by
+/// comparing samples.
 const GAUGE: i32 = 3;
 const MAX_EXACT: f64 = (1u64 << 53) as f64;
 

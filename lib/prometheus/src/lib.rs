@@ -1,6 +1,7 @@
 //! The messages of Prometheus's remote write and remote read protocols. No IO.
 //!
-//! Edges read the labels and floats of a remote write request in place, and take only [`Histogram`] from here.
+//! Edges read the labels and floats of a remote write request in place, and take only [`Histogram`]
+//! from here.
 
 mod histogram;
 mod messages;
@@ -10,5 +11,6 @@ mod write_request;
 pub use histogram::Histogram;
 pub use write_request::{SeriesPoints, Version, divide_into_requests, encode_write_request};
 
-/// The header with which `tributary ctl import` marks its requests. They take no part in the elections of HA pairs.
+/// The header with which `tributary ctl import` marks its requests. They take no part in the
+/// elections of HA pairs.
 pub const IMPORT_HEADER: &str = "x-tributary-import";

@@ -1,4 +1,5 @@
-//! Remote read with the response type `SAMPLES`, which has stale markers and native histograms as they are stored.
+//! Remote read with the response type `SAMPLES`, which has stale markers and native histograms as
+//! they are stored.
 
 use prost::Message;
 

@@ -82,7 +82,8 @@ pub fn divide_into_requests(
 
 /// Returns the compressed body.
 pub fn encode_write_request(series: &[SeriesPoints], version: Version) -> Vec<u8> {
-    // Receivers append the floats of a message before its histograms, so each run of one kind gets a message of its own.
+    // Receivers append the floats of a message before its histograms, so each run of one kind gets
+    // a message of its own.
     let runs = series.iter().flat_map(|(labels, points)| {
         points
             .chunk_by(|a, b| a.1.is_histogram() == b.1.is_histogram())

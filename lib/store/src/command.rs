@@ -1,4 +1,5 @@
-//! The commands of a shard's state machine. Its log replicates them, and its state follows from them alone.
+//! The commands of a shard's state machine. Its log replicates them, and its state follows from
+//! them alone.
 
 use bytes::Bytes;
 use tributary_proto::{EdgeId, ProducerId, ProducerMessage};
@@ -15,16 +16,17 @@ pub enum ShardCommand {
     SetRetention(SetRetention),
     /// Hides data that a client has deleted.
     DeleteCommand(DeleteCommand),
-    /// Counts the live producers as closed until their next messages, except those of some edges. A new timeline begins with it,
-    /// so that queries do not wait for producers that have ended since the backup.
+    /// Counts the live producers as closed until their next messages, except those of some edges. A
+    /// new timeline begins with it, so that queries do not wait for producers that have ended since
+    /// the backup.
     SuspendProducers { except: Vec<EdgeId> },
     /// Removes series for which a scan found no retained data.
     ExpireSeries(ExpireSeries),
-    /// Removes closed producers whose watermark is not above `until_ms`. From then on, a message with such a
-    /// watermark from an unknown producer counts as one of an expired producer.
+    /// Removes closed producers whose watermark is not above `until_ms`. From then on, a message
+    /// with such a watermark from an unknown producer counts as one of an expired producer.
     ExpireProducers { until_ms: i64 },
-    /// A write of the core that evaluates rules. The answer is `Ack::ProducerClosed` once an evaluator with a higher `epoch` has
-    /// written to the shard.
+    /// A write of the core that evaluates rules. The answer is `Ack::ProducerClosed` once an
+    /// evaluator with a higher `epoch` has written to the shard.
     FromEvaluator { epoch: u64, write: RuleWrite },
 }
 
@@ -36,8 +38,8 @@ pub enum RuleWrite {
     Delete(DeleteCommand),
 }
 
-/// A command with the time at which it was received. Both are in the log, so that applying a command does not depend
-/// on any other clock.
+/// A command with the time at which it was received. Both are in the log, so that applying a
+/// command does not depend on any other clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TimestampedCommand {
     pub(crate) command: ShardCommand,
@@ -45,8 +47,8 @@ pub(crate) struct TimestampedCommand {
     pub(crate) received_ms: i64,
 }
 
-/// Sets the times before which a tenant's data has expired. Cutoffs only move forward, so a repeated or late command
-/// changes nothing.
+/// Sets the times before which a tenant's data has expired. Cutoffs only move forward, so a
+/// repeated or late command changes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetRetention {
     pub tenant: String,

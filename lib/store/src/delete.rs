@@ -13,7 +13,8 @@ use crate::matcher::Matcher;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DeleteId(pub u128);
 
-/// A range of event time: `from_ms` is excluded and `to_ms` included, as windows are named by their end.
+/// A range of event time: `from_ms` is excluded and `to_ms` included, as windows are named by their
+/// end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimeRange {
     pub from_ms: i64,
@@ -25,9 +26,8 @@ pub struct TimeRange {
 pub struct DeleteRequest {
     pub id: DeleteId,
     pub tenant: Tenant,
-    /// Matchers for groups. They are compared with the labels that `naming` gives a group. It is deleted as a whole if any of its
-    /// metric names matches.
-    /// `None`: no group is deleted.
+    /// Matchers for groups. They are compared with the labels that `naming` gives a group. It is
+    /// deleted as a whole if any of its metric names matches. `None`: no group is deleted.
     pub groups: Option<Vec<Matcher>>,
     pub naming: Naming,
     /// Matchers for stored series.
@@ -69,8 +69,9 @@ impl DeleteRequest {
     }
 }
 
-/// A delete as a shard's log holds it: the groups and series that matched when the shard handled the request. It
-/// hides their data in the range that was applied before it, and none that is applied later.
+/// A delete as a shard's log holds it: the groups and series that matched when the shard handled
+/// the request. It hides their data in the range that was applied before it, and none that is
+/// applied later.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteCommand {
     pub id: DeleteId,
@@ -81,8 +82,8 @@ pub struct DeleteCommand {
     pub range: TimeRange,
 }
 
-/// Some shards did not confirm a delete; the others have applied it. Repeating the request with the same id is safe:
-/// a shard that has applied it ignores it, whatever data came in since.
+/// Some shards did not confirm a delete; the others have applied it. Repeating the request with the
+/// same id is safe: a shard that has applied it ignores it, whatever data came in since.
 #[derive(Clone, Debug, Error)]
 #[error(
     "{} of {shards} shards did not confirm the delete, ask again with the same id: {}",

@@ -5,19 +5,20 @@ use tributary_model::{GroupId, SeriesId, Tenant};
 
 use crate::delete::ids;
 
-/// Removes groups and series without retained data from the dictionary, along with their counter sums. If one
-/// receives data again, its counters start at zero.
+/// Removes groups and series without retained data from the dictionary, along with their counter
+/// sums. If one receives data again, its counters start at zero.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpireSeries {
     pub tenant: Tenant,
-    /// If `groups` and `series` are both empty, the scan is complete: every series without data up to `until_ms` has
-    /// been removed.
+    /// If `groups` and `series` are both empty, the scan is complete: every series without data up
+    /// to `until_ms` has been removed.
     pub groups: Vec<GroupId>,
     pub series: Vec<SeriesId>,
-    /// Data that ended later is not touched. At most the start of the first month that has retained data.
+    /// Data that ended later is not touched. At most the start of the first month that has retained
+    /// data.
     pub until_ms: i64,
-    /// How many entries the shard had applied when they were found to be without data. If others came between, the
-    /// command does nothing.
+    /// How many entries the shard had applied when they were found to be without data. If others
+    /// came between, the command does nothing.
     pub after: Option<u64>,
 }
 

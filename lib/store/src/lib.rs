@@ -1,13 +1,13 @@
 //! The shards of a core, on top of the disk interface and the log of [`tributary_journal`].
 //!
 //! - [`export`]: copies of shards, for backups and for moving them.
-//! - [`shard`]: one shard: how it applies commands and answers queries. `family` encodes its keys and values, `index`
-//!   finds groups and series by their labels.
+//! - [`shard`]: one shard: how it applies commands and answers queries. `family` encodes its keys
+//!   and values, `index` finds groups and series by their labels.
 //! - [`Scrubber`]: reads all rows regularly, to find damage.
 //! - [`Store`]: all shards of a node.
 //!
-//! Results do not depend on any clock, except for the time at which each command was received. This crate knows
-//! nothing of PromQL: the `query` crate turns its results into Prometheus series.
+//! Results do not depend on any clock, except for the time at which each command was received. This
+//! crate knows nothing of PromQL: the `query` crate turns its results into Prometheus series.
 
 mod command;
 mod delete;
@@ -43,7 +43,8 @@ pub use shard::{
 pub use store::{Options, Store};
 pub use store_handle::StoreHandle;
 
-/// A shard panics in the middle of applying a batch of the tenant with this name. Tests use that as a bug.
+/// A shard panics in the middle of applying a batch of the tenant with this name. Tests use that as
+/// a bug.
 #[cfg(feature = "testing")]
 pub const PANICKING_TENANT: &str = "panics-when-applied";
 

@@ -15,7 +15,8 @@ pub struct Leader {
     pub node: u64,
 }
 
-/// Identifies an entry of a shard's log. The index alone does not: the log begins again when the shard's data is replaced.
+/// Identifies an entry of a shard's log. The index alone does not: the log begins again when the
+/// shard's data is replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EntryId {
     pub index: u64,

@@ -61,8 +61,8 @@ pub(crate) struct ValuePrefix {
 
 /// Limits the size of a pattern's compiled automaton. Larger patterns are rejected.
 pub const REGEX_SIZE_LIMIT_BYTES: usize = 1 << 20;
-/// Limits the values and prefixes that are extracted from one pattern. A dashboard's list of selected values may be
-/// this long; the extraction time grows with the square of the number.
+/// Limits the values and prefixes that are extracted from one pattern. A dashboard's list of
+/// selected values may be this long; the extraction time grows with the square of the number.
 const MAX_PREFIXES: usize = 1000;
 
 impl Matcher {
@@ -139,7 +139,8 @@ impl Matcher {
     }
 }
 
-/// Candidates of `=` and `=~`. The negated operators have the same ones, and the opposite `others_pass`.
+/// Candidates of `=` and `=~`. The negated operators have the same ones, and the opposite
+/// `others_pass`.
 impl CandidateValues {
     fn of_value(value: &str) -> Self {
         let prefixes = vec![ValuePrefix { start: value.into(), is_exact: true }];
@@ -171,8 +172,9 @@ fn anchored(pattern: &str) -> Result<(Regex, Hir), String> {
     let config = syntax::Config::new().dot_matches_new_line(true);
     let pattern =
         syntax::parse_with(&format!("^(?:{pattern})$"), &config).map_err(|e| e.to_string())?;
-    // Each query compiles its patterns again. The lazy automaton is as quick as a complete one, which takes long to build.
-    // A search with capture groups would take memory for each group in each state.
+    // Each query compiles its patterns again. The lazy automaton is as quick as a complete one,
+    // which takes long to build. A search with capture groups would take memory for each group in
+    // each state.
     let config = Regex::config().dfa(false).which_captures(WhichCaptures::Implicit);
     let regex = Regex::builder()
         .configure(config.nfa_size_limit(Some(REGEX_SIZE_LIMIT_BYTES)))

@@ -29,7 +29,8 @@ impl<'a> MetricSelector<'a> {
         }
     }
 
-    /// Whether the name of some sum may match. Tenants choose these names, so the sums cannot be listed.
+    /// Whether the name of some sum may match. Tenants choose these names, so the sums cannot be
+    /// listed.
     pub fn may_select_sums(&self) -> bool {
         let prefix = self.naming.prefix().as_bytes();
         let may_be_sum = |ValuePrefix { start, is_exact }: &ValuePrefix| {
@@ -55,7 +56,8 @@ impl<'a> MetricSelector<'a> {
         self.naming.parse(self.names.iter().find(|matcher| matcher.op() == MatchOp::Equal)?.value())
     }
 
-    /// Matchers on the key of a group's family, which all selected groups pass. `None` if no group is selected.
+    /// Matchers on the key of a group's family, which all selected groups pass. `None` if no group
+    /// is selected.
     pub(crate) fn family_matchers(&self) -> Option<Vec<Matcher>> {
         let matcher = |op, family: &Family| {
             Matcher::new(METRIC_NAME, op, family.key()).expect("it is no pattern")

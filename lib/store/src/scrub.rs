@@ -1,12 +1,13 @@
-//! The scrubber reads all rows of one shard after the other, so that damage is found while a replica or a backup can
-//! still replace the data.
+//! The scrubber reads all rows of one shard after the other, so that damage is found while a
+//! replica or a backup can still replace the data.
 //!
 //! ```text
 //! a round: shard 0 ▸ page ▸ pause ▸ page ▸ pause … ▸ shard 1 ▸ …
 //! ```
 //!
-//! A round starts at a fixed interval, or on request; then there are no pauses. Otherwise it reads for a fiftieth of
-//! the time. Its position is saved in a file, so that a round continues after a restart.
+//! A round starts at a fixed interval, or on request; then there are no pauses. Otherwise it reads
+//! for a fiftieth of the time. Its position is saved in a file, so that a round continues after a
+//! restart.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,7 +59,8 @@ const PAUSE_FACTOR: u32 = 49;
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// How often the position is saved. After a restart, at most this much work is repeated.
 const SAVE_EVERY: Duration = Duration::from_secs(60);
-/// How often to check whether a round is due. The clock may be changed meanwhile, so one long sleep would not do.
+/// How often to check whether a round is due. The clock may be changed meanwhile, so one long sleep
+/// would not do.
 const CHECK_EVERY: Duration = Duration::from_secs(600);
 /// Failed attempts after which a shard is skipped until the next round.
 const TRIES: u32 = 10;
@@ -187,8 +189,8 @@ impl ScrubHandle {
         *self.progress.borrow()
     }
 
-    /// Runs the current round without pauses, or starts a new one. Returns the progress when the round has ended, or
-    /// after `patience`.
+    /// Runs the current round without pauses, or starts a new one. Returns the progress when the
+    /// round has ended, or after `patience`.
     pub async fn round(&self, patience: Duration) -> Progress {
         let mut progress = self.progress.clone();
         let before = progress.borrow().rounds;

@@ -38,8 +38,8 @@ impl Default for Options {
     }
 }
 
-/// Limits the log of a shard, in bytes. Beyond it the shard writes a checkpoint, as a restart has to apply its log
-/// again.
+/// Limits the log of a shard, in bytes. Beyond it the shard writes a checkpoint, as a restart has
+/// to apply its log again.
 const LOG_BYTES: usize = 48 << 20;
 /// Number of shards that may write rows at the same time.
 const WRITERS: usize = 2;
@@ -60,12 +60,13 @@ pub struct Store {
 type OpenedStore = (Store, StoreHandle, StreamsHandle, Vec<Replica>);
 
 impl Store {
-    /// Opens the shards of which this node holds a replica. `consensus` writes the logs of all shards, and drives the
-    /// returned replicas. Each is as of its last checkpoint until later entries are applied. Also returns the log that they
-    /// share. A shard without a folder starts empty if it is in `to_create`, and is absent otherwise.
+    /// Opens the shards of which this node holds a replica. `consensus` writes the logs of all
+    /// shards, and drives the returned replicas. Each is as of its last checkpoint until later
+    /// entries are applied. Also returns the log that they share. A shard without a folder starts
+    /// empty if it is in `to_create`, and is absent otherwise.
     ///
-    /// A shard that cannot be opened is listed by [`StoreHandle::failed_shards`]; if none can, and the node has no peers,
-    /// this returns an error.
+    /// A shard that cannot be opened is listed by [`StoreHandle::failed_shards`]; if none can, and
+    /// the node has no peers, this returns an error.
     pub fn open(
         disk: Arc<dyn Disk>,
         options: Options,
@@ -107,8 +108,8 @@ impl Store {
                     consensus.clone(),
                 )
             });
-            // Wait for all shards, also when some have failed: if the process ends while RocksDB is opening a database,
-            // it crashes.
+            // Wait for all shards, also when some have failed: if the process ends while RocksDB is
+            // opening a database, it crashes.
             let (shards, channels): (Vec<_>, Vec<_>) =
                 futures::stream::iter(Vec::from_iter(opening))
                     .buffered(OPENED_AT_ONCE)
@@ -160,7 +161,8 @@ impl Store {
         })
     }
 
-    /// Deletes all shards and the log of a store that is not open. After a crash, the call has to be repeated.
+    /// Deletes all shards and the log of a store that is not open. After a crash, the call has to
+    /// be repeated.
     pub async fn erase(disk: &dyn Disk) -> disk::Result<()> {
         disk.remove_dir("shards").await?;
         disk.remove_dir(LOG_DIR).await?;
@@ -170,7 +172,8 @@ impl Store {
     /// Runs every shard until `shutdown` is requested. Returns when all have written their data.
     pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            // The log stops after the shards, since a shard whose data is being replaced writes to it.
+            // The log stops after the shards, since a shard whose data is being replaced writes to
+            // it.
             let (stop_log, log_stops) = Shutdown::channel();
             let log = tokio::spawn(self.log.run(log_stops));
             for proposer in self.proposers {
@@ -208,8 +211,8 @@ async fn open_log(
     Ok((service, handle))
 }
 
-/// Checks that the number of shards is the one that the store was created with: with another one, groups would be
-/// looked up in the wrong shard.
+/// Checks that the number of shards is the one that the store was created with: with another one,
+/// groups would be looked up in the wrong shard.
 async fn check_shard_count(disk: &dyn Disk, shards: u16, has_peers: bool) -> disk::Result<()> {
     let wrong =
         |reason: String| Err(DiskError::new(ErrorKind::Corrupt, COUNT_FILE, "opening", reason));
@@ -221,7 +224,8 @@ async fn check_shard_count(disk: &dyn Disk, shards: u16, has_peers: bool) -> dis
         Found::Damaged => {
             let found: BTreeSet<_> =
                 Place::all(disk).await?.into_iter().map(Place::shard).collect();
-            // A node with peers has the number from its cluster, and may hold any part of the shards.
+            // A node with peers has the number from its cluster, and may hold any part of the
+            // shards.
             if !has_peers && !found.into_iter().eq((0..shards).map(ShardId)) {
                 return wrong(format!(
                     "it is damaged, and the shards' folders do not match {shards} shards: open the store with the \

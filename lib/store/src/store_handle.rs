@@ -46,8 +46,8 @@ impl StoreHandle {
         self.shards.len() as u16
     }
 
-    /// Returns a handle that gives proposed commands their time of receipt. Samples more than ten minutes after it
-    /// are dropped. A handle without a clock drops none.
+    /// Returns a handle that gives proposed commands their time of receipt. Samples more than ten
+    /// minutes after it are dropped. A handle without a clock drops none.
     #[must_use]
     pub fn with_clock(&self, clock: Arc<dyn Clock>) -> Self {
         StoreHandle { clock: Some(clock), ..self.clone() }
@@ -64,14 +64,14 @@ impl StoreHandle {
             .await
     }
 
-    /// Deletes the matching data in a range of event time: windows of groups, and samples of series. Only data that
-    /// was applied before the delete is affected.
+    /// Deletes the matching data in a range of event time: windows of groups, and samples of
+    /// series. Only data that was applied before the delete is affected.
     ///
-    /// Queries return no samples in the range any more. Counters still include the deleted deltas, so they do not go
-    /// down, and values outside the range stay the same.
+    /// Queries return no samples in the range any more. Counters still include the deleted deltas,
+    /// so they do not go down, and values outside the range stay the same.
     ///
-    /// On success every shard has the delete in its log. On error some may not have it: repeat the call with the same
-    /// id until it succeeds.
+    /// On success every shard has the delete in its log. On error some may not have it: repeat the
+    /// call with the same id until it succeeds.
     pub async fn delete(&self, deletion: DeleteRequest) -> Result<(), PartlyDeleted> {
         let deletion = Arc::new(deletion);
         let answers = join_all(self.shards.iter().map(|shard| shard.delete(deletion.clone())));
@@ -91,8 +91,9 @@ impl StoreHandle {
         self.shard(shard)?.delete(Arc::new(deletion)).await
     }
 
-    /// Removes the groups and series of a tenant that have no retained data, along with their counter sums. If one
-    /// receives data again, its counters start at zero. Has work to do once a month.
+    /// Removes the groups and series of a tenant that have no retained data, along with their
+    /// counter sums. If one receives data again, its counters start at zero. Has work to do once a
+    /// month.
     pub async fn expire_series(&self, tenant: &Tenant) -> Result<(), ProposeError> {
         let mut done = Ok(());
         for shard in &*self.shards {
@@ -101,7 +102,8 @@ impl StoreHandle {
         done
     }
 
-    /// Has every shard write its data in memory as rows, so that the next start has less log to apply.
+    /// Has every shard write its data in memory as rows, so that the next start has less log to
+    /// apply.
     pub async fn checkpoint(&self) -> Result<(), ProposeError> {
         let shards = self.shards.iter().filter(|shard| shard.is_here());
         let shards = shards.map(ShardHandle::checkpoint);
@@ -129,9 +131,9 @@ impl StoreHandle {
         Ok(())
     }
 
-    /// Exports shards into files under `name`, where they stay until [`release`](Self::release) is called. Shards
-    /// accept data meanwhile. The export contains everything that was acknowledged before the call. If a shard fails
-    /// or the future is dropped, there is no export.
+    /// Exports shards into files under `name`, where they stay until [`release`](Self::release) is
+    /// called. Shards accept data meanwhile. The export contains everything that was acknowledged
+    /// before the call. If a shard fails or the future is dropped, there is no export.
     pub async fn export(&self, name: &str, of: &[ShardId]) -> Result<Manifest, ExportError> {
         let draft = self.exports.begin(name).await?;
         let part = |shard: &ShardId| {
@@ -190,8 +192,8 @@ impl StoreHandle {
         })
     }
 
-    /// Returns a view of each shard that is open here, in order, and the failed shards. Views contain no data of the
-    /// latter.
+    /// Returns a view of each shard that is open here, in order, and the failed shards. Views
+    /// contain no data of the latter.
     pub fn views_and_failures(&self) -> (Vec<View>, Vec<ShardFailure>) {
         let mut views = Vec::new();
         let mut failed = Vec::new();

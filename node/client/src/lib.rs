@@ -1,5 +1,5 @@
-//! What `tributary ctl` and a joining node both need in order to talk to the admin port of a core, and the
-//! secrets that both read.
+//! What `tributary ctl` and a joining node both need in order to talk to the admin port of a core,
+//! and the secrets that both read.
 
 mod connect;
 pub mod placeholders;

@@ -5,7 +5,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-/// Reads a secret from a file, from standard input if the file is `-`, or else from an environment variable.
+/// Reads a secret from a file, from standard input if the file is `-`, or else from an environment
+/// variable.
 pub fn read_secret(file: Option<&Path>, variable: &str) -> Result<Option<String>> {
     let mut text = String::new();
     match file {
@@ -19,8 +20,8 @@ pub fn read_secret(file: Option<&Path>, variable: &str) -> Result<Option<String>
     Ok(Some(text.trim().to_owned()).filter(|text| !text.is_empty()))
 }
 
-/// Checks an API key that Tributary has not generated. Every edge has the hashes of the keys, from which a short key could be guessed,
-/// and the receivers keep only short headers.
+/// Checks an API key that Tributary has not generated. Every edge has the hashes of the keys, from
+/// which a short key could be guessed, and the receivers keep only short headers.
 pub fn check_key(key: &str) -> Result<()> {
     let is_valid = (16..=256).contains(&key.len()) && key.bytes().all(|c| c.is_ascii_graphic());
     anyhow::ensure!(is_valid, "an API key has 16 to 256 visible ASCII characters");

@@ -1,4 +1,5 @@
-//! The configuration of a node: a YAML file that is read and checked at startup. Only `destinations` is read again later.
+//! The configuration of a node: a YAML file that is read and checked at startup. Only
+//! `destinations` is read again later.
 //!
 //! ```text
 //! file ─▶ read: names, types ─▶ Config ─▶ checks: values
@@ -6,12 +7,13 @@
 //! ```
 //!
 //! - Each component has a section in a file of its own, with its defaults and its checks.
-//! - Unknown fields and invalid values are errors, with the line and the path. All invalid values are reported
-//!   together.
-//! - Fields that the file leaves out have their defaults. `docs/reference/configuration.md` lists them, and a test compares it
-//!   with [`Config::default`].
+//! - Unknown fields and invalid values are errors, with the line and the path. All invalid values
+//!   are reported together.
+//! - Fields that the file leaves out have their defaults. `docs/reference/configuration.md` lists
+//!   them, and a test compares it with [`Config::default`].
 //!
-//! The file must not contain secrets. They are passed in separate files, environment variables or on standard input.
+//! The file must not contain secrets. They are passed in separate files, environment variables or
+//! on standard input.
 
 mod checks;
 mod error;
@@ -59,20 +61,23 @@ use yaml::{YamlWriter, section};
 section! {
     /// The configuration file of a node.
     pub struct Config {
-        /// The names of span metrics and their labels: `tributary`, those of the Collector's span metrics connector (`otel`), or
-        /// those of Tempo's metrics generator (`tempo`). They are applied when data is read, so a change also renames old data.
+        /// The names of span metrics and their labels: `tributary`, those of the Collector's span
+        /// metrics connector (`otel`), or those of Tempo's metrics generator (`tempo`). They are
+        /// applied when data is read, so a change also renames old data.
         pub names: Names = Names::Tributary,
-        /// Where the ports listen. If any but `health` listens beyond loopback, all others require TLS and an API key.
+        /// Where the ports listen. If any but `health` listens beyond loopback, all others require
+        /// TLS and an API key.
         pub listen: Listen = Listen::default(),
         /// How spans are counted, and the limits of an edge.
         pub edge: Edge = Edge::default(),
         /// Limits and timeouts of the OTLP ports.
         pub receivers: Receivers = Receivers::default(),
-        /// The Kafka clusters from which OTLP is read, by name: `{bus: {kafka: {brokers: ["kafka:9092"]}}}`. docs/guides/kafka.md
-        /// describes the fields.
+        /// The Kafka clusters from which OTLP is read, by name:
+        /// `{bus: {kafka: {brokers: ["kafka:9092"]}}}`. docs/guides/kafka.md describes the fields.
         pub sources: BTreeMap<String, Source> = BTreeMap::new(),
-        /// The servers to which OTLP requests are forwarded, by name: `{jaeger: {endpoint: "http://jaeger:4317"}}`. A change takes
-        /// effect within seconds, without a restart. docs/guides/forwarding.md describes the fields.
+        /// The servers to which OTLP requests are forwarded, by name:
+        /// `{jaeger: {endpoint: "http://jaeger:4317"}}`. A change takes effect within seconds,
+        /// without a restart. docs/guides/forwarding.md describes the fields.
         pub destinations: BTreeMap<String, Destination> = BTreeMap::new(),
         /// The queue on disk in which requests wait for the destinations.
         pub forwarding: Forwarding = Forwarding::default(),
@@ -82,19 +87,22 @@ section! {
         pub backup: Backup = Backup::default(),
         /// Limits of queries.
         pub query: Query = Query::default(),
-        /// Recording and alerting rules. Give all cores the same section, since any of them may evaluate the rules.
+        /// Recording and alerting rules. Give all cores the same section, since any of them may
+        /// evaluate the rules.
         pub rules: Rules = Rules::default(),
-        /// The servers to which the cores send series, by name: `{mimir: {url: "http://mimir/api/v1/push", match: ["up"]}}`. Give all
-        /// cores the same section. docs/guides/remote-write.md describes the fields.
+        /// The servers to which the cores send series, by name:
+        /// `{mimir: {url: "http://mimir/api/v1/push", match: ["up"]}}`. Give all cores the same
+        /// section. docs/guides/remote-write.md describes the fields.
         pub remote_write: BTreeMap<String, RemoteWrite> = BTreeMap::new(),
-        /// The table for analysts: span metrics by the minute, as Parquet files. Give all cores the same section.
+        /// The table for analysts: span metrics by the minute, as Parquet files. Give all cores the
+        /// same section.
         pub table: Table = Table::default(),
         /// The web UI.
         pub web_ui: WebUi = WebUi::default(),
         /// Connections between nodes, for `tributary core` and `tributary edge`.
         pub link: Link = Link::default(),
-        /// The timers that all cores share. Like retention, they are read only when the cluster is bootstrapped; `tributary ctl settings set`
-        /// changes them afterwards.
+        /// The timers that all cores share. Like retention, they are read only when the cluster is
+        /// bootstrapped; `tributary ctl settings set` changes them afterwards.
         pub cluster: Cluster = Cluster::default(),
         /// For nodes that run in Kubernetes. The Helm chart sets these fields.
         pub kubernetes: Kubernetes = Kubernetes::default(),
@@ -108,7 +116,8 @@ impl Config {
         Config::load_for(Some(file), None)
     }
 
-    /// Reads the file, if there is one. With a `machine`, memory limits that the file leaves out follow its memory.
+    /// Reads the file, if there is one. With a `machine`, memory limits that the file leaves out
+    /// follow its memory.
     pub fn load_for(file: Option<&Path>, machine: Option<Machine>) -> Result<Config, Error> {
         let read = |file: &Path| {
             std::fs::read_to_string(file)

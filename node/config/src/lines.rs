@@ -1,4 +1,5 @@
-//! Finds the lines of invalid values. They are detected after parsing, when the lines are no longer known.
+//! Finds the lines of invalid values. They are detected after parsing, when the lines are no longer
+//! known.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,6 +1,8 @@
-//! Memory limits that follow from others: from the memory of the machine with `--fit-memory`, and from `edge.memory.soft`.
+//! Memory limits that follow from others: from the memory of the machine with `--fit-memory`, and
+//! from `edge.memory.soft`.
 //!
-//! The limits keep the proportions of their defaults. The rest of the memory is left to the system and to its cache of files.
+//! The limits keep the proportions of their defaults. The rest of the memory is left to the system
+//! and to its cache of files.
 
 use serde_json::Value;
 
@@ -10,7 +12,8 @@ use crate::{Edge, Query, Size, Store};
 const LEAST_MEMORY: Size = Size::mib(512);
 /// The memory that an edge needs for each of its groups, in bytes.
 const GROUP_BYTES: u64 = 512;
-/// The memory that a core has in use without any groups, in MiB: for the program, its Raft groups, and buffers that it keeps.
+/// The memory that a core has in use without any groups, in MiB: for the program, its Raft groups,
+/// and buffers that it keeps.
 const CORE_BASE_MIB: u64 = 144;
 
 /// The memory that a node has for itself, and how it divides it.
@@ -55,7 +58,8 @@ pub(crate) fn follow_low_soft_limit(edge: &mut Edge, store: &mut Store, file: &V
     }
 }
 
-/// Groups stay in memory for an hour. If they could fill the soft limit, the node would refuse all requests for that long.
+/// Groups stay in memory for an hour. If they could fill the soft limit, the node would refuse all
+/// requests for that long.
 fn fit_to_soft_limit(edge: &mut Edge, store: &mut Store, file: &Value, reserved_mib: u64) {
     let soft = edge.memory.soft.get() >> 20;
     let of_groups = (soft.saturating_sub(reserved_mib) / 2).max(soft / 8).max(1);

@@ -1,4 +1,5 @@
-//! Parses YAML into the configuration's structs, with errors that name the field and what it accepts.
+//! Parses YAML into the configuration's structs, with errors that name the field and what it
+//! accepts.
 
 use std::fmt;
 
@@ -28,7 +29,8 @@ impl ParseError {
     fn new(path: &str, error: &Error) -> Self {
         let error = error.without_snippet();
         let line = error.location().map(|location| location.line()).filter(|line| *line > 0);
-        // The path of the root is a dot. A question mark stands for a part that could not be parsed.
+        // The path of the root is a dot. A question mark stands for a part that could not be
+        // parsed.
         let at = match path.trim_end_matches(['.', '?']) {
             "" => String::new(),
             path => format!("{path}: "),

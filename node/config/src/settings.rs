@@ -1,7 +1,7 @@
 //! The fields that all cores of a cluster share: the section `cluster`, and retention.
 //!
-//! A new cluster takes them from the file of its first core. From then on they are in the cluster metadata, so that a mistake in
-//! the file of one core cannot expire the data of all.
+//! A new cluster takes them from the file of its first core. From then on they are in the cluster
+//! metadata, so that a mistake in the file of one core cannot expire the data of all.
 
 use tributary_metadata::{RetentionPolicy, Settings};
 

@@ -1,4 +1,5 @@
-//! The file of a tenant, as `tributary ctl tenant` reads and prints it. `docs/guides/tenants.md` describes its fields.
+//! The file of a tenant, as `tributary ctl tenant` reads and prints it. `docs/guides/tenants.md`
+//! describes its fields.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -29,7 +30,8 @@ const MAX_SAMPLED_SERVICES: usize = 1000;
 #[serde(default, deny_unknown_fields)]
 pub struct TenantFile {
     name: String,
-    /// The revision that the tenant had when it was read. Without it, the file replaces whatever the tenant is now.
+    /// The revision that the tenant had when it was read. Without it, the file replaces whatever
+    /// the tenant is now.
     #[serde(skip_serializing_if = "is_default")]
     revision: Option<u64>,
     #[serde(skip_serializing_if = "is_default")]

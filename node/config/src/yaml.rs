@@ -1,7 +1,7 @@
 //! Writes the configuration as YAML with comments, which can be parsed again.
 //!
-//! `section!` declares a section: its fields, their descriptions and defaults. From this it generates the struct, its
-//! `Default`, its parser and its YAML.
+//! `section!` declares a section: its fields, their descriptions and defaults. From this it
+//! generates the struct, its `Default`, its parser and its YAML.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

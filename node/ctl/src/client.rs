@@ -46,7 +46,8 @@ pub struct AdminArgs {
     /// File with the CA certificate, instead of the one in the data folder
     #[arg(long, value_name = "FILE", env = "TRIBUTARY_CA")]
     ca: Option<PathBuf>,
-    /// File with an operator's API key, or - for standard input. The default is TRIBUTARY_KEY, or else the key in the data folder
+    /// File with an operator's API key, or - for standard input. The default is TRIBUTARY_KEY, or
+    /// else the key in the data folder
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
     /// Output format
@@ -57,7 +58,8 @@ pub struct AdminArgs {
     key: OnceLock<Option<String>>,
 }
 
-/// The folder of a core that was started in this one, or else that of a core which `install.sh` has installed.
+/// The folder of a core that was started in this one, or else that of a core which `install.sh` has
+/// installed.
 pub(crate) fn default_data() -> PathBuf {
     let [here, installed] = ["./data", "/var/lib/tributary"].map(PathBuf::from);
     if !here.exists() && installed.exists() { installed } else { here }
@@ -171,7 +173,8 @@ pub(crate) fn print_json(value: &serde_json::Value) {
     println!("{value:#}");
 }
 
-/// Says which nodes have not confirmed a change of tenants or API keys. `consequence` continues the sentence "they …".
+/// Says which nodes have not confirmed a change of tenants or API keys. `consequence` continues the
+/// sentence "they …".
 pub(crate) fn warn_of_lagging_nodes(changed: &RegistryChanged, consequence: &str) {
     if !changed.behind.is_empty() {
         eprintln!(

@@ -1,4 +1,5 @@
-//! `tributary ctl explain`. It reads a tenant's data, so it needs an API key of that tenant if the core requires API keys.
+//! `tributary ctl explain`. It reads a tenant's data, so it needs an API key of that tenant if the
+//! core requires API keys.
 
 use anyhow::{Context, Result};
 use clap::Args;
@@ -12,9 +13,11 @@ use crate::rules::{TenantArgs, time_ms};
 
 #[derive(Args)]
 pub struct ExplainArgs {
-    /// The service whose incidents and changes are shown, or a database, queue or model [default: the incidents of all services]
+    /// The service whose incidents and changes are shown, or a database, queue or model [default:
+    /// the incidents of all services]
     service: Option<String>,
-    /// Start of the range: a duration before now, such as 6h, or a time such as 2026-01-02T15:04:05Z [default: an hour before the end]
+    /// Start of the range: a duration before now, such as 6h, or a time such as
+    /// 2026-01-02T15:04:05Z [default: an hour before the end]
     #[arg(long, value_name = "TIME", value_parser = time_ms)]
     from: Option<i64>,
     /// End of the range [default: now]

@@ -29,7 +29,8 @@ pub enum KeyCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Replaces the API key named `operator` and writes the new one to the data folder. Needs only the data folder of a running core
+    /// Replaces the API key named `operator` and writes the new one to the data folder. Needs only
+    /// the data folder of a running core
     Recover(AdminArgs),
 }
 
@@ -37,7 +38,8 @@ pub enum KeyCommand {
 pub struct CreateArgs {
     /// Name by which the key is listed and revoked
     name: String,
-    /// Tenants whose data the API key can access. With several, each request names one in the header X-Scope-OrgID
+    /// Tenants whose data the API key can access. With several, each request names one in the
+    /// header X-Scope-OrgID
     #[arg(
         long = "tenant",
         value_name = "TENANT",
@@ -52,7 +54,8 @@ pub struct CreateArgs {
     /// Creates an operator key: an API key that administers the cluster and belongs to no tenant
     #[arg(long, conflicts_with_all = ["tenants", "scopes"])]
     operator: bool,
-    /// Makes the operator key read-only, for scrapers and browsers. Edges accept only read-only operator keys
+    /// Makes the operator key read-only, for scrapers and browsers. Edges accept only read-only
+    /// operator keys
     #[arg(long, requires = "operator", conflicts_with = "tenants")]
     read_only: bool,
     /// Time after which the key expires, such as 90d. The default is never

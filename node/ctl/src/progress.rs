@@ -12,10 +12,12 @@ use crate::table::{size, time};
 
 const ASK_EVERY: Duration = Duration::from_millis(500);
 const PRINT_EVERY: Duration = Duration::from_secs(2);
-/// The beginning of the estimate at the end of a line. A change of the estimate alone is no progress.
+/// The beginning of the estimate at the end of a line. A change of the estimate alone is no
+/// progress.
 const ESTIMATE: &str = "; about ";
 
-/// After this time without progress, the warnings of the status are printed, since they usually name the reason.
+/// After this time without progress, the warnings of the status are printed, since they usually
+/// name the reason.
 const STUCK_AFTER: Duration = Duration::from_secs(30);
 /// How long the core may be out of reach, as it is while it starts.
 pub(crate) const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -42,7 +44,8 @@ impl Backlog {
     }
 }
 
-/// Prints the progress to standard error until the status meets a condition, and returns that status.
+/// Prints the progress to standard error until the status meets a condition, and returns that
+/// status.
 pub(crate) async fn wait_until(
     admin: &AdminArgs,
     is_done: impl Fn(&StatusResponse) -> bool,
@@ -75,7 +78,8 @@ pub(crate) async fn wait_until(
     .await
 }
 
-/// Prints each new line that `progress` returns to standard error, until it returns none. Returns the last status.
+/// Prints each new line that `progress` returns to standard error, until it returns none. Returns
+/// the last status.
 pub(crate) async fn follow(
     admin: &AdminArgs,
     mut progress: impl FnMut(&StatusResponse) -> Option<String>,

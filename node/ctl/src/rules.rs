@@ -53,7 +53,8 @@ pub enum RuleCommand {
         #[command(flatten)]
         of: TenantArgs,
     },
-    /// Evaluates recording rules over a past time range in the background, and replaces recorded values that differ
+    /// Evaluates recording rules over a past time range in the background, and replaces recorded
+    /// values that differ
     Backfill(BackfillArgs),
     /// Checks rule files, without a cluster
     Check {
@@ -69,7 +70,8 @@ pub enum RuleCommand {
 
 #[derive(Args)]
 pub struct BackfillArgs {
-    /// Start of the range: a duration before now, such as 30d, or a time such as 2026-01-02T15:04:05Z
+    /// Start of the range: a duration before now, such as 30d, or a time such as
+    /// 2026-01-02T15:04:05Z
     #[arg(long, value_name = "TIME", value_parser = time_ms)]
     from: i64,
     /// End of the range [default: now]

@@ -20,7 +20,8 @@ pub enum SloCommand {
         #[command(flatten)]
         of: TenantArgs,
     },
-    /// Prints the objectives as a file that `apply` reads. The web UI and /api/v1/slos show the budgets
+    /// Prints the objectives as a file that `apply` reads. The web UI and /api/v1/slos show the
+    /// budgets
     Show(TenantArgs),
 }
 

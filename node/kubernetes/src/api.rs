@@ -53,8 +53,9 @@ pub fn connect() -> Result<Client, ApiError> {
     Ok(Client::new(service, config.default_namespace))
 }
 
-/// The API server of a small cluster may present the CA's own certificate. The clients of Kubernetes accept that, and rustls by
-/// itself does not. The file is read for each connection, since the CA can be rotated.
+/// The API server of a small cluster may present the CA's own certificate. The clients of
+/// Kubernetes accept that, and rustls by itself does not. The file is read for each connection,
+/// since the CA can be rotated.
 fn verify(server: &ServerCertificate<'_>, file: &Path) -> Result<(), rustls::Error> {
     let cas = CertificateDer::pem_file_iter(file).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let cas =

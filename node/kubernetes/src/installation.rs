@@ -51,7 +51,8 @@ impl Installation {
         self.read(&self.ca_name(), CA_KEY).await
     }
 
-    /// Publishes a certificate unless there is one, and returns the published one. `instance` is a label of the ConfigMap.
+    /// Publishes a certificate unless there is one, and returns the published one. `instance` is a
+    /// label of the ConfigMap.
     pub fn publish_ca<'a>(
         &'a self,
         ca: &'a str,
@@ -63,7 +64,8 @@ impl Installation {
             }
             let labels = [("name", "tributary"), ("instance", instance)]
                 .map(|(name, value)| (format!("app.kubernetes.io/{name}"), value.to_owned()));
-            // Argo CD would otherwise delete an object that has these labels and is not in the chart.
+            // Argo CD would otherwise delete an object that has these labels and is not in the
+            // chart.
             let annotations =
                 [("sync-options", "Prune=false"), ("compare-options", "IgnoreExtraneous")]
                     .map(|(name, value)| (format!("argocd.argoproj.io/{name}"), value.to_owned()));
@@ -99,7 +101,8 @@ impl Installation {
         })
     }
 
-    /// The pod to which a token belongs. `None` unless the token is valid and of one of the two service accounts.
+    /// The pod to which a token belongs. `None` unless the token is valid and of one of the two
+    /// service accounts.
     pub fn review<'a>(
         &'a self,
         token: &'a str,

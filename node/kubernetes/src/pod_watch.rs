@@ -69,7 +69,8 @@ fn own_addresses(pod: &core::Pod) -> Vec<IpAddr> {
     ips.filter_map(|ip| ip.ip.parse().ok()).collect()
 }
 
-/// The names of Deployments and CronJobs follow from those of their ReplicaSets and Jobs, which then need not be watched.
+/// The names of Deployments and CronJobs follow from those of their ReplicaSets and Jobs, which
+/// then need not be watched.
 fn workload(pod: &core::Pod) -> Option<(&'static str, String)> {
     let owner = pod.owner_references().iter().find(|owner| owner.controller == Some(true))?;
     let (stem, suffix) = owner.name.rsplit_once('-').unwrap_or_default();

@@ -1,6 +1,8 @@
-//! The release that a core serves on its admin port, so that a new node needs to reach nothing but the cores.
+//! The release that a core serves on its admin port, so that a new node needs to reach nothing but
+//! the cores.
 //!
-//! Anyone may fetch the two files. A new node trusts them by their hashes, which come with its token.
+//! Anyone may fetch the two files. A new node trusts them by their hashes, which come with its
+//! token.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! The handlers that nodes call without an API key: to join, to renew their certificates, and to upgrade.
+//! The handlers that nodes call without an API key: to join, to renew their certificates, and to
+//! upgrade.
 
 use std::sync::Arc;
 

@@ -37,7 +37,8 @@ pub(crate) struct AdminService {
     pub(crate) backups: Arc<Backups>,
     pub(crate) identity: Option<Arc<NodeIdentity>>,
     pub(crate) archive: Arc<Archive>,
-    /// Whether other nodes can join this core. Otherwise it takes its settings from its file at each start.
+    /// Whether other nodes can join this core. Otherwise it takes its settings from its file at
+    /// each start.
     pub(crate) is_peer: bool,
 }
 
@@ -142,7 +143,8 @@ impl Admin for AdminService {
 
     async fn apply_tenant(&self, request: Request<ApplyTenantRequest>) -> Answer<TenantFile> {
         let ApplyTenantRequest { yaml, force } = request.into_inner();
-        // The file is checked against the settings, which may just have been changed through another core.
+        // The file is checked against the settings, which may just have been changed through
+        // another core.
         self.cluster.latest_metadata().await.map_err(status)?;
         let usual = Config::from_settings(&self.control.settings.get()).store.retention;
         let file = tributary_config::TenantFile::parse("of the tenant".as_ref(), &yaml, &usual);
@@ -303,7 +305,8 @@ fn list_backups_answer(listing: BackupListing) -> ListBackupsResponse {
     ListBackupsResponse { periods: periods.collect(), bytes, objects }
 }
 
-/// The permission that each method requires. The registration methods check tokens and signatures themselves.
+/// The permission that each method requires. The registration methods check tokens and signatures
+/// themselves.
 pub(crate) fn permission_of(path: &str) -> Option<Permission> {
     if [SCRIPT_PATH, ARCHIVE_PATH].contains(&path) {
         return None;

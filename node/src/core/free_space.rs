@@ -1,4 +1,5 @@
-//! Watches the free space of a core's disk. Deletes, retention and compaction need some, so batches stop before it is gone.
+//! Watches the free space of a core's disk. Deletes, retention and compaction need some, so batches
+//! stop before it is gone.
 
 use tracing::{info, warn};
 use tributary_raft::Cluster;

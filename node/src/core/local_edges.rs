@@ -2,9 +2,9 @@
 //!
 //! All edges have the same configuration. Those of the demo add their region as a label.
 //!
-//! An earlier run may have had edges that this run does not have, such as those of `--demo`. They are drained: they
-//! send their remaining data to the store, and their producers are closed. Otherwise queries would wait for more data
-//! of them.
+//! An earlier run may have had edges that this run does not have, such as those of `--demo`. They
+//! are drained: they send their remaining data to the store, and their producers are closed.
+//! Otherwise queries would wait for more data of them.
 
 use std::sync::Arc;
 

@@ -17,7 +17,8 @@ const TABLE_HEADER: &str = "
 |---|---|---|---|---|
 ";
 
-/// Metrics that a core has only with other cores, with limits of tenants, with Alertmanagers, or once it evaluates rules or rejects data.
+/// Metrics that a core has only with other cores, with limits of tenants, with Alertmanagers, or
+/// once it evaluates rules or rejects data.
 const OF_CLUSTERS: [&str; 19] = [
     "tributary_rules_unreadable",
     "tributary_tenant_active_series",

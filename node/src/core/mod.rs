@@ -9,8 +9,8 @@
 //!  a Prometheus ◀─ span metrics of the local edges on 8889
 //! ```
 //!
-//! The crate `core` runs the core itself, and this module connects it to the configuration and the ports. `tributary core` and
-//! `tributary dev` differ only in their lists of roles.
+//! The crate `core` runs the core itself, and this module connects it to the configuration and the
+//! ports. `tributary core` and `tributary dev` differ only in their lists of roles.
 
 mod banner;
 mod commands;

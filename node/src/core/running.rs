@@ -1,4 +1,5 @@
-//! Starts a core on the machine's disk, clock and threads, and adds it to the metrics and the health of its process.
+//! Starts a core on the machine's disk, clock and threads, and adds it to the metrics and the
+//! health of its process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +24,8 @@ use crate::process::ports::Ports;
 use crate::process::{DataFolder, Joining, Options, Process, Protection};
 use crate::{backup, health, inputs};
 
-/// On a busy processor, a thread with this nice value gets a third as much time as one that takes spans or runs Raft.
+/// On a busy processor, a thread with this nice value gets a third as much time as one that takes
+/// spans or runs Raft.
 const QUERY_NICE: i32 = 5;
 
 const CHECK_READINESS_EVERY: Duration = Duration::from_millis(500);
@@ -121,7 +123,8 @@ async fn start_core(
     member.access = process.access();
     let of_peer = if profile.has(Role::Peer) { process.endpoints().identity() } else { None };
     let link = of_peer.map(|identity| link::listen(process, identity, &mut member)).transpose()?;
-    // On the threads of the API, a rule would wait for all running queries each time that it yields.
+    // On the threads of the API, a rule would wait for all running queries each time that it
+    // yields.
     let rule_workers =
         Workers::start("rules", processors(), 0).context("cannot start the threads for rules")?;
     let run_query = executor(query_workers);

@@ -1,6 +1,6 @@
-//! Generated traffic of a small web shop: eleven services that call each other, with a few errors, and one incident.
-//! Two services share a database, one calls language models, and one is sampled. The incident spreads from
-//! `payment` to `checkout` and `frontend`.
+//! Generated traffic of a small web shop: eleven services that call each other, with a few errors,
+//! and one incident. Two services share a database, one calls language models, and one is sampled.
+//! The incident spreads from `payment` to `checkout` and `frontend`.
 //!
 //! - `shop`: generates the spans of one visit. The same seed gives the same spans.
 //! - [`Traffic`]: sends visits to an edge at a constant rate, over OTLP like any other client.

@@ -62,7 +62,8 @@ const fn op(
 
 /// One in this many calls takes twenty times as long.
 const SLOW_ONE_IN: u32 = 1000;
-/// The operation that the new version breaks, how much longer it then takes, and how often it fails.
+/// The operation that the new version breaks, how much longer it then takes, and how often it
+/// fails.
 const BROKEN: &str = "Payment/Charge";
 const BROKEN_SLOWER: f64 = 8.0;
 const BROKEN_ERROR_RATIO: f64 = 0.2;
@@ -103,7 +104,8 @@ impl Shop {
         spans
     }
 
-    /// Adds the spans of the operation and of all that it calls. Returns its duration, and whether it has failed.
+    /// Adds the spans of the operation and of all that it calls. Returns its duration, and whether
+    /// it has failed.
     fn call(
         &mut self,
         operation: usize,
@@ -206,7 +208,8 @@ impl Shop {
         texts.map(text).into_iter().chain(tokens).collect()
     }
 
-    /// A random duration with a log-normal distribution around the median. Some calls are much slower.
+    /// A random duration with a log-normal distribution around the median. Some calls are much
+    /// slower.
     fn own_time_ns(&mut self, median_ms: f64) -> u64 {
         // A normally distributed number, by the Box-Muller transform.
         let radius = (-2.0 * (1.0 - self.random.r#gen::<f64>()).ln()).sqrt();

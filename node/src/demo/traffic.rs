@@ -1,4 +1,5 @@
-//! Sends the shop's visits to the receiver of an edge at a constant rate, beginning with those of the past hour.
+//! Sends the shop's visits to the receiver of an edge at a constant rate, beginning with those of
+//! the past hour.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -26,7 +27,8 @@ pub struct Traffic {
     /// The file with the progress.
     path: String,
     progress: Progress,
-    /// Times whose visits were missed. The latest are sent first, so that the web UI never shows a drop.
+    /// Times whose visits were missed. The latest are sent first, so that the web UI never shows a
+    /// drop.
     missed_ms: Range<i64>,
     /// Whether this is the region that gets the new version.
     has_incident: bool,

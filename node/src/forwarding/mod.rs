@@ -24,7 +24,8 @@ const INVALID: &str = "the configuration file, or a file that it names, has beco
 /// The destinations that still lacked data when the forwarder stopped, if there were any.
 pub(crate) type Remainder = Arc<OnceLock<Undelivered>>;
 
-/// Checks the secrets and certificates of the destinations, before anything has started that would have to be stopped.
+/// Checks the secrets and certificates of the destinations, before anything has started that would
+/// have to be stopped.
 pub(crate) fn check(config: &Config) -> Result<()> {
     Settings::read(&config.destinations)?.destinations().map(drop)
 }
@@ -78,7 +79,8 @@ pub(crate) async fn start(
     Ok((ForwardingConsumer { forwarder: handle, sampler: to_sampler, next, context }, remainder))
 }
 
-/// Sends what the queue of a stopped node still holds, and the waiting spans of the traces that are kept by now.
+/// Sends what the queue of a stopped node still holds, and the waiting spans of the traces that are
+/// kept by now.
 pub(crate) async fn drain(process: &Process, relay: Arc<dyn DecisionRelay>) -> Result<()> {
     let (forwarder, handle, _) = open_forwarder(process, true).await?;
     let (sampler, _) = open_sampler(process, handle, relay).await?;

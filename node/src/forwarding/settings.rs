@@ -1,4 +1,5 @@
-//! The destinations of the configuration file, with the secrets that they name. They are read again when any of it changes.
+//! The destinations of the configuration file, with the secrets that they name. They are read again
+//! when any of it changes.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -70,7 +71,8 @@ impl Settings {
         self.0.iter().map(build).collect()
     }
 
-    /// Never returns. While the file is invalid, the destinations stay as they are, and `is_invalid` is set.
+    /// Never returns. While the file is invalid, the destinations stay as they are, and
+    /// `is_invalid` is set.
     pub(super) async fn follow(
         mut self,
         file: PathBuf,

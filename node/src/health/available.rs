@@ -1,5 +1,5 @@
-//! The response of `/health`. It has the format of the Collector's `health_check` extension, so that probes for a
-//! Collector work here too.
+//! The response of `/health`. It has the format of the Collector's `health_check` extension, so
+//! that probes for a Collector work here too.
 
 use std::time::Duration;
 

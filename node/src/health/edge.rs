@@ -29,8 +29,8 @@ fn journal_full(metrics: &EdgeMetrics, limit_bytes: u64) -> Option<String> {
     })
 }
 
-/// The edge is degraded if the core has not acknowledged a window this many seconds after its end. Queries wait for as
-/// long.
+/// The edge is degraded if the core has not acknowledged a window this many seconds after its end.
+/// Queries wait for as long.
 const MAX_UNACKED_AGE_S: u64 = 60;
 
 fn core_behind(metrics: &EdgeMetrics) -> Option<String> {

@@ -103,7 +103,8 @@ fn is_verbose(query: Option<&str>) -> bool {
 }
 
 fn answer<R: Serialize>(health: &Health, report: impl FnOnce(&Health) -> R) -> Response {
-    // The code comes first, so that a stop which begins meanwhile never yields 503 with "Server available".
+    // The code comes first, so that a stop which begins meanwhile never yields 503 with "Server
+    // available".
     let code = if health.is_available() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let report = report(health);
     let body = serde_json::to_string(&report).expect("reports contain only strings and booleans");

@@ -1,7 +1,8 @@
-//! The responses of `/health/status`: the health of each component, in the format of the Collector's `healthcheckv2`
-//! extension.
+//! The responses of `/health/status`: the health of each component, in the format of the
+//! Collector's `healthcheckv2` extension.
 //!
-//! The short response adds the fields of `/health`, the verbose one that extension's status of the whole node.
+//! The short response adds the fields of `/health`, the verbose one that extension's status of the
+//! whole node.
 
 use std::collections::BTreeMap;
 

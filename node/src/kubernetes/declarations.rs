@@ -1,7 +1,8 @@
 //! Applies the tenants, API keys, rule files and objectives that a ConfigMap declares.
 //!
-//! The core that leads the cluster metadata reads the ConfigMap and its Secrets every few seconds, and applies them when they have
-//! changed. Declared API keys and rule files are deleted when they are no longer declared. Tenants stay, since they have data.
+//! The core that leads the cluster metadata reads the ConfigMap and its Secrets every few seconds,
+//! and applies them when they have changed. Declared API keys and rule files are deleted when they
+//! are no longer declared. Tenants stay, since they have data.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -6,7 +6,8 @@
 //! that core: has Kubernetes review the token ─▶ registers the node under the name of its pod
 //! ```
 //!
-//! No node can join before the CA is published. So a pod 0 that finds no CA cannot start a cluster beside an existing one.
+//! No node can join before the CA is published. So a pod 0 that finds no CA cannot start a cluster
+//! beside an existing one.
 
 use std::time::Duration;
 
@@ -37,7 +38,8 @@ pub(crate) enum FirstStart {
     Join(JoinToken),
 }
 
-/// Waits until a pod with an empty data folder knows what to do. `secret` is the token of its service account.
+/// Waits until a pod with an empty data folder knows what to do. `secret` is the token of its
+/// service account.
 pub(crate) async fn first_start(
     installation: &Installation,
     secret: String,
@@ -77,8 +79,8 @@ async fn own_zone(installation: &Installation, token: &str) -> Result<Option<Str
     installation.zone_of(&pod).await.map(Some)
 }
 
-/// Publishes the CA whenever it is missing. The core is not ready before it has checked that once, and this returns only if it
-/// finds the CA of another cluster then.
+/// Publishes the CA whenever it is missing. The core is not ready before it has checked that once,
+/// and this returns only if it finds the CA of another cluster then.
 pub(crate) async fn keep_ca_published(
     installation: Installation,
     ca: String,
@@ -124,7 +126,8 @@ impl PodJoins {
     ) -> Result<NodeCredentials, Status> {
         // The token of a service account has dots, and the secret of a join token has none.
         if !request.secret.contains('.') {
-            // The chart gives the pods of another Kubernetes cluster the same names, and a pod of this one would replace them.
+            // The chart gives the pods of another Kubernetes cluster the same names, and a pod of
+            // this one would replace them.
             if self.installation.has_pod_name(&request.wanted_name) {
                 request.wanted_name.insert_str(0, "ext-");
             }

@@ -1,4 +1,5 @@
-//! `tributary health`: asks the health port, where there is no other HTTP client, as in the container image.
+//! `tributary health`: asks the health port, where there is no other HTTP client, as in the
+//! container image.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! `tributary installer`: what `install.sh` asks the cluster. The node's private key is the proof, so no operator key is needed.
+//! `tributary installer`: what `install.sh` asks the cluster. The node's private key is the proof,
+//! so no operator key is needed.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Commands that concern the node on this machine: `tributary health`, and the steps that `install.sh` asks the cluster for.
+//! Commands that concern the node on this machine: `tributary health`, and the steps that
+//! `install.sh` asks the cluster for.
 
 pub mod health;
 pub mod installer;

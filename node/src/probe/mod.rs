@@ -6,9 +6,9 @@
 //! each 10 s └─ POST ─▶ receivers     ┘─▶ samples: up{job,instance,…}, own metrics ─▶ edge
 //! ```
 //!
-//! A core probes its own metrics endpoint, the API and all OTLP/HTTP receivers, including those of the demo. It
-//! does not probe OTLP/gRPC, the health port and the API's second port. The probe of a receiver is a request without
-//! spans, which the receiver counts as accepted: six a minute.
+//! A core probes its own metrics endpoint, the API and all OTLP/HTTP receivers, including those of
+//! the demo. It does not probe OTLP/gRPC, the health port and the API's second port. The probe of a
+//! receiver is a request without spans, which the receiver counts as accepted: six a minute.
 //!
 //! `up` is 1 for a target that responded successfully in time, else 0. While the node's own metrics
 //! endpoint responds, the node's metrics are stored too, with the labels of that target. Both are

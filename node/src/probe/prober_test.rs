@@ -1,4 +1,5 @@
-//! Tests of the prober with real ports, an edge and a store: they check the targets and the stored series.
+//! Tests of the prober with real ports, an edge and a store: they check the targets and the stored
+//! series.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -33,8 +33,9 @@ impl Target {
         Target { method: Method::GET, address, path: path.into(), key: None, ca: None, labels }
     }
 
-    /// An OTLP/HTTP receiver, which is expected to accept a request without spans. The probe sends such a request
-    /// because the receiver would count a request that is not valid OTLP as rejected.
+    /// An OTLP/HTTP receiver, which is expected to accept a request without spans. The probe sends
+    /// such a request because the receiver would count a request that is not valid OTLP as
+    /// rejected.
     pub fn receiver(job: &str, address: SocketAddr) -> Self {
         Target { method: Method::POST, ..Target::page(job, address, Signal::Traces.http_path()) }
     }
@@ -139,7 +140,8 @@ impl TargetHealth {
 pub struct TargetState {
     pub target: Target,
     pub health: TargetHealth,
-    /// The reason why the last probe failed. The string is empty if the target is up or has not been probed yet.
+    /// The reason why the last probe failed. The string is empty if the target is up or has not
+    /// been probed yet.
     pub last_error: String,
     pub last_probe_ms: Option<i64>,
     pub last_duration: Duration,

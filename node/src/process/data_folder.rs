@@ -37,7 +37,8 @@ impl DataFolder {
         Ok(DataFolder { disk, path, _lock: lock })
     }
 
-    /// Reads the node's identity, or gets one at the first start. Only the owner can read the folder from then on.
+    /// Reads the node's identity, or gets one at the first start. Only the owner can read the
+    /// folder from then on.
     pub(crate) async fn identity(
         &self,
         role: Role,

@@ -97,7 +97,8 @@ impl Endpoints {
         if self.is_local() { Tenant::default() } else { Tenant::system() }
     }
 
-    /// A target on a port of this process. Beyond one machine, the node's name and role tell its series from those of other nodes.
+    /// A target on a port of this process. Beyond one machine, the node's name and role tell its
+    /// series from those of other nodes.
     pub(crate) fn own_target(
         &self,
         port: ListenAddress,

@@ -104,7 +104,8 @@ pub(crate) async fn listen(at: ListenAddress, what: &str) -> Result<Vec<TcpListe
     Ok(listeners)
 }
 
-/// Whether the error means that the machine has no IPv6: `::1` does not exist, or the address family is unknown.
+/// Whether the error means that the machine has no IPv6: `::1` does not exist, or the address
+/// family is unknown.
 fn is_no_such_address(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::AddrNotAvailable
         || error.raw_os_error() == Some(libc::EAFNOSUPPORT)

@@ -39,7 +39,8 @@ impl Protection {
         }
     }
 
-    /// No proxy stands in front of the admin port, since new nodes have to reach it. They always speak TLS.
+    /// No proxy stands in front of the admin port, since new nodes have to reach it. They always
+    /// speak TLS.
     pub(crate) fn of_admin_port(
         listen: &Listen,
         is_exposed: bool,

@@ -132,8 +132,8 @@ impl Process {
         &mut self.stages.edges
     }
 
-    /// Opens an edge in the folder `dir` and starts it. `name` is the label `edge` of its metrics, and `labels` are
-    /// added to the configured external labels.
+    /// Opens an edge in the folder `dir` and starts it. `name` is the label `edge` of its metrics,
+    /// and `labels` are added to the configured external labels.
     pub(crate) async fn start_edge(
         &mut self,
         name: &str,
@@ -219,7 +219,8 @@ impl Process {
         self.serve("the span metrics port", listeners, scrape::routes(scrape));
     }
 
-    /// How long the process serves on after SIGTERM. Load balancers reach only ports beyond loopback.
+    /// How long the process serves on after SIGTERM. Load balancers reach only ports beyond
+    /// loopback.
     pub(crate) fn stop_delay(&self) -> std::time::Duration {
         let delay = self.options.config.edge.shutdown.delay.get();
         if self.endpoints.ports().is_exposed() { delay } else { std::time::Duration::ZERO }
@@ -230,7 +231,8 @@ impl Process {
         self.stages.failed().await.into()
     }
 
-    /// Stops all stages in order, even if one fails. `stop_shards` runs once the edges have stopped sending.
+    /// Stops all stages in order, even if one fails. `stop_shards` runs once the edges have stopped
+    /// sending.
     pub(crate) async fn stop(
         &mut self,
         stop_shards: impl Future<Output = Result<(), TaskFailure>>,

@@ -9,7 +9,8 @@ use tracing::info;
 
 use crate::health::Health;
 
-/// SIGINT and SIGTERM. A process catches them before it opens any data, so that they lead to an orderly shutdown.
+/// SIGINT and SIGTERM. A process catches them before it opens any data, so that they lead to an
+/// orderly shutdown.
 pub(crate) struct StopSignals {
     interrupt: Signal,
     terminate: Signal,
@@ -23,7 +24,8 @@ impl StopSignals {
         })
     }
 
-    /// Waits for a signal. After SIGTERM, it reports the node as stopping, and waits for `delay` or for another signal.
+    /// Waits for a signal. After SIGTERM, it reports the node as stopping, and waits for `delay` or
+    /// for another signal.
     pub(crate) async fn received_with_delay(&mut self, health: Health, delay: Duration) {
         tokio::select! {
             _ = self.interrupt.recv() => return,

@@ -16,7 +16,8 @@ pub fn memory_limit_bytes() -> u64 {
             [_, "memory", group] => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes", group),
             _ => return Vec::new(),
         };
-        // A group has the limits of its ancestors too. In a container, the root is the container's own group.
+        // A group has the limits of its ancestors too. In a container, the root is the container's
+        // own group.
         let read = |group: &Path| {
             read_to_string(format!("{root}{}/{file}", group.display())).ok()?.trim().parse().ok()
         };

@@ -49,7 +49,8 @@ pub(crate) fn alertmanager_target(config: &Alertmanager) -> Result<AlertmanagerT
 
 #[async_trait]
 impl AlertmanagerClient for Client {
-    /// The addresses of the name: those of IPv4, if it has any, since a machine with both kinds would get each alert twice.
+    /// The addresses of the name: those of IPv4, if it has any, since a machine with both kinds
+    /// would get each alert twice.
     async fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
         let port = self.url.port_u16().unwrap_or(if self.url.scheme_str() == Some("https") {
             443

@@ -1,11 +1,12 @@
-//! Chooses the format and the encoding of the scrape response from the headers `Accept` and `Accept-Encoding`.
+//! Chooses the format and the encoding of the scrape response from the headers `Accept` and
+//! `Accept-Encoding`.
 
 use axum::http::{HeaderMap, HeaderName, header};
 
 use super::format::Format;
 
-/// The supported format with the highest weight, and the first one of several. Without a supported format, the text
-/// format, as in all Prometheus client libraries.
+/// The supported format with the highest weight, and the first one of several. Without a supported
+/// format, the text format, as in all Prometheus client libraries.
 pub(super) fn format(headers: &HeaderMap) -> Format {
     let mut best = (0.0, Format::Text);
     for clause in clauses(headers, header::ACCEPT) {

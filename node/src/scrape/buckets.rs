@@ -1,19 +1,21 @@
 //! Cumulative histogram buckets, as Prometheus has them.
 //!
-//! A group may have counts in several layouts, after the configured buckets have changed. Its histogram then has the
-//! bounds of all layouts. For each bound, a layout adds its count at its own greatest bound that is not above.
+//! A group may have counts in several layouts, after the configured buckets have changed. Its
+//! histogram then has the bounds of all layouts. For each bound, a layout adds its count at its own
+//! greatest bound that is not above.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_edge::GroupTotals;
 use tributary_model::{Layout, LayoutId, Naming};
 
-/// The bounds for groups with the same layouts. They are reused from group to group, since formatting them takes longer
-/// than adding the counts.
+/// The bounds for groups with the same layouts. They are reused from group to group, since
+/// formatting them takes longer than adding the counts.
 #[derive(Debug, Default)]
 pub(super) struct CumulativeBuckets {
     layouts: Vec<LayoutId>,
-    /// For each bound, its label `le`, and for each layout the number of buckets that are not above the bound.
+    /// For each bound, its label `le`, and for each layout the number of buckets that are not above
+    /// the bound.
     bounds: Vec<(String, Vec<usize>)>,
 }
 
@@ -43,8 +45,8 @@ impl CumulativeBuckets {
         self.bounds = bounds.map(|bound| (naming.le(bound), at_or_below(bound))).collect();
     }
 
-    /// The label `le` of each bound, with the weight of the group's spans up to this bound. Call `prepare` for the
-    /// group first.
+    /// The label `le` of each bound, with the weight of the group's spans up to this bound. Call
+    /// `prepare` for the group first.
     pub(super) fn of_group<'a>(
         &'a self,
         row: &'a GroupTotals,

@@ -23,7 +23,8 @@ impl Edges {
         self.0.get(at)
     }
 
-    /// The other edges that may have groups in common with this one: those before it, and those after it.
+    /// The other edges that may have groups in common with this one: those before it, and those
+    /// after it.
     pub(super) fn siblings(&self, at: usize) -> (Vec<&TotalsHandle>, Vec<&TotalsHandle>) {
         let siblings = |others: std::ops::Range<usize>| {
             let others = self.0[others].iter();

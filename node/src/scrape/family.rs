@@ -80,8 +80,9 @@ impl Lines {
         }
     }
 
-    /// The name and the type of the counter's family. In OpenMetrics, the family's name is that of the samples without
-    /// `_total`. If the samples have another name, they cannot be of the type `counter`.
+    /// The name and the type of the counter's family. In OpenMetrics, the family's name is that of
+    /// the samples without `_total`. If the samples have another name, they cannot be of the type
+    /// `counter`.
     fn counter(&self) -> (&str, &'static str) {
         let name = &self.naming.calls;
         match self.format {

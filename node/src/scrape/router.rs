@@ -108,8 +108,8 @@ struct ResponseBody {
 }
 
 impl ResponseBody {
-    /// Returns the next bytes, and the rest of the body. An error closes the connection, so that the client notices
-    /// that the response is incomplete.
+    /// Returns the next bytes, and the rest of the body. An error closes the connection, so that
+    /// the client notices that the response is incomplete.
     async fn next(body: Option<Self>) -> io::Result<Option<(Bytes, Option<Self>)>> {
         let Some(mut body) = body else { return Ok(None) };
         loop {

@@ -149,8 +149,8 @@ fn unchunked(mut rest: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// Parses the response into series and values. Checks that no series is there twice, and that the samples of each family
-/// are together.
+/// Parses the response into series and values. Checks that no series is there twice, and that the
+/// samples of each family are together.
 fn series(text: &str) -> BTreeMap<String, f64> {
     let mut found = BTreeMap::new();
     let mut families = BTreeSet::new();
@@ -276,14 +276,15 @@ async fn clients_that_do_not_read_are_disconnected() {
     timeout(Duration::from_secs(60), asking).await.expect("both permits are free again");
 }
 
-/// Prints time and memory: `cargo test -p tributary-node --release million -- --ignored --nocapture`.
+/// Prints time and memory: `cargo test -p tributary-node --release million -- --ignored
+/// --nocapture`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a measurement, which takes minutes"]
 async fn a_million_groups_stream_in_bounded_memory() {
     const GROUPS: usize = 1_000_000;
     const MAX_MIB: f64 = 32.0;
-    // The clock stands still, so no window ends. Flushing windows uses and frees memory, which would hide the response's
-    // own use.
+    // The clock stands still, so no window ends. Flushing windows uses and frees memory, which
+    // would hide the response's own use.
     let clock = Arc::new(ManualClock::at_ms(SystemClock.now_ms()));
     let world = World::with_clock(&["north"], clock).await;
     for (at, names) in names(GROUPS).chunks(10_000).enumerate() {

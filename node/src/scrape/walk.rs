@@ -44,8 +44,8 @@ impl GroupWalk {
         Ok(Some(page))
     }
 
-    /// Merges groups that several edges have. Such a group appears with the first of these edges, and has the sum of
-    /// all.
+    /// Merges groups that several edges have. Such a group appears with the first of these edges,
+    /// and has the sum of all.
     async fn add_siblings(&self, page: &mut TotalsPage) -> Result<(), Stopping> {
         let (before, after) = self.edges.siblings(self.edge);
         for sibling in before {

@@ -1,5 +1,5 @@
-//! Metrics of the process, with the names that all Prometheus client libraries use. They are read from `/proc`, and are
-//! missing on systems without it.
+//! Metrics of the process, with the names that all Prometheus client libraries use. They are read
+//! from `/proc`, and are missing on systems without it.
 
 use std::fs;
 
@@ -48,7 +48,8 @@ fn field(status: &str, key: &str) -> Option<f64> {
 }
 
 fn cpu_seconds(stat: &str) -> Option<f64> {
-    // The fields follow the command's name, which is in parentheses and may contain spaces and parentheses.
+    // The fields follow the command's name, which is in parentheses and may contain spaces and
+    // parentheses.
     let (_, after_name) = stat.rsplit_once(')')?;
     let mut ticks = after_name.split_whitespace().skip(11).map(str::parse::<f64>);
     let user = ticks.next()?.ok()?;

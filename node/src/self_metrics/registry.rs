@@ -17,8 +17,8 @@ struct Collector {
 }
 
 impl Registry {
-    /// Adds a component, whose metrics `collect` returns. `labels` are added to them, to distinguish several
-    /// components of the same kind.
+    /// Adds a component, whose metrics `collect` returns. `labels` are added to them, to
+    /// distinguish several components of the same kind.
     pub fn add(
         &self,
         labels: &[(&'static str, &str)],

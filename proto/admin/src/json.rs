@@ -1,4 +1,5 @@
-//! Cores, shards and edges as JSON, with the same fields in `tributary ctl -o json` and for the web UI.
+//! Cores, shards and edges as JSON, with the same fields in `tributary ctl -o json` and for the web
+//! UI.
 
 use std::collections::BTreeMap;
 
@@ -108,7 +109,8 @@ pub fn backup_to_json(backup: &BackupStatus) -> BackupSummary<'_> {
     BackupSummary { url, complete_ms, pending_shards, verified_ms }
 }
 
-/// Whether all cores are up, none is leaving, and every replica is caught up and on its assigned core.
+/// Whether all cores are up, none is leaving, and every replica is caught up and on its assigned
+/// core.
 pub fn is_healthy(status: &StatusResponse) -> bool {
     status.cores.iter().all(|core| core.is_up && core.phase().leaving().is_none())
         && status.raft_groups().all(is_settled)

@@ -1,6 +1,7 @@
 //! Format levels, which let builds of two releases work in one cluster.
 //!
-//! A new command, encoding or request gets the next level, and is used only once the cluster has that level.
+//! A new command, encoding or request gets the next level, and is used only once the cluster has
+//! that level.
 
 use std::fmt;
 

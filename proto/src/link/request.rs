@@ -16,8 +16,9 @@ pub trait Request: Clone + Into<RequestKind> {
     fn check(&self, answer: ResponseKind) -> Option<Self::Response>;
 }
 
-/// Implements [`Request`] for each line `Field(Request) -> Answer = check`. The matches in `name` have no default arm, so a
-/// field of `LinkRequest` or `LinkResponse` that lacks its line does not compile.
+/// Implements [`Request`] for each line `Field(Request) -> Answer = check`. The matches in `name`
+/// have no default arm, so a field of `LinkRequest` or `LinkResponse` that lacks its line does not
+/// compile.
 macro_rules! requests {
     ($($field:ident($request:ty) -> $answer:ty = |$asked:pat_param, $got:ident| $check:expr;)*) => {
         $(

@@ -27,8 +27,9 @@ pub(crate) struct Activity {
 #[derive(Debug, Default)]
 pub(crate) struct LastSeen(Mutex<Option<Instant>>);
 
-/// How long an event counts as recent. Cores exchange heartbeats several times a second. The evaluator of rules relies on a
-/// replica not counting as caught up for longer (`REPLICATION_TIME`).
+/// How long an event counts as recent. Cores exchange heartbeats several times a second. The
+/// evaluator of rules relies on a replica not counting as caught up for longer
+/// (`REPLICATION_TIME`).
 const RECENT: Duration = Duration::from_secs(5);
 
 impl Activity {

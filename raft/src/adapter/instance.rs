@@ -34,13 +34,15 @@ pub(crate) struct Instance {
     pub(crate) log: RaftLog,
     pub(crate) replica: LocalReplica,
     pub(crate) timeline: Timeline,
-    /// The vote, the role and the members. The channel closes when openraft ends, as it does after any error of its storage.
+    /// The vote, the role and the members. The channel closes when openraft ends, as it does after
+    /// any error of its storage.
     pub(crate) server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     stop_machine: watch::Sender<bool>,
 }
 
 impl Instance {
-    /// Starts openraft. The replica fails if its log, its vote or its members are damaged, so that it is copied.
+    /// Starts openraft. The replica fails if its log, its vote or its members are damaged, so that
+    /// it is copied.
     pub(crate) async fn start(
         node: &Arc<RaftNode>,
         replica: LocalReplica,
@@ -123,8 +125,8 @@ impl Instance {
         }
     }
 
-    /// Tells openraft that the leader's heartbeats have stopped, so that it takes part in a pre-vote. The announcement of a
-    /// leadership transfer to any other node has that effect.
+    /// Tells openraft that the leader's heartbeats have stopped, so that it takes part in a
+    /// pre-vote. The announcement of a leadership transfer to any other node has that effect.
     pub(crate) async fn end_leader_lease(&self) {
         let another_node = !self.server.borrow_watched().id;
         // A follower starts with a lease, before `server` has its vote. If openraft has ended, the
@@ -156,8 +158,8 @@ impl Instance {
     }
 }
 
-/// The settings of openraft. Two cores share one heartbeat for all Raft groups, which openraft does not see. So its timers are
-/// off, and the link ends requests that take too long (decision 0032).
+/// The settings of openraft. Two cores share one heartbeat for all Raft groups, which openraft does
+/// not see. So its timers are off, and the link ends requests that take too long (decision 0032).
 fn config(has_sole_leader: bool) -> Config {
     const MINUTE_MS: u64 = 60_000;
     let config = Config {
@@ -165,11 +167,14 @@ fn config(has_sole_leader: bool) -> Config {
         enable_elect: false,
         heartbeat_interval: MINUTE_MS,
         election_timeout_min: 2 * MINUTE_MS,
-        // This is also the leader's lease. It has to outlast an idle time, and `end_leader_lease` ends it.
+        // This is also the leader's lease. It has to outlast an idle time, and `end_leader_lease`
+        // ends it.
         election_timeout_max: 24 * 60 * MINUTE_MS,
-        // A former leader with other members needs a pre-vote first, or it would depose its successor.
+        // A former leader with other members needs a pre-vote first, or it would depose its
+        // successor.
         enable_leader_restore: Some(has_sole_leader),
-        // A member may have lost the end of its log to damage, which the leader learns only from its next append.
+        // A member may have lost the end of its log to damage, which the leader learns only from
+        // its next append.
         allow_log_reversion: Some(true),
         // A leader transfers its leadership before it is removed.
         removed_leader_step_down: StepDownPolicy::Never,

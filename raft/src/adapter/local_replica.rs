@@ -1,4 +1,5 @@
-//! The data of one Raft group on this core. Shards and the cluster metadata are replicated in the same way.
+//! The data of one Raft group on this core. Shards and the cluster metadata are replicated in the
+//! same way.
 
 use std::sync::Arc;
 

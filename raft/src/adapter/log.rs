@@ -1,6 +1,8 @@
-//! The log of a Raft group: one stream of the node's log, with the vote and the membership as its metadata.
+//! The log of a Raft group: one stream of the node's log, with the vote and the membership as its
+//! metadata.
 //!
-//! An entry that a checkpoint contains is not needed here any more. It is kept for a while for members that are down or unreachable.
+//! An entry that a checkpoint contains is not needed here any more. It is kept for a while for
+//! members that are down or unreachable.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -55,7 +57,8 @@ impl RaftLog {
         let for_others = !node.is_alone() || replica.backed_up(node, timeline).is_some();
         let index = LogIndex::read(streams.reader(), stream, opened.checkpoint, for_others).await?;
         if streams.reader().bounds(stream).is_some_and(|bounds| bounds.start.0 < index.first()) {
-            // The record in front of the first entry stays for others, since the next start needs its id.
+            // The record in front of the first entry stays for others, since the next start needs
+            // its id.
             streams
                 .purge_lazily(
                     stream,
@@ -133,8 +136,8 @@ impl RaftLog {
         written.map_err(io::Error::other)
     }
 
-    /// Purges what the shard's last checkpoint contains, and asks for the next one. openraft cannot purge meanwhile: it
-    /// waits for the write.
+    /// Purges what the shard's last checkpoint contains, and asks for the next one. openraft cannot
+    /// purge meanwhile: it waits for the write.
     async fn make_room(&self) {
         let LocalReplica::Shard(replica) = &self.replica else { return };
         replica.log_is_full().await;
@@ -209,11 +212,12 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         self.persist(|| self.streams.put_metadata(self.stream, VOTE, encoded.clone())).await
     }
 
-    /// The saved members are committed, so openraft applies the log up to them at its start. Otherwise a leader that needs a
-    /// lagging member for its majority could not export a replica that fits its members.
+    /// The saved members are committed, so openraft applies the log up to them at its start.
+    /// Otherwise a leader that needs a lagging member for its majority could not export a replica
+    /// that fits its members.
     ///
-    /// A sole member applies its whole log before its election. The election appends an entry, and a
-    /// full log has room for that only after a checkpoint of applied entries.
+    /// A sole member applies its whole log before its election. The election appends an entry, and
+    /// a full log has room for that only after a checkpoint of applied entries.
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         if self.has_sole_leader {
             return Ok(self.last());

@@ -15,10 +15,12 @@ use crate::adapter::types::{Entry, LogId, Members, Proposal, decode_members, las
 /// The size of one read of the log, in bytes.
 pub(crate) const READ_BYTES: usize = 1 << 20;
 
-/// How much of the log is kept for members that are down or unreachable, and for the backup, although a checkpoint contains it.
+/// How much of the log is kept for members that are down or unreachable, and for the backup,
+/// although a checkpoint contains it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogRetention {
-    /// The last this many entries are kept, and all from the index `from` on, but never more than `bytes`.
+    /// The last this many entries are kept, and all from the index `from` on, but never more than
+    /// `bytes`.
     pub(crate) entries: u64,
     pub(crate) from: u64,
     pub(crate) bytes: u64,
@@ -49,7 +51,8 @@ enum Kind {
 }
 
 impl LogIndex {
-    /// Reads a stream. The entries that the checkpoint contains are only `for_others`, and damage among them is skipped.
+    /// Reads a stream. The entries that the checkpoint contains are only `for_others`, and damage
+    /// among them is skipped.
     pub(crate) async fn read(
         reader: &StreamReader,
         stream: StreamId,
@@ -134,7 +137,8 @@ impl LogIndex {
         self.purged = Some(last);
     }
 
-    /// Allows the purge of the first `durable` entries, except for those that are kept for other members.
+    /// Allows the purge of the first `durable` entries, except for those that are kept for other
+    /// members.
     pub(crate) fn release(&mut self, durable: u64, kept: LogRetention) {
         let held = durable.saturating_sub(self.first()).min(self.entries.len() as u64);
         let mut entries = 0;

@@ -1,8 +1,9 @@
 //! A local replica as openraft's state machine.
 //!
-//! A snapshot has no data: a member that needs it copies the leader's replica. The snapshot only names the members and the
-//! last entry that openraft may purge. That entry is usually earlier than the last checkpoint, on purpose: openraft waits
-//! until a member has all entries of the snapshot, and a copy of a busy shard is always older than the latest checkpoint.
+//! A snapshot has no data: a member that needs it copies the leader's replica. The snapshot only
+//! names the members and the last entry that openraft may purge. That entry is usually earlier than
+//! the last checkpoint, on purpose: openraft waits until a member has all entries of the snapshot,
+//! and a copy of a busy shard is always older than the latest checkpoint.
 
 use std::io;
 use std::sync::Arc;
@@ -69,7 +70,8 @@ impl Machine {
                 Err(_) if shard.is_current(self.log.stream) => {
                     tokio::time::sleep(RETRY_BACKOFF).await;
                 }
-                // The shard is closed or has a different log now. openraft starts again once the shard is open.
+                // The shard is closed or has a different log now. openraft starts again once the
+                // shard is open.
                 Err(error) => return Err(self.error(&error.to_string())),
             }
         }

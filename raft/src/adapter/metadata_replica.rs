@@ -1,4 +1,5 @@
-//! A core's replica of the cluster metadata, or of the states of rules. It is in memory, and its last checkpoint is a file.
+//! A core's replica of the cluster metadata, or of the states of rules. It is in memory, and its
+//! last checkpoint is a file.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,12 +34,14 @@ pub(crate) struct MetadataReplica {
     /// `None` while the replica is absent or damaged.
     pub(crate) state: watch::Sender<Option<ReplicaState>>,
     applied: Mutex<Checkpoint>,
-    /// The outcomes of the latest entries, by their indexes. All replicas compute the same ones, so none is sent over the link.
+    /// The outcomes of the latest entries, by their indexes. All replicas compute the same ones, so
+    /// none is sent over the link.
     outcomes: Mutex<BTreeMap<u64, Result<(), Rejection>>>,
 }
 
 impl MetadataReplica {
-    /// Reads the last checkpoint. The first core of a new cluster writes the `first` content before that.
+    /// Reads the last checkpoint. The first core of a new cluster writes the `first` content before
+    /// that.
     pub(crate) async fn open(
         node: Arc<RaftNode>,
         disk: Arc<dyn Disk>,
@@ -101,7 +104,8 @@ impl MetadataReplica {
             applied.node = node;
         }
         let mut checkpoint = self.state.borrow().map(|state| state.checkpoint).unwrap_or_default();
-        // A core that starts during a network partition applies nothing after its checkpoint, and must not accept a revoked API key.
+        // A core that starts during a network partition applies nothing after its checkpoint, and
+        // must not accept a revoked API key.
         let has_new_keys = applied.content.registry_version() != registry_version;
         if has_new_keys
             || applied.entries - checkpoint.entries
@@ -129,8 +133,8 @@ impl MetadataReplica {
         (applied.entries, applied.encode())
     }
 
-    /// Replaces this replica by an export of another one. The members must be last in `metadata`: until they are written, the
-    /// replica counts as damaged.
+    /// Replaces this replica by an export of another one. The members must be last in `metadata`:
+    /// until they are written, the replica counts as damaged.
     pub(crate) async fn replace(
         &self,
         checkpoint: Checkpoint,

@@ -1,4 +1,5 @@
-//! Adapts openraft: its types, log storage, network and state machine. An `Instance` is one start of all of them.
+//! Adapts openraft: its types, log storage, network and state machine. An `Instance` is one start
+//! of all of them.
 
 pub(crate) mod activity;
 pub(crate) mod instance;

@@ -145,7 +145,8 @@ impl RaftNetworkV2<TypeConfig> for MemberClient {
         Ok(Ok(()))
     }
 
-    /// Brings a member up to date that lacks purged entries. The member copies the leader's replica by itself.
+    /// Brings a member up to date that lacks purged entries. The member copies the leader's replica
+    /// by itself.
     async fn full_snapshot(
         &mut self,
         vote: Vote,
@@ -179,8 +180,8 @@ impl MemberClient {
         Ok(VoteResponse::new(vote, answer.last.map(id_from_wire), answer.is_granted))
     }
 
-    /// Waits until the member has this number of entries, and returns `vote`. A member that knows a higher vote ends the wait
-    /// with that vote.
+    /// Waits until the member has this number of entries, and returns `vote`. A member that knows a
+    /// higher vote ends the wait with that vote.
     async fn await_copy(
         &self,
         vote: link::Vote,

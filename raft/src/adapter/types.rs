@@ -33,8 +33,9 @@ pub(crate) const MEMBERS: MetadataKey = MetadataKey(1);
 #[derive(Clone, Debug)]
 pub(crate) enum Proposal {
     Inline(Bytes),
-    /// The content stays in the log, from which a shard reads it itself. After a restart, openraft takes all entries that are to be
-    /// applied at once, and their contents would not fit into memory.
+    /// The content stays in the log, from which a shard reads it itself. After a restart, openraft
+    /// takes all entries that are to be applied at once, and their contents would not fit into
+    /// memory.
     Stored,
 }
 
@@ -68,8 +69,8 @@ pub(crate) fn last_of(position: LogPosition) -> Option<LogId> {
     position.entries.checked_sub(1).map(|index| log_id(position.leader, index))
 }
 
-/// The first vote of the sole member of a Raft group. openraft takes the member for a former leader,
-/// and elects it at the start. The first entry of the new term commits all earlier entries.
+/// The first vote of the sole member of a Raft group. openraft takes the member for a former
+/// leader, and elects it at the start. The first entry of the new term commits all earlier entries.
 pub(crate) fn sole_vote(node: u64, last_term: u64) -> Vote {
     Vote::new_committed(last_term + 1, node)
 }
@@ -79,7 +80,8 @@ pub(crate) fn first_members(voters: BTreeSet<u64>, learners: BTreeSet<u64>) -> S
     StoredMembership::new(None, Membership::new_with_defaults(vec![voters], learners))
 }
 
-/// Whether the cores that meet a condition are a majority of the voters; during a change, of the old and of the new ones.
+/// Whether the cores that meet a condition are a majority of the voters; during a change, of the
+/// old and of the new ones.
 pub(crate) fn is_quorum(members: &Members, is_met: impl Fn(u64) -> bool) -> bool {
     members.get_joint_config().iter().all(|voters| is_majority(voters, &is_met))
 }

@@ -1,4 +1,5 @@
-//! A core from its start until its data is open: it finds its cluster, and checks that it may take part.
+//! A core from its start until its data is open: it finds its cluster, and checks that it may take
+//! part.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -46,7 +47,8 @@ pub struct LinkedCore {
 }
 
 impl LinkedCore {
-    /// Reads the core's id, or draws one. A core that its cluster has replaced deletes its old replicas first.
+    /// Reads the core's id, or draws one. A core that its cluster has replaced deletes its old
+    /// replicas first.
     pub async fn open(
         disk: Arc<dyn Disk>,
         mut options: CoreOptions,
@@ -108,7 +110,8 @@ impl LinkedCore {
         files.replace(RESTORE_FILE, state.encode()).await
     }
 
-    /// Finds the core's cluster. A core without data waits until it has joined or bootstrapped one. The link must answer meanwhile.
+    /// Finds the core's cluster. A core without data waits until it has joined or bootstrapped one.
+    /// The link must answer meanwhile.
     pub async fn join(&self, clock: Arc<dyn Clock>) -> Result<Arc<RaftNode>, MembershipError> {
         let mut membership = match self.file.record().membership {
             Some(membership) => membership,
@@ -218,7 +221,8 @@ impl LinkedCore {
                     .filter(|core| core.node != self.id)
                     .ok_or(())?;
                 let membership: Membership = Stored::decode(&core.membership).ok_or(())?;
-                // The address of a former core may belong to a stranger by now, which must not keep the others from starting.
+                // The address of a former core may belong to a stranger by now, which must not keep
+                // the others from starting.
                 if membership.cluster == own.cluster || own.cores.len() == 1 {
                     Ok((address, membership))
                 } else {
@@ -294,7 +298,8 @@ pub(super) fn check_membership(
     options.levels.check("this core", membership.level)?;
     let name = &options.name;
     match (membership.cores.get(&id), membership.departures.get(&id)) {
-        // A single core may change its name, as it does between `tributary dev` and `tributary core`.
+        // A single core may change its name, as it does between `tributary dev` and
+        // `tributary core`.
         (Some(own), _) if own.name != *name && membership.cores.len() > 1 => {
             Err(MembershipError::FolderOfOther { owner: own.name.clone(), name: name.clone() })
         }

@@ -39,7 +39,8 @@ impl ShardReads {
         Arc::new(ShardReads { cluster, avoided: Mutex::default() })
     }
 
-    /// Divides shards among few cores, without the pairs in `failed`. Leaves out shards for which no core is left.
+    /// Divides shards among few cores, without the pairs in `failed`. Leaves out shards for which
+    /// no core is left.
     fn choose(
         &self,
         shards: &[ShardId],

@@ -45,7 +45,8 @@ async fn announce(cluster: &Cluster) {
     }
 }
 
-/// Asks the configured addresses while cores are missing. If all cores have moved at once, no other address is right.
+/// Asks the configured addresses while cores are missing. If all cores have moved at once, no other
+/// address is right.
 async fn look_for_moved_cores(node: &RaftNode) {
     let membership = node.membership();
     let Some(links) =

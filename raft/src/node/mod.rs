@@ -1,4 +1,5 @@
-//! This core among the others: its id, the cluster's membership, and its links. Nothing here knows openraft.
+//! This core among the others: its id, the cluster's membership, and its links. Nothing here knows
+//! openraft.
 
 pub(crate) mod core_links;
 pub(crate) mod node_file;

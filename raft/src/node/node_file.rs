@@ -1,7 +1,7 @@
 //! The file `NODE` in a core's data folder: the core's id, and the latest membership that it knows.
 //!
-//! A core draws its id when it starts with an empty folder. So a core whose disk was lost comes back with a new id: the others
-//! must not believe that it still has what it had acknowledged.
+//! A core draws its id when it starts with an empty folder. So a core whose disk was lost comes
+//! back with a new id: the others must not believe that it still has what it had acknowledged.
 
 use std::sync::Arc;
 
@@ -24,10 +24,11 @@ pub(crate) struct NodeRecord {
     pub(crate) id: u64,
     /// `None` until the core belongs to a cluster.
     pub(crate) membership: Option<Membership>,
-    /// Whether the core bootstraps its cluster, and still has to create the first, empty replicas. It must never do that again,
-    /// since it would forget its votes.
+    /// Whether the core bootstraps its cluster, and still has to create the first, empty replicas.
+    /// It must never do that again, since it would forget its votes.
     pub(crate) lacks_first_replicas: bool,
-    /// The addresses of the cluster that has replaced this core, until the core has joined it again.
+    /// The addresses of the cluster that has replaced this core, until the core has joined it
+    /// again.
     pub(crate) former_peers: Vec<String>,
 }
 

@@ -18,7 +18,8 @@ pub struct CoreOptions {
     pub key: String,
     /// The URL to which this core uploads backups, or nothing.
     pub backup_url: String,
-    /// Whether a core without a saved membership bootstraps a cluster. Otherwise it joins that of its `peers`.
+    /// Whether a core without a saved membership bootstraps a cluster. Otherwise it joins that of
+    /// its `peers`.
     pub bootstraps: bool,
     /// Addresses at which the core looks for its cluster, beside those in its saved membership.
     pub peers: Vec<String>,
@@ -28,7 +29,8 @@ pub struct CoreOptions {
     pub levels: Levels,
     /// Gets each version of the tenant registry.
     pub access: Arc<Access>,
-    /// The number of entries of each log that are kept for members that are down or unreachable, although a checkpoint contains them.
+    /// The number of entries of each log that are kept for members that are down or unreachable,
+    /// although a checkpoint contains them.
     pub entries_kept: u64,
 }
 

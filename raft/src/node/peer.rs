@@ -11,7 +11,8 @@ use tributary_proto::link::{HeartbeatResponse, Request};
 
 use crate::node::core_links::{CoreLinks, RESPONSE_TIMEOUT};
 
-/// How long a core may take for a query or an export. QUIC notices much earlier that a core is gone.
+/// How long a core may take for a query or an export. QUIC notices much earlier that a core is
+/// gone.
 const BULK_TIMEOUT: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Peer {
@@ -23,7 +24,8 @@ pub(crate) struct Peer {
     report: Mutex<Option<PeerReport>>,
 }
 
-/// A kind of traffic. Each has a connection of its own, so that large messages do not hold up urgent ones.
+/// A kind of traffic. Each has a connection of its own, so that large messages do not hold up
+/// urgent ones.
 #[derive(Clone, Copy)]
 pub(crate) enum Traffic {
     /// Heartbeats and elections.

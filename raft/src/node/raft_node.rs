@@ -24,7 +24,8 @@ use crate::node::peer::{Peer, PeerReport, Traffic};
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// A heartbeat and its response wait for a processor about this many times.
 const WAITS_PER_HEARTBEAT: u32 = 10;
-/// How long the longest wait for a processor is remembered. The load comes in bursts, once in each window.
+/// How long the longest wait for a processor is remembered. The load comes in bursts, once in each
+/// window.
 const LAG_MEMORY: Duration = Duration::from_secs(20);
 /// A longer wait means that the process was paused, which says nothing about its load.
 const MAX_LAG: Duration = Duration::from_secs(2);
@@ -44,7 +45,8 @@ pub struct RaftNode {
     pub(crate) topology: watch::Sender<Arc<Topology>>,
     /// The newest membership that the core has seen. It is used once it is saved.
     newest_membership: watch::Sender<Arc<Membership>>,
-    /// The cluster metadata as the local replica has applied it. It is empty until a new core has its copy.
+    /// The cluster metadata as the local replica has applied it. It is empty until a new core has
+    /// its copy.
     pub(crate) state: watch::Sender<Arc<ClusterMetadata>>,
     pub(crate) rule_states: watch::Sender<Arc<RuleStates>>,
     peers: Mutex<BTreeMap<u64, Arc<Peer>>>,
@@ -111,7 +113,8 @@ impl RaftNode {
         self.membership().cores.keys().eq([&self.id])
     }
 
-    /// The number of a shard's entries that are in the backup. It is `None` if the cluster has no backup.
+    /// The number of a shard's entries that are in the backup. It is `None` if the cluster has no
+    /// backup.
     pub(crate) fn backed_up(&self, shard: ShardId, timeline: Timeline) -> Option<u64> {
         let has_backup =
             !self.options.backup_url.is_empty() || self.membership().backup_url().is_some();
@@ -119,8 +122,8 @@ impl RaftNode {
             .then(|| self.state().backup.of(shard.0, timeline).map_or(0, |backup| backup.entries))
     }
 
-    /// How long another core may be silent. An overloaded core allows more: it may be late itself, and elections would add to
-    /// its load.
+    /// How long another core may be silent. An overloaded core allows more: it may be late itself,
+    /// and elections would add to its load.
     pub(crate) fn election_timeout(&self) -> Duration {
         let (lag, _) = *self.lag.lock();
         self.membership().settings.election_timeout().max(WAITS_PER_HEARTBEAT * lag)
@@ -179,7 +182,8 @@ impl RaftNode {
                     file.update(|record| record.membership = Some((*membership).clone())).await
                 {
                     warn!(%error, "the list of the cluster's cores cannot be saved");
-                    // An old list does no harm, unless it makes the core believe after a restart that it is alone.
+                    // An old list does no harm, unless it makes the core believe after a restart
+                    // that it is alone.
                     if file.record().membership.is_none_or(|saved| saved.cores.len() == 1) {
                         sleep(RETRY_BACKOFF).await;
                         continue;
@@ -248,8 +252,8 @@ impl RaftNode {
         }
     }
 
-    /// The latest time that this core's clock and most clocks of the cluster have reached. It is `None` unless most cores
-    /// answer. One clock that is ahead cannot move it.
+    /// The latest time that this core's clock and most clocks of the cluster have reached. It is
+    /// `None` unless most cores answer. One clock that is ahead cannot move it.
     pub(crate) fn agreed_now_ms(&self) -> Option<i64> {
         let membership = self.membership();
         let own_ms = self.clock.now_ms();

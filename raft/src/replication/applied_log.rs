@@ -10,8 +10,8 @@ use tributary_proto::{ShardId, Timeline};
 use crate::replication::exports::PREFIX;
 use crate::replication::raft_groups::RaftGroups;
 
-/// The entries of a shard that a caught-up replica had applied at one moment, as far as they were not purged. They are committed,
-/// so all replicas of the timeline agree on them.
+/// The entries of a shard that a caught-up replica had applied at one moment, as far as they were
+/// not purged. They are committed, so all replicas of the timeline agree on them.
 pub struct AppliedLog {
     pub timeline: Timeline,
     pub entries: Range<u64>,

@@ -1,4 +1,5 @@
-//! The one way to get a replica, whether the core is new, was down for a long time, or has damaged data.
+//! The one way to get a replica, whether the core is new, was down for a long time, or has damaged
+//! data.
 //!
 //! ```text
 //! leader ── Heartbeat or CatchUp ──▶ core: stops openraft, if it runs
@@ -81,7 +82,8 @@ impl ReplicaCopy<'_> {
         }
     }
 
-    /// The metadata of the new log. A replica must never go back, neither with its vote nor with its entries.
+    /// The metadata of the new log. A replica must never go back, neither with its vote nor with
+    /// its entries.
     fn metadata(
         &self,
         export: &ExportResponse,

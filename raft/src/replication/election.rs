@@ -32,8 +32,8 @@ impl RaftGroup {
                 continue;
             }
             let election_timeout = self.node.election_timeout();
-            // The voters call elections one after another, in the order in which they should lead. After a start, the first one
-            // need not wait.
+            // The voters call elections one after another, in the order in which they should lead.
+            // After a start, the first one need not wait.
             let due = match (self.activity.leader.at(), self.rank()) {
                 (None, 0) => started,
                 (heard, rank) => {
@@ -92,14 +92,16 @@ impl RaftGroup {
         }
     }
 
-    /// Makes `successor` the leader. Proposals wait meanwhile, but no longer than an election would take.
+    /// Makes `successor` the leader. Proposals wait meanwhile, but no longer than an election would
+    /// take.
     pub(super) async fn transfer_leadership(
         &self,
         Leadership { instance, vote, .. }: &Leadership,
         successor: u64,
     ) -> Result<(), ReplicationError> {
         let limit = self.node.election_timeout();
-        // openraft cannot cancel a transfer, so it is asked only once the successor has all entries.
+        // openraft cannot cancel a transfer, so it is asked only once the successor has all
+        // entries.
         let ready = async {
             let permit = self.proposing.clone().acquire_owned().await;
             let mut metrics = instance.raft.metrics();
@@ -145,7 +147,8 @@ impl RaftGroup {
     ) -> Result<RequestVoteResponse, ReplicationError> {
         let instance = self.instance_for(required_vote(request.vote)?)?;
         if request.is_pre_vote {
-            // The candidate and this core have got their last heartbeats at slightly different times.
+            // The candidate and this core have got their last heartbeats at slightly different
+            // times.
             let hears_leader = self.activity.leader.is_within(self.node.election_timeout() * 3 / 4);
             // openraft would let a leader reject votes for its whole lease, even one that has
             // stalled or has lost its majority.

@@ -54,8 +54,9 @@ impl ReplicaExports {
         // From now on, the log keeps the entries that the member needs after its copy.
         group.activity.copy.record();
         if request.has_no_log {
-            // A majority commits this entry without the member. So the export has all that the member can have acknowledged,
-            // and no candidate for which it may have voted can still win.
+            // A majority commits this entry without the member. So the export has all that the
+            // member can have acknowledged, and no candidate for which it may have voted can still
+            // win.
             let written = timeout(PROPOSE_TIMEOUT, group.write(Bytes::new()))
                 .await
                 .map_err(|_| ReplicationError::NoLeader)??;
@@ -84,7 +85,8 @@ impl ReplicaExports {
         })
     }
 
-    /// Returns the number of entries in the export, and its manifest. An earlier export of this name is deleted.
+    /// Returns the number of entries in the export, and its manifest. An earlier export of this
+    /// name is deleted.
     async fn export_shard(&self, shard: ShardId, name: String) -> Result<(u64, Bytes), CopyError> {
         let store = self.store.clone();
         let exports = self.exports.clone();

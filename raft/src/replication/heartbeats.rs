@@ -1,4 +1,5 @@
-//! The heartbeats between two cores. One request stands for all Raft groups, so an idle shard costs no messages.
+//! The heartbeats between two cores. One request stands for all Raft groups, so an idle shard costs
+//! no messages.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -17,7 +17,8 @@ use crate::adapter::instance::Instance;
 use crate::adapter::types::{StoredMembers, Vote, is_quorum};
 use crate::replication::raft_group::{Order, RaftGroup, Stage};
 
-/// The least time between two appends without entries. Under overload all followers lag, and more appends would not help.
+/// The least time between two appends without entries. Under overload all followers lag, and more
+/// appends would not help.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This core as the leader of a Raft group, at one moment.
@@ -25,7 +26,8 @@ pub(crate) struct Leadership {
     pub(super) instance: Arc<Instance>,
     pub(super) vote: Vote,
     pub(super) members: Arc<StoredMembers>,
-    /// The number of applied entries, if a majority follows this core and it has applied all entries of earlier leaders.
+    /// The number of applied entries, if a majority follows this core and it has applied all
+    /// entries of earlier leaders.
     pub(crate) applied: Option<u64>,
 }
 
@@ -98,7 +100,8 @@ impl RaftGroup {
         }
         match state {
             FollowerState::Copying => self.activity.copy.record(),
-            // Without new entries, openraft would not tell a member that has restarted who leads and what is committed.
+            // Without new entries, openraft would not tell a member that has restarted who leads
+            // and what is committed.
             FollowerState::OtherVote | FollowerState::Behind if lead.role() == Role::Member => {
                 let lags = state == FollowerState::OtherVote || lead.applied.is_some();
                 if let Some(instance) = self.running()
@@ -170,7 +173,8 @@ impl RaftGroup {
             return FollowerState::OtherVote;
         }
         let Some(applied) = lead.applied else { return FollowerState::Behind };
-        // A follower of a busy shard always lags a little behind the latest heartbeat, so the one before counts.
+        // A follower of a busy shard always lags a little behind the latest heartbeat, so the one
+        // before counts.
         let before = self.heard().applied.replace((applied, Instant::now()));
         let before = before
             .filter(|(_, at)| at.elapsed() < self.node.membership().settings.election_timeout());

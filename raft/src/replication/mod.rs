@@ -1,10 +1,14 @@
 //! The Raft groups of a core.
 //!
-//! - `raft_group` is one Raft group as this core knows it, and `raft_groups` lists all. `proposals` brings entries to a leader.
-//! - `runner` starts and stops openraft for a local replica. `copy` and `exports` are the two ends of a copy.
-//! - `heartbeats` connects the cores, and `leaderships` is what a heartbeat says about one Raft group. `election` finds a leader.
+//! - `raft_group` is one Raft group as this core knows it, and `raft_groups` lists all. `proposals`
+//!   brings entries to a leader.
+//! - `runner` starts and stops openraft for a local replica. `copy` and `exports` are the two ends
+//!   of a copy.
+//! - `heartbeats` connects the cores, and `leaderships` is what a heartbeat says about one Raft
+//!   group. `election` finds a leader.
 //! - A leader moves replicas: `plan` decides on the next step, and `rebalance` takes it.
-//! - `applied_log` is what the backup reads of a replica, and `parked_replica` what a rebuild writes.
+//! - `applied_log` is what the backup reads of a replica, and `parked_replica` what a rebuild
+//!   writes.
 //! - `replicated_store` runs all of that beside the store.
 
 pub(crate) mod applied_log;

@@ -6,7 +6,8 @@
 //! the new leader has the others copy it ◀─ they delete their old replicas ◀─ FinishRebuilds ◀┘
 //! ```
 //!
-//! No replica of the new timeline runs before `FinishRebuilds`, so a rebuild that a crash interrupts can begin again.
+//! No replica of the new timeline runs before `FinishRebuilds`, so a rebuild that a crash
+//! interrupts can begin again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,7 +29,8 @@ pub struct ParkedReplica {
 }
 
 impl RaftGroups {
-    /// Waits until the runner has left the replica alone, which it does only while the shard is being rebuilt.
+    /// Waits until the runner has left the replica alone, which it does only while the shard is
+    /// being rebuilt.
     pub async fn parked(&self, shard: ShardId) -> ParkedReplica {
         let _lock = self.of(shard).replica_lock.clone().lock_owned().await;
         ParkedReplica { replica: self.replica(shard).clone(), node: self.node.id, _lock }
@@ -36,8 +38,8 @@ impl RaftGroups {
 }
 
 impl ParkedReplica {
-    /// The timeline of the replica, and the number of entries that it has applied. It is `None` if the replica is absent, damaged,
-    /// or only partly filled.
+    /// The timeline of the replica, and the number of entries that it has applied. It is `None` if
+    /// the replica is absent, damaged, or only partly filled.
     pub fn position(&self) -> Option<(Timeline, u64)> {
         let replica = LocalReplica::Shard(self.replica.clone());
         Some((replica.timeline()?, replica.state()?.applied.entries))

@@ -1,7 +1,8 @@
 //! The next step by which a leader brings its Raft group to where the ring wants it. No IO.
 //!
-//! A new replica is first a copy, then a learner, and then a voter that replaces an old one. The voters change by one core
-//! at a time, and only to a set of which most are healthy. A leader never removes itself: it transfers its leadership first.
+//! A new replica is first a copy, then a learner, and then a voter that replaces an old one. The
+//! voters change by one core at a time, and only to a set of which most are healthy. A leader never
+//! removes itself: it transfers its leadership first.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +24,8 @@ pub(super) struct Situation<'a> {
     pub(super) has_replica: &'a dyn Fn(u64) -> bool,
     /// Whether the replica on a core is caught up, and will stay so.
     pub(super) is_healthy: &'a dyn Fn(u64) -> bool,
-    /// Whether a core copies the leader's replica. Only this leader keeps the entries after that copy.
+    /// Whether a core copies the leader's replica. Only this leader keeps the entries after that
+    /// copy.
     pub(super) is_being_copied: bool,
 }
 
@@ -72,7 +74,8 @@ impl Situation<'_> {
         if next == *voters || !is_majority(&next, self.is_healthy) {
             return None;
         }
-        // If no other voter can become the leader, the new one joins first and becomes the leader afterwards.
+        // If no other voter can become the leader, the new one joins first and becomes the leader
+        // afterwards.
         self.set_voters(next.clone())
             .or_else(|| (!next.is_subset(voters)).then(|| Step::SetVoters(&next | voters)))
     }
@@ -100,7 +103,8 @@ impl Situation<'_> {
 mod tests {
     use super::*;
 
-    /// Takes all steps from `voters`, of which the first leads. Returns each new set of voters, and the last leader.
+    /// Takes all steps from `voters`, of which the first leads. Returns each new set of voters, and
+    /// the last leader.
     fn follow(voters: &[u64], wanted: &[u64], dead: &[u64]) -> (Vec<Vec<u64>>, u64) {
         let mut leader = voters[0];
         let mut voters = BTreeSet::from_iter(voters.iter().copied());

@@ -17,12 +17,14 @@ use crate::replication::raft_group::{RaftGroup, Stage};
 
 /// The timeout of a proposal. openraft itself would wait forever.
 pub(crate) const PROPOSE_TIMEOUT: Duration = Duration::from_secs(15);
-/// The number of election timeouts without a working leader after which a Raft group counts as unavailable.
+/// The number of election timeouts without a working leader after which a Raft group counts as
+/// unavailable.
 const UNAVAILABLE_AFTER: u32 = 4;
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 impl RaftGroup {
-    /// Proposes an entry, and waits until the leader has applied it. After an error, the entry may or may not be applied.
+    /// Proposes an entry, and waits until the leader has applied it. After an error, the entry may
+    /// or may not be applied.
     pub(crate) async fn propose(&self, content: Bytes) -> Result<AppliedEntry, ReplicationError> {
         let proposed = timeout(PROPOSE_TIMEOUT, self.propose_until_applied(content)).await;
         if let Ok(Ok(entry)) = &proposed {
@@ -38,7 +40,8 @@ impl RaftGroup {
         })
     }
 
-    /// Waits until the Raft group has been without a working leader for longer than an election takes.
+    /// Waits until the Raft group has been without a working leader for longer than an election
+    /// takes.
     pub(crate) async fn unavailable(&self) {
         let limit = UNAVAILABLE_AFTER * self.node.election_timeout();
         while self.node.is_alone() || self.activity.majority.is_within(limit) {
@@ -46,7 +49,8 @@ impl RaftGroup {
         }
     }
 
-    /// Waits until the local replica has applied an entry too. Returns false if that takes longer than `limit`.
+    /// Waits until the local replica has applied an entry too. Returns false if that takes longer
+    /// than `limit`.
     pub(crate) async fn await_applied(&self, index: u64, limit: Duration) -> bool {
         let Some(instance) = self.running() else { return false };
         let mut state = instance.replica.subscribe();
@@ -111,7 +115,8 @@ impl RaftGroup {
         let permit = permit.map_err(|_| ReplicationError::Stopping)?;
         let instance = self.instance()?;
         let mut leaders = self.leaders_vote.subscribe();
-        // The task keeps the permit if the caller stops waiting, since the entry is still in openraft's queue.
+        // The task keeps the permit if the caller stops waiting, since the entry is still in
+        // openraft's queue.
         let written = tokio::spawn(async move {
             let _permit = permit;
             let own = instance.leading_vote()?;

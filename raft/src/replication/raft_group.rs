@@ -27,7 +27,8 @@ pub(crate) struct RaftGroup {
     /// The vote of the newest leader of which this core has heard. That leader may be gone.
     pub(super) leaders_vote: watch::Sender<Option<Vote>>,
     pub(crate) activity: Arc<Activity>,
-    /// The leader's latest order for the runner of the local replica. The leader repeats it until it is carried out.
+    /// The leader's latest order for the runner of the local replica. The leader repeats it until
+    /// it is carried out.
     pub(super) order: watch::Sender<Option<Order>>,
     heard: Mutex<Heard>,
     /// The bytes that are still to come while the local replica is being copied.
@@ -40,7 +41,8 @@ pub(crate) struct RaftGroup {
     appending: Arc<Semaphore>,
     /// The runner holds it, except while the shard is being rebuilt.
     pub(super) replica_lock: Arc<tokio::sync::Mutex<()>>,
-    /// The timeline of the latest entry that this core has proposed, and the length of the log with it.
+    /// The timeline of the latest entry that this core has proposed, and the length of the log with
+    /// it.
     pub(super) proposed: Mutex<(Timeline, u64)>,
 }
 
@@ -57,7 +59,8 @@ pub(crate) enum Stage {
 
 #[derive(Clone, Copy)]
 pub(super) enum Order {
-    /// Copy the leader's replica, unless the local one is open and has applied this number of entries.
+    /// Copy the leader's replica, unless the local one is open and has applied this number of
+    /// entries.
     Copy { entries: u64 },
     /// Delete the local replica.
     Discard,
@@ -106,8 +109,9 @@ impl RaftGroup {
         self.running().ok_or(ReplicationError::NoReplica(self.id))
     }
 
-    /// The running replica, for a request of a member with this vote. Replicas of different timelines must not talk to each other:
-    /// the same index may stand for different entries in them.
+    /// The running replica, for a request of a member with this vote. Replicas of different
+    /// timelines must not talk to each other: the same index may stand for different entries in
+    /// them.
     pub(crate) fn instance_for(&self, vote: Vote) -> Result<Arc<Instance>, ReplicationError> {
         let is_related =
             |instance: &Arc<Instance>| instance.timeline == Timeline::of_term(vote.leader_id.term);
@@ -135,7 +139,8 @@ impl RaftGroup {
         });
     }
 
-    /// The other cores that may have a replica: those that were reported to have one, those that should, and the leader.
+    /// The other cores that may have a replica: those that were reported to have one, those that
+    /// should, and the leader.
     pub(crate) fn other_holders(&self) -> BTreeSet<u64> {
         let mut holders = BTreeSet::from_iter(self.node.topology().holders(self.id));
         holders.extend(

@@ -1,4 +1,5 @@
-//! All Raft groups of a core: those of the shards, through which the store proposes, and the two that every core has.
+//! All Raft groups of a core: those of the shards, through which the store proposes, and the two
+//! that every core has.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -30,14 +31,16 @@ use crate::replication::raft_group::{RaftGroup, Stage};
 
 /// An upper bound for the bytes that an entry adds to its commands in the log.
 const ENTRY_OVERHEAD_BYTES: usize = 256;
-/// How long an entry that the leader has applied may take to reach this core. After that, it is acknowledged all the same.
+/// How long an entry that the leader has applied may take to reach this core. After that, it is
+/// acknowledged all the same.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
-/// With this many watermarks in a window, each waits for a second. With fewer there is less to gain, and they wait less.
+/// With this many watermarks in a window, each waits for a second. With fewer there is less to
+/// gain, and they wait less.
 const WATERMARKS_FOR_LONGEST_DELAY: u32 = 100 * 64;
 
-/// The size of the shards that a core copies at the same time. Small copies mostly wait for round trips, so many run at once. A
-/// shard above this size is copied alone.
+/// The size of the shards that a core copies at the same time. Small copies mostly wait for round
+/// trips, so many run at once. A shard above this size is copied alone.
 pub(super) const COPY_BUDGET_MIB: u64 = 64;
 
 /// Why the cluster metadata was not changed.
@@ -81,7 +84,8 @@ impl RaftGroups {
             .map(|shard| RaftGroup::new(ShardId(shard).into(), node.clone(), Stage::Starting));
         let metadata_stage = if node.file.is_some() { Stage::Starting } else { Stage::Closed };
         let segment_bytes = usize::try_from(options.log.segment_bytes).unwrap_or(usize::MAX);
-        // All shards together keep up to a quarter of the log for members that are down or unreachable, and for the backup.
+        // All shards together keep up to a quarter of the log for members that are down or
+        // unreachable, and for the backup.
         let bytes = options.log.max_bytes / (4 * u64::from(options.shards));
         let entries = node.options.entries_kept;
         Arc::new(RaftGroups {
@@ -170,7 +174,8 @@ impl RaftGroups {
         self.rule_states.leadership().is_some()
     }
 
-    /// Changes the cluster metadata, and waits until this core has the change, also in its copy of the membership.
+    /// Changes the cluster metadata, and waits until this core has the change, also in its copy of
+    /// the membership.
     pub async fn change_state(&self, command: &MetadataCommand) -> Result<(), ChangeError> {
         change(&self.meta, command.encode()).await?;
         let version = self.node.state().membership.version;
@@ -257,7 +262,8 @@ impl Consensus for RaftGroups {
                 }
                 Stage::Closed | Stage::Starting | Stage::Copying => Ok(false),
                 Stage::Running(_) if self.node.is_alone() => Ok(true),
-                // A replica that has applied a new, empty entry has all that was acknowledged before.
+                // A replica that has applied a new, empty entry has all that was acknowledged
+                // before.
                 Stage::Running(_) => {
                     let entry = raft_group.propose(Bytes::new()).await;
                     let entry = entry.map_err(|error| unavailable(shard, error))?;

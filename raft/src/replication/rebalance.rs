@@ -86,8 +86,8 @@ impl RaftGroups {
         Ok(true)
     }
 
-    /// Records the Raft group's members in the cluster metadata. This comes before each step, so that the cluster's membership
-    /// keeps every core that may become a voter by the step.
+    /// Records the Raft group's members in the cluster metadata. This comes before each step, so
+    /// that the cluster's membership keeps every core that may become a voter by the step.
     async fn report_members(
         &self,
         group: &RaftGroup,
@@ -96,7 +96,8 @@ impl RaftGroups {
         if self.unreported(group, leadership).is_none() {
             return Ok(());
         }
-        // One entry has the news of all Raft groups that have waited, since each entry costs a round trip.
+        // One entry has the news of all Raft groups that have waited, since each entry costs a
+        // round trip.
         let _reporting = self.reporting.lock().await;
         let Some(own) = self.unreported(group, leadership) else { return Ok(()) };
         let others = self.all().filter_map(|other| {

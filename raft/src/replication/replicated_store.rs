@@ -45,8 +45,9 @@ impl Clock for UnusedClock {
 }
 
 impl ReplicatedStore {
-    /// Opens a store with the number of shards that the node's cluster has. Until [`run`](Self::run) has started their Raft
-    /// groups, the shards are as of their last checkpoints, and proposals wait.
+    /// Opens a store with the number of shards that the node's cluster has. Until
+    /// [`run`](Self::run) has started their Raft groups, the shards are as of their last
+    /// checkpoints, and proposals wait.
     pub fn open(
         disk: Arc<dyn Disk>,
         options: Options,
@@ -91,7 +92,8 @@ impl ReplicatedStore {
         })
     }
 
-    /// Opens a store that belongs to no cluster, for tests and benchmarks. Its Raft groups have one member with a fixed id.
+    /// Opens a store that belongs to no cluster, for tests and benchmarks. Its Raft groups have one
+    /// member with a fixed id.
     pub async fn open_alone(
         disk: &(impl Disk + Clone),
         options: Options,

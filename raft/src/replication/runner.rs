@@ -1,4 +1,5 @@
-//! Keeps openraft running for a local replica, and carries out the leader's orders to copy or delete the replica.
+//! Keeps openraft running for a local replica, and carries out the leader's orders to copy or
+//! delete the replica.
 //!
 //! ```text
 //! Closed ── the leader wants a replica here ──▶ Copying ──▶ Starting ──▶ Running
@@ -42,7 +43,8 @@ const MAX_BACKOFF: Duration = Duration::from_secs(10);
 /// `MAX_COPY_BACKOFF`.
 const INITIAL_COPY_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_COPY_BACKOFF: Duration = Duration::from_secs(60);
-/// How long to wait for openraft to take a snapshot. If it takes longer, the purge may be put off until the next checkpoint.
+/// How long to wait for openraft to take a snapshot. If it takes longer, the purge may be put off
+/// until the next checkpoint.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a sole member waits for its own election, which needs two writes. If its disk takes
 /// none, it serves reads after this time.
@@ -143,7 +145,8 @@ impl Runner {
         self.enter(Stage::Closed);
     }
 
-    /// Leaves the replica alone until the shard is rebuilt, here or on another core, or this core stops.
+    /// Leaves the replica alone until the shard is rebuilt, here or on another core, or this core
+    /// stops.
     async fn await_rebuild(&self) {
         self.enter(Stage::Closed);
         *self.group().heard() = Default::default();
@@ -219,8 +222,8 @@ impl Runner {
         }
     }
 
-    /// Notes new leaders, and purges the log after each checkpoint. Returns when openraft has ended, the replica has failed, or
-    /// its data was replaced.
+    /// Notes new leaders, and purges the log after each checkpoint. Returns when openraft has
+    /// ended, the replica has failed, or its data was replaced.
     async fn follow_changes(&self, instance: &Instance, opened: ReplicaState) {
         let mut state = self.replica.subscribe();
         let mut server = instance.server.clone();
@@ -254,7 +257,8 @@ impl Runner {
         }
     }
 
-    /// Lets openraft purge the entries that a checkpoint contains, except for those that are kept for other members or the backup.
+    /// Lets openraft purge the entries that a checkpoint contains, except for those that are kept
+    /// for other members or the backup.
     async fn purge(
         &self,
         Instance { raft, log, timeline, .. }: &Instance,
@@ -273,13 +277,15 @@ impl Runner {
         }
         log.index().release(checkpoint.entries, retention);
         let released = log.index().last_released();
-        // If openraft has ended, the caller notices it. It ignores a trigger while it works on the last one, hence the wait.
+        // If openraft has ended, the caller notices it. It ignores a trigger while it works on the
+        // last one, hence the wait.
         let _ = raft.trigger().snapshot().await;
         let wait = raft.wait(Some(SNAPSHOT_TIMEOUT));
         let _ = wait.metrics(|metrics| metrics.snapshot >= released, "a snapshot").await;
     }
 
-    /// Waits for an order of the leader that the replica can carry out. A copy does not begin before `copy_at`.
+    /// Waits for an order of the leader that the replica can carry out. A copy does not begin
+    /// before `copy_at`.
     async fn await_job(&self, copy_at: Instant) -> Job<'_> {
         let node = &self.groups.node;
         let mut orders = self.group().order.subscribe();
@@ -306,7 +312,8 @@ impl Runner {
         }
     }
 
-    /// Waits until the budget for copies has room for this shard. A shard whose size is unknown counts as large.
+    /// Waits until the budget for copies has room for this shard. A shard whose size is unknown
+    /// counts as large.
     async fn copy_permit(&self) -> Option<SemaphorePermit<'_>> {
         let leader = self.group().leader().unwrap_or_default();
         let request = ReplicaSize { shard: self.replica.id().0 };
@@ -325,7 +332,8 @@ impl Runner {
             () = sleep(STOP_TIMEOUT) => drop(job),
         }
         warn!("the Raft group of {} still waits for the disk", self.replica.id());
-        // Two instances must never write one log. If the core is stopping, this one ends when the log is closed.
+        // Two instances must never write one log. If the core is stopping, this one ends when the
+        // log is closed.
         tokio::select! {
             () = stopped => {}
             () = self.shutdown.requested() => {}

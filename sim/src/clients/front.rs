@@ -1,4 +1,5 @@
-//! A proxy between the clients and an edge. It forwards requests unchanged, unless a bug is injected into it.
+//! A proxy between the clients and an edge. It forwards requests unchanged, unless a bug is
+//! injected into it.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -72,8 +73,8 @@ async fn ingest(life: &Life, request: TraceRequest) -> Result<TraceResponse, Ing
     Ok(*counting.answer.lock())
 }
 
-/// A consumer that wraps the edge and keeps its `TraceResponse`, which has more detail than the OTLP
-/// response.
+/// A consumer that wraps the edge and keeps its `TraceResponse`, which has more detail than the
+/// OTLP response.
 struct Counting {
     edge: EdgeHandle,
     answer: Mutex<TraceResponse>,

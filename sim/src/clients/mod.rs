@@ -105,7 +105,8 @@ impl Clients {
         self.is_calm.send_replace(true);
     }
 
-    /// Waits until every client has its acknowledgement or has given up. Returns how many are left at the timeout.
+    /// Waits until every client has its acknowledgement or has given up. Returns how many are left
+    /// at the timeout.
     pub(crate) async fn are_done(&self, within: Duration) -> Result<(), usize> {
         let running = self.running.take();
         let all = async {

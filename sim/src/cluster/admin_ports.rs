@@ -1,4 +1,5 @@
-//! The admin ports of the cores, as a node reaches them. A call goes to the real control plane, without gRPC.
+//! The admin ports of the cores, as a node reaches them. A call goes to the real control plane,
+//! without gRPC.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -33,7 +34,8 @@ impl AdminPorts {
         self.surroundings.admin_ports.lock().iter().map(|core| core.name.clone()).collect()
     }
 
-    /// Reads a node's identity. At its first start, the node joins with its token, or bootstraps the cluster if it has none.
+    /// Reads a node's identity. At its first start, the node joins with its token, or bootstraps
+    /// the cluster if it has none.
     pub(super) async fn identity(
         &self,
         role: Role,
@@ -67,7 +69,8 @@ impl AdminPorts {
                 .await?;
             }
         }
-        // BBR draws random numbers of its own. TLS checks certificates by the true time, so the identity has that clock too.
+        // BBR draws random numbers of its own. TLS checks certificates by the true time, so the
+        // identity has that clock too.
         let options = IdentityOptions {
             role,
             hosts: Vec::new(),

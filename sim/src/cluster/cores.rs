@@ -26,7 +26,8 @@ pub(crate) struct Cores {
 }
 
 impl Cores {
-    /// Bootstraps a cluster, and starts the other cores of the plan. It does not wait until they have joined.
+    /// Bootstraps a cluster, and starts the other cores of the plan. It does not wait until they
+    /// have joined.
     pub(crate) async fn start(plan: Plan, trace: Trace) -> Self {
         let surroundings = Surroundings::new(plan, trace);
         let cores = Cores {
@@ -44,7 +45,8 @@ impl Cores {
         self.all.iter().filter(|core| core.is_in_use())
     }
 
-    /// Runs a future on a random core that is up. Returns `None` if there is none, or if it goes down meanwhile.
+    /// Runs a future on a random core that is up. Returns `None` if there is none, or if it goes
+    /// down meanwhile.
     pub(crate) async fn call<F>(&self, work: impl FnOnce(CoreHandle) -> F) -> Option<F::Output>
     where
         F: Future<Output: Send + 'static> + Send + 'static,
@@ -133,7 +135,8 @@ impl Cores {
         }
     }
 
-    /// Waits until the cluster consists of all machines that are in use, and no replica is missing or left over.
+    /// Waits until the cluster consists of all machines that are in use, and no replica is missing
+    /// or left over.
     pub(crate) async fn settle(&self) {
         self.await_status(|status| {
             is_healthy(status)

@@ -1,4 +1,5 @@
-//! A server to which an edge forwards. It is slow, and fails before or after it has taken a request.
+//! A server to which an edge forwards. It is slow, and fails before or after it has taken a
+//! request.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +13,8 @@ use tributary_model::Tenant;
 
 use crate::random::{one_in, pause};
 
-/// The blocks of a request's resources, each with its tenant. Joining and splitting leave these as they are.
+/// The blocks of a request's resources, each with its tenant. Joining and splitting leave these as
+/// they are.
 type Blocks = BTreeSet<(Tenant, Vec<u8>)>;
 
 #[derive(Default)]

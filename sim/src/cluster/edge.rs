@@ -1,4 +1,5 @@
-//! An edge, on a node of its own, with a region of its own, a clock that steps and a disk that fails.
+//! An edge, on a node of its own, with a region of its own, a clock that steps and a disk that
+//! fails.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;

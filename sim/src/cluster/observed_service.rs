@@ -59,8 +59,8 @@ impl LinkService for ObservedService {
 }
 
 impl ObservedService {
-    /// Asks the core for its votes and last entries each second. The first time is right after its start, since a leader soon
-    /// repairs what a restart has lost.
+    /// Asks the core for its votes and last entries each second. The first time is right after its
+    /// start, since a leader soon repairs what a restart has lost.
     pub(super) fn start(self) -> Arc<dyn LinkService> {
         let service = Arc::new(self);
         let probed = service.clone();

@@ -1,7 +1,7 @@
 //! Flips bits in data that was synced, or takes it away.
 //!
-//! Only records in front of the last synced batch are damaged. In the last batch an edge cannot distinguish damage from
-//! a torn write, so it could not report the loss.
+//! Only records in front of the last synced batch are damaged. In the last batch an edge cannot
+//! distinguish damage from a torn write, so it could not report the loss.
 
 use bytes::Bytes;
 use madsim::rand::seq::SliceRandom;

@@ -1,5 +1,5 @@
-//! A node's disk: a disk in memory that has latency, can stop its node at a chosen operation, can fail for a while, and
-//! carries some of the injected bugs.
+//! A node's disk: a disk in memory that has latency, can stop its node at a chosen operation, can
+//! fail for a while, and carries some of the injected bugs.
 //!
 //! Without latency a crash would never interrupt an operation. See also [`Trap`].
 

@@ -1,9 +1,9 @@
 //! Stops a node at a chosen step of its disk.
 //!
-//! The moments between a write and its sync are few milliseconds in many seconds: a crash at a random
-//! time hardly meets them, one at a random step does. Steps may be counted in one folder alone, so that
-//! what is written there rarely is met too. The chosen step never returns, and the task that set
-//! the trap is notified and crashes the node.
+//! The moments between a write and its sync are few milliseconds in many seconds: a crash at a
+//! random time hardly meets them, one at a random step does. Steps may be counted in one folder
+//! alone, so that what is written there rarely is met too. The chosen step never returns, and the
+//! task that set the trap is notified and crashes the node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -1,5 +1,5 @@
-//! Temporary faults of a disk: failing syncs, partial writes and lack of space. They hit one folder of a node, or all
-//! of them.
+//! Temporary faults of a disk: failing syncs, partial writes and lack of space. They hit one folder
+//! of a node, or all of them.
 
 use madsim::rand::seq::SliceRandom;
 use madsim::rand::{Rng, thread_rng};

@@ -1,12 +1,15 @@
 //! Raft's own safety, checked on every request between two cores.
 //!
-//! In openraft, a term is a number together with the id of the candidate, so two cores never have the same one. What remains to
-//! check is this:
+//! In openraft, a term is a number together with the id of the candidate, so two cores never have
+//! the same one. What remains to check is this:
 //!
-//! - A core leads only after another one has voted for it, and gives each index of its term to one entry.
-//! - A member never goes back behind a vote that it has given, and votes for no candidate whose log is shorter than its own.
+//! - A core leads only after another one has voted for it, and gives each index of its term to one
+//!   entry.
+//! - A member never goes back behind a vote that it has given, and votes for no candidate whose log
+//!   is shorter than its own.
 //! - A member keeps the entries that it has acknowledged until a newer leader replaces them.
-//! - An entry is committed only when another member has it, and no later leader has a different entry at its index.
+//! - An entry is committed only when another member has it, and no later leader has a different
+//!   entry at its index.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -44,15 +47,18 @@ struct Group {
     entries: BTreeMap<(Term, u64), u64>,
     /// The highest index of each term that a follower has acknowledged.
     acknowledged: BTreeMap<Term, u64>,
-    /// For each committed index, the term of its entry, and the earliest term whose leader has called it committed.
+    /// For each committed index, the term of its entry, and the earliest term whose leader has
+    /// called it committed.
     committed: BTreeMap<u64, (Term, Term)>,
     /// The entries that name two or more voters.
     with_several_voters: BTreeSet<(Term, u64)>,
-    /// The index of the first of these that was committed, and the term in which it was. No simulated cluster shrinks again.
+    /// The index of the first of these that was committed, and the term in which it was. No
+    /// simulated cluster shrinks again.
     replicated_since: Option<(u64, Term)>,
 }
 
-/// The highest term that a member has accepted, and the highest index that it has acknowledged in that term.
+/// The highest term that a member has accepted, and the highest index that it has acknowledged in
+/// that term.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Promise {
     term: Term,

@@ -1,4 +1,5 @@
-//! In the end all nodes have the same tenants and API keys, with every change that was acknowledged.
+//! In the end all nodes have the same tenants and API keys, with every change that was
+//! acknowledged.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

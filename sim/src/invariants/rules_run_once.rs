@@ -1,5 +1,5 @@
-//! Whichever cores have evaluated the rules, every timestamp is recorded with its value, `for` has counted on, and no alert is sent as
-//! firing after it was sent as resolved.
+//! Whichever cores have evaluated the rules, every timestamp is recorded with its value, `for` has
+//! counted on, and no alert is sent as firing after it was sent as resolved.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,7 +22,8 @@ use crate::clock::now_ms;
 
 const NAME: &str = "rules are evaluated once";
 
-/// The first rule group reads the second one. The alert's condition holds for the first 14 of every 20 seconds.
+/// The first rule group reads the second one. The alert's condition holds for the first 14 of every
+/// 20 seconds.
 pub(crate) const RULES: &str = "groups:
 - { name: second, interval: 2s, rules: [{ record: copy, expr: clock }, { alert: Tide, expr: copy % 20 < 14, for: 6s }] }
 - { name: first, interval: 2s, rules: [{ record: clock, expr: vector(time()) }] }";

@@ -1,4 +1,5 @@
-//! The simulated network. It delays and loses datagrams, and can block each direction between any two nodes.
+//! The simulated network. It delays and loses datagrams, and can block each direction between any
+//! two nodes.
 
 mod inbox;
 mod socket;

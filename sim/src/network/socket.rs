@@ -54,8 +54,8 @@ impl quinn::Runtime for SimRuntime {
     }
 }
 
-/// madsim adds a wake-up each time that a sleep is polled. quinn polls its timer after each datagram, and always from the same
-/// task, so one wake-up for each deadline is enough.
+/// madsim adds a wake-up each time that a sleep is polled. quinn polls its timer after each
+/// datagram, and always from the same task, so one wake-up for each deadline is enough.
 #[derive(Debug)]
 struct SimTimer {
     sleep: tokio::time::Sleep,

@@ -1,8 +1,9 @@
 //! The clients' knowledge: which spans they sent, how often, and the outcome of each request.
 //!
-//! An acknowledged request counts once, however often it was sent. Any other request may count or not, but only as a
-//! whole. Each request has a marker span in a group of its own, whose count shows which is the case. So at the end
-//! there is exactly one correct result, which [`tributary_oracle`] computes.
+//! An acknowledged request counts once, however often it was sent. Any other request may count or
+//! not, but only as a whole. Each request has a marker span in a group of its own, whose count
+//! shows which is the case. So at the end there is exactly one correct result, which
+//! [`tributary_oracle`] computes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -95,8 +96,8 @@ impl Oracle {
             return;
         }
         request.answer = Some(answer);
-        // The completeness time covers a window's spans if the shard knew their producer, and if they were
-        // accepted before the producer could have flushed the window.
+        // The completeness time covers a window's spans if the shard knew their producer, and if
+        // they were accepted before the producer could have flushed the window.
         for span in &mut request.spans {
             span.is_covered = at.furthest_ms < WindowEnd::of(span.end_ns).0 + at.grace_ms
                 && at.known.contains(&(span.shard, at.producer));
@@ -159,7 +160,8 @@ impl Oracle {
         })
     }
 
-    /// The groups that stand for one request each, with its fate and how often it was sent and may count.
+    /// The groups that stand for one request each, with its fate and how often it was sent and may
+    /// count.
     pub(crate) fn markers(&self) -> impl Iterator<Item = Marker<'_>> {
         self.requests.iter().map(|request| {
             let fate = self.fate(request);

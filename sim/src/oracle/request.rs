@@ -25,7 +25,8 @@ pub(crate) struct Request {
     pub(super) beyond_memory: u64,
 }
 
-/// A call that counts in one group if its request does. A span has several if it has a weight, or counts in several families.
+/// A call that counts in one group if its request does. A span has several if it has a weight, or
+/// counts in several families.
 pub(super) struct Expected {
     pub(super) series: Arc<Series>,
     pub(super) end_ns: u64,
@@ -46,8 +47,8 @@ pub(super) enum Outcome {
     Acked,
     /// The edge rejected the request before it wrote anything.
     TurnedAway,
-    /// The edge could not write the request to its journal. It truncates the partial write before it writes anything
-    /// else, unless the process dies first.
+    /// The edge could not write the request to its journal. It truncates the partial write before
+    /// it writes anything else, unless the process dies first.
     Refused {
         by: ProducerId,
         at: Moment,
@@ -93,7 +94,8 @@ impl Request {
         }
     }
 
-    /// `written`: for a producer, the last moment after which it is known to have written to its journal.
+    /// `written`: for a producer, the last moment after which it is known to have written to its
+    /// journal.
     pub(super) fn fate(&self, written: &BTreeMap<ProducerId, Moment>) -> Fate {
         let left_nothing = |outcome: &Outcome| match outcome {
             Outcome::Unknown | Outcome::Acked => false,

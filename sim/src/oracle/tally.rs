@@ -21,7 +21,8 @@ pub(crate) fn tally_of(content: &DeltaSet) -> Tally {
         for (layout, GroupContent { group, windows }) in groups {
             let series = series_of(tenant, group);
             for (end, delta) in windows {
-                // The oracle takes tokens for seconds. They are so many that they all lie in its last bucket.
+                // The oracle takes tokens for seconds. They are so many that they all lie in its
+                // last bucket.
                 let of_sum = (!group.family.has_histogram()).then_some((u64::MAX, delta.count));
                 let delta = Delta::from_weighted(
                     delta.count,

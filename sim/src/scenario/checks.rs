@@ -15,7 +15,8 @@ use crate::oracle::{Tally, tally_of};
 use crate::plan::Fault;
 use crate::random::{between, one_in, one_of, pause};
 
-/// How long requests that the faults have delayed may still take effect, such as a drain or the replacement of a core.
+/// How long requests that the faults have delayed may still take effect, such as a drain or the
+/// replacement of a core.
 const AFTERMATH: Duration = Duration::from_secs(5);
 
 impl World {
@@ -61,7 +62,8 @@ impl World {
         }
     }
 
-    /// Waits until the cluster has healed, restarts the edges to check what they remember, and then checks the final result.
+    /// Waits until the cluster has healed, restarts the edges to check what they remember, and then
+    /// checks the final result.
     pub(super) async fn heal(&self) -> Result<(), Violation> {
         self.trace.fault("all faults are over");
         self.clients.edges.iter().for_each(|edge| edge.clock.step_to(0));
@@ -152,7 +154,8 @@ impl World {
     ) -> Result<Option<Tally>, Violation> {
         self.observed.check()?;
         let oracle = &self.clients.oracle;
-        // Everything that was known before the views are taken must show in them: no waiting between.
+        // Everything that was known before the views are taken must show in them: no waiting
+        // between.
         let acked = self.observed.acked();
         let closed = self.observed.closed();
         let Some(taken) = views() else { return Ok(None) };
@@ -234,8 +237,8 @@ fn replicas(cores: &[StoreHandle], number: usize) -> Vec<View> {
     of_shards.map(|replicas| replicas[number].clone()).collect()
 }
 
-/// When all accepted spans are flushed, in the world's time: with the last window, or with the next one if they came
-/// late. One more window allows for the clock skew of the edges.
+/// When all accepted spans are flushed, in the world's time: with the last window, or with the next
+/// one if they came late. One more window allows for the clock skew of the edges.
 fn all_flushed_at_ms(last_window_ms: i64) -> i64 {
     now_ms().max(last_window_ms) + GRACE.as_millis() as i64 + 2 * WINDOW_MS
 }

@@ -92,7 +92,8 @@ pub(super) async fn lose(world: &World) {
     machine.come_up();
 }
 
-/// Waits until the others replace a core. If they are not set to do that by themselves, an operator removes it.
+/// Waits until the others replace a core. If they are not set to do that by themselves, an operator
+/// removes it.
 async fn replace(world: &World, core: &CoreNode) {
     core.setup.config.lock().is_in_use = false;
     let is_member = |status: StatusResponse| {

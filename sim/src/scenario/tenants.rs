@@ -1,4 +1,5 @@
-//! Operators who change tenants and API keys through any core. Their changes have to be linearizable.
+//! Operators who change tenants and API keys through any core. Their changes have to be
+//! linearizable.
 
 use futures::future::join_all;
 use tributary_access::{Fingerprint, Limits, TenantSpec};

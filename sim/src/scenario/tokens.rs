@@ -1,4 +1,5 @@
-//! Edges that race for one token through different cores. They only register, and are removed again.
+//! Edges that race for one token through different cores. They only register, and are removed
+//! again.
 
 use futures::future::join_all;
 use tributary_access::Fingerprint;
@@ -89,7 +90,8 @@ async fn join(
     world.cores.call(|core| async move { core.control.registrations.join(request).await }).await
 }
 
-/// Any core renews the certificate of a registered edge. The core that has removed the edge does not.
+/// Any core renews the certificate of a registered edge. The core that has removed the edge does
+/// not.
 async fn renew_and_remove(
     world: &World,
     key: &NodeKey,

@@ -1,4 +1,5 @@
-//! Rolling upgrades. All cores ask for the upgrade lock at once, as their installers do after `terraform apply`.
+//! Rolling upgrades. All cores ask for the upgrade lock at once, as their installers do after
+//! `terraform apply`.
 
 use std::cell::{Cell, RefCell};
 

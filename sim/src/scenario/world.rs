@@ -79,7 +79,8 @@ impl World {
         timeout(self.calm_at.checked_duration_since(Instant::now())?, work).await.ok()
     }
 
-    /// Returns the first violation so far. A node has to run on a sound disk, in whatever state its last process has left the data.
+    /// Returns the first violation so far. A node has to run on a sound disk, in whatever state its
+    /// last process has left the data.
     pub(super) fn check(&self) -> Result<(), Violation> {
         self.observed.check()?;
         let cores = self.cores.all.iter().map(|core| (&core.machine.name, core.machine.exit()));

@@ -86,7 +86,8 @@ pub(super) async fn a_core_that_was_partitioned_deposes_no_leader(cores: &Cores)
     cores.lose(|names, _| names.contains(&"core-3"));
     sleep(Duration::from_secs(10)).await;
     let changes = first.metric("tributary_raft_leader_changes_total");
-    // The third core asks for votes, and no leader can reach it in order to transfer its leadership.
+    // The third core asks for votes, and no leader can reach it in order to transfer its
+    // leadership.
     cores.lose(|[_, receiver], _| receiver == "core-3");
     sleep(Duration::from_secs(10)).await;
     assert_eq!(first.metric("tributary_raft_leader_changes_total"), changes);

@@ -1,7 +1,8 @@
-//! Scripts: fixed sequences of events, for situations that the scenario would seldom meet, or whose outcome it cannot judge.
+//! Scripts: fixed sequences of events, for situations that the scenario would seldom meet, or whose
+//! outcome it cannot judge.
 //!
-//! Each begins with a healthy cluster. With the usual number of shards, they have the batches 1 to 3. Raft's safety is checked
-//! meanwhile, as in the scenario.
+//! Each begins with a healthy cluster. With the usual number of shards, they have the batches 1
+//! to 3. Raft's safety is checked meanwhile, as in the scenario.
 
 mod backups;
 mod changes;

@@ -54,7 +54,8 @@ pub(super) async fn traces_stay_whole_when_an_edge_and_the_relay_lose_power(core
     let faults = async {
         pause(5_000..10_000).await;
         edges[0].machine.go_down(Outage::Power { steps: between(0..30), under: "sampling" }).await;
-        // The first relay has the decisions of this time, and the edge that is down can only get them from the second.
+        // The first relay has the decisions of this time, and the edge that is down can only get
+        // them from the second.
         pause(5_000..10_000).await;
         let leader = cores.all[0].handle().control.relay.relay_core();
         let leader =

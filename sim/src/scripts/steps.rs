@@ -44,7 +44,8 @@ impl Cores {
         *self.surroundings.lost_requests.lock() = requests;
     }
 
-    /// Sends the batches with these numbers to all shards, through any core, until they are acknowledged.
+    /// Sends the batches with these numbers to all shards, through any core, until they are
+    /// acknowledged.
     pub(super) async fn send(&self, seqs: RangeInclusive<u64>) {
         for seq in seqs {
             join_all((0..SHARDS).map(|shard| async move {

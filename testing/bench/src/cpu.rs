@@ -9,8 +9,8 @@ pub fn of_process() -> anyhow::Result<f64> {
     seconds("/proc/self/stat")
 }
 
-/// The CPU seconds of all threads but the calling one. A runtime's tasks run on its workers, never on the thread that
-/// waits for them in `block_on`.
+/// The CPU seconds of all threads but the calling one. A runtime's tasks run on its workers, never
+/// on the thread that waits for them in `block_on`.
 pub fn of_other_threads() -> anyhow::Result<f64> {
     Ok(of_process()? - seconds("/proc/thread-self/stat")?)
 }

@@ -1,6 +1,8 @@
-//! - `tributary-bench load`: sends spans to a receiver and says, in one line of JSON, what was acknowledged.
-//! - `tributary-bench series`: writes remote-write requests to its standard output, each preceded by its length as four
-//!   bytes, the most significant first; then a length of 0 and one line of JSON on what was in them.
+//! - `tributary-bench load`: sends spans to a receiver and says, in one line of JSON, what was
+//!   acknowledged.
+//! - `tributary-bench series`: writes remote-write requests to its standard output, each preceded
+//!   by its length as four bytes, the most significant first; then a length of 0 and one line of
+//!   JSON on what was in them.
 
 use std::io::{BufWriter, Write};
 use std::process::ExitCode;

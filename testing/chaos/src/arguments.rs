@@ -43,7 +43,8 @@ pub(crate) struct InjectedBugsArguments {
     /// Rounds in which each must be found
     #[arg(long, default_value_t = 60)]
     pub(crate) rounds: u64,
-    /// Seconds in which each must be found; a mode without an injected bug has as many to stay sound
+    /// Seconds in which each must be found; a mode without an injected bug has as many to stay
+    /// sound
     #[arg(long, default_value_t = 300)]
     pub(crate) seconds: u64,
     /// Only these
@@ -150,7 +151,8 @@ impl InjectedBugsArguments {
     pub(crate) fn options(&self, mode: Mode) -> Options {
         Options {
             limit: Some(Duration::from_secs(self.seconds)),
-            // If RocksDB could not open its own torn files, that would look like the detection of an injected bug.
+            // If RocksDB could not open its own torn files, that would look like the detection of
+            // an injected bug.
             tearing: self.common.tear.unwrap_or(Tear::Journal),
             ..self.common.options(mode, self.rounds)
         }

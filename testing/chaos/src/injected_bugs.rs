@@ -1,4 +1,5 @@
-//! Injected bugs, which test the chaos tests: each mode must pass without an injected bug, and fail with each of them.
+//! Injected bugs, which test the chaos tests: each mode must pass without an injected bug, and fail
+//! with each of them.
 
 use std::path::Path;
 

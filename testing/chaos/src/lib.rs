@@ -1,4 +1,5 @@
-//! Kills, power cuts, full and failing disks against the real binary, checked against the load generator's own sums.
+//! Kills, power cuts, full and failing disks against the real binary, checked against the load
+//! generator's own sums.
 //!
 //! ```text
 //!   load ──OTLP, each request until it is acked──▶ the product ──▶ folder | disk (FUSE) | tmpfs
@@ -12,7 +13,8 @@
 //! bucket of every group at every window's end equals the tally. The crate shares no code with the
 //! product, and meets it only as a process with ports and a data folder.
 //!
-//! It needs root, for its mounts; `--mode kill` does without, and so does `abuse`, which leaves disks alone.
+//! It needs root, for its mounts; `--mode kill` does without, and so does `abuse`, which leaves
+//! disks alone.
 
 pub mod abuse;
 mod disk;

@@ -15,7 +15,8 @@ pub enum Mode {
     Full,
     /// Syncs that fail, of the journal or of the shards
     Eio,
-    /// The first write or sync that fails, then the second, and so on: of the journal, the shards and their log
+    /// The first write or sync that fails, then the second, and so on: of the journal, the shards
+    /// and their log
     Step,
 }
 

@@ -3,7 +3,8 @@
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-/// Polls a future until it is ready. The memory disk and the unpacker yield, but can always continue.
+/// Polls a future until it is ready. The memory disk and the unpacker yield, but can always
+/// continue.
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     let mut future = pin!(future);
     let mut context = Context::from_waker(Waker::noop());

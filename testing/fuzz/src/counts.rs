@@ -1,6 +1,7 @@
 //! The counts of a request, as the oracle expects them and as the walker found them.
 //!
-//! Services and dimensions are left out, because the oracle does not turn attribute values into text.
+//! Services and dimensions are left out, because the oracle does not turn attribute values into
+//! text.
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use tributary_model::{DeltaSet, Family};

@@ -13,7 +13,8 @@ use tributary_receivers::serving::fuzzing::{Refused, Unpacked, unpack};
 
 use crate::block_on::block_on;
 
-/// The limit on a body. It exceeds what a decoder returns in one step, so that both paths of the output are tested.
+/// The limit on a body. It exceeds what a decoder returns in one step, so that both paths of the
+/// output are tested.
 const LIMIT_BYTES: usize = 512 << 10;
 /// The memory limit, which adds the largest state of a decoder: zstd's window and one block.
 const ROOM_BYTES: usize = LIMIT_BYTES + (9 << 20);

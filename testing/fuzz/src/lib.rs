@@ -18,10 +18,12 @@
 //! - [`rule_files`]: a rule file, whose templates are expanded.
 //! - [`link_frames`]: a request of an edge on the link.
 //! - [`tributary_backup::fuzzing`]: the name and the content of an object in a bucket.
-//! - [`tributary_forward::fuzzing`]: a request that is converted, edited and split for a destination.
+//! - [`tributary_forward::fuzzing`]: a request that is converted, edited and split for a
+//!   destination.
 //! - [`seeds`]: where the corpora begin.
 //!
-//! Not here: sockets, and the framing of HTTP and QUIC. Their libraries have fuzz targets of their own.
+//! Not here: sockets, and the framing of HTTP and QUIC. Their libraries have fuzz targets of their
+//! own.
 
 pub mod decompressors;
 pub mod json;

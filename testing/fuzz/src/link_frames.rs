@@ -1,4 +1,5 @@
-//! Any bytes as the stream of a request from an edge. What a core inflates is what it has reserved memory for.
+//! Any bytes as the stream of a request from an edge. What a core inflates is what it has reserved
+//! memory for.
 
 use tributary_journal::message::{decode_message, encode_message, inflated_bytes};
 use tributary_link::frame::{MAX_REQUEST_BYTES, read_content, read_lengths};

@@ -1,4 +1,5 @@
-//! Any text as a query: whatever the guard lets pass is parsed, printed and compiled without a panic or a stack overflow.
+//! Any text as a query: whatever the guard lets pass is parsed, printed and compiled without a
+//! panic or a stack overflow.
 
 use tributary_query::{format_query, parse_selector, selectors, syntax_tree};
 

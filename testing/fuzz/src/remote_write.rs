@@ -1,4 +1,5 @@
-//! Any bytes as the message of a remote write request. What is accepted has the samples that prost finds, and the journal reads it back.
+//! Any bytes as the message of a remote write request. What is accepted has the samples that prost
+//! finds, and the journal reads it back.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Runs a check on a stack like those of a node's threads. That of the main thread is four times as large, and would hide an overflow.
+//! Runs a check on a stack like those of a node's threads. That of the main thread is four times as
+//! large, and would hide an overflow.
 
 use std::thread;
 

@@ -67,7 +67,8 @@ fn agree(answer: &Answer, request: &ExportTraceServiceRequest) {
     let content = DeltaSet::decode(&answer.content).expect("the encoding is canonical");
     assert_eq!(content.encode(), answer.content, "the encoding is canonical");
     let Answer { accepted, late, future, .. } = *answer;
-    // The oracle counts whole spans, so requests with weights are only compared between the ways to read them.
+    // The oracle counts whole spans, so requests with weights are only compared between the ways to
+    // read them.
     let mut spans = request
         .resource_spans
         .iter()

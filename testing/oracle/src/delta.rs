@@ -21,11 +21,13 @@ pub struct Delta {
     pub sum_us: u128,
     /// The number of spans in each bucket, not cumulative.
     pub buckets: Vec<u64>,
-    /// The sum of the indexes of the spans' buckets on the fine grid. It differs if a span is in another fine bucket.
+    /// The sum of the indexes of the spans' buckets on the fine grid. It differs if a span is in
+    /// another fine bucket.
     pub grid_sum: u64,
 }
 
-/// The index of the first bound that is at least this duration, among 2^-20 s, 2^(-20 + 1/8) s, …, 2^17 s.
+/// The index of the first bound that is at least this duration, among 2^-20 s, 2^(-20 + 1/8) s, …,
+/// 2^17 s.
 fn grid_index(duration_ns: u64) -> u64 {
     ((8.0 * (duration_ns as f64 / 1e9).log2()).ceil() + 160.0).clamp(0.0, 297.0) as u64
 }
@@ -42,8 +44,8 @@ impl Delta {
         delta
     }
 
-    /// Converts counts from the units of the product. Each of `buckets` is a duration inside a fine bucket, with that bucket's units.
-    /// Panics if a count is not a whole number of spans.
+    /// Converts counts from the units of the product. Each of `buckets` is a duration inside a fine
+    /// bucket, with that bucket's units. Panics if a count is not a whole number of spans.
     pub fn from_weighted(
         count: u64,
         sum: u128,

@@ -19,7 +19,8 @@ impl WindowEnd {
     }
 }
 
-/// Deltas with the default buckets, by group and window. `G` is whatever identifies a group in the test.
+/// Deltas with the default buckets, by group and window. `G` is whatever identifies a group in the
+/// test.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tally<G> {
     groups: BTreeMap<G, BTreeMap<WindowEnd, Delta>>,
@@ -113,7 +114,8 @@ fn sum<'a>(deltas: impl Iterator<Item = &'a Delta>) -> Delta {
 mod tests {
     use super::*;
 
-    /// The tally of spans of one group, each given by its end in seconds and its duration in nanoseconds.
+    /// The tally of spans of one group, each given by its end in seconds and its duration in
+    /// nanoseconds.
     fn tally(spans: &[(u64, u64)]) -> Tally<&'static str> {
         let mut tally = Tally::default();
         for (end_s, duration_ns) in spans {

@@ -1,7 +1,7 @@
 //! `admin/tsdb/…`: operations on the store. All that change something require POST.
 //!
-//! Browsers let any web page send POST requests, also to loopback addresses. So `origin` rejects requests from pages of
-//! other origins.
+//! Browsers let any web page send POST requests, also to loopback addresses. So `origin` rejects
+//! requests from pages of other origins.
 
 use std::time::Duration;
 
@@ -15,7 +15,8 @@ use crate::request::envelope::success;
 use crate::request::error::{ApiError, ApiErrorKind};
 use crate::state::Api;
 
-/// How long a request waits for the end of a scrub. The scrub continues after that, and the client can ask again.
+/// How long a request waits for the end of a scrub. The scrub continues after that, and the client
+/// can ask again.
 const SCRUB_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Serialize)]

@@ -1,4 +1,5 @@
-//! `services`, `causes` and `heatmap`: what has changed in the requests of a tenant's services, and which labels account for the change.
+//! `services`, `causes` and `heatmap`: what has changed in the requests of a tenant's services, and
+//! which labels account for the change.
 
 use axum::response::Response;
 use tributary_access::Caller;

@@ -56,7 +56,8 @@ pub(crate) async fn own_regions(
     Ok(own)
 }
 
-/// Up to when all these regions are complete. Without any, the spans come through cores, which never lag.
+/// Up to when all these regions are complete. Without any, the spans come through cores, which
+/// never lag.
 pub(crate) async fn complete_to_ms(
     api: &TenantApi,
     regions: &BTreeMap<String, i64>,

@@ -1,9 +1,10 @@
-//! Counts series by metric name and by label, from the cardinality statistics of all shards. A group with a
-//! histogram has series for its calls, its sum, its count and each bucket. The sum of an attribute has one.
+//! Counts series by metric name and by label, from the cardinality statistics of all shards. A
+//! group with a histogram has series for its calls, its sum, its count and each bucket. The sum of
+//! an attribute has one.
 //!
-//! For each label, a shard returns the most frequent values, and the number of all its values. The counts are exact
-//! if the shards return all values of a label. Otherwise they are lower bounds, and the label is in
-//! [`SeriesCounts::partial`].
+//! For each label, a shard returns the most frequent values, and the number of all its values. The
+//! counts are exact if the shards return all values of a label. Otherwise they are lower bounds,
+//! and the label is in [`SeriesCounts::partial`].
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};

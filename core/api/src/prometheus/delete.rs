@@ -1,6 +1,8 @@
-//! `admin/tsdb/delete_series`: deletes the data of all series that match any `match[]`, between `start` and `end`.
+//! `admin/tsdb/delete_series`: deletes the data of all series that match any `match[]`, between
+//! `start` and `end`.
 //!
-//! As in Prometheus, all data of these series is deleted without `start` and `end`, and the response has no body.
+//! As in Prometheus, all data of these series is deleted without `start` and `end`, and the
+//! response has no body.
 
 use axum::http::StatusCode;
 use tributary_proto::ProposeError;
@@ -12,8 +14,8 @@ use crate::request::error::{ApiError, ApiErrorKind};
 use crate::request::params::Parameters;
 use crate::request::tenant_api::TenantApi;
 
-/// Deleted time ranges end at most this far in the future. No stored data is later, and the store can forget a delete
-/// once all data in its range has expired.
+/// Deleted time ranges end at most this far in the future. No stored data is later, and the store
+/// can forget a delete once all data in its range has expired.
 const MAX_AHEAD_MS: i64 = 24 * 3600 * 1000;
 /// How often a delete is tried, since a shard may recover from a disk error.
 const MAX_ATTEMPTS: usize = 3;

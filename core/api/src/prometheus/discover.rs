@@ -1,8 +1,8 @@
 //! `labels`, `label/<name>/values` and `series`: list the labels and series that exist.
 //!
-//! Without `start` and `end` they search all stored data, as in Prometheus. A range of more than some hours is
-//! extended to whole days. Times are limited to the range in which data can exist, from 1970 to [`FUTURE_MS`] after
-//! now.
+//! Without `start` and `end` they search all stored data, as in Prometheus. A range of more than
+//! some hours is extended to whole days. Times are limited to the range in which data can exist,
+//! from 1970 to [`FUTURE_MS`] after now.
 
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
@@ -92,8 +92,8 @@ fn respond<T: serde::Serialize>(
     success(items, &warnings, &[])
 }
 
-/// Calls `visit` with the labels of each series that matches any `match[]`, or of all series if there is none. Returns
-/// warnings for the client.
+/// Calls `visit` with the labels of each series that matches any `match[]`, or of all series if
+/// there is none. Returns warnings for the client.
 async fn find(
     api: &TenantApi,
     parameters: &Parameters,

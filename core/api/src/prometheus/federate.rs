@@ -51,7 +51,8 @@ fn text(found: &BTreeMap<Labels, (i64, f64)>) -> String {
                 escape_value(&mut text, value);
                 text.push_str("\",");
             }
-            // Without it, the Prometheus that scrapes sets `instance` to this server's address, even with `honor_labels`.
+            // Without it, the Prometheus that scrapes sets `instance` to this server's address,
+            // even with `honor_labels`.
             if labels.get("instance").is_none() {
                 text.push_str("instance=\"\"");
             }

@@ -1,7 +1,7 @@
 //! Parses label names in paths.
 //!
-//! A name is written as it is, or escaped. Escaped names begin with `U__`. They have `__` for an underscore, and
-//! `_<hex>_` for other characters that are not letters or digits:
+//! A name is written as it is, or escaped. Escaped names begin with `U__`. They have `__` for an
+//! underscore, and `_<hex>_` for other characters that are not letters or digits:
 //! <https://github.com/prometheus/proposals/blob/main/proposals/2023-08-21-utf8.md>.
 
 use crate::request::error::{ApiError, ApiErrorKind};

@@ -1,6 +1,7 @@
 //! `metadata`: the type, help text and unit of each metric, in Prometheus's format.
 //!
-//! The metadata of span metrics follows from their naming. That of other metrics is stored once a day as series.
+//! The metadata of span metrics follows from their naming. That of other metrics is stored once a
+//! day as series.
 
 use std::collections::{BTreeMap, BTreeSet};
 

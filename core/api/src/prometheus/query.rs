@@ -110,7 +110,8 @@ const PREFIXES: [(&str, &str); 3] = [
     ("traces_spanmetrics_", "tempo"),
 ];
 
-/// A hint for a query that finds nothing because it has the names of another producer of span metrics.
+/// A hint for a query that finds nothing because it has the names of another producer of span
+/// metrics.
 fn names_of_others(query: &str, naming: &Naming) -> Option<String> {
     let (prefix, preset) = PREFIXES.into_iter().find(|(prefix, _)| query.contains(prefix))?;
     (!naming.calls.starts_with(prefix)).then(|| {

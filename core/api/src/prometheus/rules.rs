@@ -1,4 +1,5 @@
-//! `rules`, `alerts` and `alertmanagers`, in the format of Prometheus. Its clients ignore the fields `lateEdges` and `isSilent`.
+//! `rules`, `alerts` and `alertmanagers`, in the format of Prometheus. Its clients ignore the
+//! fields `lateEdges` and `isSilent`.
 
 use axum::response::Response;
 use tributary_model::{Labels, rfc3339};

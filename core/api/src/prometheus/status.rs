@@ -73,8 +73,8 @@ struct WalReplay {
     current: u64,
 }
 
-/// Clients use the version to find out which features of Prometheus the server has. The other fields are part of its
-/// format, and empty.
+/// Clients use the version to find out which features of Prometheus the server has. The other
+/// fields are part of its format, and empty.
 pub(crate) async fn build_info() -> Result<Response, ApiError> {
     let version = concat!("3.5.0+tributary.", env!("CARGO_PKG_VERSION"));
     success(BuildInfo { version, ..BuildInfo::default() }, &[], &[])

@@ -1,4 +1,5 @@
-//! `status/tsdb`: the number of series by metric and label, and how much memory and disk space the store uses.
+//! `status/tsdb`: the number of series by metric and label, and how much memory and disk space the
+//! store uses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,7 +68,8 @@ struct StoreBytes {
 
 const DEFAULT_LIMIT: usize = 10;
 const MAX_LIMIT: usize = 10_000;
-/// Number of values of each label that shards return at least, so that values in several shards are counted once.
+/// Number of values of each label that shards return at least, so that values in several shards are
+/// counted once.
 const MIN_VALUES: usize = 1_000;
 
 pub(crate) async fn status(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
@@ -87,7 +89,8 @@ pub(crate) async fn status(api: TenantApi, parameters: Parameters) -> Result<Res
     success(status, &warnings, &[])
 }
 
-/// Counts the series of one tenant, and measures the data of all. Returns warnings for the client too.
+/// Counts the series of one tenant, and measures the data of all. Returns warnings for the client
+/// too.
 async fn read_status(
     storage: &Storage,
     tenant: &Tenant,

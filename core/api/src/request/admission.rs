@@ -36,7 +36,8 @@ pub(crate) struct Admission {
     /// rejected at once, since it would probably time out while it waits.
     queue: FairSlots,
     running: FairSlots,
-    /// Counts the requests of each tenant for its limit `running_queries`, which includes large ones.
+    /// Counts the requests of each tenant for its limit `running_queries`, which includes large
+    /// ones.
     of_tenants: FairSlots,
     access: Arc<Access>,
 }
@@ -107,7 +108,8 @@ impl Admission {
         })
     }
 
-    /// A request with the memory lock goes ahead of its tenant's others, since other tenants may be waiting for the lock.
+    /// A request with the memory lock goes ahead of its tenant's others, since other tenants may be
+    /// waiting for the lock.
     pub(super) async fn wait_to_run(&self, slot: &QueueSlot, began: Instant) -> Running {
         let tenant = &slot.tenant;
         let acquire = async |slots: &FairSlots, share| {
@@ -129,8 +131,8 @@ impl Admission {
     }
 }
 
-/// The server takes a whole body at once, and keeps it for as long as the client does not read. So a large one is given to it in copies
-/// of its parts.
+/// The server takes a whole body at once, and keeps it for as long as the client does not read. So
+/// a large one is given to it in copies of its parts.
 pub(super) async fn send_holding(
     slot: QueueSlot,
     response: Response,

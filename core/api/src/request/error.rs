@@ -12,7 +12,8 @@ pub(crate) struct ApiError {
     pub(crate) message: String,
 }
 
-/// The kind of an error. It is added to the extensions of the response, so that `guard` can count it.
+/// The kind of an error. It is added to the extensions of the response, so that `guard` can count
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ApiErrorKind {
     BadData,
@@ -122,8 +123,8 @@ impl From<QueryError> for ApiError {
     }
 }
 
-/// Whether the error is about the text of the query. Prometheus names the parameter `query` in such errors. For
-/// errors in `match[]`, the handlers that read it name that parameter.
+/// Whether the error is about the text of the query. Prometheus names the parameter `query` in such
+/// errors. For errors in `match[]`, the handlers that read it name that parameter.
 fn is_in_query_text(error: &QueryError) -> bool {
     matches!(
         error,

@@ -1,10 +1,12 @@
-//! Protects the admin API against cross-origin requests (CSRF): web pages of other origins cannot use it.
+//! Protects the admin API against cross-origin requests (CSRF): web pages of other origins cannot
+//! use it.
 //!
-//! Browsers send the origin of the page in `Origin` and `Sec-Fetch-Site`. Requests without these headers do not come
-//! from a browser, and are allowed.
+//! Browsers send the origin of the page in `Origin` and `Sec-Fetch-Site`. Requests without these
+//! headers do not come from a browser, and are allowed.
 //!
-//! An attacker's domain may also resolve to a loopback address (DNS rebinding). Then the page and the API have the same
-//! origin. So requests from a page are allowed only if the host in them is a name of loopback.
+//! An attacker's domain may also resolve to a loopback address (DNS rebinding). Then the page and
+//! the API have the same origin. So requests from a page are allowed only if the host in them is a
+//! name of loopback.
 
 use axum::extract::Request;
 use axum::http::request::Parts;

@@ -1,4 +1,5 @@
-//! The parameters of a request, from its form and its URL. Those of the form have priority, as in Prometheus.
+//! The parameters of a request, from its form and its URL. Those of the form have priority, as in
+//! Prometheus.
 
 use std::time::Duration;
 
@@ -57,8 +58,8 @@ impl FromRequest<Api> for Parameters {
     }
 }
 
-/// The parameter `timeout`, which also limits the wait for admission. The handler reports an invalid one. A form that is larger than any
-/// query is not searched.
+/// The parameter `timeout`, which also limits the wait for admission. The handler reports an
+/// invalid one. A form that is larger than any query is not searched.
 pub(crate) fn asked_timeout(head: &Parts, form: &[u8]) -> Option<Duration> {
     let texts = [form, head.uri.query().unwrap_or_default().as_bytes()].into_iter();
     let mut pairs = texts

@@ -21,8 +21,8 @@ pub(crate) fn time(name: &str, text: &str) -> Result<TimeMs, ApiError> {
     })
 }
 
-/// Parses seconds, with decimals, or a PromQL duration such as `1h30m`. Returns milliseconds, which may be negative:
-/// callers have to check this.
+/// Parses seconds, with decimals, or a PromQL duration such as `1h30m`. Returns milliseconds, which
+/// may be negative: callers have to check this.
 pub(crate) fn duration_ms(name: &str, text: &str) -> Result<TimeMs, ApiError> {
     let seconds = text.parse::<f64>().ok().map(|seconds| (seconds * 1_000.0).round());
     let plain = seconds.filter(|ms| ms.abs() < MAX_MS).map(|ms| ms as TimeMs);

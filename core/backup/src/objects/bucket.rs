@@ -18,10 +18,12 @@ use crate::error::{BackupError, Result};
 
 const MARKER: &str = "backup.json";
 
-/// The largest object that is read, in bytes. A table has some 16 MiB, and a log object at most as much as the largest entries.
+/// The largest object that is read, in bytes. A table has some 16 MiB, and a log object at most as
+/// much as the largest entries.
 const MAX_OBJECT_BYTES: u64 = 1 << 30;
 
-/// The number of log objects that are read at the same time. Most are small, so the round trips count.
+/// The number of log objects that are read at the same time. Most are small, so the round trips
+/// count.
 const LOG_READS: usize = 32;
 
 /// The number of names in one response to a listing or in one request to delete, on S3.
@@ -72,7 +74,8 @@ impl Bucket {
         &self.url
     }
 
-    /// Returns `None` if the bucket holds no backup, and an error if this build or this key cannot read it.
+    /// Returns `None` if the bucket holds no backup, and an error if this build or this key cannot
+    /// read it.
     pub(crate) async fn marker(&self) -> Result<Option<Marker>> {
         let Some(text) = self.get(MARKER).await? else { return Ok(None) };
         let marker: Marker =
@@ -109,8 +112,9 @@ impl Bucket {
         }
     }
 
-    /// Fails if the cluster was restored since this generation began. A restore writes its generation before it lists the
-    /// shards' objects, so it sees all that was uploaded before a check that succeeds.
+    /// Fails if the cluster was restored since this generation began. A restore writes its
+    /// generation before it lists the shards' objects, so it sees all that was uploaded before a
+    /// check that succeeds.
     pub(crate) async fn check_generation(&self, generation: u16) -> Result<()> {
         let Some(next) = generation.checked_add(1) else { return Ok(()) };
         match self.get(GenerationName(next)).await? {

@@ -7,7 +7,8 @@ use tributary_model::codec::hex;
 
 use crate::error::{BackupError, Result};
 
-/// The shortest secret, in characters. It is not stretched as a password would be, so it has to be random.
+/// The shortest secret, in characters. It is not stretched as a password would be, so it has to be
+/// random.
 const LEAST_CHARACTERS: usize = 32;
 
 #[derive(Clone)]
@@ -32,7 +33,8 @@ impl EncryptionKey {
         })
     }
 
-    /// The result can be decrypted only under the same `name`, so that one object cannot stand in for another.
+    /// The result can be decrypted only under the same `name`, so that one object cannot stand in
+    /// for another.
     pub(crate) fn encrypt(&self, name: &str, mut content: Vec<u8>) -> Bytes {
         let nonce: [u8; NONCE_LEN] = rand::random();
         self.key

@@ -8,10 +8,12 @@ use tributary_proto::Timeline;
 use super::log_object::Run;
 use super::names::ManifestName;
 
-/// The clocks of two cores, which put their times into the names of log objects, may differ by this many milliseconds.
+/// The clocks of two cores, which put their times into the names of log objects, may differ by this
+/// many milliseconds.
 pub(crate) const MAX_CLOCK_OFFSET_MS: i64 = 10 * 60_000;
 
-/// The entries that follow a shard's tables. Runs may overlap, since several cores may have uploaded the same entries.
+/// The entries that follow a shard's tables. Runs may overlap, since several cores may have
+/// uploaded the same entries.
 pub(crate) struct LogTail {
     timeline: Timeline,
     /// The number of entries so far, and the time of the object with the last of them.
@@ -28,7 +30,8 @@ impl LogTail {
         LogTail { timeline, entries, time_ms, early: BTreeMap::new(), has_dropped_runs: false }
     }
 
-    /// Takes a run from an object with this time, and returns the records that come next. The times must not decrease.
+    /// Takes a run from an object with this time, and returns the records that come next. The times
+    /// must not decrease.
     pub(crate) fn offer(&mut self, run: Run, time_ms: i64) -> Vec<Bytes> {
         if run.timeline == self.timeline
             && self.early.get(&run.first).is_none_or(|(known, _)| known.end() < run.end())
@@ -51,7 +54,8 @@ impl LogTail {
         records
     }
 
-    /// Whether the bucket has later entries, which cannot be applied because some in front of them are missing.
+    /// Whether the bucket has later entries, which cannot be applied because some in front of them
+    /// are missing.
     pub(crate) fn has_gap(&self) -> bool {
         self.has_dropped_runs || !self.early.is_empty()
     }

@@ -1,4 +1,5 @@
-//! The names of the objects. They hold all that is needed to choose among objects, so that a listing suffices.
+//! The names of the objects. They hold all that is needed to choose among objects, so that a
+//! listing suffices.
 
 use std::fmt;
 
@@ -9,12 +10,14 @@ pub(crate) trait ObjectName: fmt::Display + Ord + Sized {
     fn parse(path: &str) -> Option<Self>;
 }
 
-/// The name of an object that makes earlier ones of its kind unnecessary, except for a restore of an earlier time.
+/// The name of an object that makes earlier ones of its kind unnecessary, except for a restore of
+/// an earlier time.
 pub(crate) trait Dated: Ord {
     fn time_ms(&self) -> i64;
 }
 
-/// The newest of the objects that existed at a time. A later timeline wins, since cores of an earlier one may have gone on.
+/// The newest of the objects that existed at a time. A later timeline wins, since cores of an
+/// earlier one may have gone on.
 pub(crate) fn newest_until<N: Dated>(names: &[N], until_ms: i64) -> Option<&N> {
     names.iter().filter(|name| name.time_ms() <= until_ms).max()
 }

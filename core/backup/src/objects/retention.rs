@@ -23,8 +23,8 @@ impl Retention {
         Retention { point_in_time_ms: ago(options.point_in_time), daily_ms: ago(options.daily) }
     }
 
-    /// Divides the manifests of one shard, or the objects of one state, into those that stay and those that have expired. The
-    /// newest one always stays.
+    /// Divides the manifests of one shard, or the objects of one state, into those that stay and
+    /// those that have expired. The newest one always stays.
     pub(crate) fn divide<N: Dated + Copy>(self, names: &[N]) -> (Vec<N>, Vec<N>) {
         let base = newest_until(names, self.point_in_time_ms);
         let mut by_time = names.to_vec();
@@ -57,7 +57,8 @@ pub(crate) fn by_shard(manifests: &[ManifestName]) -> BTreeMap<ShardId, Vec<Mani
     shards
 }
 
-/// For each day, the time at which each of the shards had its first tables of that day. It leaves out days that lack a shard.
+/// For each day, the time at which each of the shards had its first tables of that day. It leaves
+/// out days that lack a shard.
 pub(crate) fn daily_moments(manifests: &[ManifestName], shards: u16) -> Vec<i64> {
     let mut days = BTreeMap::<_, BTreeMap<_, i64>>::new();
     for name in manifests {

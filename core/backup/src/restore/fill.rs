@@ -1,4 +1,5 @@
-//! Fills replicas from the bucket: first each with its tables, and then all with the log in one pass over its objects.
+//! Fills replicas from the bucket: first each with its tables, and then all with the log in one
+//! pass over its objects.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +26,8 @@ const DOWNLOADS: usize = 8;
 /// The size of the entries that are collected before they are applied, in bytes, over all shards.
 const REPLAY_BYTES: usize = 16 << 20;
 
-/// The size of one append to the log, in bytes, unless a single entry is larger. It has to fit into a segment.
+/// The size of one append to the log, in bytes, unless a single entry is larger. It has to fit into
+/// a segment.
 const APPEND_BYTES: usize = 128 << 10;
 
 const LOG_EVERY: Duration = Duration::from_secs(5);
@@ -36,7 +38,8 @@ pub(crate) struct Target {
     pub(crate) timeline: Timeline,
 }
 
-/// Returns how far each replica has come. It leaves the replicas of shards alone that have no intact tables in the bucket.
+/// Returns how far each replica has come. It leaves the replicas of shards alone that have no
+/// intact tables in the bucket.
 pub(crate) async fn fill(
     bucket: &Bucket,
     targets: &[Target],
@@ -97,7 +100,8 @@ pub(crate) async fn fill(
     Ok(tails)
 }
 
-/// Imports the newest tables of a shard that are intact. Earlier ones of the same timeline lead to the same state, by more log.
+/// Imports the newest tables of a shard that are intact. Earlier ones of the same timeline lead to
+/// the same state, by more log.
 async fn import_newest(
     bucket: &Bucket,
     Target { replica, timeline }: &Target,

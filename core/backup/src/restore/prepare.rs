@@ -23,15 +23,16 @@ pub struct Restore<'a> {
 
 #[derive(Clone, Copy)]
 pub enum RestoreTarget<'a> {
-    /// The old cluster begins anew, and uploads to this bucket, to which the old cores no longer can.
+    /// The old cluster begins anew, and uploads to this bucket, to which the old cores no longer
+    /// can.
     Cluster { backup: Option<&'a Bucket> },
     /// A cluster of its own gets the old one's data. Nothing is written to any bucket.
     Copy,
 }
 
 impl Restore<'_> {
-    /// Writes the old cluster metadata into an empty data folder, and returns the old CA. The core that starts from the folder
-    /// restores the shards.
+    /// Writes the old cluster metadata into an empty data folder, and returns the old CA. The core
+    /// that starts from the folder restores the shards.
     pub async fn prepare(&self, files: &dyn Files) -> Result<Option<CertificateAuthority>> {
         let Restore { source, until_ms, target } = *self;
         if LinkedCore::has_started(files).await? {
@@ -67,7 +68,8 @@ impl Restore<'_> {
         Ok(ca)
     }
 
-    /// The cluster metadata at a time, with the nodes of the `latest`, since these are the ones that run now.
+    /// The cluster metadata at a time, with the nodes of the `latest`, since these are the ones
+    /// that run now.
     async fn metadata_at(&self, until_ms: i64, latest: ClusterMetadata) -> Result<ClusterMetadata> {
         let names: Vec<StateName> = self.source.names(METADATA).await?;
         let earliest_ms = earliest_ms(&self.source.names(MANIFESTS).await?)
@@ -113,7 +115,8 @@ impl Restore<'_> {
         Ok(None)
     }
 
-    /// Returns a generation that no earlier start of the cluster has had, and claims it in the bucket to which it will upload.
+    /// Returns a generation that no earlier start of the cluster has had, and claims it in the
+    /// bucket to which it will upload.
     async fn next_generation(&self, known: u16, cluster: &str) -> Result<u16> {
         let claimed = self.source.names(GENERATIONS).await?;
         let mut generation = claimed.last().map_or(known, |GenerationName(last)| known.max(*last));

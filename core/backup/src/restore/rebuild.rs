@@ -26,8 +26,8 @@ pub(crate) fn orders_of(core: u64, membership: &Membership) -> BTreeMap<u16, Tim
     own.map(|(shard, _)| (*shard, membership.timeline_of(*shard))).collect()
 }
 
-/// Rebuilds all shards for which this core has an order. It ends early if one of them goes to another core. A shard
-/// without tables does not hold up the others.
+/// Rebuilds all shards for which this core has an order. It ends early if one of them goes to
+/// another core. A shard without tables does not hold up the others.
 pub(crate) async fn rebuild(cluster: &Cluster, bucket: Option<&Bucket>) -> Result<()> {
     // A core that has restarted may see an order that it has carried out already.
     let state = cluster.latest_metadata().await?;
@@ -49,7 +49,8 @@ pub(crate) async fn rebuild(cluster: &Cluster, bucket: Option<&Bucket>) -> Resul
     without_tables.first().map_or(Ok(()), |shard| Err(BackupError::NoTables { shard: *shard }))
 }
 
-/// Returns the shards that it has not sealed, because they must not be empty and have no intact tables.
+/// Returns the shards that it has not sealed, because they must not be empty and have no intact
+/// tables.
 async fn fill_and_seal(
     cluster: &Cluster,
     bucket: Option<&Bucket>,
@@ -64,7 +65,8 @@ async fn fill_and_seal(
         match parked.position() {
             // An earlier attempt has sealed it.
             Some((own, _)) if own == *timeline => {}
-            // The edges have dropped what the backup has, so a survivor that lacks some of it does not suffice.
+            // The edges have dropped what the backup has, so a survivor that lacks some of it does
+            // not suffice.
             Some(own)
                 if backed_up.is_none_or(|backup| own >= (backup.timeline, backup.entries)) =>
             {
@@ -138,7 +140,8 @@ async fn seal(
     Ok(parked.seal(timeline, awaited).await?)
 }
 
-/// Orders the rebuild of a single core's damaged shards. In a larger cluster, the core copies them from the other replicas.
+/// Orders the rebuild of a single core's damaged shards. In a larger cluster, the core copies them
+/// from the other replicas.
 #[derive(Default)]
 pub(crate) struct Repairs {
     last: BTreeMap<ShardId, Instant>,

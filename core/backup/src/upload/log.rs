@@ -16,7 +16,8 @@ use crate::error::Result;
 use crate::objects::log_object::{self, Run};
 use crate::objects::names::LogName;
 
-/// The size of the entries in one object, in bytes. Each shard gets an equal share, and at least one entry.
+/// The size of the entries in one object, in bytes. Each shard gets an equal share, and at least
+/// one entry.
 const OBJECT_BYTES: usize = 16 << 20;
 
 /// The number of rounds for which a shard's backup has to stall before a follower uploads, and
@@ -28,7 +29,8 @@ const ROUNDS_BEFORE_STRANDED: u32 = 4;
 pub(crate) struct LogUploads {
     /// The id of the backup, if the last round has succeeded.
     id: Option<u64>,
-    /// For each shard with entries to upload, the number of entries in the backup, and for how many rounds that has been so.
+    /// For each shard with entries to upload, the number of entries in the backup, and for how many
+    /// rounds that has been so.
     standstills: BTreeMap<ShardId, (u64, u32)>,
 }
 

@@ -1,4 +1,5 @@
-//! Uploads the cluster metadata and the states of rules. The leader of the cluster metadata does so.
+//! Uploads the cluster metadata and the states of rules. The leader of the cluster metadata does
+//! so.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +13,12 @@ use crate::objects::metadata_object;
 use crate::objects::names::{METADATA, RULES, StateName};
 use crate::objects::retention::day_of;
 
-/// A change of the cluster metadata is uploaded within this time. The edges cannot make up for one that is lost.
+/// A change of the cluster metadata is uploaded within this time. The edges cannot make up for one
+/// that is lost.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// The states of rules are uploaded once in this many uploads of the log. After a restore, the rules catch up from there.
+/// The states of rules are uploaded once in this many uploads of the log. After a restore, the
+/// rules catch up from there.
 const RULES_EVERY: u32 = 6;
 
 #[derive(Default)]
@@ -59,8 +62,9 @@ impl MetadataUploads {
         Ok(())
     }
 
-    /// Uploads states only once the shards' backups have the samples that the rules had recorded by then. Otherwise the restored
-    /// rules would not evaluate the timestamps again whose samples are lost.
+    /// Uploads states only once the shards' backups have the samples that the rules had recorded by
+    /// then. Otherwise the restored rules would not evaluate the timestamps again whose samples are
+    /// lost.
     async fn upload_rules(&mut self, uploader: &Uploader) -> Result<()> {
         let cluster = &uploader.cluster;
         let state = uploader.cluster.metadata();

@@ -1,4 +1,5 @@
-//! The tasks that fill, prune and verify the bucket. Each has its own loop, so that a slow upload of tables does not delay the log.
+//! The tasks that fill, prune and verify the bucket. Each has its own loop, so that a slow upload
+//! of tables does not delay the log.
 
 pub(crate) mod log;
 pub(crate) mod metadata;

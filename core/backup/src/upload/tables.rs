@@ -1,7 +1,8 @@
 //! Uploads the tables of shards, and deletes those that have expired.
 //!
-//! Replicas have different files for the same data. So the core that has made a shard's last upload makes the next one, and
-//! uploads only the files that are new since. The same task deletes the shard's files, so that none vanishes during an upload.
+//! Replicas have different files for the same data. So the core that has made a shard's last upload
+//! makes the next one, and uploads only the files that are new since. The same task deletes the
+//! shard's files, so that none vanishes during an upload.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -136,8 +137,9 @@ async fn upload(
     Ok(())
 }
 
-/// Whether a table has the name and the size that it had at the last upload, but other content. Tables never change, so either the
-/// replica was copied since, or the disk has damaged it. A damaged table must not take the place of the intact one in the backup.
+/// Whether a table has the name and the size that it had at the last upload, but other content.
+/// Tables never change, so either the replica was copied since, or the disk has damaged it. A
+/// damaged table must not take the place of the intact one in the backup.
 async fn has_changed_table(uploader: &Uploader, stored: &Stored, part: &Part) -> Result<bool> {
     let Some((last, _)) = stored.manifests.last() else { return Ok(false) };
     let before = match uploader.bucket.manifest(*last).await {

@@ -22,7 +22,8 @@ pub(crate) struct Uploader {
     pub(crate) bucket: Bucket,
     pub(crate) options: Options,
     pub(crate) ca: Option<CertificateAuthority>,
-    /// The shards that this core leads, and whose next entries no core uploads. They need new tables.
+    /// The shards that this core leads, and whose next entries no core uploads. They need new
+    /// tables.
     pub(crate) stranded: Mutex<BTreeSet<ShardId>>,
 }
 
@@ -46,7 +47,8 @@ impl Uploader {
         Ok(id)
     }
 
-    /// Forgets the progress of an earlier backup. Only one core does so, since each may see another folder at the same URL.
+    /// Forgets the progress of an earlier backup. Only one core does so, since each may see another
+    /// folder at the same URL.
     async fn begin(&self, id: u64) -> Result<()> {
         let url = self.bucket.url.clone();
         match self.cluster.latest_metadata().await?.backup.id {
@@ -62,13 +64,15 @@ impl Uploader {
         self.record(id, BackupChange::BeginBackup { now_ms: self.now_ms() }).await
     }
 
-    /// The time for the names of objects. One core whose clock is far ahead must not put its objects after later ones.
+    /// The time for the names of objects. One core whose clock is far ahead must not put its
+    /// objects after later ones.
     pub(crate) fn now_ms(&self) -> i64 {
         let own_ms = self.cluster.now_ms();
         self.cluster.agreed_now_ms().map_or(own_ms, |agreed_ms| own_ms.min(agreed_ms + MAX_LEAD_MS))
     }
 
-    /// Records an upload that began after `connect` had returned `id`. Edges rely on the record, so it checks the bucket once more.
+    /// Records an upload that began after `connect` had returned `id`. Edges rely on the record, so
+    /// it checks the bucket once more.
     pub(crate) async fn confirm(&self, id: u64, change: BackupChange) -> Result<()> {
         self.connect().await?;
         self.record(id, change).await

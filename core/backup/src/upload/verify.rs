@@ -1,5 +1,5 @@
-//! Deletes the expired log and metadata once a day, and reads the whole backup once a week. The leader of the cluster metadata
-//! does both, one after the other.
+//! Deletes the expired log and metadata once a day, and reads the whole backup once a week. The
+//! leader of the cluster metadata does both, one after the other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -146,7 +146,8 @@ impl Verifier<'_> {
         Ok(())
     }
 
-    /// Reads all log objects, and checks that they continue the latest tables of each shard as far as `state` says.
+    /// Reads all log objects, and checks that they continue the latest tables of each shard as far
+    /// as `state` says.
     async fn verify_log(
         &mut self,
         state: &ClusterMetadata,
@@ -190,7 +191,8 @@ impl Verifier<'_> {
         Ok(())
     }
 
-    /// Deletes a damaged manifest or table, so that the next upload writes it again if the replica still has it.
+    /// Deletes a damaged manifest or table, so that the next upload writes it again if the replica
+    /// still has it.
     async fn check_or_delete<T>(
         &mut self,
         read: Result<T>,
@@ -199,7 +201,8 @@ impl Verifier<'_> {
     ) -> Result<Option<T>> {
         let Err(error @ BackupError::Damaged { .. }) = read else { return read.map(Some) };
         let bucket = &self.uploader.bucket;
-        // The core that uploads the shard may have deleted an expired manifest and its files meanwhile.
+        // The core that uploads the shard may have deleted an expired manifest and its files
+        // meanwhile.
         if bucket.names(&of_shard(MANIFESTS, manifest.shard)).await?.contains(manifest) {
             self.note_problem(format!("{error}, so {manifest} cannot be restored"));
             let _ = bucket.delete(vec![name]).await;

@@ -36,8 +36,8 @@ impl EdgeRegistry {
         self.list_from(&self.status.get().await)
     }
 
-    /// Removes the edges with this name or id for good, and returns them. They are forgotten last, so that a repeated call finishes
-    /// an interrupted one.
+    /// Removes the edges with this name or id for good, and returns them. They are forgotten last,
+    /// so that a repeated call finishes an interrupted one.
     pub async fn remove(&self, edge: &str, force: bool) -> Result<Vec<EdgeStatus>, ControlError> {
         let cluster = &self.cluster;
         let with_role = PeerName::Edge(edge.into()).to_string();

@@ -30,7 +30,8 @@ const NO_MAJORITY: &str = "this core cannot reach a majority of the cores";
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time for which a `Watch` waits for a change.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(20);
-/// How often a `Watch` looks whether the edge was removed, the membership has changed, or this core stops.
+/// How often a `Watch` looks whether the edge was removed, the membership has changed, or this core
+/// stops.
 const WATCH_CHECK_EVERY: Duration = Duration::from_millis(250);
 const REMOVED: &str = "this edge was removed from its cluster: switch it off, or start it with an empty data folder and a new token";
 
@@ -110,7 +111,8 @@ impl EdgeService<'_> {
         loop {
             self.check_cluster(&request.cluster)?;
             self.check_registered(EdgeRejection::Rejected)?;
-            // A core that is partitioned from the others would keep the edge from learning of a revoked API key.
+            // A core that is partitioned from the others would keep the edge from learning of a
+            // revoked API key.
             self.check_majority()?;
             let tenant_registry = registries.borrow_and_update().clone();
             let membership = self.cluster.membership();
@@ -270,7 +272,8 @@ impl EdgeService<'_> {
         Err(EdgeRejection::Elsewhere(reason.into()))
     }
 
-    /// Redirects the edge if this core reaches fewer than half of the cores: the edge may reach the others.
+    /// Redirects the edge if this core reaches fewer than half of the cores: the edge may reach the
+    /// others.
     fn check_majority(&self) -> Answered<()> {
         if !self.cluster.reaches_half_of_cores() {
             return Err(EdgeRejection::Elsewhere(NO_MAJORITY.into()));

@@ -1,4 +1,5 @@
-//! The status of the cluster: each core reports on its own replicas, and the core that was asked unites the reports.
+//! The status of the cluster: each core reports on its own replicas, and the core that was asked
+//! unites the reports.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -26,7 +26,8 @@ pub(crate) struct EdgeReports {
 }
 
 impl EdgeReports {
-    /// An edge that has not reported for this long counts as unreachable. It reports every ten seconds.
+    /// An edge that has not reported for this long counts as unreachable. It reports every ten
+    /// seconds.
     pub(crate) const UNREACHABLE_AFTER_MS: i64 = 30_000;
 
     pub(crate) fn new(cluster: Cluster) -> Self {

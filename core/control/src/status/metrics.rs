@@ -1,4 +1,5 @@
-//! What a core reports about the other nodes of its cluster. An unreachable node cannot deliver its own metrics.
+//! What a core reports about the other nodes of its cluster. An unreachable node cannot deliver its
+//! own metrics.
 
 use std::collections::BTreeMap;
 

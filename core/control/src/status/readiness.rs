@@ -5,7 +5,8 @@ use tributary_metadata::{Membership, RaftGroupId, id_text};
 use tributary_raft::Cluster;
 use tributary_ring::REPLICAS;
 
-/// Says what this core still waits for: that the running cores reach it, and that its replicas catch up.
+/// Says what this core still waits for: that the running cores reach it, and that its replicas
+/// catch up.
 pub(super) fn reason_not_ready(cluster: &Cluster, status: &StatusResponse) -> Option<String> {
     let topology = cluster.topology();
     let own = id_text(cluster.id());
@@ -30,7 +31,8 @@ pub(super) fn reason_not_ready(cluster: &Cluster, status: &StatusResponse) -> Op
     }
 }
 
-/// A shard has no leader for a moment at every election, so a majority of healthy replicas counts too.
+/// A shard has no leader for a moment at every election, so a majority of healthy replicas counts
+/// too.
 pub(crate) fn has_majority(shard: &ShardStatus, membership: &Membership) -> bool {
     let healthy = shard.replicas.iter().filter(|replica| replica.failure.is_empty()).count();
     !shard.leader.is_empty() || 2 * healthy > membership.cores.len().min(REPLICAS)

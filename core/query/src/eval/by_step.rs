@@ -1,4 +1,5 @@
-//! Aggregations that need all values of a group at one evaluation time: `quantile` and `count_values`.
+//! Aggregations that need all values of a group at one evaluation time: `quantile` and
+//! `count_values`.
 
 use std::collections::HashMap;
 
@@ -82,7 +83,8 @@ impl Operator for ByStep {
                     for value in
                         rows.iter().filter_map(|row| columns.float_or_histogram(*row, step))
                     {
-                        // The text of a histogram takes long to write, even if its label exists already.
+                        // The text of a histogram takes long to write, even if its label exists
+                        // already.
                         meter.take(value.size().saturating_sub(1))?;
                         let mut labels = labels.clone();
                         labels.set(label.as_str(), written(value));

@@ -1,4 +1,5 @@
-//! The value of an expression at all evaluation times: each series is a row, and each evaluation time is a column.
+//! The value of an expression at all evaluation times: each series is a row, and each evaluation
+//! time is a column.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -9,10 +10,12 @@ use super::meter::Meter;
 use crate::error::Error;
 use crate::native_column::{NativeColumn, points_of};
 
-/// The metric name and other labels that describe a metric. Values that are computed from the metric do not have them.
+/// The metric name and other labels that describe a metric. Values that are computed from the
+/// metric do not have them.
 const METADATA: [&str; 3] = [METRIC_NAME, "__type__", "__unit__"];
 
-/// A matrix with a row for each series and a column for each evaluation time. A cell may have no value.
+/// A matrix with a row for each series and a column for each evaluation time. A cell may have no
+/// value.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Columns {
     /// Number of evaluation times.
@@ -168,7 +171,8 @@ impl Columns {
         self.present.append(&mut other.present);
     }
 
-    /// Copies the values of one row into another. Returns an error if both have a value at the same time.
+    /// Copies the values of one row into another. Returns an error if both have a value at the same
+    /// time.
     fn merge_row(&mut self, into: usize, from: usize) -> Result<(), Error> {
         for step in 0..self.width {
             let Some(value) = self.float_or_histogram(from, step) else {
@@ -207,8 +211,9 @@ impl Frame {
         if self.drop_names() { self.merge_equal_rows() } else { Ok(self) }
     }
 
-    /// Drops metric names. Returns an error if two rows with values then have equal labels, even if their values are at
-    /// different times. Prometheus is as strict for range functions and unary minus.
+    /// Drops metric names. Returns an error if two rows with values then have equal labels, even if
+    /// their values are at different times. Prometheus is as strict for range functions and unary
+    /// minus.
     pub(crate) fn without_names_strict(mut self) -> Result<Frame, Error> {
         if self.drop_names() {
             let mut seen = HashSet::with_capacity(self.rows());
@@ -244,7 +249,8 @@ impl Frame {
         self.labels.retain(|_| keep.next() == Some(&true));
     }
 
-    /// Drops metric names. Returns whether rows may have equal labels afterwards: not if all had the same name.
+    /// Drops metric names. Returns whether rows may have equal labels afterwards: not if all had
+    /// the same name.
     fn drop_names(&mut self) -> bool {
         let names_differ = self
             .labels

@@ -7,7 +7,8 @@ use crate::answer::SampleCounts;
 use crate::error::Error;
 use crate::memory::{MemoryCheck, POINT_BYTES};
 
-/// The counters never decrease, so the limit applies to both the memory and the work of a query. Clones share them.
+/// The counters never decrease, so the limit applies to both the memory and the work of a query.
+/// Clones share them.
 #[derive(Clone, Debug)]
 pub(crate) struct Meter {
     counters: Arc<Counters>,

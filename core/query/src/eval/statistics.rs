@@ -1,4 +1,5 @@
-//! Sums, means and other statistics of floats, rounded as in Prometheus. Aggregations and functions over time share them.
+//! Sums, means and other statistics of floats, rounded as in Prometheus. Aggregations and functions
+//! over time share them.
 
 pub(crate) use tributary_model::compensated_add;
 

@@ -1,4 +1,5 @@
-//! `topk` and `bottomk`. At each evaluation time, only the series with the highest or lowest values keep theirs.
+//! `topk` and `bottomk`. At each evaluation time, only the series with the highest or lowest values
+//! keep theirs.
 
 use std::cmp::Ordering;
 use std::collections::HashMap;

@@ -1,6 +1,7 @@
 //! Quantiles and fractions of one histogram of fine buckets.
 //!
-//! Within a bucket, the logarithms of the durations are taken to be spread evenly, as Prometheus does for native histograms.
+//! Within a bucket, the logarithms of the durations are taken to be spread evenly, as Prometheus
+//! does for native histograms.
 
 use tributary_model::SPAN_WEIGHT;
 

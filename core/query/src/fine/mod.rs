@@ -1,7 +1,8 @@
 //! Histograms of fine buckets, from which true quantiles are computed.
 //!
-//! The histogram of a step has the spans that `rate` covers at that step: those of the windows after the first sample in the range, up
-//! to the last one. Nothing is extrapolated, since a factor for all buckets does not change a quantile.
+//! The histogram of a step has the spans that `rate` covers at that step: those of the windows
+//! after the first sample in the range, up to the last one. Nothing is extrapolated, since a factor
+//! for all buckets does not change a quantile.
 
 mod histogram;
 mod step_sums;
@@ -19,7 +20,8 @@ pub struct FineHistograms {
     pub series: Vec<HistogramSeries>,
     /// The tenant's present bounds, which divide the buckets of the grid.
     pub bounds_ns: Vec<u64>,
-    /// Whether the counts at these bounds are exact. They are estimates where data was counted with other bounds.
+    /// Whether the counts at these bounds are exact. They are estimates where data was counted with
+    /// other bounds.
     pub has_exact_bounds: bool,
     pub warnings: Vec<String>,
     pub infos: Vec<String>,
@@ -31,7 +33,8 @@ pub struct HistogramSeries {
     pub labels: Labels,
     /// For each step, whether the series has a value. Its histogram may be empty nevertheless.
     pub present: Vec<bool>,
-    /// For each step, the request's function of the number of spans that were seen. Behind a sampler they are fewer than the calls.
+    /// For each step, the request's function of the number of spans that were seen. Behind a
+    /// sampler they are fewer than the calls.
     pub seen: Vec<f64>,
     /// The upper bounds of all buckets but the last, in the unit of the metric.
     pub(crate) bounds: Arc<[f64]>,

@@ -1,8 +1,9 @@
 //! The fine buckets of one output series at each step.
 //!
-//! A window lies in the ranges of consecutive steps: of 20 for `[5m]` at steps of 15 s. So the sums are kept as their differences from
-//! step to step. A window is added at its first step and subtracted after its last one, whatever their number. The integers wrap, and
-//! their running sums are exact.
+//! A window lies in the ranges of consecutive steps: of 20 for `[5m]` at steps of 15 s. So the sums
+//! are kept as their differences from step to step. A window is added at its first step and
+//! subtracted after its last one, whatever their number. The integers wrap, and their running sums
+//! are exact.
 
 use std::ops::Range;
 
@@ -21,7 +22,8 @@ pub(crate) struct StepSums {
 }
 
 impl StepSums {
-    /// Adds buckets to some of all `steps`. Returns the number of values that were allocated for them.
+    /// Adds buckets to some of all `steps`. Returns the number of values that were allocated for
+    /// them.
     #[inline(never)]
     pub(crate) fn add_buckets(
         &mut self,

@@ -1,11 +1,14 @@
 //! Checks a query's text before it is parsed.
 //!
-//! It counts the tokens that the parser's own lexer finds, so the two cannot read a text differently. It does not check the grammar: text
-//! that passes may be invalid, but it is small enough for the parser. The depth of a syntax tree is at most the sum of the limits on
-//! nesting and operators, and the parser recurses that deep. That is a small part of a 2 MiB stack, in a debug build too.
+//! It counts the tokens that the parser's own lexer finds, so the two cannot read a text
+//! differently. It does not check the grammar: text that passes may be invalid, but it is small
+//! enough for the parser. The depth of a syntax tree is at most the sum of the limits on nesting
+//! and operators, and the parser recurses that deep. That is a small part of a 2 MiB stack, in a
+//! debug build too.
 //!
-//! Two things are changed in the text first. Comments are removed, since the lexer recurses for each of them. Strings in backquotes
-//! become strings in double quotes: in PromQL a backslash in backquotes has no special meaning, but the parser treats it as an escape.
+//! Two things are changed in the text first. Comments are removed, since the lexer recurses for
+//! each of them. Strings in backquotes become strings in double quotes: in PromQL a backslash in
+//! backquotes has no special meaning, but the parser treats it as an escape.
 
 use lrpar::{Lexeme, Lexer};
 use promql_parser::parser::lexer;
@@ -141,8 +144,8 @@ fn string_length(text: &str) -> Result<usize, Error> {
     }
 }
 
-/// Checks a duration. The parser panics on plain numbers that a duration cannot hold, and silently ignores a
-/// part that overflows 32 bits, such as `5000000000ms`.
+/// Checks a duration. The parser panics on plain numbers that a duration cannot hold, and silently
+/// ignores a part that overflows 32 bits, such as `5000000000ms`.
 fn check_duration(token: &str) -> Result<(), Error> {
     let lower = token.to_ascii_lowercase();
     let plain = match lower.strip_prefix("0x") {

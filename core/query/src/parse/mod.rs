@@ -4,8 +4,8 @@
 //! every node, and frees and copies trees by recursion, so a long or deep query overflows the
 //! stack, which aborts the process, or takes minutes. It also panics on some durations. Therefore:
 //!
-//! 1. [`guard`] counts the tokens of the parser's lexer, and rejects text that is too large for the parser.
-//!    [`regex_budget`] does so for regular expressions;
+//! 1. [`guard`] counts the tokens of the parser's lexer, and rejects text that is too large for the
+//!    parser. [`regex_budget`] does so for regular expressions;
 //! 2. [`tree`] calls the parser, and turns a panic into an error;
 //! 3. [`selector`] converts the parser's matchers to those of the store.
 

@@ -1,7 +1,8 @@
 //! Limits the regular expressions of a request before they are compiled.
 //!
-//! The size of a compiled expression is limited by its builder, but not the time until then. That goes into character classes: `\pL` has
-//! hundreds of ranges, and with `(?i)` the cases of each code point in a class are looked up, and `\p{Any}` has over a million.
+//! The size of a compiled expression is limited by its builder, but not the time until then. That
+//! goes into character classes: `\pL` has hundreds of ranges, and with `(?i)` the cases of each
+//! code point in a class are looked up, and `\p{Any}` has over a million.
 
 use std::convert::Infallible;
 
@@ -29,15 +30,16 @@ pub struct RegexBudget {
 }
 
 impl RegexBudget {
-    /// Counts the pattern of a matcher, and compiles it with our own size limit, which is a tenth of the PromQL parser's.
+    /// Counts the pattern of a matcher, and compiles it with our own size limit, which is a tenth
+    /// of the PromQL parser's.
     pub(crate) fn add(&mut self, label: &str, pattern: &str) -> Result<(), Error> {
         self.add_classes(pattern)?;
         self.bytes += Matcher::new(label, MatchOp::Regex, pattern)?.regex_bytes();
         Ok(Limit::REGEX_BYTES.check(self.bytes)?)
     }
 
-    /// Counts a pattern whose capture groups are used. A search notes the position of each group in each state. The caller compiles it
-    /// again, and reports its errors.
+    /// Counts a pattern whose capture groups are used. A search notes the position of each group in
+    /// each state. The caller compiles it again, and reports its errors.
     pub fn add_capturing(&mut self, pattern: &str) -> Result<(), Error> {
         let groups = self.add_classes(pattern)?;
         let compiled = Matcher::new("", MatchOp::Regex, pattern);
@@ -46,7 +48,8 @@ impl RegexBudget {
         Ok(Limit::REGEX_BYTES.check(self.bytes)?)
     }
 
-    /// Returns the number of capture groups. A pattern with a syntax error has no classes, and its compilation fails at once.
+    /// Returns the number of capture groups. A pattern with a syntax error has no classes, and its
+    /// compilation fails at once.
     fn add_classes(&mut self, pattern: &str) -> Result<usize, Error> {
         self.regexes += 1;
         Limit::REGEXES.check(self.regexes)?;

@@ -14,7 +14,8 @@ pub fn parse_selector(text: &str) -> Result<Vec<Matcher>, Error> {
     plain_matchers(parse(text)?)
 }
 
-/// Parses all selectors of a request, such as its `match[]` parameters. They share the limits on regular expressions.
+/// Parses all selectors of a request, such as its `match[]` parameters. They share the limits on
+/// regular expressions.
 pub fn parse_selectors(texts: &[&str]) -> Result<Vec<Vec<Matcher>>, Error> {
     Limit::SELECTORS.check(texts.len())?;
     let mut regexes = RegexBudget::default();

@@ -1,7 +1,7 @@
 //! The operators `</` and `>/`, which the parser does not have.
 //!
-//! They have the precedence of `<` and `>`, so the parser gets these instead. The tree then has its comparisons in the order of the
-//! text, by which those are found that stand for the others.
+//! They have the precedence of `<` and `>`, so the parser gets these instead. The tree then has its
+//! comparisons in the order of the text, by which those are found that stand for the others.
 
 use promql_parser::parser::Expr;
 use promql_parser::parser::token::{self, TokenId, TokenType};
@@ -17,7 +17,8 @@ pub(crate) const TRIM_LOWER: TokenId = TokenId::MAX - 1;
 pub(super) struct TrimOperators(Vec<bool>);
 
 impl TrimOperators {
-    /// Notes the operators in the next part of a query, which has no strings or comments. Returns it for the parser.
+    /// Notes the operators in the next part of a query, which has no strings or comments. Returns
+    /// it for the parser.
     pub(super) fn replace(&mut self, part: &str) -> String {
         let following =
             part.match_indices(['<', '>']).map(|(at, _)| part.as_bytes().get(at + 1).copied());

@@ -1,7 +1,7 @@
 //! Compiles the syntax tree of a query into a plan.
 //!
-//! The compiler uses an explicit stack instead of recursion, because the tree of a long chain of operators, such as
-//! `a + b + c + …`, is as deep as the chain is long.
+//! The compiler uses an explicit stack instead of recursion, because the tree of a long chain of
+//! operators, such as `a + b + c + …`, is as deep as the chain is long.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -141,8 +141,9 @@ impl Compiler {
         Ok(())
     }
 
-    /// Compiles a selector with the function and the aggregation that are applied to it, so that the source can compute
-    /// all of it. `None` if `expr` is not a selector, nor a range function of one.
+    /// Compiles a selector with the function and the aggregation that are applied to it, so that
+    /// the source can compute all of it. `None` if `expr` is not a selector, nor a range function
+    /// of one.
     fn select(
         &mut self,
         expr: &Expr,
@@ -252,7 +253,8 @@ impl Compiler {
             ("clamp", [_, _, _]) => Op::Clamp,
             ("absent", [vector]) => Op::Absent(labels_of_absent(vector)?),
             ("absent_over_time", [range]) => {
-                // This function keeps the names, so that series of different metrics cannot collide.
+                // This function keeps the names, so that series of different metrics cannot
+                // collide.
                 let id = self.range(range, Some(RangeFunction::Last), None)?;
                 tasks.push(Task::Emit(Op::Absent(labels_of_absent(range)?)));
                 tasks.push(Task::Emit(Op::Select(id)));

@@ -185,8 +185,8 @@ fn of_day(seconds: f64, unit: i64, units: i64) -> f64 {
 /// The calendar repeats every 400 years, with its weekdays.
 const CYCLE_SECONDS: i64 = 146_097 * 86_400;
 
-/// The date in UTC, moved by whole cycles into the 400 years from 1970 on: a sample can have any value, but [`Date`] ends
-/// with the year 9999.
+/// The date in UTC, moved by whole cycles into the 400 years from 1970 on: a sample can have any
+/// value, but [`Date`] ends with the year 9999.
 fn date(seconds: f64) -> Date {
     let in_cycle = Duration::seconds((seconds as i64).rem_euclid(CYCLE_SECONDS));
     (OffsetDateTime::UNIX_EPOCH + in_cycle).date()

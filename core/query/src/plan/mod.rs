@@ -1,8 +1,8 @@
 //! Compiles a syntax tree into a program.
 //!
-//! A plan is a postfix program over a stack of columns: each operation takes its operands from the stack and
-//! pushes its result. So neither compiling nor running recurses, operations run in the order of the text, and
-//! the evaluation can pause between any two of them.
+//! A plan is a postfix program over a stack of columns: each operation takes its operands from the
+//! stack and pushes its result. So neither compiling nor running recurses, operations run in the
+//! order of the text, and the evaluation can pause between any two of them.
 //!
 //! Unsupported PromQL features are rejected here, by name, before any data is read.
 

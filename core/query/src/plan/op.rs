@@ -30,8 +30,8 @@ pub(crate) enum Op {
         matching: Matching,
     },
     Aggregate(Aggregation),
-    /// Pops a vector and a scalar, and keeps that many series of each group: those with the highest or lowest values at
-    /// each evaluation time.
+    /// Pops a vector and a scalar, and keeps that many series of each group: those with the highest
+    /// or lowest values at each evaluation time.
     Top {
         kept_first: KeptFirst,
         grouping: Grouping,
@@ -67,11 +67,13 @@ pub(crate) enum Op {
     Relabel(Relabel),
     /// Pops the buckets and the quantile, and pushes the quantile's value.
     HistogramQuantile,
-    /// Pops the buckets, the upper and the lower value, and pushes the fraction of observations between them.
+    /// Pops the buckets, the upper and the lower value, and pushes the fraction of observations
+    /// between them.
     HistogramFraction,
 }
 
-/// The side of which several series may match one of the other, and the labels that the result gets from that one.
+/// The side of which several series may match one of the other, and the labels that the result gets
+/// from that one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum GroupSide {
     Left(Vec<String>),

@@ -49,7 +49,8 @@ impl Relabel {
         }
     }
 
-    /// Sets the label, and returns its size in bytes. The length of the value is checked before it is built.
+    /// Sets the label, and returns its size in bytes. The length of the value is checked before it
+    /// is built.
     pub(crate) fn apply(&self, labels: &mut Labels) -> Result<usize, LimitExceeded> {
         let (to, value) = match self {
             Relabel::Replace { to, replacement, from, regex } => {

@@ -16,13 +16,15 @@ pub(crate) struct Selector {
     pub(crate) offset: TimeMs,
     /// The `@` modifier: the time at which the selector is evaluated, whatever the evaluation time.
     pub(crate) at: Option<TimeMs>,
-    /// The samples are the results of this query. `None`: they are stored, and selected by the matchers.
+    /// The samples are the results of this query. `None`: they are stored, and selected by the
+    /// matchers.
     pub(crate) subquery: Option<Subquery>,
     pub(crate) range_length: RangeLength,
     /// The range function that is applied to the samples of each range.
     pub(crate) function: Option<RangeFunction>,
     pub(crate) aggregation: Option<Aggregation>,
-    /// What the next operation computes from the selector's histograms, if it may be computed from their fine buckets instead.
+    /// What the next operation computes from the selector's histograms, if it may be computed from
+    /// their fine buckets instead.
     pub(crate) statistic: Option<Statistic>,
 }
 
@@ -83,7 +85,8 @@ impl Selector {
         }
     }
 
-    /// The request for a source that can apply the selector's function and its aggregation. `None` if no source can.
+    /// The request for a source that can apply the selector's function and its aggregation. `None`
+    /// if no source can.
     pub(crate) fn aggregate_request(
         &self,
         tenant: &Tenant,

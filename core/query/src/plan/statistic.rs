@@ -55,7 +55,8 @@ fn keeps_bounds(grouping: &Grouping) -> bool {
     labels.iter().any(|label| label == "le") == matches!(grouping, Grouping::By(_))
 }
 
-/// The value of a number, or of the product or quotient of two, as in `$percentile / 100`. `None` for NaN.
+/// The value of a number, or of the product or quotient of two, as in `$percentile / 100`. `None`
+/// for NaN.
 fn constant(expr: &Expr) -> Option<f64> {
     let number = |expr: &Expr| match without_parens(expr) {
         Expr::NumberLiteral(literal) => Some(literal.val),

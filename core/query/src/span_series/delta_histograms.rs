@@ -1,7 +1,8 @@
-//! Builds native histograms from the counters in which the deltas of exponential histograms are added up (decision 0064).
+//! Builds native histograms from the counters in which the deltas of exponential histograms are
+//! added up (decision 0064).
 //!
-//! Each bucket is a counter of its own, in any shard. A selection finds only those that have had a delta lately. So if it finds any,
-//! all of them are read in a second pass.
+//! Each bucket is a counter of its own, in any shard. A selection finds only those that have had a
+//! delta lately. So if it finds any, all of them are read in a second pass.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
 //! Reads the exemplars of the selected series.
 //!
-//! The exemplars of a group belong to its calls, sum and count series, and each also to the lowest bucket
-//! that contains it. For long time ranges fewer exemplars are returned, since a graph has no room for more.
+//! The exemplars of a group belong to its calls, sum and count series, and each also to the lowest
+//! bucket that contains it. For long time ranges fewer exemplars are returned, since a graph has no
+//! room for more.
 
 use std::collections::BTreeMap;
 
@@ -95,7 +96,8 @@ pub(super) async fn exemplars_in(
     Ok(answer)
 }
 
-/// Adds the exemplars that came with samples. If they are too many, each series gets its share, spread over the time range.
+/// Adds the exemplars that came with samples. If they are too many, each series gets its share,
+/// spread over the time range.
 async fn add_stored(
     views: &[View],
     Selection { tenant, matchers, start, end }: &Selection,

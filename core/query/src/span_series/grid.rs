@@ -1,5 +1,5 @@
-//! Computes the timestamps of a group's samples: the ends of its windows, and the times between them at the
-//! distance of the windows' width.
+//! Computes the timestamps of a group's samples: the ends of its windows, and the times between
+//! them at the distance of the windows' width.
 
 use std::collections::BTreeSet;
 
@@ -39,13 +39,14 @@ impl Grid {
         for &end in &ends {
             let tier = self.tier(end);
             if covered_tier.replace(tier) != Some(tier) {
-                // Samples of the previous resolution are further apart, so they do not cover this one.
+                // Samples of the previous resolution are further apart, so they do not cover this
+                // one.
                 covered_to = TimeMs::MIN;
             }
             let width = tier.width_ms(layout);
             let idle = self.idle.max(width);
-            // Start one window before a group's first delta or its first after an idle time. Otherwise that
-            // time is covered already.
+            // Start one window before a group's first delta or its first after an idle time.
+            // Otherwise that time is covered already.
             let from = (end - width).max(covered_to.saturating_add(1));
             self.add(&mut times, from, end + idle, end, width, until);
             covered_to = covered_to.max(end + idle);
@@ -63,8 +64,8 @@ impl Grid {
         self.cutoffs.tier(WindowEnd(time)).unwrap_or(Tier::Hours)
     }
 
-    /// Whether a deleted range has a sample at this time. Only windows that were added after the delete
-    /// produce samples, including those before and after them.
+    /// Whether a deleted range has a sample at this time. Only windows that were added after the
+    /// delete produce samples, including those before and after them.
     fn has_sample(
         &self,
         time: TimeMs,
@@ -84,7 +85,8 @@ impl Grid {
         !is_deleted || ends.range(first..=last).next().is_some()
     }
 
-    /// Adds the multiples of `width` in `from..=to`, and `end` itself, as far as they are requested.
+    /// Adds the multiples of `width` in `from..=to`, and `end` itself, as far as they are
+    /// requested.
     fn add(
         &self,
         times: &mut Vec<TimeMs>,
@@ -167,7 +169,8 @@ mod tests {
         let grid = Grid { end: 30 * H, complete_to: Some(30 * H), cutoffs, ..GRID };
         assert_eq!(grid.times(&history(&[5 * H])), [4 * H, 5 * H, 6 * H]);
         assert_eq!(grid.times(&history(&[5 * H, 8 * H])), [4, 5, 6, 7, 8, 9].map(|h| h * H));
-        // Windows at full resolution have their own samples, although those of the hour before extend as far.
+        // Windows at full resolution have their own samples, although those of the hour before
+        // extend as far.
         let at_the_cutoff = grid.times(&history(&[24 * H, 24 * H + 20_000]));
         let expected = [23 * H, 24 * H, 24 * H + 10_000, 24 * H + 20_000];
         assert_eq!(at_the_cutoff[..4], expected);

@@ -1,9 +1,10 @@
-//! Reads series from the store. This is the only place where span metric deltas become Prometheus series.
+//! Reads series from the store. This is the only place where span metric deltas become Prometheus
+//! series.
 //!
-//! A group's series have a sample at the end of every window, from one window before the group's first delta
-//! (with the value zero, so that `rate()` includes the first increment) until the idle time after its last
-//! delta. If a group has data again later, its old value is repeated one window earlier. Deleted windows have
-//! no samples. Stored samples are returned as they are.
+//! A group's series have a sample at the end of every window, from one window before the group's
+//! first delta (with the value zero, so that `rate()` includes the first increment) until the idle
+//! time after its last delta. If a group has data again later, its old value is repeated one window
+//! earlier. Deleted windows have no samples. Stored samples are returned as they are.
 //!
 //! ```text
 //! matchers ─RequestedSeries─▶ groups, metrics, bounds ─▶ View::group_histories
@@ -13,11 +14,12 @@
 //!                                             └─▶ series
 //! ```
 //!
-//! Old windows are merged into wider ones of a minute or an hour. Samples are then as far apart, and an info
-//! says so.
+//! Old windows are merged into wider ones of a minute or an hour. Samples are then as far apart,
+//! and an info says so.
 //!
-//! All series of an answer are complete up to the same time: the lowest watermark of all live producers, over
-//! all shards. A warning names each edge that lags by more than the engine can compensate for.
+//! All series of an answer are complete up to the same time: the lowest watermark of all live
+//! producers, over all shards. A warning names each edge that lags by more than the engine can
+//! compensate for.
 
 mod aggregate;
 mod columns;
@@ -65,7 +67,8 @@ pub struct Options {
     pub naming: Naming,
     /// Whether the calls between services also have the names that Grafana's service map reads.
     pub has_service_graph: bool,
-    /// The bounds that are configured for a tenant. Without them it has those with which its edges send.
+    /// The bounds that are configured for a tenant. Without them it has those with which its edges
+    /// send.
     pub bounds_ns: ConfiguredBounds,
     /// How long a group's series continue after its last delta.
     pub idle: Duration,
@@ -129,7 +132,8 @@ impl SpanSeries {
         SpanSeries { store, options, clock, others: None }
     }
 
-    /// Lets the views of one selection load as many bytes of labels and samples as a query may have.
+    /// Lets the views of one selection load as many bytes of labels and samples as a query may
+    /// have.
     fn limit_reads(&self, views: &mut [View]) {
         let Options { max_points, memory, .. } = self.options.clone();
         let loaded = AtomicUsize::new(0);
@@ -262,8 +266,8 @@ pub fn selects_span_metrics(matchers: &[Matcher], naming: &Naming) -> bool {
     RequestedSeries::of(matchers, naming).any_span_metric()
 }
 
-/// Returns the matchers for groups that select the same data as `matchers`. `None` if they select no series
-/// of any group.
+/// Returns the matchers for groups that select the same data as `matchers`. `None` if they select
+/// no series of any group.
 pub fn whole_groups(
     matchers: &[Matcher],
     naming: &Naming,

@@ -1,4 +1,5 @@
-//! How one query turns groups into series. The node that runs the query decides it, so that all nodes compute their parts alike.
+//! How one query turns groups into series. The node that runs the query decides it, so that all
+//! nodes compute their parts alike.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -51,8 +52,8 @@ impl Reading {
 /// The bounds of a layout, and when a shard last received a batch with it.
 pub(super) type UsedBounds = (TimeMs, Vec<u64>);
 
-/// Bounds stay present for this long after others have taken their place. Otherwise the `le` values would change all the time while
-/// edges have different configurations.
+/// Bounds stay present for this long after others have taken their place. Otherwise the `le` values
+/// would change all the time while edges have different configurations.
 const OVERLAP_MS: TimeMs = 60_000;
 
 /// The bounds with which a shard has most recently received a tenant's spans.

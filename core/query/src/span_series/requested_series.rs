@@ -1,5 +1,5 @@
-//! The series that a selection requests of each group. Groups have no labels `__name__` and `le`; these are
-//! derived.
+//! The series that a selection requests of each group. Groups have no labels `__name__` and `le`;
+//! these are derived.
 
 use tributary_model::{Family, GRID_NS, Labels, METRIC_NAME, Metadata, Metric, Naming};
 use tributary_store::{MatchOp, Matcher, MetricSelector, Projection};
@@ -189,8 +189,8 @@ impl<'a> RequestedSeries<'a> {
             .collect()
     }
 
-    /// Whether the bucket with this bound is requested. Prometheus 3 writes whole bounds as floats, so `100.0` also
-    /// matches the bound `100`.
+    /// Whether the bucket with this bound is requested. Prometheus 3 writes whole bounds as floats,
+    /// so `100.0` also matches the bound `100`.
     pub(super) fn has_bucket(&self, le: &str) -> bool {
         let is_whole = le.bytes().all(|byte| byte.is_ascii_digit());
         let with_point = if is_whole { format!("{le}.0") } else { le.to_owned() };

@@ -1,5 +1,6 @@
-//! The series that Grafana's service map reads. They are those of the dependencies under other names, with the labels `client`,
-//! `server` and `connection_type`. Only a selector that has their exact name gets them.
+//! The series that Grafana's service map reads. They are those of the dependencies under other
+//! names, with the labels `client`, `server` and `connection_type`. Only a selector that has their
+//! exact name gets them.
 
 use tributary_model::{Family, Labels, METRIC_NAME, Metric, PeerKind, StatusCode};
 use tributary_store::{MatchOp, Matcher};
@@ -64,7 +65,8 @@ impl SpanSeries {
     }
 }
 
-/// The name of the requested metric, the metric of dependencies that it shows, and whether it has only the failed calls.
+/// The name of the requested metric, the metric of dependencies that it shows, and whether it has
+/// only the failed calls.
 fn requested(matchers: &[Matcher]) -> Option<(&str, Metric, bool)> {
     let is_name =
         |matcher: &&Matcher| matcher.name() == METRIC_NAME && matcher.op() == MatchOp::Equal;

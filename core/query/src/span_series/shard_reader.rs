@@ -25,8 +25,8 @@ const MAX_GROUPS_AT_ONCE: usize = 256;
 const MAX_WINDOWS_AT_ONCE: usize = 1 << 19;
 /// A window with all buckets of the grid takes up to this many times as much.
 const NATIVE_WINDOW_FACTOR: usize = 12;
-/// The longest time range, in milliseconds, for which label requests check every window. For longer ranges
-/// whole days are searched, without reading windows.
+/// The longest time range, in milliseconds, for which label requests check every window. For longer
+/// ranges whole days are searched, without reading windows.
 const MAX_EXACT_LABELS_MS: TimeMs = 6 * 3600 * 1000;
 
 pub(super) struct ShardReader<'a> {
@@ -116,9 +116,9 @@ impl ShardReader<'_> {
         Ok(())
     }
 
-    /// The time range of the deltas that affect samples in the selection. Earlier deltas have no samples
-    /// after `start`, not even repeated ones; a delta right after the end still produces a sample one window
-    /// before it.
+    /// The time range of the deltas that affect samples in the selection. Earlier deltas have no
+    /// samples after `start`, not even repeated ones; a delta right after the end still produces a
+    /// sample one window before it.
     pub(super) fn delta_range(&self) -> (TimeMs, TimeMs) {
         let Selection { tenant, start, end, .. } = self.selection;
         let widest = |tier: Tier| {
@@ -135,8 +135,8 @@ impl ShardReader<'_> {
         (from.max(self.cutoffs.hours_ms), end.saturating_add(width))
     }
 
-    /// The number of groups to read together, so that they have at most `max_windows` even if each group has data in
-    /// every window.
+    /// The number of groups to read together, so that they have at most `max_windows` even if each
+    /// group has data in every window.
     pub(super) fn groups_at_once(
         &self,
         (from, to): (TimeMs, TimeMs),
@@ -170,8 +170,8 @@ impl ShardReader<'_> {
         Ok(by_family)
     }
 
-    /// Adds the series of groups without reading their histories. Each group has data in the selected days,
-    /// unless some of it was deleted.
+    /// Adds the series of groups without reading their histories. Each group has data in the
+    /// selected days, unless some of it was deleted.
     fn add_groups_without_history(
         &self,
         metrics: &[GroupSeries],

@@ -105,7 +105,8 @@ impl World {
     }
 }
 
-/// Reads every other shard as if two other nodes had it. The first question of a query is lost now and then.
+/// Reads every other shard as if two other nodes had it. The first question of a query is lost now
+/// and then.
 struct HalfElsewhere {
     source: SpanSeries,
     asked: AtomicUsize,

@@ -11,8 +11,9 @@ use super::{SpanSeries, store_error};
 use crate::source::SourceError;
 
 impl SpanSeries {
-    /// Returns the statistics of all shards, and warnings about those that are missing. The groups and series of `tenant` are
-    /// also counted by the `max_values` most frequent values of each label.
+    /// Returns the statistics of all shards, and warnings about those that are missing. The groups
+    /// and series of `tenant` are also counted by the `max_values` most frequent values of each
+    /// label.
     pub async fn statistics(
         &self,
         tenant: &Tenant,

@@ -6,7 +6,8 @@ use tokio::task::AbortHandle;
 use super::Options;
 use crate::source::SourceError;
 
-/// Starts `work` at once, on a task of its own. The task ends if the returned future is dropped, as when a query is cancelled.
+/// Starts `work` at once, on a task of its own. The task ends if the returned future is dropped, as
+/// when a query is cancelled.
 pub(super) fn spawn<T: Send + 'static>(
     options: &Options,
     work: impl Future<Output = T> + Send + 'static,

@@ -1,8 +1,10 @@
-//! Prometheus's own scripts for PromQL: each loads series, and states the results of queries. As there, each instant query
-//! is also evaluated at other times with `@` at its selectors, and as a part of a range query.
+//! Prometheus's own scripts for PromQL: each loads series, and states the results of queries. As
+//! there, each instant query is also evaluated at other times with `@` at its selectors, and as a
+//! part of a range query.
 //!
-//! `PROMQLTEST_DIR` names their folder; by default it lies beside the project. With `--nocapture`, each evaluation that does
-//! not give the stated result is printed. Experimental features are not supported, so many do not.
+//! `PROMQLTEST_DIR` names their folder; by default it lies beside the project. With `--nocapture`,
+//! each evaluation that does not give the stated result is printed. Experimental features are not
+//! supported, so many do not.
 //!
 //! `promqltest_failures.txt` lists those evaluations by script and line, and any other failure or
 //! pass fails the test. `UPDATE_EXPECT=1` writes the list again.
@@ -227,7 +229,8 @@ fn at(answer: QueryResult, time: i64, tree: &Expr) -> QueryResult {
     QueryResult { value, ..answer }
 }
 
-/// The query with `@ time` at each selector. `None` if it has a function that depends on the evaluation time.
+/// The query with `@ time` at each selector. `None` if it has a function that depends on the
+/// evaluation time.
 fn fixed(mut tree: Expr, time: i64) -> Option<String> {
     const DEPENDENT: [&str; 10] = [
         "days_in_month",

@@ -1,7 +1,8 @@
 //! All rule groups of a cluster, and which of them read the results of which others.
 //!
-//! A rule group waits for those whose results it reads. Otherwise its result would depend on which of them is faster, above all while
-//! they catch up. If rule groups read each other in a circle, one of them does not wait.
+//! A rule group waits for those whose results it reads. Otherwise its result would depend on which
+//! of them is faster, above all while they catch up. If rule groups read each other in a circle,
+//! one of them does not wait.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -30,9 +30,11 @@ use crate::evaluation::{GroupState, RuleState, WrapQuery};
 use crate::slo::{self, InvalidObjectives, Objectives, Thresholds};
 use crate::template::External;
 
-/// The file that is made of a tenant's objectives. The document of this name holds the objectives themselves.
+/// The file that is made of a tenant's objectives. The document of this name holds the objectives
+/// themselves.
 pub(crate) const SLO_FILE: &str = "built-in/slo";
-/// The document with the thresholds that the evaluator has derived for a tenant. It is no rule file.
+/// The document with the thresholds that the evaluator has derived for a tenant. It is no rule
+/// file.
 const THRESHOLDS_FILE: &str = "built-in/slo-thresholds";
 const OWN_ALERTS_FILE: &str = "built-in/tributary.yml";
 
@@ -133,7 +135,8 @@ impl Rules {
         self.put_files(checked(tenant, files, false)?).await
     }
 
-    /// The same for the files of a configuration, by tenant. It also deletes those of an earlier one.
+    /// The same for the files of a configuration, by tenant. It also deletes those of an earlier
+    /// one.
     pub async fn configure(&self, files: Vec<(Tenant, Vec<FileChange>)>) -> Result<(), RulesError> {
         let mut changes = std::collections::BTreeMap::new();
         for (tenant, files) in files {

@@ -21,7 +21,8 @@ pub struct RemoteWriteTarget {
     pub delay: Duration,
     /// How long a lagging edge or rule group holds the target up.
     pub max_wait: Duration,
-    /// Unless this is zero, each sample is sent a second time, this long after the server has acknowledged it.
+    /// Unless this is zero, each sample is sent a second time, this long after the server has
+    /// acknowledged it.
     pub resend: Duration,
     pub client: Arc<dyn RemoteWriteClient>,
 }
@@ -31,11 +32,13 @@ pub struct RemoteWriteTarget {
 pub(crate) struct TargetPosition {
     /// All samples up to this time were sent.
     pub(crate) sent_ms: i64,
-    /// The end of the chunk that is being sent, with the last of its series that the target has. They are sent in the order of their labels.
+    /// The end of the chunk that is being sent, with the last of its series that the target has.
+    /// They are sent in the order of their labels.
     pub(crate) chunk: Option<(i64, Option<Labels>)>,
     /// The samples up to this time were also sent for the second time, if the target has `resend`.
     pub(crate) settled_ms: i64,
-    /// The end of a chunk that was given up after it had begun, so that the target may have any of the samples before it.
+    /// The end of a chunk that was given up after it had begun, so that the target may have any of
+    /// the samples before it.
     pub(crate) abandoned_ms: i64,
 }
 

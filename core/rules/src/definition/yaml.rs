@@ -10,7 +10,8 @@ use thiserror::Error;
 pub(super) type Text = Spanned<String>;
 pub(super) type TextMap = BTreeMap<String, Spanned<Option<String>>>;
 
-/// Declares a mapping whose fields are all optional. It collects unknown fields, so that one mistake does not hide the others.
+/// Declares a mapping whose fields are all optional. It collects unknown fields, so that one
+/// mistake does not hide the others.
 macro_rules! mapping {
     ($name:ident { $($field:ident $key:literal: $type:ty,)+ }) => {
         #[derive(Default)]

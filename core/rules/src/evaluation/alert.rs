@@ -115,7 +115,8 @@ impl Alert {
     }
 }
 
-/// Brings the alerts of a rule to the next timestamp, at which the rule has `found` these. With `is_held`, the others stay as they are.
+/// Brings the alerts of a rule to the next timestamp, at which the rule has `found` these. With
+/// `is_held`, the others stay as they are.
 pub(super) fn advance(
     alerts: &mut Vec<Alert>,
     mut found: BTreeMap<Labels, Alert>,
@@ -138,7 +139,8 @@ pub(super) fn advance(
         alert.advance_with_result(rule, now_ms);
         alerts.push(alert);
     }
-    // A resolved alert ends when the next one with its labels begins. While that is pending, it stays until it has been sent once.
+    // A resolved alert ends when the next one with its labels begins. While that is pending, it
+    // stays until it has been sent once.
     let active = alerts.iter().filter(|alert| alert.state().is_some());
     let firing = BTreeMap::from_iter(active.map(|alert| (alert.labels.clone(), alert.is_firing())));
     alerts.retain(|alert| {
@@ -148,7 +150,8 @@ pub(super) fn advance(
     alerts.sort_by(|a, b| a.labels.cmp(&b.labels));
 }
 
-/// Sets the annotation with the late edges, or removes it if there are none. Alerts whose annotation changes are sent again.
+/// Sets the annotation with the late edges, or removes it if there are none. Alerts whose
+/// annotation changes are sent again.
 pub(super) fn name_late_edges(alerts: &mut [Alert], edges: &[String]) {
     let names = edges.join(", ");
     for alert in alerts {

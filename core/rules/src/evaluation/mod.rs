@@ -30,7 +30,8 @@ const MAX_ALERT_BYTES: usize = 16 << 20;
 #[derive(Default)]
 pub(crate) struct GroupEvaluation {
     pub(crate) state: GroupState,
-    /// The series that each rule has written last, by its id. They get a stale marker when they end.
+    /// The series that each rule has written last, by its id. They get a stale marker when they
+    /// end.
     series: BTreeMap<u64, BTreeSet<Labels>>,
 }
 
@@ -57,7 +58,8 @@ impl GroupEvaluation {
         GroupEvaluation { state, series: BTreeMap::new() }
     }
 
-    /// Evaluates all rules in order, and adds their samples to `results`, where the next rule finds them.
+    /// Evaluates all rules in order, and adds their samples to `results`, where the next rule finds
+    /// them.
     pub(crate) async fn evaluate(&mut self, inputs: &Inputs<'_>, results: &mut Results) {
         let time_ms = inputs.time_ms;
         let began = Instant::now();
@@ -99,7 +101,8 @@ impl GroupEvaluation {
 }
 
 impl Inputs<'_> {
-    /// Returns the samples of one rule. After an error its alerts are as they were, unless they are too many.
+    /// Returns the samples of one rule. After an error its alerts are as they were, unless they are
+    /// too many.
     async fn rule(
         &self,
         rule: &Rule,

@@ -26,7 +26,8 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// A query is slow if its last run took longer.
 const SLOW_QUERY: Duration = Duration::from_secs(2);
 
-/// Limits the queries that run at the same time. Slow queries may use only half of the slots, so that they cannot delay the others.
+/// Limits the queries that run at the same time. Slow queries may use only half of the slots, so
+/// that they cannot delay the others.
 pub(crate) struct Permits {
     all: Semaphore,
     of_slow: Semaphore,

@@ -1,5 +1,5 @@
-//! Samples in memory that queries see on top of the stored ones: the results of rules until the shards have them, and all data of a
-//! unit test.
+//! Samples in memory that queries see on top of the stored ones: the results of rules until the
+//! shards have them, and all data of a unit test.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +35,8 @@ pub(crate) fn is_close(a: &SampleValue, b: &SampleValue) -> bool {
 }
 
 impl Results {
-    /// The first value for a time stays, as in the shards. But a series that one rule has ended may be continued by another one.
+    /// The first value for a time stays, as in the shards. But a series that one rule has ended may
+    /// be continued by another one.
     pub(crate) fn add(&mut self, labels: &Labels, time_ms: i64, value: impl Into<SampleValue>) {
         let metric =
             self.by_metric.entry(labels.get(METRIC_NAME).unwrap_or_default().into()).or_default();

@@ -29,7 +29,8 @@ pub struct RuleState {
     pub seconds: f32,
 }
 
-/// Timestamps whose recorded values are missing, or come from incomplete data. Both ends are included.
+/// Timestamps whose recorded values are missing, or come from incomplete data. Both ends are
+/// included.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gap {
     pub from_ms: i64,

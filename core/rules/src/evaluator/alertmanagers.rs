@@ -1,7 +1,8 @@
 //! Delivers alerts to all Alertmanagers. Each address has a queue and requests of its own, so one
 //! that is down does not delay the others.
 //!
-//! A queue has only the latest notification of each alert. So an Alertmanager that comes back gets the present state.
+//! A queue has only the latest notification of each alert. So an Alertmanager that comes back gets
+//! the present state.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -28,9 +29,11 @@ use crate::cluster::alertmanager_target::AlertmanagerTarget;
 use crate::cluster::remote_write_target::Delivery;
 use crate::template::{External, query_link};
 
-/// The size of a queue, in bytes. While it is full, notifications of further alerts are dropped; each is repeated after a minute.
+/// The size of a queue, in bytes. While it is full, notifications of further alerts are dropped;
+/// each is repeated after a minute.
 const MAX_QUEUE_BYTES: usize = 32 << 20;
-/// A request has at least one alert, and no more than fit into so many bytes. Proxies often refuse more than 1 MiB.
+/// A request has at least one alert, and no more than fit into so many bytes. Proxies often refuse
+/// more than 1 MiB.
 const REQUEST_BYTES: usize = 512 << 10;
 const RESOLVE_EVERY: Duration = Duration::from_secs(30);
 const RETRY_BACKOFF: Duration = Duration::from_secs(2);

@@ -1,4 +1,5 @@
-//! Carries out backfills: one rule after the other, each in chunks of many timestamps, which one range query computes.
+//! Carries out backfills: one rule after the other, each in chunks of many timestamps, which one
+//! range query computes.
 //!
 //! A chunk is compared with what is stored. Only series with other values are deleted in its range,
 //! and only missing samples are written. So a chunk can be repeated, and a new evaluator continues
@@ -27,7 +28,8 @@ use crate::cluster::document::{Kind, pack, unpack};
 use crate::definition::Rule;
 use crate::evaluation::{EvaluationError, Points, is_close, is_stale};
 
-/// The timestamps of the first chunk, and of the largest. Chunks grow while they are small and quick.
+/// The timestamps of the first chunk, and of the largest. Chunks grow while they are small and
+/// quick.
 const FIRST_STEPS: i64 = 64;
 const MAX_STEPS: i64 = 8192;
 const SMALL_CHUNK_POINTS: usize = 200_000;
@@ -51,7 +53,8 @@ pub(super) async fn run(context: Arc<Context>) -> Result<(), Deposed> {
                 context.role.save([(backfill_key(&tenant, &order), None)].into()).await?;
             }
             Some((tenant, order)) => {
-                // The order may have reached this core before the rule file that it names. A barrier is never refused.
+                // The order may have reached this core before the rule file that it names. A
+                // barrier is never refused.
                 let _ = context.rules.cluster.change_eventually(MetadataCommand::Barrier).await;
                 BackfillTask { context: &context, tenant, order }.run().await?;
             }
@@ -191,7 +194,8 @@ impl BackfillTask<'_> {
         Ok(())
     }
 
-    /// Waits until the task of a rule group has passed a timestamp, so that the two do not write the same samples at once.
+    /// Waits until the task of a rule group has passed a timestamp, so that the two do not write
+    /// the same samples at once.
     async fn await_live_evaluation(&self, scheduled: &ScheduledGroup, time_ms: i64) {
         let is_pending = || {
             self.context
@@ -305,15 +309,17 @@ fn recorded(
     Ok(all)
 }
 
-/// Turns the samples that a series should have into those that have to be written. Returns whether the `old` ones have to be deleted
-/// first. `may_vanish`: whether the old value of a timestamp goes if there is no new one.
+/// Turns the samples that a series should have into those that have to be written. Returns whether
+/// the `old` ones have to be deleted first. `may_vanish`: whether the old value of a timestamp goes
+/// if there is no new one.
 fn reconcile(
     wanted: &mut Points,
     old: &Points,
     may_vanish: impl Fn(i64) -> bool,
     interval_ms: i64,
 ) -> bool {
-    // Samples between the timestamps are those of another writer, such as a Prometheus with the same rule.
+    // Samples between the timestamps are those of another writer, such as a Prometheus with the
+    // same rule.
     let is_foreign =
         old.iter().any(|(time_ms, value)| time_ms % interval_ms != 0 && !is_stale(value));
     for (time_ms, value) in old.iter().filter(|(time_ms, _)| !may_vanish(**time_ms)) {

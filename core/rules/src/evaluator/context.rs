@@ -22,7 +22,8 @@ use crate::evaluation::{Permits, Querier, Results};
 /// The queries of rules that run at the same time. Those of dashboards have a limit of their own.
 const RUNNING_QUERIES: usize = 4;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long the queries of one timestamp are repeated while a shard cannot be read. An election takes less.
+/// How long the queries of one timestamp are repeated while a shard cannot be read. An election
+/// takes less.
 const RETRY_TIME: Duration = Duration::from_secs(20);
 /// The interval at which a task checks whether its data has arrived.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);

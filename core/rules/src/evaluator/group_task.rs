@@ -25,12 +25,15 @@ use crate::cluster::document::pack;
 use crate::cluster::{SLO_FILE, backfill_key};
 use crate::evaluation::{Gap, GroupEvaluation, Inputs, MissingData, Querier, Results};
 
-/// How long a timestamp waits at least. Samples that an edge has acknowledged need about a second to reach their shards.
+/// How long a timestamp waits at least. Samples that an edge has acknowledged need about a second
+/// to reach their shards.
 const SETTLE_MS: i64 = 2_000;
-/// A run ends after this time, or with this many timestamps, which limits the memory of its samples.
+/// A run ends after this time, or with this many timestamps, which limits the memory of its
+/// samples.
 const RUN_TIME: Duration = Duration::from_secs(5);
 const RUN_TIMESTAMPS: usize = 20;
-/// How far back a rule group catches up. A backfill records what is older, so that alerts catch up soon.
+/// How far back a rule group catches up. A backfill records what is older, so that alerts catch up
+/// soon.
 const CATCH_UP_MS: i64 = 3_600_000;
 /// A rule group leaves out timestamps once so many in a row took longer than its interval.
 const SLOW_EVALUATIONS: u32 = 3;
@@ -202,7 +205,8 @@ impl GroupTask {
         Ok(())
     }
 
-    /// Whether the rule group is lagging only because other rule groups are, for example by their `query_offset`.
+    /// Whether the rule group is lagging only because other rule groups are, for example by their
+    /// `query_offset`.
     fn follows_current_inputs(&self) -> bool {
         let inputs = &self.scheduled.inputs;
         let positions = self.context.positions.borrow();
@@ -210,7 +214,8 @@ impl GroupTask {
             && inputs.iter().all(|input| positions.get(input).is_some_and(|input| input.is_current))
     }
 
-    /// A new rule group begins at once, and so does one whose state is from a clock that was far ahead.
+    /// A new rule group begins at once, and so does one whose state is from a clock that was far
+    /// ahead.
     fn next_ms(&self) -> i64 {
         let group = &self.scheduled.group;
         let now_ms = self.context.now_ms() - group.query_offset_ms;
@@ -236,7 +241,8 @@ impl GroupTask {
         if context.now_ms() < due_ms + SETTLE_MS {
             return None;
         }
-        // After the cluster was down, edges need some time to deliver. That does not hold for one that was late before.
+        // After the cluster was down, edges need some time to deliver. That does not hold for one
+        // that was late before.
         let since_ms =
             if self.evaluation.state.lacks_data() { due_ms } else { due_ms.max(self.began_ms) };
         let reads_spans = self.scheduled.reads_spans.contains(&true);
@@ -325,7 +331,8 @@ impl GroupTask {
         let ordered_ms = self.context.now_ms();
         let to_ms = group.timestamp_at(ordered_ms - group.query_offset_ms - CATCH_UP_MS)
             - 2 * group.interval_ms;
-        // The margin keeps a rule group that catches up slowly from ordering one backfill after the other.
+        // The margin keeps a rule group that catches up slowly from ordering one backfill after the
+        // other.
         if to_ms < from_ms + CATCH_UP_MS {
             return;
         }
@@ -339,7 +346,8 @@ impl GroupTask {
         }
     }
 
-    /// Leaves out all timestamps that are due but the latest, if the rule group would lag more after each.
+    /// Leaves out all timestamps that are due but the latest, if the rule group would lag more
+    /// after each.
     fn skip_if_too_slow(&mut self) -> bool {
         let group = self.scheduled.group.clone();
         let from_ms = self.next_ms();
@@ -411,7 +419,8 @@ impl GroupTask {
         self.context.positions.send_modify(|positions| drop(positions.insert(key, position)));
     }
 
-    /// Ends the series of a rule group that was deleted, and deletes its state. Alertmanagers resolve its alerts when they expire.
+    /// Ends the series of a rule group that was deleted, and deletes its state. Alertmanagers
+    /// resolve its alerts when they expire.
     async fn remove(mut self) -> Result<(), Deposed> {
         let key = self.scheduled.key.clone();
         let time_ms = self.next_ms().min(self.context.now_ms());

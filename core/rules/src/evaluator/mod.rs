@@ -1,4 +1,5 @@
-//! The evaluator: the core that leads the Raft group of the states of rules claims the role, and runs a task for each rule group.
+//! The evaluator: the core that leads the Raft group of the states of rules claims the role, and
+//! runs a task for each rule group.
 
 pub(crate) mod alertmanagers;
 mod backfill_task;
@@ -43,7 +44,8 @@ pub struct EvaluatorService {
     pub metrics: Arc<RuleMetrics>,
 }
 
-/// The tasks of a role. They are cancelled with it, at any point: a later evaluator repeats what was not saved.
+/// The tasks of a role. They are cancelled with it, at any point: a later evaluator repeats what
+/// was not saved.
 struct Tasks {
     context: Arc<Context>,
     running: BTreeMap<Key, JoinHandle<Result<(), Deposed>>>,

@@ -54,7 +54,8 @@ pub(super) fn take_due(
                     continue;
                 }
                 AlertPhase::Pending => continue,
-                // Another rule has taken the alert over, and an Alertmanager knows it only by its labels.
+                // Another rule has taken the alert over, and an Alertmanager knows it only by its
+                // labels.
                 AlertPhase::Resolved { .. } if firing.contains(&alert.labels) => continue,
                 AlertPhase::Firing { fired_ms } => {
                     (fired_ms, now_ms + VALID_REPETITIONS * group.interval_ms.max(RESEND_MS))
@@ -72,7 +73,8 @@ pub(super) fn take_due(
     due
 }
 
-/// A label `tenant` of the alert itself is renamed where it could pass the alert off as one of another tenant.
+/// A label `tenant` of the alert itself is renamed where it could pass the alert off as one of
+/// another tenant.
 fn with_tenant(mut labels: Labels, tenant: &Tenant, is_tenant: impl Fn(&str) -> bool) -> Labels {
     let is_default = *tenant == Tenant::default();
     if (!is_default || labels.get("tenant").is_some_and(is_tenant))

@@ -1,4 +1,5 @@
-//! Decides whether the data for a timestamp is there, and what is missing if it does not come. No IO.
+//! Decides whether the data for a timestamp is there, and what is missing if it does not come. No
+//! IO.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,8 @@ use crate::evaluation::MissingData;
 
 /// How long an evaluation waits for data that is missing.
 pub(super) const PATIENCE_MS: i64 = MAX_HOLD_MS;
-/// How long it waits for the edges of cores. Queries do not wait for them at all, so they are never called late.
+/// How long it waits for the edges of cores. Queries do not wait for them at all, so they are never
+/// called late.
 const PATIENCE_WITH_CORES_MS: i64 = 20_000;
 /// How long missing data keeps alerts from being resolved.
 const HOLD_MS: i64 = 15 * 60_000;
@@ -24,14 +26,16 @@ pub(super) struct Absent {
 }
 
 impl Absent {
-    /// Returns `None` while it is better to wait. `waited_ms`: for how long the timestamp has waited.
+    /// Returns `None` while it is better to wait. `waited_ms`: for how long the timestamp has
+    /// waited.
     pub(super) fn at(
         time_ms: i64,
         reads_spans: bool,
         freshness: &Freshness,
         waited_ms: i64,
     ) -> Option<Absent> {
-        // A group that begins in the next window has a sample at the end of this one. So the watermark must be beyond the timestamp.
+        // A group that begins in the next window has a sample at the end of this one. So the
+        // watermark must be beyond the timestamp.
         let behind =
             || freshness.edges.iter().filter(|edge| reads_spans && edge.watermark_ms <= time_ms);
         let is_about_to_send =

@@ -67,11 +67,13 @@ pub(super) enum WriteError {
 impl Role {
     /// Takes the role from any other core.
     pub(super) async fn claim(cluster: &Cluster, now_ms: i64) -> Option<Role> {
-        // Epochs follow the clock, since shards that were restored from a backup know those of another cluster.
+        // Epochs follow the clock, since shards that were restored from a backup know those of
+        // another cluster.
         let epoch = (cluster.rule_states().evaluator.epoch + 1).max(now_ms.unsigned_abs());
         let evaluator = Evaluator { core: cluster.id(), epoch };
         cluster.change_rule_states(&RuleChange::Claim(evaluator)).await.ok()?;
-        // The evaluator deletes the states of rule groups that it does not know, so it needs the latest rule files.
+        // The evaluator deletes the states of rule groups that it does not know, so it needs the
+        // latest rule files.
         cluster.change(MetadataCommand::Barrier).await.ok()?;
         Some(Role(Arc::new(Shared {
             cluster: cluster.clone(),

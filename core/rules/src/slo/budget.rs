@@ -14,17 +14,19 @@ use super::{FAILED, Objective, Objectives, nanoseconds};
 
 pub const PERIOD_MS: i64 = 30 * DAY_MS;
 
-/// The requests of a service in the last 30 days, by one of its objectives. A sampled span counts for all requests that it stands for.
+/// The requests of a service in the last 30 days, by one of its objectives. A sampled span counts
+/// for all requests that it stands for.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Budget {
     pub service: String,
     pub objective: Objective,
     pub requests: f64,
     pub bad: f64,
-    /// The least and the greatest number that `bad` may really be. They differ if the threshold of a latency objective lies inside a
-    /// fine bucket.
+    /// The least and the greatest number that `bad` may really be. They differ if the threshold of
+    /// a latency objective lies inside a fine bucket.
     pub bad_range: [f64; 2],
-    /// The number of spans from which the requests were counted. It is less than that of the requests if they were sampled.
+    /// The number of spans from which the requests were counted. It is less than that of the
+    /// requests if they were sampled.
     pub seen: f64,
 }
 
@@ -112,7 +114,8 @@ struct Requests<'a> {
     latency: Option<&'a HistogramSeries>,
 }
 
-/// Returns the number of requests, that of the slow ones, and the range in which the latter lies for certain.
+/// Returns the number of requests, that of the slow ones, and the range in which the latter lies
+/// for certain.
 fn count_slow(
     histogram: FineHistogram<'_>,
     within_ns: u64,

@@ -1,6 +1,8 @@
-//! Service level objectives: which share of a service's requests has to succeed, and which has to be fast, over 30 days.
+//! Service level objectives: which share of a service's requests has to succeed, and which has to
+//! be fast, over 30 days.
 //!
-//! Burn rates and their alerts are ordinary rules, which `rules` writes. Budgets are counted when they are asked for (`budget`).
+//! Burn rates and their alerts are ordinary rules, which `rules` writes. Budgets are counted when
+//! they are asked for (`budget`).
 
 mod budget;
 mod rules;

@@ -1,4 +1,5 @@
-//! Writes the rule file of a tenant's objectives: the share of bad requests over seven windows, and the alerts of Google's SRE workbook.
+//! Writes the rule file of a tenant's objectives: the share of bad requests over seven windows, and
+//! the alerts of Google's SRE workbook.
 
 use serde_json::{Value, json};
 use tributary_model::{Family, Metric, NESTED, Naming};
@@ -9,7 +10,8 @@ use crate::duration::format_duration;
 /// The rule group of the alerts that send no notifications.
 pub(crate) const SILENT_GROUP: &str = "alerts without notifications";
 
-/// The windows, by the interval at which they are evaluated. Long ones change slowly, and take longer to read.
+/// The windows, by the interval at which they are evaluated. Long ones change slowly, and take
+/// longer to read.
 const WINDOWS: [(&str, &str, &[&str]); 2] = [
     ("short windows", "1m", &["5m", "30m", "1h"]),
     ("long windows", "5m", &["2h", "6h", "1d", "3d"]),
@@ -21,8 +23,9 @@ const ALERTS: [(&str, [WindowPair; 2]); 2] = [
     ("critical", [("1h", "5m", 14.4), ("6h", "30m", 6.0)]),
     ("warning", [("1d", "2h", 3.0), ("3d", "6h", 1.0)]),
 ];
-/// The bad requests that the long window needs for an alert, so that a few of them at a quiet time raise none. Behind a
-/// sampler, these are the spans that were seen: one of them may stand for a hundred requests.
+/// The bad requests that the long window needs for an alert, so that a few of them at a quiet time
+/// raise none. Behind a sampler, these are the spans that were seen: one of them may stand for a
+/// hundred requests.
 const LEAST_BAD_REQUESTS: u32 = 10;
 
 /// Services that have the same objective, as a matcher.
@@ -36,7 +39,8 @@ pub(crate) fn rule_file(objectives: &Objectives, naming: &Naming) -> String {
         Vec::from_iter(of.silent_for_ms.map(|ms| (ms, of.notify)))
     });
     let mut classes = classes(objectives, naming, OfService::objectives);
-    // Alerts belong to the position of their rule. So a derived threshold, which may appear at any time, must not move the others.
+    // Alerts belong to the position of their rule. So a derived threshold, which may appear at any
+    // time, must not move the others.
     classes.sort_by_key(|class| class.objective.is_derived);
     let mut groups = Vec::new();
     for (name, interval, windows) in WINDOWS {

@@ -1,4 +1,5 @@
-//! Derives the default threshold of a latency objective from a service's own history, for services that never met the usual one.
+//! Derives the default threshold of a latency objective from a service's own history, for services
+//! that never met the usual one.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,8 @@ pub(crate) type Thresholds = BTreeMap<String, i64>;
 
 const HOUR_MS: i64 = 3_600_000;
 const HISTORY_HOURS: i64 = 7 * 24;
-/// A service with fewer hours of history is judged by shorter steps, since one incident may touch most of its hours.
+/// A service with fewer hours of history is judged by shorter steps, since one incident may touch
+/// most of its hours.
 const YOUNG_HOURS: i64 = 6;
 const SHORT_STEP_MS: i64 = 300_000;
 /// The thresholds to choose from, in seconds. Each one that is in use takes nine rules.
@@ -85,11 +87,13 @@ async fn p99s_ms(
     Ok(found.map(|found| found.series.iter().filter_map(of_service).collect()))
 }
 
-/// The usual p99 is the median of those of all steps, so an incident does not become normal unless it lasts for half of the history.
+/// The usual p99 is the median of those of all steps, so an incident does not become normal unless
+/// it lasts for half of the history.
 fn threshold_ms(mut p99s_ms: Vec<f64>, present_ms: Option<i64>) -> Option<i64> {
     p99s_ms.sort_by(f64::total_cmp);
     let usual_ms = p99s_ms[p99s_ms.len().checked_sub(1)? / 2];
-    // A change restarts the alerts of the objective, so the present threshold stays while it is met and not far too high.
+    // A change restarts the alerts of the objective, so the present threshold stays while it is met
+    // and not far too high.
     let present_ms = present_ms.unwrap_or(USUAL_WITHIN_MS);
     let chosen_ms = if (usual_ms..6.0 * usual_ms).contains(&(present_ms as f64)) {
         present_ms

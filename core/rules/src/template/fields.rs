@@ -1,8 +1,9 @@
 //! Rewrites each `x.name` of a parsed template as a call of a function.
 //!
-//! In Go, a label that is missing is empty text, and times have methods. The values of `gotmpl` have no types that could say so. It also
-//! prints large numbers without Go's exponent, so each printed value passes a function too. The same rewrite adds the calls
-//! that count the work of a template.
+//! In Go, a label that is missing is empty text, and times have methods. The values of `gotmpl`
+//! have no types that could say so. It also prints large numbers without Go's exponent, so each
+//! printed value passes a function too. The same rewrite adds the calls that count the work of a
+//! template.
 
 use gotmpl::parse::{ActionNode, CommandNode, Expr, ListNode, Node, Number, PipeNode, Pos};
 use tributary_model::Limit;
@@ -27,7 +28,8 @@ pub(super) fn rewrite(mut template: gotmpl::Template) -> Result<gotmpl::Template
 struct Rewriter {
     /// The variables that are declared at the current position.
     variables: Vec<String>,
-    /// The number of parentheses and fields around the current position. The execution recurses for each.
+    /// The number of parentheses and fields around the current position. The execution recurses for
+    /// each.
     depth: usize,
 }
 

@@ -160,7 +160,8 @@ fn sort_by_label(arguments: &[Value]) -> Result<Value> {
     Ok(Value::List(samples.into()))
 }
 
-/// Begins each word with a capital. As in Unicode's rules, a single dot or apostrophe does not end a word.
+/// Begins each word with a capital. As in Unicode's rules, a single dot or apostrophe does not end
+/// a word.
 fn title(input: &str) -> String {
     static WORD: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r"(\p{L})(\w*(?:[.:']\w+)*)").expect("the pattern is valid"));

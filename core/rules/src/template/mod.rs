@@ -79,7 +79,8 @@ impl Template {
     pub fn parse(text: &str) -> Result<Self, InvalidTemplate> {
         Limit::TEMPLATE_BYTES.check(text.len())?;
         let parse = || {
-            // The parser limits the nesting of actions, but recurses without a limit for each `else if`.
+            // The parser limits the nesting of actions, but recurses without a limit for each
+            // `else if`.
             let branches = text.matches("else").count();
             Limit::TEMPLATE_BRANCHES.check(branches)?;
             let template =

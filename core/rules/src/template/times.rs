@@ -1,4 +1,5 @@
-//! Go's times and durations. Their values in a template are the text that Go prints for them, which their methods read again.
+//! Go's times and durations. Their values in a template are the text that Go prints for them, which
+//! their methods read again.
 
 use gotmpl::{Result, Value};
 use time::OffsetDateTime;

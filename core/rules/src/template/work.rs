@@ -1,7 +1,8 @@
 //! Counts the work of a template, and ends it at the limit.
 //!
-//! The rewritten template passes each value that it computes to [`VALUE`], and calls [`STEP`] in each body. A unit of work is about a
-//! byte that is written. The functions of `gotmpl` get no context, so the count belongs to the thread.
+//! The rewritten template passes each value that it computes to [`VALUE`], and calls [`STEP`] in
+//! each body. A unit of work is about a byte that is written. The functions of `gotmpl` get no
+//! context, so the count belongs to the thread.
 
 use std::cell::Cell;
 
@@ -47,7 +48,8 @@ pub(super) fn step(arguments: &[Value]) -> Result<Value> {
 /// Charges a computed value by its size, and returns it.
 pub(super) fn value(arguments: &[Value]) -> Result<Value> {
     let value = arguments.last().unwrap_or(&Value::Nil);
-    // The parts of a value may be shared, so that few bytes stand for very many. The limit ends the walk.
+    // The parts of a value may be shared, so that few bytes stand for very many. The limit ends the
+    // walk.
     let mut open = vec![value];
     while let Some(part) = open.pop() {
         let bytes = part.as_str().map_or(0, str::len);
@@ -62,7 +64,8 @@ pub(super) fn value(arguments: &[Value]) -> Result<Value> {
     Ok(value.clone())
 }
 
-/// The same for an argument that a function such as `printf` may write many times. It has to be small.
+/// The same for an argument that a function such as `printf` may write many times. It has to be
+/// small.
 pub(super) fn printed(arguments: &[Value]) -> Result<Value> {
     let before = USED.get();
     let value = value(arguments)?;
@@ -78,7 +81,8 @@ pub(super) fn format(arguments: &[Value]) -> Result<Value> {
     Ok(format)
 }
 
-/// Compiles a regular expression within the limits of queries, and charges it and its search of a text.
+/// Compiles a regular expression within the limits of queries, and charges it and its search of a
+/// text.
 pub(super) fn regex(pattern: &str, input: &str) -> Result<Regex> {
     let mut budget = RegexBudget::default();
     budget.add_capturing(pattern).map_err(fail)?;

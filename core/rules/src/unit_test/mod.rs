@@ -1,4 +1,5 @@
-//! Runs the unit tests that people write for `promtool test rules`, with this engine and this evaluation.
+//! Runs the unit tests that people write for `promtool test rules`, with this engine and this
+//! evaluation.
 
 mod failure;
 

@@ -115,7 +115,8 @@ async fn failing_rule_says_why_and_the_others_go_on_until_they_are_deleted() {
     assert!(!world.core.cluster.rule_states().states.keys().any(|key| key.contains("rules.yml")));
 }
 
-/// Each edge has a service. That of the second one fails all the time, and this edge is partitioned from the core for a while.
+/// Each edge has a service. That of the second one fails all the time, and this edge is partitioned
+/// from the core for a while.
 async fn run_with_cut(world: &mut World, cut: std::ops::Range<i64>, until_s: i64) {
     let mut waiting = Vec::new();
     for end_s in every_ten_seconds(0, until_s) {

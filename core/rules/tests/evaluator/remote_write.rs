@@ -28,7 +28,8 @@ type Samples = BTreeMap<SeriesId, Vec<Point>>;
 struct Server {
     samples: Mutex<Samples>,
     requests: Mutex<u32>,
-    /// With it, the server takes samples in any order. Otherwise one that it has makes it reject the whole request.
+    /// With it, the server takes samples in any order. Otherwise one that it has makes it reject
+    /// the whole request.
     is_lenient: bool,
     is_down: Mutex<bool>,
 }

@@ -1,4 +1,5 @@
-//! A single core in memory with an evaluator, under a paused clock. Its edges are batches that the test proposes.
+//! A single core in memory with an evaluator, under a paused clock. Its edges are batches that the
+//! test proposes.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -57,7 +57,8 @@ impl World {
         World { core, disk, bucket, batches, files_written: 0 }
     }
 
-    /// Lets the core update the table twice, and returns the number of files that it has written since the last call.
+    /// Lets the core update the table twice, and returns the number of files that it has written
+    /// since the last call.
     pub(crate) async fn update(&mut self) -> u64 {
         let metrics = self.core.handle().table_metrics.clone();
         let updates = metrics.shard_updates.get();

@@ -31,7 +31,8 @@ pub struct Edits {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct AttributeEdits {
-    /// Keys, before or after `rename`. One that ends with `*` stands for all that begin with the rest.
+    /// Keys, before or after `rename`. One that ends with `*` stands for all that begin with the
+    /// rest.
     remove: Vec<String>,
     /// Keys, as for `remove`, whose values are replaced by their SHA-256 in hexadecimal digits.
     hash: Vec<String>,
@@ -129,7 +130,8 @@ impl Edits {
 }
 
 impl AttributeEdits {
-    /// The keys that look like a pattern which is not supported, and so would silently match nothing.
+    /// The keys that look like a pattern which is not supported, and so would silently match
+    /// nothing.
     pub fn invalid_keys(&self) -> impl Iterator<Item = &str> {
         let prefixes = self
             .remove

@@ -1,4 +1,5 @@
-//! Changes encoded OTLP requests without building them in memory, which could take a hundred times their size.
+//! Changes encoded OTLP requests without building them in memory, which could take a hundred times
+//! their size.
 //!
 //! The requests of all signals have the same shape. The numbers are those of the fields:
 //!
@@ -29,7 +30,8 @@ pub(crate) fn count_items(signal: Signal, request: &[u8]) -> Result<u64, String>
     }
 }
 
-/// Divides a request into requests of at most `limit_bytes`. An item that fits into none is left out.
+/// Divides a request into requests of at most `limit_bytes`. An item that fits into none is left
+/// out.
 pub(crate) fn split(request: Bytes, limit_bytes: usize) -> Result<Vec<Bytes>, BrokenWire> {
     if request.len() <= limit_bytes {
         return Ok(vec![request]);
@@ -40,8 +42,8 @@ pub(crate) fn split(request: Bytes, limit_bytes: usize) -> Result<Vec<Bytes>, Br
         .collect())
 }
 
-/// Each part repeats all fields that are not on the path, such as the resource. Those of all levels may take only `common_bytes`, so
-/// that the parts are not many times as large as the message.
+/// Each part repeats all fields that are not on the path, such as the resource. Those of all levels
+/// may take only `common_bytes`, so that the parts are not many times as large as the message.
 fn split_along(
     message: &[u8],
     path: &[u32],

@@ -85,8 +85,8 @@ pub(crate) fn each_span<R>(
     })
 }
 
-/// Returns a request with the spans for which `select` has a threshold. Each has that threshold in its trace state. Without
-/// any, the request is empty.
+/// Returns a request with the spans for which `select` has a threshold. Each has that threshold in
+/// its trace state. Without any, the request is empty.
 pub(crate) fn select_spans(
     request: &[u8],
     mut select: impl FnMut(&Span) -> Option<Threshold>,

@@ -12,7 +12,8 @@ use crate::forwarding_service::ForwardingHandle;
 pub struct SamplerOptions {
     /// The folder in which each tenant has one of its own.
     pub dir: String,
-    /// The size of all waiting logs, and of what is in memory of them. Near these limits, spans wait for a shorter time.
+    /// The size of all waiting logs, and of what is in memory of them. Near these limits, spans
+    /// wait for a shorter time.
     pub disk_bytes: u64,
     pub memory_bytes: u64,
     pub files: Arc<dyn Files>,
@@ -37,7 +38,8 @@ pub(super) struct Usage {
 }
 
 impl Environment {
-    /// Whether all tenants together use more than this part of a limit, and this one more than its equal share of that.
+    /// Whether all tenants together use more than this part of a limit, and this one more than its
+    /// equal share of that.
     pub(super) fn is_above(&self, part: f64, own: &Waiting) -> bool {
         let Environment { options, usage } = self;
         let exceeds = |own: u64, all: &Gauge, limit: u64| {

@@ -38,7 +38,8 @@ impl Policies {
                     threshold,
                     needs_error: policy.errors.is_some(),
                     slower_than_ns: policy.slower_than.map(Duration::as_ns),
-                    // The cores have checked the expressions. If this build disagrees, it had better keep too much.
+                    // The cores have checked the expressions. If this build disagrees, it had
+                    // better keep too much.
                     filter: Filter::of_policy(policy).unwrap_or_default(),
                 });
             } else {
@@ -50,12 +51,14 @@ impl Policies {
         Policies { config, conditional, baseline, spans_per_second }
     }
 
-    /// The threshold of the traces that match no condition, when all edges together receive `rate` spans per second.
+    /// The threshold of the traces that match no condition, when all edges together receive `rate`
+    /// spans per second.
     pub(crate) fn threshold_at(&self, rate: f64) -> Threshold {
         self.baseline.min(Threshold::of_probability(self.spans_per_second as f64 / rate.max(1.0)))
     }
 
-    /// The threshold of a budget differs between edges and over time. So it is no baseline: each trace that passes it gets a decision.
+    /// The threshold of a budget differs between edges and over time. So it is no baseline: each
+    /// trace that passes it gets a decision.
     pub(crate) fn apply(
         &self,
         request: &[u8],

@@ -13,7 +13,8 @@ use crate::message::span::TraceId;
 
 const FORMAT: u8 = 1;
 
-/// A trace that is kept, with the threshold that it has passed. That of an exemplar's trace is [`Threshold::NEVER`].
+/// A trace that is kept, with the threshold that it has passed. That of an exemplar's trace is
+/// [`Threshold::NEVER`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Decision {
     pub(crate) trace: TraceId,

@@ -1,4 +1,5 @@
-//! Copies the spans of kept traces from a waiting log to the queue, and deletes what has waited long enough.
+//! Copies the spans of kept traces from a waiting log to the queue, and deletes what has waited
+//! long enough.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -27,9 +28,11 @@ const ROUND_EVERY: Duration = Duration::from_secs(2);
 const PAUSE_FACTOR: u32 = 10;
 const MAX_PAUSE: Duration = Duration::from_secs(20);
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
-/// Nothing expires for this long after a start, so that the decisions arrive that were made while the edge was down.
+/// Nothing expires for this long after a start, so that the decisions arrive that were made while
+/// the edge was down.
 const CATCH_UP: Duration = Duration::from_secs(60);
-/// Records are evicted above this part of a limit. The rest is for those that arrive until the next round.
+/// Records are evicted above this part of a limit. The rest is for those that arrive until the next
+/// round.
 const EVICT_ABOVE: f64 = 0.875;
 
 pub(super) const EVICTING: &str = "tail sampling ends the wait of spans early, so long traces may be incomplete: raise forwarding.sampling_limit or sampling_memory, or lower the tenant's sampling.wait";
@@ -111,7 +114,8 @@ async fn release(sampler: &TenantSampler, log: &Arc<Queue>) -> Result<Duration, 
     Ok(reading_again)
 }
 
-/// The entries with those spans of a request that this round releases. There are several only if the thresholds make it too large.
+/// The entries with those spans of a request that this round releases. There are several only if
+/// the thresholds make it too large.
 fn kept_of(
     sampler: &TenantSampler,
     new: &Range<Index>,
@@ -158,7 +162,8 @@ async fn forward(sampler: &TenantSampler, entries: Vec<Entry>) {
     .await;
 }
 
-/// Removes the records for which there is no room, and with `by_age` those whose time was over at `now_ms`.
+/// Removes the records for which there is no room, and with `by_age` those whose time was over at
+/// `now_ms`.
 fn expire(sampler: &TenantSampler, now_ms: i64, by_age: bool) {
     let TenantSampler { tenant, environment, metrics, .. } = sampler;
     let waited_ms = now_ms - sampler.policies().config.wait.as_ms() as i64;

@@ -81,7 +81,8 @@ impl Drop for Sampler {
 }
 
 impl SamplerHandle {
-    /// Keeps the traces of exemplars. The future ends when that is durable, and need not be awaited.
+    /// Keeps the traces of exemplars. The future ends when that is durable, and need not be
+    /// awaited.
     pub fn keep_exemplars(
         &self,
         traces: BTreeMap<Tenant, Vec<[u8; 16]>>,

@@ -184,7 +184,8 @@ impl Exporter for Server {
     }
 }
 
-/// The last two digits of `number` are the trace's randomness in percent: 10 % keeps the traces 90 to 99.
+/// The last two digits of `number` are the trace's randomness in percent: 10 % keeps the traces 90
+/// to 99.
 fn trace(number: u64) -> [u8; 16] {
     (u128::from(number) << 64 | u128::from(Threshold::NEVER.0 / 200 * (number % 100 * 2 + 1)))
         .to_be_bytes()

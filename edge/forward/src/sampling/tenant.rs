@@ -107,7 +107,8 @@ impl TenantSampler {
         )
     }
 
-    /// Applies the policies to a request whose uncompressed message is `plain`. The future writes it to the log.
+    /// Applies the policies to a request whose uncompressed message is `plain`. The future writes
+    /// it to the log.
     pub(crate) fn add_request(
         self: Arc<Self>,
         request: Entry,
@@ -131,7 +132,8 @@ impl TenantSampler {
         self.append(Record { summary, request: None }, Bytes::new())
     }
 
-    /// Only released records can be evicted, so the limits are reached if the release does not keep up.
+    /// Only released records can be evicted, so the limits are reached if the release does not keep
+    /// up.
     pub(super) fn check_room(&self) -> Result<(), IngestError> {
         if self.environment.is_above(1.0, &self.state().waiting) {
             self.hurry.notify_one();

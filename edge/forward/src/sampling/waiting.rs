@@ -11,7 +11,8 @@ use tributary_model::Threshold;
 use super::record::{Decision, Summary, hash};
 use crate::message::span::{Span, TraceId};
 
-/// Records stay this much longer than the tenant's `wait`. So a decision need not be repeated within this time, and it has time to travel.
+/// Records stay this much longer than the tenant's `wait`. So a decision need not be repeated
+/// within this time, and it has time to travel.
 pub(super) const MARGIN_MS: i64 = 15_000;
 /// The memory of a record besides its lists, and of a decision in its record and in the table, in
 /// bytes.
@@ -26,7 +27,8 @@ pub(super) struct Waiting {
     pub(super) released: Index,
     /// The relay has the own decisions before this position.
     pub(super) published: DecisionPosition,
-    /// The id of the relay that has answered last, and its position up to which the log has the decisions of others.
+    /// The id of the relay that has answered last, and its position up to which the log has the
+    /// decisions of others.
     pub(super) relay: u64,
     pub(super) relay_position: u64,
     pub(super) memory_bytes: u64,
@@ -165,8 +167,8 @@ impl Waiting {
         }
     }
 
-    /// The threshold of a span of `record`, if it is released in the round of the `new` records. That holds for exactly one round if
-    /// the span is kept.
+    /// The threshold of a span of `record`, if it is released in the round of the `new` records.
+    /// That holds for exactly one round if the span is kept.
     pub(super) fn releases(
         &self,
         new: &Range<Index>,
@@ -200,7 +202,8 @@ impl Round {
     pub(super) fn into_requests(self) -> Vec<Arc<WaitingRecord>> {
         let Round { new, mut records, mut decided } = self;
         decided.sort_unstable();
-        // Millions of hashes are looked up, and this bitmap of their first 18 bits answers for nearly all.
+        // Millions of hashes are looked up, and this bitmap of their first 18 bits answers for
+        // nearly all.
         let mut bitmap = Box::new([0u64; 4096]);
         let place = |hash: u32| ((hash >> 20) as usize, 1 << (hash >> 14 & 63));
         decided.iter().map(|hash| place(*hash)).for_each(|(word, bit)| bitmap[word] |= bit);

@@ -1,4 +1,5 @@
-//! The names of metrics and labels, by OpenTelemetry's specification for compatibility with Prometheus.
+//! The names of metrics and labels, by OpenTelemetry's specification for compatibility with
+//! Prometheus.
 
 /// Symbols, each with its word.
 type Words<'a> = &'a [(&'a str, &'a str)];
@@ -43,7 +44,8 @@ const PER_UNITS: [(&str, &str); 7] = [
     ("y", "year"),
 ];
 
-/// Appends the unit unless the name has it, and moves `suffix` to the end. It is empty if the name has no letter or digit.
+/// Appends the unit unless the name has it, and moves `suffix` to the end. It is empty if the name
+/// has no letter or digit.
 pub(super) fn metric_name(name: &str, unit: &str, suffix: Option<&str>) -> String {
     let mut parts = Vec::from_iter(words(name));
     let units = unit_parts(unit);

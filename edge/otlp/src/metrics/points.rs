@@ -1,4 +1,5 @@
-//! The series of one data point: one for a gauge, a sum or an exponential histogram, and several for a histogram or a summary.
+//! The series of one data point: one for a gauge, a sum or an exponential histogram, and several
+//! for a histogram or a summary.
 
 use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::metrics::v1::exponential_histogram_data_point::Buckets;
@@ -15,7 +16,8 @@ use crate::text::text;
 
 /// The flag of a data point whose series has ended.
 const NO_RECORDED_VALUE: u32 = 1;
-/// An exemplar keeps its attributes if all its labels then have at most this many bytes, as in Prometheus.
+/// An exemplar keeps its attributes if all its labels then have at most this many bytes, as in
+/// Prometheus.
 const EXEMPLAR_BYTES: usize = 128;
 
 /// A series of a data point, as a sink gets it.
@@ -111,7 +113,8 @@ impl DataPoint {
                 let mut buckets = Vec::from_iter(buckets.chain([(f64::INFINITY, count.clone())]));
                 buckets.reverse();
                 buckets.dedup_by_key(|(bound, _)| *bound);
-                // Each exemplar belongs to the lowest bucket that contains it, and the buckets descend.
+                // Each exemplar belongs to the lowest bucket that contains it, and the buckets
+                // descend.
                 let mut exemplars = vec![Vec::new(); buckets.len()];
                 for exemplar in point.exemplars.iter().map(exemplar_of) {
                     exemplars[buckets

@@ -20,14 +20,16 @@ use crate::wire::each_message;
 const TARGET_INFO: &str = "target_info";
 /// The attributes that become the labels `job` and `instance`.
 const IDENTIFYING: [&str; 3] = ["service.namespace", "service.name", "service.instance.id"];
-/// The longest time between two samples of `target_info` while a request has points. It is half of the time that queries look back.
+/// The longest time between two samples of `target_info` while a request has points. It is half of
+/// the time that queries look back.
 const TARGET_INFO_EVERY_NS: u64 = 150_000_000_000;
 /// The memory of a series without its labels.
 const SERIES_BYTES: usize = 80;
 /// The overhead in bytes that each attribute is charged. Attributes that yield no label take time
 /// too.
 const ATTRIBUTE_BYTES: usize = 32;
-/// The series of a request may take this many times its size. A bucket of 16 bytes becomes a series with all labels.
+/// The series of a request may take this many times its size. A bucket of 16 bytes becomes a series
+/// with all labels.
 const MAX_GROWTH: usize = 64;
 
 const DELTA: u64 = 1;
@@ -81,7 +83,8 @@ impl Translator {
         Translator { rules, dropped, external }
     }
 
-    /// Passes the series of a request in protobuf to `sink`, and returns the number of data points that were rejected.
+    /// Passes the series of a request in protobuf to `sink`, and returns the number of data points
+    /// that were rejected.
     pub fn translate(
         &self,
         request: &[u8],
@@ -211,7 +214,8 @@ impl<S: SeriesSink> Translation<'_, S> {
                 .map(|value| {
                     let series_bytes =
                         SERIES_BYTES + name.len() + bytes + external.bytes() + own_bytes(value);
-                    // Each bucket of a delta becomes a series, and the index has the labels for the day of each exemplar.
+                    // Each bucket of a delta becomes a series, and the index has the labels for the
+                    // day of each exemplar.
                     let (series, histogram_bytes) = match (&value.number, temporality) {
                         (Measure::Histogram(histogram), Temporality::Delta) => {
                             (histogram.parts().len(), 0)
@@ -320,7 +324,8 @@ fn refusal(metric: &Metric<'_>, name: &str) -> Option<(&'static str, &'static st
     }
 }
 
-/// The values of keys that give the same label are joined with semicolons, in the order of the keys.
+/// The values of keys that give the same label are joined with semicolons, in the order of the
+/// keys.
 fn labels_of<'a>(attributes: impl IntoIterator<Item = &'a KeyValue>) -> LabelMap {
     let mut attributes = Vec::from_iter(attributes);
     let mut labels = LabelMap::new();

@@ -7,7 +7,8 @@ pub(super) struct AttributeKeys {
     keys: Vec<Key>,
     /// For each length, one more than the index of the first key, or zero.
     by_length: [u8; LENGTHS],
-    /// A Bloom filter over the length and the last bytes of each key. It rules out nearly all other attributes.
+    /// A Bloom filter over the length and the last bytes of each key. It rules out nearly all other
+    /// attributes.
     filter: Box<[bool; 1 << FILTER_BITS]>,
 }
 
@@ -48,8 +49,8 @@ impl AttributeKeys {
         AttributeKeys { keys, by_length, filter }
     }
 
-    /// A quick check whether the key of `length` bytes may be one of these. `last_at` is the position in the window of
-    /// the four bytes with which the key ends. It is below `LENGTHS`.
+    /// A quick check whether the key of `length` bytes may be one of these. `last_at` is the
+    /// position in the window of the four bytes with which the key ends. It is below `LENGTHS`.
     #[inline(always)]
     pub(super) fn may_have(
         &self,

@@ -3,8 +3,8 @@
 use opentelemetry_proto::tonic::common::v1::AnyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 
-/// Attributes of OpenTelemetry's conventions, each with those that take its place if it is absent: its older names, and those of
-/// widespread instrumentation.
+/// Attributes of OpenTelemetry's conventions, each with those that take its place if it is absent:
+/// its older names, and those of widespread instrumentation.
 const FALLBACKS: [(&str, &[&str]); 9] = [
     (
         crate::pod::WORKLOAD,

@@ -1,6 +1,7 @@
 //! The encoded values of the attributes that the fast path has found in a span.
 //!
-//! Most spans have few of the attributes that are read, so nothing here takes time for those that are absent.
+//! Most spans have few of the attributes that are read, so nothing here takes time for those that
+//! are absent.
 
 use super::attribute_keys::MAX_ATTRIBUTE_KEYS;
 use super::padded::PaddedBytes;

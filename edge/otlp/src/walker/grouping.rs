@@ -1,5 +1,5 @@
-//! Makes the groups of a span from its decoded fields: its own, that of its instance, that of its end of a call, and one for each sum
-//! that it adds to.
+//! Makes the groups of a span from its decoded fields: its own, that of its instance, that of its
+//! end of a call, and one for each sum that it adds to.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,8 +29,8 @@ const HOST: &str = "host.name";
 
 #[derive(Debug)]
 pub(super) struct Grouping {
-    /// The keys that are read: those on which groups depend, then those that are only numbers, then those that only name peers, then
-    /// those that only resources have.
+    /// The keys that are read: those on which groups depend, then those that are only numbers, then
+    /// those that only name peers, then those that only resources have.
     pub(super) names: Vec<String>,
     /// The number of keys on which groups depend.
     grouping_keys: usize,
@@ -150,8 +150,8 @@ impl Grouping {
         }
     }
 
-    /// The pod that a resource names, or else the sender of the request. A Collector that passes on the spans of other pods is
-    /// not their pod.
+    /// The pod that a resource names, or else the sender of the request. A Collector that passes on
+    /// the spans of other pods is not their pod.
     pub(super) fn pod_of(&self, resource: &Resource, find: FindPod<'_>) -> Option<Arc<Pod>> {
         let [uid, ip, name] = self.pod.map(|key| resource.get(key).map(|(text, _)| text));
         let key = match (uid, ip.and_then(|ip| ip.parse().ok())) {
@@ -178,7 +178,8 @@ impl Grouping {
         if has_peer { self.span_keys.len() } else { self.keys_without_peer }
     }
 
-    /// The part of an encoded value on which the groups depend. `None` if it can only be told by decoding the value.
+    /// The part of an encoded value on which the groups depend. `None` if it can only be told by
+    /// decoding the value.
     #[inline(always)]
     pub(super) fn signed<'a>(&self, key: usize, value: PaddedBytes<'a>) -> Option<PaddedBytes<'a>> {
         if key < self.grouping_keys {
@@ -193,7 +194,8 @@ impl Grouping {
         }
     }
 
-    /// `values` are the span's values of `span_keys`. Returns `None` if span processing drops the span.
+    /// `values` are the span's values of `span_keys`. Returns `None` if span processing drops the
+    /// span.
     pub(super) fn groups(
         &self,
         resource: &Resource,
@@ -266,7 +268,8 @@ impl Grouping {
         let unnamed = || (PeerKind::Host, format!("{}/{}", of_span.service, of_span.span_name));
         let (kind, peer) =
             has_peer(of_span.kind).then(|| keys.peer(values).unwrap_or_else(unnamed))?;
-        // A consumer's peer is its caller. Without a queue's name, nothing would join it to the producer.
+        // A consumer's peer is its caller. Without a queue's name, nothing would join it to the
+        // producer.
         if of_span.kind == SpanKind::Consumer && kind != PeerKind::Queue {
             return None;
         }
@@ -277,7 +280,8 @@ impl Grouping {
         Some((group, if is_address { Contribution::OutboundCall } else { Contribution::Duration }))
     }
 
-    /// An instance also has the dimensions of its resource, such as the version. They do not multiply its groups.
+    /// An instance also has the dimensions of its resource, such as the version. They do not
+    /// multiply its groups.
     fn instance_group(&self, resource: &Resource, of_span: &Group) -> Option<Group> {
         let value =
             |key: &usize| resource.get(*key).map(|(text, _)| text).filter(|text| !text.is_empty());

@@ -1,8 +1,8 @@
 //! A cache of groups, by the encoded attributes from which they were decoded.
 //!
-//! Clients send the same attribute bytes again and again. The second time, finding the group takes a hash and
-//! a comparison, and no text is decoded. Different bytes may mean the same group; it is then cached twice,
-//! which does no harm.
+//! Clients send the same attribute bytes again and again. The second time, finding the group takes
+//! a hash and a comparison, and no text is decoded. Different bytes may mean the same group; it is
+//! then cached twice, which does no harm.
 
 use std::ops::Range;
 
@@ -70,8 +70,8 @@ pub(super) struct KnownGroups {
     pub(super) derived: Vec<Derived>,
 }
 
-/// A group's entry in the hash table. It has all that is needed to load the group and its signature at the
-/// same time.
+/// A group's entry in the hash table. It has all that is needed to load the group and its signature
+/// at the same time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SignatureEntry {
     hash: u64,
@@ -120,8 +120,8 @@ impl KnownGroups {
         self.by_signature.find(hash, is_it).map(|entry| entry.known)
     }
 
-    /// Finds an entry with this hash. The signature has to be compared too, since another group may have the
-    /// same hash.
+    /// Finds an entry with this hash. The signature has to be compared too, since another group may
+    /// have the same hash.
     #[inline(always)]
     pub(super) fn first_with(&self, hash: u64) -> Option<SignatureEntry> {
         self.by_signature.find(hash, |entry| entry.hash == hash).copied()

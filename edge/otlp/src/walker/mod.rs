@@ -7,14 +7,14 @@
 //!        └ JSON ─ span ──────────────────────────┴▶ Group, whose encoding is the signature ─▶ as above
 //! ```
 //!
-//! A span is counted in the window of its own end time and in the group of its own attributes. Its arrival
-//! time only decides whether it is too old or too far in the future; then it is dropped and counted as such.
-//! A request is accepted as a whole or not at all: invalid data in any field that is read rejects all of it,
-//! and changes nothing.
+//! A span is counted in the window of its own end time and in the group of its own attributes. Its
+//! arrival time only decides whether it is too old or too far in the future; then it is dropped and
+//! counted as such. A request is accepted as a whole or not at all: invalid data in any field that
+//! is read rejects all of it, and changes nothing.
 //!
-//! A [`Walker`] reads the fields that the configuration needs and skips the rest. It builds no tree, and
-//! usually allocates nothing per span: each resource and each group is decoded once and then cached. The
-//! cache only saves work; a new walker returns the same results.
+//! A [`Walker`] reads the fields that the configuration needs and skips the rest. It builds no
+//! tree, and usually allocates nothing per span: each resource and each group is decoded once and
+//! then cached. The cache only saves work; a new walker returns the same results.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -65,7 +65,8 @@ pub struct Walker {
 }
 
 impl Walker {
-    /// `seed` must be secret and random: it prevents clients from choosing attributes whose hashes collide.
+    /// `seed` must be secret and random: it prevents clients from choosing attributes whose hashes
+    /// collide.
     pub fn new(config: Arc<Config>, groups: Arc<GroupTable>, seed: u64) -> Self {
         let grouping = Grouping::new(&config);
         let layout = config.layout.id();

@@ -51,12 +51,13 @@ pub struct Walked {
     pub overflowed: u64,
     /// Accepted spans that span processing drops.
     pub left_out: u64,
-    /// Thresholds, sampling rates and values of sums that were ignored, because they are no valid numbers.
+    /// Thresholds, sampling rates and values of sums that were ignored, because they are no valid
+    /// numbers.
     pub invalid_numbers: u64,
     /// Spans in an unusual protobuf encoding, which took the slow path.
     pub slow: u64,
-    /// The slowest span of each cell, or empty if exemplars are switched off. A duration of zero means that
-    /// the cell has none.
+    /// The slowest span of each cell, or empty if exemplars are switched off. A duration of zero
+    /// means that the cell has none.
     pub exemplars: Vec<Exemplar>,
 }
 

@@ -1,4 +1,5 @@
-//! Names the other end of a client, producer or consumer span, from the attributes of OpenTelemetry's conventions, new and old.
+//! Names the other end of a client, producer or consumer span, from the attributes of
+//! OpenTelemetry's conventions, new and old.
 //!
 //! Mostly they give only an address. The cores find out which service has it.
 

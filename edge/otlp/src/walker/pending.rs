@@ -1,7 +1,7 @@
 //! Spans that have been read and not counted yet.
 //!
-//! Groups are looked up for several spans together, so that the processor loads their memory in parallel.
-//! This matters when the cached groups exceed the processor's caches.
+//! Groups are looked up for several spans together, so that the processor loads their memory in
+//! parallel. This matters when the cached groups exceed the processor's caches.
 
 use std::ops::Range;
 

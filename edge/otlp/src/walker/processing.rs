@@ -100,7 +100,8 @@ fn compile(pattern: &str) -> Regex {
     SpanProcessing::compile(pattern).expect("the patterns were checked")
 }
 
-/// Only the two ends of a call are renamed: spans inside a server, such as those of its middleware, often have the route too.
+/// Only the two ends of a call are renamed: spans inside a server, such as those of its middleware,
+/// often have the route too.
 fn conventional_name(group: &Group) -> Option<String> {
     if !matches!(group.kind, SpanKind::Server | SpanKind::Client) {
         return None;

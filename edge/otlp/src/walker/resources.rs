@@ -34,7 +34,8 @@ impl Resource {
         Resource { attributes: values.iter().enumerate().filter_map(attribute).collect() }
     }
 
-    /// Adds those attributes of a pod that the resource lacks. `names` are those of the keys that are read.
+    /// Adds those attributes of a pod that the resource lacks. `names` are those of the keys that
+    /// are read.
     pub(super) fn with_pod(mut self, pod: &Pod, names: &[String]) -> Self {
         let others = pod.attributes.iter().map(|(name, text)| (*name, text));
         for (name, text) in [(POD_NAME, &pod.name), (POD_UID, &pod.uid)].into_iter().chain(others) {

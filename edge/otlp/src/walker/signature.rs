@@ -1,14 +1,14 @@
-//! The signature of a span: the encoded fields that decide its group, laid out so that it can be hashed and
-//! compared in blocks.
+//! The signature of a span: the encoded fields that decide its group, laid out so that it can be
+//! hashed and compared in blocks.
 //!
 //! ```text
 //! number (8 bytes) · lengths of the parts and indexes of keys (2 bytes each), padded to 8 bytes · parts, each padded to 8 bytes ·
 //! padding to a block
 //! ```
 //!
-//! Signatures with the same number have the same count of parts, so equal signatures have equal parts.
-//! Calling the C library's `memcmp` or looping over bytes would cost more than all of this: most parts have 4
-//! to 40 bytes.
+//! Signatures with the same number have the same count of parts, so equal signatures have equal
+//! parts. Calling the C library's `memcmp` or looping over bytes would cost more than all of this:
+//! most parts have 4 to 40 bytes.
 
 #[derive(Debug)]
 pub(super) struct Signature {
@@ -25,8 +25,8 @@ const AHEAD_BYTES: usize = BLOCK_BYTES + 8;
 const FIRST_BYTES: usize = 512;
 const KEPT_BYTES: usize = 8 << 10;
 
-/// The number of bytes after a part that must be readable. They are read, but do not become part of the
-/// signature.
+/// The number of bytes after a part that must be readable. They are read, but do not become part of
+/// the signature.
 pub(super) const READ_BEHIND: usize = BLOCK_BYTES;
 
 impl Signature {
@@ -62,8 +62,8 @@ impl Signature {
         self.bytes.resize(self.len + FIRST_BYTES, 0);
     }
 
-    /// Adds the first `len` of the bytes. Returns false if the part is too long, or if `bytes` has fewer than
-    /// [`READ_BEHIND`] bytes.
+    /// Adds the first `len` of the bytes. Returns false if the part is too long, or if `bytes` has
+    /// fewer than [`READ_BEHIND`] bytes.
     #[inline(always)]
     #[must_use]
     pub(super) fn push(&mut self, bytes: &[u8], len: usize) -> bool {

@@ -1,8 +1,8 @@
-//! The slow path for spans in unusual encodings. It reads any legal encoding, field by field, and decodes the
-//! values of dimensions with `prost`.
+//! The slow path for spans in unusual encodings. It reads any legal encoding, field by field, and
+//! decodes the values of dimensions with `prost`.
 //!
-//! Like the fast path, it does not decode the fields that are not needed, so both paths accept the same
-//! requests.
+//! Like the fast path, it does not decode the fields that are not needed, so both paths accept the
+//! same requests.
 
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
@@ -14,8 +14,8 @@ use super::grouping::SpanFields;
 use super::{Broken, span};
 use crate::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, VARINT, each_message};
 
-/// The maximum size of an attribute that is read and is not a plain text, in bytes. Decoded, it takes many
-/// times as much memory.
+/// The maximum size of an attribute that is read and is not a plain text, in bytes. Decoded, it
+/// takes many times as much memory.
 pub(super) const MAX_ATTRIBUTE_BYTES: usize = 64 << 10;
 
 const KEY_VALUE_VALUE: u32 = 2;
@@ -44,7 +44,8 @@ impl<'a> SpanView<'a> {
     }
 }
 
-/// Reads the fields of a span that are needed, except its attributes. The name is not checked for UTF-8 yet.
+/// Reads the fields of a span that are needed, except its attributes. The name is not checked for
+/// UTF-8 yet.
 pub(super) fn read_span(bytes: &[u8]) -> Result<SpanView<'_>, BrokenWire> {
     const TRACE_STATE: Key = Key::of(3, LENGTH);
     const PARENT: Key = Key::of(4, LENGTH);
@@ -87,8 +88,8 @@ fn attribute_key(attribute: &[u8]) -> Result<&[u8], BrokenWire> {
     Ok(found)
 }
 
-/// The values of the first `wanted` of `keys`. If a key occurs several times, the first attribute counts; one
-/// without a value counts as absent.
+/// The values of the first `wanted` of `keys`. If a key occurs several times, the first attribute
+/// counts; one without a value counts as absent.
 pub(super) fn attributes(
     message: &[u8],
     field: u32,
@@ -118,8 +119,8 @@ pub(super) fn attributes(
     Ok(found.into_iter().map(|attribute| attribute?.value).collect())
 }
 
-/// If a large attribute holds nothing but one text, returns the beginning of the text, which is longer than
-/// the part that is kept.
+/// If a large attribute holds nothing but one text, returns the beginning of the text, which is
+/// longer than the part that is kept.
 fn large_text(attribute: &[u8]) -> Result<Option<String>, Broken> {
     if attribute.len() <= MAX_ATTRIBUTE_BYTES {
         return Ok(None);

@@ -1,13 +1,13 @@
 //! The fast path: reads a span in the usual encodings in one pass.
 //!
-//! SDKs write the fields of a message in ascending order. The OpenTelemetry Collector writes them in
-//! descending order: a span begins with its status and ends with its ids, and an attribute's value precedes
-//! its key.
+//! SDKs write the fields of a message in ascending order. The OpenTelemetry Collector writes them
+//! in descending order: a span begins with its status and ends with its ids, and an attribute's
+//! value precedes its key.
 //!
-//! Any other encoding, and invalid bytes, return `None`. Such a span takes the slow path in `slow_path`,
-//! which gives the same result and reports errors. So there are few branches here. The span is read from a
-//! slice that continues after it: short fields are read through a window of fixed size, and only at the end
-//! it is checked that no field went beyond the span.
+//! Any other encoding, and invalid bytes, return `None`. Such a span takes the slow path in
+//! `slow_path`, which gives the same result and reports errors. So there are few branches here. The
+//! span is read from a slice that continues after it: short fields are read through a window of
+//! fixed size, and only at the end it is checked that no field went beyond the span.
 
 use tributary_model::SpanIds;
 
@@ -55,13 +55,13 @@ const FLAGS_SECOND: u8 = 0x01;
 const KEY_VALUE_KEY: u8 = tag(1, LENGTH);
 const KEY_VALUE_VALUE: u8 = tag(2, LENGTH);
 
-/// The size of the trace id (16 bytes) and span id (8 bytes) with their tags and lengths. SDKs write them
-/// first, the Collector last.
+/// The size of the trace id (16 bytes) and span id (8 bytes) with their tags and lengths. SDKs
+/// write them first, the Collector last.
 const IDS_BYTES: usize = 28;
 const PARENT_BYTES: usize = 10;
 
-/// Reads a span. It ends `behind` bytes before the end of the slice. The encoded values of the attributes in
-/// `keys` are written to `values`.
+/// Reads a span. It ends `behind` bytes before the end of the slice. The encoded values of the
+/// attributes in `keys` are written to `values`.
 #[inline(always)]
 pub(super) fn read<'a>(
     span: &'a [u8],
@@ -106,8 +106,8 @@ pub(super) fn read<'a>(
     (left.len() == behind).then_some(raw)
 }
 
-/// Reads an attribute whose key and value have these positions and lengths. It is compiled once for each order, so that
-/// the first position is a constant.
+/// Reads an attribute whose key and value have these positions and lengths. It is compiled once for
+/// each order, so that the first position is a constant.
 #[inline(always)]
 fn short_attribute<'a>(
     attribute: &'a [u8],
@@ -124,8 +124,8 @@ fn short_attribute<'a>(
     }
 }
 
-/// Stores a value if its key is needed. This is a separate function to leave more registers for the loop over
-/// attributes.
+/// Stores a value if its key is needed. This is a separate function to leave more registers for the
+/// loop over attributes.
 #[inline(never)]
 fn store_value<'a>(
     key: PaddedBytes<'a>,
@@ -138,8 +138,8 @@ fn store_value<'a>(
     }
 }
 
-/// The trace id and span id of a span. If an id occurs several times, the first one counts. `at_end` is true
-/// if the fast path found them there.
+/// The trace id and span id of a span. If an id occurs several times, the first one counts.
+/// `at_end` is true if the fast path found them there.
 #[inline(always)]
 pub(super) fn ids(span: &[u8], at_end: bool) -> Option<SpanIds> {
     if let Some(first) = span.first_chunk::<IDS_BYTES>()
@@ -321,8 +321,8 @@ fn long_split(bytes: &[u8]) -> Option<(PaddedBytes<'_>, &[u8])> {
     Some((PaddedBytes { from, len }, from.get(len..)?))
 }
 
-/// Nearly all attributes are short. Their first four bytes are the tag and length of the attribute and those
-/// of its first field, and are compared as one word.
+/// Nearly all attributes are short. Their first four bytes are the tag and length of the attribute
+/// and those of its first field, and are compared as one word.
 const HEAD_BYTES: usize = 4;
 const SHORT_ATTRIBUTE: u32 = 0x80ff_80ff;
 const KEY_FIRST: u32 = (ATTRIBUTE as u32) | (KEY_VALUE_KEY as u32) << 16;
@@ -353,8 +353,8 @@ fn long_attribute<'a>(
     Some(rest)
 }
 
-/// Whether the value is an `AnyValue` with exactly one text, flag, integer or double. This is checked only
-/// for values that are not cached.
+/// Whether the value is an `AnyValue` with exactly one text, flag, integer or double. This is
+/// checked only for values that are not cached.
 pub(super) fn is_scalar(value: &[u8]) -> bool {
     let [tag, rest @ ..] = value else { return false };
     match *tag {
@@ -379,7 +379,8 @@ pub(super) fn text_of(value: PaddedBytes<'_>) -> Option<PaddedBytes<'_>> {
     (is_whole && str::from_utf8(text.bytes()).is_ok()).then_some(text)
 }
 
-/// The code of an encoded status, or `code` if it has none. If there are several, the last one counts.
+/// The code of an encoded status, or `code` if it has none. If there are several, the last one
+/// counts.
 #[inline(always)]
 pub(super) fn status_code(status: &[u8], code: i32) -> Result<i32, BrokenWire> {
     match status {

@@ -1,6 +1,7 @@
 //! The deltas of all groups in one window and layout: a row for each group.
 //!
-//! A row has a number for each bucket from its lowest to its highest, so that adding a span needs no search.
+//! A row has a number for each bucket from its lowest to its highest, so that adding a span needs
+//! no search.
 
 use hashbrown::HashTable;
 use tributary_model::Delta;

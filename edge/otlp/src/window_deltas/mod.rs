@@ -1,8 +1,8 @@
 //! The deltas of the open windows, collected from requests until a flush takes them.
 //!
-//! They hold the same deltas as a [`DeltaSet`](tributary_model::DeltaSet), in flat tables: adding a request takes one hash lookup and
-//! one addition for each cell. A flush encodes them as batches for each shard, in `DeltaSet`'s canonical
-//! encoding.
+//! They hold the same deltas as a [`DeltaSet`](tributary_model::DeltaSet), in flat tables: adding a
+//! request takes one hash lookup and one addition for each cell. A flush encodes them as batches
+//! for each shard, in `DeltaSet`'s canonical encoding.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,9 +43,9 @@ impl WindowDeltas {
         self.by_window.values().map(|cells| cells.bytes() + 200).sum()
     }
 
-    /// Where to split a flush that would exceed `bytes`. If the windows up to `until` hold more than that,
-    /// returns the last window end after `after` up to which they do not, but at least the first window end
-    /// after `after`.
+    /// Where to split a flush that would exceed `bytes`. If the windows up to `until` hold more
+    /// than that, returns the last window end after `after` up to which they do not, but at least
+    /// the first window end after `after`.
     pub fn part(&self, bytes: usize, after: WindowEnd, until: WindowEnd) -> Option<WindowEnd> {
         let mut sum = 0;
         let mut part = None;
@@ -70,7 +70,8 @@ impl WindowDeltas {
                 cells.for_each(|cell| window.add(cell, request.buckets(cell)));
             }
             _ => {
-                // The windows are taken out of the map, so that all of them can be changed at the same time.
+                // The windows are taken out of the map, so that all of them can be changed at the
+                // same time.
                 let key = |end: &WindowEnd| (*end, request.layout);
                 let mut windows: Vec<Cells> = request
                     .windows
@@ -108,12 +109,13 @@ impl WindowDeltas {
         self.by_window.values().flat_map(Cells::slots)
     }
 
-    /// Encodes `samples` and the windows for which `passes` returns true as batches of about [`BATCH_TARGET_BYTES`](tributary_model::BATCH_TARGET_BYTES), by shard. Shards
-    /// without data are absent. `max_batches` limits the batches of a shard, of which the last one may then be larger. The requests
-    /// must be in the order of their arrival.
+    /// Encodes `samples` and the windows for which `passes` returns true as batches of about
+    /// [`BATCH_TARGET_BYTES`](tributary_model::BATCH_TARGET_BYTES), by shard. Shards without data
+    /// are absent. `max_batches` limits the batches of a shard, of which the last one may then be
+    /// larger. The requests must be in the order of their arrival.
     ///
-    /// The group table is locked for a short time only and then released again: it may have a million groups,
-    /// and requests with new groups wait for it.
+    /// The group table is locked for a short time only and then released again: it may have a
+    /// million groups, and requests with new groups wait for it.
     pub fn batches(
         &self,
         passes: impl Fn(WindowEnd) -> bool,
@@ -173,7 +175,8 @@ impl WindowDeltas {
         rows
     }
 
-    /// Writes one shard's data. `rows` and `samples` must be in the order of the canonical encoding.
+    /// Writes one shard's data. `rows` and `samples` must be in the order of the canonical
+    /// encoding.
     fn write_shard<'a>(
         &'a self,
         rows: &[BatchRow<'_>],
@@ -242,7 +245,8 @@ struct BatchRow<'a> {
     cells: &'a Cells,
 }
 
-/// The number of groups that are read before the lock on the group table is released and taken again.
+/// The number of groups that are read before the lock on the group table is released and taken
+/// again.
 const GROUPS_PER_LOCK: usize = 1024;
 
 impl<'a> BatchRow<'a> {
@@ -284,8 +288,8 @@ impl Totals {
         }
     }
 
-    /// A group's total in one layout, including its open windows. Its buckets are numbered as those of the classic histogram, which
-    /// `classic` has for each fine bucket.
+    /// A group's total in one layout, including its open windows. Its buckets are numbered as those
+    /// of the classic histogram, which `classic` has for each fine bucket.
     pub fn of(
         &self,
         slot: GroupIndex,

@@ -1,8 +1,9 @@
 //! CORS: which web pages may send spans from a browser (see the Fetch standard, "CORS protocol").
 //!
-//! Before a browser sends OTLP to another origin than the page's own, it asks for permission with an `OPTIONS` request,
-//! called preflight. It lets the page read a response only if the header `Access-Control-Allow-Origin` allows the
-//! page's origin. Responses to other origins do not have this header.
+//! Before a browser sends OTLP to another origin than the page's own, it asks for permission with
+//! an `OPTIONS` request, called preflight. It lets the page read a response only if the header
+//! `Access-Control-Allow-Origin` allows the page's origin. Responses to other origins do not have
+//! this header.
 
 use bytes::Bytes;
 use http::header::{
@@ -55,7 +56,8 @@ impl CorsRules {
         }
     }
 
-    /// Returns the response to a preflight request for an OTLP path, or `None` for any other request.
+    /// Returns the response to a preflight request for an OTLP path, or `None` for any other
+    /// request.
     pub(crate) fn preflight(&self, request: &Parts) -> Option<Response<Bytes>> {
         let request_headers = &request.headers;
         let method = request_headers.get(ACCESS_CONTROL_REQUEST_METHOD)?;
@@ -128,8 +130,8 @@ impl CorsRules {
     }
 }
 
-/// A pattern for origins. It contains at most one `*`, which matches any text. The check of the configuration rejects
-/// patterns with more.
+/// A pattern for origins. It contains at most one `*`, which matches any text. The check of the
+/// configuration rejects patterns with more.
 #[derive(Debug)]
 enum OriginPattern {
     Exact(String),

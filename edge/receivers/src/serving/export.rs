@@ -93,8 +93,8 @@ impl ExportHandler {
         Ok(AdmittedRequest { origin, budget: self.budget.with_share(share) })
     }
 
-    /// Creates the decoder of an export request's body. `declared_len` is the length of the body as sent, if the client
-    /// declared it.
+    /// Creates the decoder of an export request's body. `declared_len` is the length of the body as
+    /// sent, if the client declared it.
     pub(crate) fn unpacker(
         &self,
         admission: &AdmittedRequest,

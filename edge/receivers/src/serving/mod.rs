@@ -1,19 +1,20 @@
 //! The servers of both OTLP ports.
 //!
-//! A request's message stays encoded until the consumer reads it. A large message that arrives in one frame is never
-//! copied.
+//! A request's message stays encoded until the consumer reads it. A large message that arrives in
+//! one frame is never copied.
 //!
 //! All buffered data is counted before it is received or allocated (see invariant 9 in
 //! `ARCHITECTURE.md`). Data that clients may send without waiting for permission counts against
-//! [`Limits::flow_control_bytes`]. The bodies of both ports share [`Limits::max_buffered_bytes`], and a body that does
-//! not fit is rejected with a retryable error. Decompression stops at the size limit, so a decompression bomb uses no
-//! more memory than that, and it regularly yields to other tasks.
+//! [`Limits::flow_control_bytes`]. The bodies of both ports share [`Limits::max_buffered_bytes`],
+//! and a body that does not fit is rejected with a retryable error. Decompression stops at the size
+//! limit, so a decompression bomb uses no more memory than that, and it regularly yields to other
+//! tasks.
 //!
-//! A request that has been passed to the consumer is processed to the end, even if the client resets it or disconnects.
-//! After a panic, the client gets a retryable error.
+//! A request that has been passed to the consumer is processed to the end, even if the client
+//! resets it or disconnects. After a panic, the client gets a retryable error.
 //!
-//! Each rejected request is counted once, by reason. `reject_reason` maps the reasons to gRPC codes, HTTP statuses and
-//! counters. Requests that the consumer rejects are counted there.
+//! Each rejected request is counted once, by reason. `reject_reason` maps the reasons to gRPC
+//! codes, HTTP statuses and counters. Requests that the consumer rejects are counted there.
 //!
 //! The API key and the limits of a request's tenant are checked before its body is read.
 

@@ -15,8 +15,8 @@ pub struct Options {
     pub cors: Option<Cors>,
 }
 
-/// The least number of bytes of [`Limits::flow_control_bytes`] that a connection takes, because an HTTP/2
-/// client may send 64 KiB before it has read the server's settings.
+/// The least number of bytes of [`Limits::flow_control_bytes`] that a connection takes, because an
+/// HTTP/2 client may send 64 KiB before it has read the server's settings.
 pub const MIN_FLOW_CONTROL_BYTES: usize = 64 << 10;
 
 /// Limits on memory, connections and concurrent calls.
@@ -34,8 +34,8 @@ pub struct Limits {
     /// closed.
     pub flow_control_bytes: usize,
     /// The maximum number of connections of all listeners together. For a further one, an idle
-    /// connection is closed, or the new one waits. Each connection needs [`MIN_FLOW_CONTROL_BYTES`] of
-    /// `flow_control_bytes`, which limits their number too.
+    /// connection is closed, or the new one waits. Each connection needs [`MIN_FLOW_CONTROL_BYTES`]
+    /// of `flow_control_bytes`, which limits their number too.
     pub connections: usize,
     /// The maximum number of concurrent calls on one HTTP/2 connection. Clients delay further
     /// calls.

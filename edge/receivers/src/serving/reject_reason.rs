@@ -14,10 +14,10 @@ use crate::metrics::ReceiverMetrics;
 /// request are longer.
 const MAX_MESSAGE_BYTES: usize = 1 << 10;
 
-/// The usual delay after which clients should retry, in seconds. OTLP SDKs wait this long before each of
-/// their six attempts over HTTP, and give up after 10 s in total. With 1 s they would give up after
-/// 5 s. With 2 s they continue for 8 s, which outlasts a restart of the edge. A longer delay would
-/// only hold back data after a short overload.
+/// The usual delay after which clients should retry, in seconds. OTLP SDKs wait this long before
+/// each of their six attempts over HTTP, and give up after 10 s in total. With 1 s they would give
+/// up after 5 s. With 2 s they continue for 8 s, which outlasts a restart of the edge. A longer
+/// delay would only hold back data after a short overload.
 const RETRY_AFTER_SECONDS: u64 = 2;
 
 /// Why a request is rejected. The messages do not quote the request, which may be large. Only

@@ -534,7 +534,8 @@ async fn an_export_in_progress_is_counted_even_if_the_client_disconnects() {
     stream.write_all(&body).await.unwrap();
     until(|| rig.metrics().buffered_bytes.get() > 0).await;
     stream.shutdown().await.unwrap();
-    // The server closes its side once it has noticed the disconnect and dropped the request's handler.
+    // The server closes its side once it has noticed the disconnect and dropped the request's
+    // handler.
     assert_eq!(soon(stream.read(&mut [0])).await.unwrap_or(0), 0);
     gate.add_permits(1);
     until(|| rig.edge_metrics().spans_accepted.get() == 1).await;

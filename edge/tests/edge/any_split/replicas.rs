@@ -34,8 +34,8 @@ fn replica(place: &Place, proposed: &[Proposal], batches: u64) -> Vec<Digest> {
         let disk = NodeDisk::new(place, &folder);
         let (core, store) = Core::start(&disk).await;
         let mut rng = StdRng::seed_from_u64(batches);
-        // So few are polled in order within one turn of the executor, which keeps their order. With more, a
-        // watermark could overtake a batch, and the replicas would not get the same.
+        // So few are polled in order within one turn of the executor, which keeps their order. With
+        // more, a watermark could overtake a batch, and the replicas would not get the same.
         let longest = if rng.r#gen() { 1 } else { 24 };
         let mut rest = proposed;
         while !rest.is_empty() {

@@ -131,7 +131,8 @@ impl Scenario {
         self.boot(edge).await;
     }
 
-    /// Waits until every shard is complete up to the last span, and the producers of earlier lives are closed.
+    /// Waits until every shard is complete up to the last span, and the producers of earlier lives
+    /// are closed.
     async fn until_complete(&self, sent: &Sent) {
         let ends = sent.spans.iter().filter(|span| span.is_admitted).map(|span| span.end_ns);
         let last_ms = (ends.max().unwrap_or_default().max(self.clock.now_ns()) / 1_000_000) as i64;

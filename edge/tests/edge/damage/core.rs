@@ -1,4 +1,5 @@
-//! A core in memory that checks batch numbers as a shard does. Tests can copy its state and make its shards fail.
+//! A core in memory that checks batch numbers as a shard does. Tests can copy its state and make
+//! its shards fail.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -45,7 +46,8 @@ pub(crate) struct Core {
     availability: Mutex<[Availability; SHARDS as usize]>,
 }
 
-/// The connection of one edge process to the core. It ends with that process, even in the middle of a proposal.
+/// The connection of one edge process to the core. It ends with that process, even in the middle of
+/// a proposal.
 pub(crate) struct Link {
     pub(crate) core: Arc<Core>,
     pub(crate) is_up: AtomicBool,

@@ -26,7 +26,8 @@ struct Case {
     /// The records of the journal before the damage.
     records: Rc<[StoredRecord]>,
     damaged: Vec<StoredRecord>,
-    /// The first start on the damaged journal dies as well, after some steps with a core that comes and goes.
+    /// The first start on the damaged journal dies as well, after some steps with a core that comes
+    /// and goes.
     dies_again: bool,
     seed: u64,
 }
@@ -163,8 +164,8 @@ fn sum<'a>(acked: impl Iterator<Item = &'a Acked>) -> Counted {
 
 const DAMAGES: [Damage; 3] = [Damage::Flip, Damage::Length, Damage::Zeros];
 
-/// Journals with many small segments that were trimmed, and with one that never was. Some are from several starts, and
-/// still hold data of the earlier ones.
+/// Journals with many small segments that were trimmed, and with one that never was. Some are from
+/// several starts, and still hold data of the earlier ones.
 fn journals() -> Vec<(Snapshot, Rc<[StoredRecord]>)> {
     let seeds: u64 = std::env::var("DAMAGE_SEED").map_or(0, |seed| seed.parse().expect("a number"));
     let histories =

@@ -18,7 +18,8 @@ use crate::kit::process::{EdgeProcess, Task, identity};
 use crate::kit::requests::request;
 
 pub(crate) const BASE_NS: u64 = 1_700_000_000_000_000_000;
-/// Time after which a span's window is flushed: a window's width, the grace period, and one iteration of the edge's loop.
+/// Time after which a span's window is flushed: a window's width, the grace period, and one
+/// iteration of the edge's loop.
 pub(crate) const FLUSHED: Duration = Duration::from_secs(18);
 
 pub(crate) struct World {

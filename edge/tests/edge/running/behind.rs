@@ -1,4 +1,5 @@
-//! After hours of absence, a core soon gets all that has waited, in batches that are not too large for its log.
+//! After hours of absence, a core soon gets all that has waited, in batches that are not too large
+//! for its log.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! A clock that was ahead has moved the watermark ahead, and the watermark never goes back. Spans that come after
-//! that are late, but still count.
+//! A clock that was ahead has moved the watermark ahead, and the watermark never goes back. Spans
+//! that come after that are late, but still count.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The memory limits of an edge: what groups may use, and what the process may use before requests are rejected.
+//! The memory limits of an edge: what groups may use, and what the process may use before requests
+//! are rejected.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;

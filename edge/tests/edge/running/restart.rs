@@ -38,8 +38,8 @@ async fn the_edges_id_is_drawn_once() {
     for boot in 2..5 {
         disk.crash(boot);
         let disk = disk.reopen();
-        // The boot id is new, the edge id that was drawn with it is not used, and the last start's producer is
-        // closed.
+        // The boot id is new, the edge id that was drawn with it is not used, and the last start's
+        // producer is closed.
         run_as_edge_1(&disk, identity(9, boot), &core).await;
         assert_eq!(disk.read(ID_FILE).await.expect("reads"), Some(kept.clone()));
         disk.crash(0);

@@ -18,7 +18,8 @@ use crate::kit::world::World;
 
 const SYNC: Duration = Duration::from_millis(50);
 const WINDOW_MS: i64 = 10_000;
-/// Time for the current iteration of the edge's loop, the flush, and the records about earlier flushes.
+/// Time for the current iteration of the edge's loop, the flush, and the records about earlier
+/// flushes.
 const BOUND_MS: i64 = 1_000;
 
 /// A disk in memory on which every sync takes its time.

@@ -1,4 +1,5 @@
-//! Groups with many labels: their definitions are split, so that records and syncs stay within their limits.
+//! Groups with many labels: their definitions are split, so that records and syncs stay within
+//! their limits.
 
 use tributary_edge::{Options, TraceRequest};
 use tributary_otlp::Config;

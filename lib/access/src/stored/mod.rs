@@ -1,7 +1,9 @@
-//! The encoding of the tenant registry and of the rest of the cluster metadata: a protobuf message, and then its checksum.
+//! The encoding of the tenant registry and of the rest of the cluster metadata: a protobuf message,
+//! and then its checksum.
 //!
-//! The code works with its own types, which have valid names and no absent fields. The macros here map each of them to the
-//! message of the same name. A field or a variant that only one side has does not compile.
+//! The code works with its own types, which have valid names and no absent fields. The macros here
+//! map each of them to the message of the same name. A field or a variant that only one side has
+//! does not compile.
 
 mod fields;
 mod registry;
@@ -82,8 +84,8 @@ macro_rules! stored_struct {
     };
 }
 
-/// Implements [`Stored`] for an enum whose message has a `oneof kind`. Each variant with named fields has a message of its name.
-/// The variants after `wrapping` have one unnamed field.
+/// Implements [`Stored`] for an enum whose message has a `oneof kind`. Each variant with named
+/// fields has a message of its name. The variants after `wrapping` have one unnamed field.
 #[macro_export]
 macro_rules! stored_enum {
     (

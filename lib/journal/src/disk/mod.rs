@@ -1,9 +1,9 @@
 //! The interface to the disk. All data that survives a restart goes through it.
 //!
 //! It has two parts. **Files** can be appended to, synced, truncated, renamed, removed and linked;
-//! the segment log uses them. **Column families** are ordered key-value tables, like RocksDB's column
-//! families: atomic batches over several families, snapshots, deletes of ranges. Their writes are
-//! durable only after a flush. The shards use them.
+//! the segment log uses them. **Column families** are ordered key-value tables, like RocksDB's
+//! column families: atomic batches over several families, snapshots, deletes of ranges. Their
+//! writes are durable only after a flush. The shards use them.
 //!
 //! ```text
 //!            SegmentLog            Shard

@@ -109,7 +109,8 @@ impl SegmentLog {
         Ok(first..self.next)
     }
 
-    /// Appends records that have two parts each. Returns them as they were written, which saves their owner a copy.
+    /// Appends records that have two parts each. Returns them as they were written, which saves
+    /// their owner a copy.
     pub async fn append_joined(&mut self, records: &[[Bytes; 2]]) -> Result<Vec<Bytes>> {
         let mut written = self.write_batch(records, false).await?;
         let cut =
@@ -194,7 +195,8 @@ impl SegmentLog {
         LogReader::new(from.cloned().collect(), index.max(self.first_index()))
     }
 
-    /// The same up to the end of that record's segment, which it returns too. It keeps no other file from being deleted.
+    /// The same up to the end of that record's segment, which it returns too. It keeps no other
+    /// file from being deleted.
     pub fn read_segment_from(&self, index: Index) -> (LogReader, Index) {
         let segment = self.segments.iter().find(|segment| segment.next > index);
         let reader =
@@ -202,7 +204,8 @@ impl SegmentLog {
         (reader, segment.map_or(self.next, |segment| segment.next))
     }
 
-    /// Writes one batch, with the header if it begins a segment, and syncs it. Returns the encoded records.
+    /// Writes one batch, with the header if it begins a segment, and syncs it. Returns the encoded
+    /// records.
     async fn write<P: Payload>(&mut self, records: &[P], roll: bool) -> Result<Bytes> {
         self.truncate_unconfirmed().await?;
         let target = self.target(roll).await?;

@@ -1,7 +1,7 @@
 //! Connects to a node of a cluster of which only the hash of its CA is known.
 //!
-//! The node sends the CA's certificate after its own. So the client needs one connection, and sends nothing before it
-//! has verified the node.
+//! The node sends the CA's certificate after its own. So the client needs one connection, and sends
+//! nothing before it has verified the node.
 
 use std::io;
 use std::sync::Arc;
@@ -21,7 +21,8 @@ use tributary_access::Fingerprint;
 use super::server::Alpn;
 use crate::tls::provider;
 
-/// Makes the handshake with a node that has a certificate of the `ca` for `server_name`. Errors say what is wrong.
+/// Makes the handshake with a node that has a certificate of the `ca` for `server_name`. Errors say
+/// what is wrong.
 pub async fn connect(
     stream: TcpStream,
     ca: Fingerprint,
@@ -75,7 +76,8 @@ pub struct ServerCertificate<'a> {
 }
 
 impl ServerCertificate<'_> {
-    /// The usual check: one of the CAs has signed the certificate, which is valid now and for the server's name.
+    /// The usual check: one of the CAs has signed the certificate, which is valid now and for the
+    /// server's name.
     pub fn verify(&self, cas: &[CertificateDer<'_>]) -> Result<(), Error> {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(cas.iter().cloned());
@@ -88,7 +90,8 @@ impl ServerCertificate<'_> {
 
 type Check = dyn Fn(ServerCertificate<'_>) -> Result<(), Error> + Send + Sync;
 
-/// Accepts a server if `check` accepts its certificate, and it proves that it has that certificate's private key.
+/// Accepts a server if `check` accepts its certificate, and it proves that it has that
+/// certificate's private key.
 pub fn verifier(
     check: impl Fn(ServerCertificate<'_>) -> Result<(), Error> + Send + Sync + 'static,
 ) -> Arc<dyn ServerCertVerifier> {

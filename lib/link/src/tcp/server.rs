@@ -74,7 +74,8 @@ impl TlsAcceptor {
         }
     }
 
-    /// Makes the handshake, or tells a client without TLS that it needs one. The caller must set a timeout.
+    /// Makes the handshake, or tells a client without TLS that it needs one. The caller must set a
+    /// timeout.
     pub async fn accept(&self, stream: TcpStream) -> io::Result<Stream> {
         let Some(tls) = &self.tls else { return Ok(Stream::Plain(stream)) };
         let mut first = [0; 3];
@@ -95,7 +96,8 @@ impl TlsAcceptor {
 async fn refuse(mut stream: TcpStream, is_http2: bool) -> io::Result<()> {
     let length = NEEDS_TLS.len();
     let head = if is_http2 {
-        // Empty SETTINGS, and GOAWAY with the code INADEQUATE_SECURITY. The text is its debug data, which gRPC shows.
+        // Empty SETTINGS, and GOAWAY with the code INADEQUATE_SECURITY. The text is its debug data,
+        // which gRPC shows.
         let settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
         let go_away = [0, 0, 8 + length as u8, 7, 0, 0, 0, 0, 0];
         [&settings[..], &go_away, &[0, 0, 0, 0, 0, 0, 0, 0xc]].concat()

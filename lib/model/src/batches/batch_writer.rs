@@ -1,7 +1,9 @@
-//! Writes the batches of one shard in the canonical encoding of a [`DeltaSet`](crate::DeltaSet), and cuts them by their size.
+//! Writes the batches of one shard in the canonical encoding of a [`DeltaSet`](crate::DeltaSet),
+//! and cuts them by their size.
 //!
-//! A batch can end between any two windows of a group, and between any two samples of a series. The next one then repeats the
-//! tenant, the layout and the labels. The cuts depend only on the content, so a replay of the journal finds the same ones.
+//! A batch can end between any two windows of a group, and between any two samples of a series. The
+//! next one then repeats the tenant, the layout and the labels. The cuts depend only on the
+//! content, so a replay of the journal finds the same ones.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +13,8 @@ use crate::{
     Delta, Layout, Point, RequestSamples, SampleRow, Tenant, WindowEnd, day_of, keep_first_values,
 };
 
-/// A batch ends once it has this size, so that it is quickly sent to replicas. A shard indexes labels once for each day on which they
-/// have data, so they count once for each day here too.
+/// A batch ends once it has this size, so that it is quickly sent to replicas. A shard indexes
+/// labels once for each day on which they have data, so they count once for each day here too.
 pub const BATCH_TARGET_BYTES: usize = 512 << 10;
 
 pub struct BatchWriter<'a> {
@@ -27,7 +29,8 @@ pub struct BatchWriter<'a> {
     definition: Vec<u8>,
     /// The day of the last item, if the open batch has any of this definition.
     day: Option<i64>,
-    // The encoding has the length of a list before its content, so each level is collected until it ends.
+    // The encoding has the length of a list before its content, so each level is collected until it
+    // ends.
     tenants: List,
     layouts: List,
     groups: List,
@@ -82,7 +85,8 @@ impl<'a> BatchWriter<'a> {
         self.add_item(end.0, |w| delta.encode(w));
     }
 
-    /// Writes the samples of the current tenant. The rows must be sorted by series, and within a series by arrival.
+    /// Writes the samples of the current tenant. The rows must be sorted by series, and within a
+    /// series by arrival.
     pub fn add_series(&mut self, samples: &[SampleRow<'_>]) {
         self.begin_layout(None);
         let mut points = Vec::new();
@@ -179,7 +183,8 @@ impl List {
 }
 
 impl RequestSamples {
-    /// Encodes the samples as batches of about [`BATCH_TARGET_BYTES`], by shard. Shards without samples are absent.
+    /// Encodes the samples as batches of about [`BATCH_TARGET_BYTES`], by shard. Shards without
+    /// samples are absent.
     pub fn batches(&self, shards: u16) -> BTreeMap<u16, Vec<Vec<u8>>> {
         let mut rows = Vec::from_iter(self.rows());
         rows.sort_by_key(|row| (row.id.shard(shards), row.id));

@@ -1,8 +1,9 @@
-//! A set of deltas and samples by tenant: the payload of a batch. Merging adds deltas up, in any order and
-//! grouping.
+//! A set of deltas and samples by tenant: the payload of a batch. Merging adds deltas up, in any
+//! order and grouping.
 //!
-//! The encoding is canonical: it is sorted, equal sets have equal bytes, and it contains all layouts, groups
-//! and label sets that it refers to. So a digest over the bytes tells whether two sets are equal.
+//! The encoding is canonical: it is sorted, equal sets have equal bytes, and it contains all
+//! layouts, groups and label sets that it refers to. So a digest over the bytes tells whether two
+//! sets are equal.
 //!
 //! Samples are not added up: of two values with the same timestamp, the first one is kept.
 
@@ -58,7 +59,8 @@ impl DeltaSet {
     }
 
     pub fn tenant(&mut self, tenant: &Tenant) -> &mut TenantContent {
-        // This avoids cloning the key of a tenant that exists, at the price of a second lookup for a new one.
+        // This avoids cloning the key of a tenant that exists, at the price of a second lookup for
+        // a new one.
         if !self.tenants.contains_key(tenant) {
             self.tenants.insert(tenant.clone(), TenantContent::default());
         }
@@ -163,8 +165,8 @@ impl TenantContent {
         self.layouts.entry(id).or_insert_with(empty)
     }
 
-    /// Adds a sample. Returns false if there already is another value with this timestamp, which is then
-    /// kept.
+    /// Adds a sample. Returns false if there already is another value with this timestamp, which is
+    /// then kept.
     pub fn sample(&mut self, tenant: &Tenant, labels: Labels, time_ms: i64, value: f64) -> bool {
         let series = self
             .samples

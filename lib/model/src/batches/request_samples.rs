@@ -1,6 +1,7 @@
 //! The samples of one request, from the receiver through the journal to the batches of a flush.
 //!
-//! Labels are encoded once, as batches have them, and are only copied from then on. A series costs a hash, and no allocation.
+//! Labels are encoded once, as batches have them, and are only copied from then on. A series costs
+//! a hash, and no allocation.
 
 use std::convert::Infallible;
 use std::ops::Range;
@@ -59,8 +60,8 @@ impl RequestSamplesBuilder {
         let Ok(()) = self.add_if(labels, points, |_, _, _| Ok::<_, Infallible>(()));
     }
 
-    /// Adds a series unless `check` fails. It gets the series' id, its labels as they would be stored, and their size in bytes. A series
-    /// without points is left out, and is not checked.
+    /// Adds a series unless `check` fails. It gets the series' id, its labels as they would be
+    /// stored, and their size in bytes. A series without points is left out, and is not checked.
     pub fn add_if<E>(
         &mut self,
         labels: &mut Vec<(&str, &str)>,
@@ -85,7 +86,8 @@ impl RequestSamplesBuilder {
         self.samples
     }
 
-    /// Adds the series whose labels are at the end, from `begin` on. A series without points is left out.
+    /// Adds the series whose labels are at the end, from `begin` on. A series without points is
+    /// left out.
     fn end_series<E>(
         &mut self,
         begin: usize,
@@ -164,7 +166,8 @@ fn write_series(labels: &[u8], points: &[Point], w: &mut Writer) {
     }
 }
 
-/// Returns the encoded labels of a series, which it has checked, and replaces `points` by its points.
+/// Returns the encoded labels of a series, which it has checked, and replaces `points` by its
+/// points.
 pub(crate) fn read_series<'a>(
     r: &mut Reader<'a>,
     points: &mut Vec<Point>,

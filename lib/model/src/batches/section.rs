@@ -1,7 +1,8 @@
-//! Reads an encoded [`DeltaSet`](crate::DeltaSet) section by section, in place, and checks all of it.
+//! Reads an encoded [`DeltaSet`](crate::DeltaSet) section by section, in place, and checks all of
+//! it.
 //!
-//! A shard may receive a million groups in each window. It needs only their ids and the bytes of their
-//! deltas, so building maps would be a waste.
+//! A shard may receive a million groups in each window. It needs only their ids and the bytes of
+//! their deltas, so building maps would be a waste.
 
 use crate::batches::request_samples::read_series;
 use crate::codec::{DecodeError, Reader};
@@ -16,8 +17,8 @@ use crate::tenant::Tenant;
 /// The first byte of an encoded set: the version of its format.
 pub(crate) const DELTA_SET_V3: u8 = 3;
 
-/// A section of the canonical encoding. Each section belongs to the tenant and the layout that were read
-/// last.
+/// A section of the canonical encoding. Each section belongs to the tenant and the layout that were
+/// read last.
 #[derive(Debug)]
 pub enum Section<'a> {
     Tenant(Tenant),
@@ -49,8 +50,9 @@ impl<'a> Deltas<'a> {
         self.0
     }
 
-    /// Passes each window's end and delta to `take`, in the order of the bytes. Without a layout the deltas have no buckets, which is
-    /// faster. `delta` is the memory into which they are decoded.
+    /// Passes each window's end and delta to `take`, in the order of the bytes. Without a layout
+    /// the deltas have no buckets, which is faster. `delta` is the memory into which they are
+    /// decoded.
     #[inline]
     pub fn each(
         self,
@@ -79,8 +81,8 @@ impl<'a> Deltas<'a> {
     }
 }
 
-/// Reads all of `bytes` and passes each section to `take`. After an error, the sections that `take` received
-/// must be discarded.
+/// Reads all of `bytes` and passes each section to `take`. After an error, the sections that `take`
+/// received must be discarded.
 pub fn sections(
     bytes: &[u8],
     mut take: impl FnMut(Section<'_>) -> Result<(), DecodeError>,

@@ -1,4 +1,5 @@
-//! Adds histograms whose buckets may differ. The result has the finest buckets into which those of all terms fit.
+//! Adds histograms whose buckets may differ. The result has the finest buckets into which those of
+//! all terms fit.
 
 use std::cmp::Ordering;
 
@@ -52,8 +53,8 @@ impl NativeHistogram {
         self
     }
 
-    /// Whether a counter was reset between the `earlier` sample and this one. Without a reset, no count falls, and buckets only
-    /// become wider.
+    /// Whether a counter was reset between the `earlier` sample and this one. Without a reset, no
+    /// count falls, and buckets only become wider.
     pub fn is_reset_after(&self, earlier: &NativeHistogram) -> bool {
         if self.count < earlier.count {
             return true;
@@ -105,7 +106,8 @@ impl NativeHistogram {
             && self.custom_bounds == other.custom_bounds
     }
 
-    /// An empty histogram with the lowest schema, the widest zero bucket, and the custom bounds that all terms have.
+    /// An empty histogram with the lowest schema, the widest zero bucket, and the custom bounds
+    /// that all terms have.
     fn with_common_buckets(terms: &[(&NativeHistogram, f64)]) -> Result<Self, MixedSchemas> {
         let mut common = terms.first().map(|(first, _)| first.emptied()).unwrap_or_default();
         for (term, _) in terms {
@@ -120,8 +122,8 @@ impl NativeHistogram {
                 });
             }
         }
-        // The zero bucket must not end inside a bucket that has observations. Bounds of all schemas are aligned, so it can grow
-        // only once for each schema.
+        // The zero bucket must not end inside a bucket that has observations. Bounds of all schemas
+        // are aligned, so it can grow only once for each schema.
         while let Some(wider) =
             terms.iter().find_map(|(term, _)| term.end_of_bucket_around(common.zero_threshold))
         {

@@ -1,7 +1,8 @@
 //! A histogram as a list of numbered **fields**, from which all its encodings are made.
 //!
-//! A field's key says what it is: the schema, the sum, the positive bucket 17. Its value is a float. So the store can keep each field
-//! of a series as a column, without knowing what histograms are.
+//! A field's key says what it is: the schema, the sum, the positive bucket 17. Its value is a
+//! float. So the store can keep each field of a series as a column, without knowing what histograms
+//! are.
 
 use super::{MAX_INDEX, NativeHistogram};
 use crate::codec::{DecodeError, Reader, Writer};
@@ -62,7 +63,8 @@ impl NativeHistogram {
         histogram.check_buckets().map(|()| histogram).map_err(DecodeError::Bad)
     }
 
-    /// Writes each field as the distance from the key before it, and its value. A bucket mostly takes two or three bytes.
+    /// Writes each field as the distance from the key before it, and its value. A bucket mostly
+    /// takes two or three bytes.
     pub fn encode(&self, w: &mut Writer) {
         let mut next_key = 0;
         for (key, value) in self.fields() {

@@ -1,8 +1,9 @@
 //! Native histograms: one sample that has all buckets of a distribution.
 //!
-//! The **schema** says where the buckets are. With schema 3, bucket `i` ends at 2^(i/8), so eight buckets make a doubling. Each lower
-//! schema merges two neighbours. Values near zero are in the **zero bucket**, and negative values have mirrored buckets. A histogram can
-//! have **custom bounds** instead, like a classic one.
+//! The **schema** says where the buckets are. With schema 3, bucket `i` ends at 2^(i/8), so eight
+//! buckets make a doubling. Each lower schema merges two neighbours. Values near zero are in the
+//! **zero bucket**, and negative values have mirrored buckets. A histogram can have **custom
+//! bounds** instead, like a classic one.
 
 mod arithmetic;
 mod fields;
@@ -29,7 +30,8 @@ pub struct NativeHistogram {
     /// The buckets that are not empty, each as its index and its count. The indexes ascend.
     pub positive: Vec<(i32, f64)>,
     pub negative: Vec<(i32, f64)>,
-    /// With [`NativeHistogram::CUSTOM_SCHEMA`], the upper bounds of all positive buckets but the last.
+    /// With [`NativeHistogram::CUSTOM_SCHEMA`], the upper bounds of all positive buckets but the
+    /// last.
     pub custom_bounds: Vec<f64>,
 }
 
@@ -63,7 +65,8 @@ impl NativeHistogram {
         self.schema == Self::CUSTOM_SCHEMA
     }
 
-    /// Checks a histogram from a client, and lowers its resolution until it has no more buckets than the limit allows.
+    /// Checks a histogram from a client, and lowers its resolution until it has no more buckets
+    /// than the limit allows.
     pub fn normalized(mut self) -> Result<Self, InvalidHistogram> {
         let invalid = |problem| Err(InvalidHistogram::Invalid(problem));
         if !self.has_custom_bounds() && !(MIN_SCHEMA..=MAX_SENT_SCHEMA).contains(&self.schema) {

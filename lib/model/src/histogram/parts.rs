@@ -12,7 +12,8 @@ const ZERO: &str = "zero";
 const PART_SCHEMA: i32 = 3;
 
 impl NativeHistogram {
-    /// The label that has the name of a part, such as `+3:17` for the positive bucket 17 of schema 3.
+    /// The label that has the name of a part, such as `+3:17` for the positive bucket 17 of
+    /// schema 3.
     pub const PART_LABEL: &str = "__part__";
     pub const COUNT_PART: &str = "count";
     /// The zero threshold that Prometheus gives all histograms from OTLP.
@@ -40,7 +41,8 @@ impl NativeHistogram {
         parts
     }
 
-    /// The histogram with the lowest schema among the parts that are not zero. Its count is that of its buckets.
+    /// The histogram with the lowest schema among the parts that are not zero. Its count is that of
+    /// its buckets.
     pub fn from_parts<'a>(parts: impl Iterator<Item = (&'a str, f64)>) -> Self {
         let empty = |schema| NativeHistogram {
             schema,

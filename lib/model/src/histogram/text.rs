@@ -1,4 +1,5 @@
-//! The two texts that Prometheus has for a histogram: the notation of its tests, which is read, and the list of buckets, which is written.
+//! The two texts that Prometheus has for a histogram: the notation of its tests, which is read, and
+//! the list of buckets, which is written.
 
 use std::fmt;
 use std::str::FromStr;

@@ -26,8 +26,8 @@ const OPERATION: &str = "gen_ai.operation.name";
 const MODEL: &str = "gen_ai.request.model";
 
 impl AttributeSum {
-    /// The tokens of OpenTelemetry's GenAI conventions. Each kind is a metric of its own, since cached tokens are a part of the input,
-    /// and reasoning tokens of the output.
+    /// The tokens of OpenTelemetry's GenAI conventions. Each kind is a metric of its own, since
+    /// cached tokens are a part of the input, and reasoning tokens of the output.
     pub fn tokens() -> [AttributeSum; 5] {
         let filter = |attributes: &[(&str, &str)]| SpanFilter {
             attributes: attributes
@@ -36,7 +36,8 @@ impl AttributeSum {
                 .collect(),
             ..SpanFilter::default()
         };
-        // Agents, workflows and tools repeat the tokens of their calls. Older instrumentation gives them no operation and no model.
+        // Agents, workflows and tools repeat the tokens of their calls. Older instrumentation gives
+        // them no operation and no model.
         let repeating = [
             filter(&[(OPERATION, ".*(agent|workflow|tool).*")]),
             filter(&[(OPERATION, ""), (MODEL, "")]),

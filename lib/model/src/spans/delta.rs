@@ -1,12 +1,13 @@
 //! A delta: the count, the sum and the buckets of a group in one window, all as integers.
 //!
-//! Merging is addition, field by field, so any order and any grouping of deltas of one layout give the same
-//! sum. There are no floats, whose rounding would depend on the order.
+//! Merging is addition, field by field, so any order and any grouping of deltas of one layout give
+//! the same sum. There are no floats, whose rounding would depend on the order.
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::spans::layout::Layout;
 
-/// The weight of a span that stands only for itself. A span that was sampled with a probability of 1/10 has ten times this weight.
+/// The weight of a span that stands only for itself. A span that was sampled with a probability of
+/// 1/10 has ten times this weight.
 pub const SPAN_WEIGHT: u64 = 1024;
 /// How many units of a delta's sum make 1 in a counter: a million times the weight of a span.
 pub const TOTAL_UNITS: u64 = SPAN_WEIGHT * 1_000_000;
@@ -17,9 +18,11 @@ pub struct Delta {
     pub count: u64,
     /// The number of spans that were seen, whatever their weights.
     pub spans: u64,
-    /// The sum of the spans' values in millionths, each multiplied by its weight. A duration counts in whole microseconds, rounded half up.
+    /// The sum of the spans' values in millionths, each multiplied by its weight. A duration counts
+    /// in whole microseconds, rounded half up.
     pub sum: u128,
-    /// The fine buckets that are not empty, in ascending order, each with the sum of its spans' weights.
+    /// The fine buckets that are not empty, in ascending order, each with the sum of its spans'
+    /// weights.
     pub buckets: Vec<(u16, u64)>,
 }
 
@@ -35,8 +38,8 @@ impl Delta {
         self.buckets.clear();
     }
 
-    /// Adds another delta of the same layout. Overflow wraps, so that addition stays associative; 2^64 units
-    /// are 18 quadrillion spans in one window.
+    /// Adds another delta of the same layout. Overflow wraps, so that addition stays associative;
+    /// 2^64 units are 18 quadrillion spans in one window.
     pub fn merge(&mut self, other: &Delta) {
         self.count = self.count.wrapping_add(other.count);
         self.spans = self.spans.wrapping_add(other.spans);
@@ -54,7 +57,8 @@ impl Delta {
         self.buckets.sort_by_key(|(bucket, _)| *bucket);
     }
 
-    /// The weight that divides all numbers, as it does if all spans had the same one. Encodings store it once.
+    /// The weight that divides all numbers, as it does if all spans had the same one. Encodings
+    /// store it once.
     pub fn common_weight(&self) -> Option<u64> {
         let weight = self.count.checked_div(self.spans).filter(|weight| *weight > 0)?;
         let divides = weight * self.spans == self.count
@@ -70,7 +74,8 @@ impl Delta {
             .map(|(bucket, units)| (layout.middles_ns()[usize::from(*bucket)], *units))
     }
 
-    /// Encodes the delta. A bucket mostly takes one byte, for its distance from the one before and for its number of spans.
+    /// Encodes the delta. A bucket mostly takes one byte, for its distance from the one before and
+    /// for its number of spans.
     ///
     /// ```text
     /// spans · common weight, or zero and the count · sum · number of bytes that follow · buckets
@@ -104,7 +109,8 @@ impl Delta {
         }
     }
 
-    /// Decodes a delta in place. Without a layout, the buckets are skipped, which requires that they were checked before.
+    /// Decodes a delta in place. Without a layout, the buckets are skipped, which requires that
+    /// they were checked before.
     #[inline]
     pub(crate) fn read(
         &mut self,

@@ -1,9 +1,12 @@
-//! Exemplars: the slowest span of each group and minute, which leads from a latency in a graph to a trace.
+//! Exemplars: the slowest span of each group and minute, which leads from a latency in a graph to a
+//! trace.
 //!
-//! Merging keeps the slower of two spans, so the result does not depend on order or repetition: edges and
-//! shards can merge exemplars at any time and send them again. Exemplars add nothing to the counters.
+//! Merging keeps the slower of two spans, so the result does not depend on order or repetition:
+//! edges and shards can merge exemplars at any time and send them again. Exemplars add nothing to
+//! the counters.
 //!
-//! The families of dependencies and of inbound calls keep the call with the lowest id instead: see [`Exemplar::of_call`].
+//! The families of dependencies and of inbound calls keep the call with the lowest id instead: see
+//! [`Exemplar::of_call`].
 
 use std::collections::BTreeMap;
 
@@ -43,8 +46,9 @@ impl SpanIds {
 }
 
 impl Exemplar {
-    /// An exemplar that is the greater the lower the id of a call is. `ids` are those of the client span, which the server span has as
-    /// its parent. So the edges of caller and callee choose the same call without talking to each other. Its duration means nothing.
+    /// An exemplar that is the greater the lower the id of a call is. `ids` are those of the client
+    /// span, which the server span has as its parent. So the edges of caller and callee choose the
+    /// same call without talking to each other. Its duration means nothing.
     pub fn of_call(ids: SpanIds, end_ms: i64) -> Self {
         Exemplar { duration_ns: !u64::from_be_bytes(ids.span), end_ms, ids }
     }

@@ -1,7 +1,7 @@
 //! Metric families: the kinds of counts that an edge makes of spans.
 //!
-//! Each group belongs to one family, which decides what labels it has and which metrics are made of its deltas. The deltas
-//! of all families are journaled, sent and stored in the same way.
+//! Each group belongs to one family, which decides what labels it has and which metrics are made of
+//! its deltas. The deltas of all families are journaled, sent and stored in the same way.
 
 use serde::Serialize;
 use ts_rs::TS;
@@ -15,14 +15,17 @@ pub enum Family {
     Spans,
     /// The same by service, instance, kind and status.
     Instances,
-    /// Client, producer and consumer spans, with the fields of their span metrics and the [`PEER`] at their other end.
+    /// Client, producer and consumer spans, with the fields of their span metrics and the [`PEER`]
+    /// at their other end.
     Dependencies,
-    /// The number of server spans that have a parent, by service. Its exemplars tell which service has an address.
+    /// The number of server spans that have a parent, by service. Its exemplars tell which service
+    /// has an address.
     Inbound,
-    /// The sum of a numeric attribute by service and labels of its own. It has a name, such as `input_tokens`, and no buckets.
+    /// The sum of a numeric attribute by service and labels of its own. It has a name, such as
+    /// `input_tokens`, and no buckets.
     Sum(String),
-    /// The counters of OTLP metrics with delta temporality. A group is one series, and its dimensions are all labels of that, with
-    /// `__name__` and `le`.
+    /// The counters of OTLP metrics with delta temporality. A group is one series, and its
+    /// dimensions are all labels of that, with `__name__` and `le`.
     Otlp,
 }
 
@@ -34,19 +37,23 @@ pub enum Metric {
     Count,
     Sum,
     Buckets,
-    /// The latency as one native histogram, in seconds. Only a query that has its exact name gets it.
+    /// The latency as one native histogram, in seconds. Only a query that has its exact name gets
+    /// it.
     Native,
-    /// The number of spans that were seen, without their weights. Only a query that has its exact name gets it.
+    /// The number of spans that were seen, without their weights. Only a query that has its exact
+    /// name gets it.
     Seen,
     /// The sum of an attribute.
     Total,
 }
 
-/// The label that has the value `true` for spans that are no requests: they have a parent, and are neither server nor consumer spans.
+/// The label that has the value `true` for spans that are no requests: they have a parent, and are
+/// neither server nor consumer spans.
 pub const NESTED: &str = "span_nested";
 /// The label of an instance's name.
 pub const INSTANCE: &str = "instance";
-/// The label that names the other end of a call, as far as the span's attributes tell: a database, a queue, a model or an address.
+/// The label that names the other end of a call, as far as the span's attributes tell: a database,
+/// a queue, a model or an address.
 pub const PEER: &str = "peer";
 /// The label that has the [name of a peer's kind](PeerKind::name). Addresses do not have it.
 pub const PEER_KIND: &str = "peer_kind";
@@ -96,12 +103,14 @@ impl Family {
     pub const BUILT_IN: [Family; 4] =
         [Family::Spans, Family::Instances, Family::Dependencies, Family::Inbound];
 
-    /// The families whose labels come and go in any number, as pods and their addresses do. Their groups do not count towards a
-    /// tenant's daily limit. Each edge limits how many it has at one time.
+    /// The families whose labels come and go in any number, as pods and their addresses do. Their
+    /// groups do not count towards a tenant's daily limit. Each edge limits how many it has at one
+    /// time.
     pub const VOLATILE: [Family; 4] =
         [Family::Instances, Family::Dependencies, Family::Inbound, Family::Otlp];
 
-    /// `None` unless the name consists of `a-z`, `0-9` and `_`, and gives a metric name that no other family has.
+    /// `None` unless the name consists of `a-z`, `0-9` and `_`, and gives a metric name that no
+    /// other family has.
     pub fn sum(name: &str) -> Option<Self> {
         let is_word = name
             .bytes()

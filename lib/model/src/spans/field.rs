@@ -1,5 +1,5 @@
-//! The fields that identify a group, under fixed names that do not depend on the [`Naming`](crate::Naming).
-//! Groups are indexed by these names.
+//! The fields that identify a group, under fixed names that do not depend on the
+//! [`Naming`](crate::Naming). Groups are indexed by these names.
 
 use std::borrow::Cow;
 

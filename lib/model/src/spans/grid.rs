@@ -1,7 +1,8 @@
 //! The grid of fine buckets, which is the same for all tenants.
 //!
-//! It is that of Prometheus's native histograms of schema 3, in seconds: the upper bound of bucket `i` is 2^(i/8) s, so each bound is 9 %
-//! above the one before. The grid reaches from 2^-20 s (0.95 µs) to 2^17 s (36 hours).
+//! It is that of Prometheus's native histograms of schema 3, in seconds: the upper bound of bucket
+//! `i` is 2^(i/8) s, so each bound is 9 % above the one before. The grid reaches from 2^-20 s (0.95
+//! µs) to 2^17 s (36 hours).
 
 use crate::histogram::NativeHistogram;
 
@@ -12,7 +13,8 @@ const FIRST_POWER: i32 = -20;
 const LAST_POWER: i32 = 17;
 const LEN: usize = (LAST_POWER - FIRST_POWER) as usize * BUCKETS_PER_DOUBLING + 1;
 
-/// The inclusive upper bounds in nanoseconds, rounded down. They are computed with integers, so that all machines get the same ones.
+/// The inclusive upper bounds in nanoseconds, rounded down. They are computed with integers, so
+/// that all machines get the same ones.
 pub const GRID_NS: [u64; LEN] = {
     const FRACTION_BITS: i32 = 60;
     let one = 1u128 << FRACTION_BITS;
@@ -30,8 +32,9 @@ pub const GRID_NS: [u64; LEN] = {
 };
 
 impl NativeHistogram {
-    /// The histogram of durations in seconds that has these counts, each with the number of the grid's bounds below its bucket. The
-    /// numbers have to ascend. The first bucket of the grid is the zero bucket.
+    /// The histogram of durations in seconds that has these counts, each with the number of the
+    /// grid's bounds below its bucket. The numbers have to ascend. The first bucket of the grid is
+    /// the zero bucket.
     pub fn of_grid(counts: impl Iterator<Item = (usize, f64)>, sum: f64) -> Self {
         let schema = BUCKETS_PER_DOUBLING.ilog2() as i32;
         let zero_threshold = 2f64.powi(FIRST_POWER);
@@ -49,8 +52,9 @@ impl NativeHistogram {
     }
 }
 
-/// The number of a duration's bits, after its highest one, that select an entry of [`BOUNDS_BELOW`]. The durations of an entry differ
-/// by at most 6.25 %, so at most one bound lies among them.
+/// The number of a duration's bits, after its highest one, that select an entry of
+/// [`BOUNDS_BELOW`]. The durations of an entry differ by at most 6.25 %, so at most one bound lies
+/// among them.
 const SELECTING_BITS: u32 = 4;
 
 /// For each entry, the number of bounds below its shortest duration.

@@ -1,9 +1,9 @@
-//! A group: one label set of a metric family. In the family of spans, it has all spans of a tenant with the same service, name, kind,
-//! status, dimensions and external labels.
+//! A group: one label set of a metric family. In the family of spans, it has all spans of a tenant
+//! with the same service, name, kind, status, dimensions and external labels.
 //!
-//! A group's id is a 128-bit hash over a canonical encoding, so every edge computes the same id, and from it
-//! the same shard. The encoding is versioned and pinned by test vectors: if it changed, each counter would
-//! continue as two series.
+//! A group's id is a 128-bit hash over a canonical encoding, so every edge computes the same id,
+//! and from it the same shard. The encoding is versioned and pinned by test vectors: if it changed,
+//! each counter would continue as two series.
 
 use std::fmt;
 
@@ -21,11 +21,13 @@ pub struct GroupId(pub u128);
 pub struct Group {
     pub family: Family,
     pub service: String,
-    /// Only the families of spans and of dependencies have a span name, and only families with a histogram have a kind and a status.
+    /// Only the families of spans and of dependencies have a span name, and only families with a
+    /// histogram have a kind and a status.
     pub span_name: String,
     pub kind: SpanKind,
     pub status: StatusCode,
-    /// The family's further labels, by attribute name. Attributes that neither the span nor its resource has are absent.
+    /// The family's further labels, by attribute name. Attributes that neither the span nor its
+    /// resource has are absent.
     pub dimensions: Labels,
     /// The edge's own labels, such as its region.
     pub external: Labels,

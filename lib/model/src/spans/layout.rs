@@ -1,11 +1,12 @@
 //! The buckets of a histogram and the width of its windows.
 //!
-//! Every span is counted in a **fine bucket**. The fine buckets are those of the [grid](GRID_NS), divided further by the configured
-//! **bounds**, which are the `le` values of the classic histogram. So each `le` series is an exact sum of fine buckets. Most fine
-//! buckets are empty and take no space.
+//! Every span is counted in a **fine bucket**. The fine buckets are those of the [grid](GRID_NS),
+//! divided further by the configured **bounds**, which are the `le` values of the classic
+//! histogram. So each `le` series is an exact sum of fine buckets. Most fine buckets are empty and
+//! take no space.
 //!
-//! A layout's id is a hash of its contents, so edges with the same configuration have the same id. The id is
-//! part of every delta's key: deltas of different layouts are never added.
+//! A layout's id is a hash of its contents, so edges with the same configuration have the same id.
+//! The id is part of every delta's key: deltas of different layouts are never added.
 
 use std::sync::{Arc, OnceLock};
 
@@ -42,7 +43,8 @@ impl Layout {
     /// The narrowest window that an edge can be configured with, and that a shard accepts.
     pub const MIN_WINDOW_MS: u32 = 1000;
 
-    /// A layout with the given bounds. `None` unless they ascend strictly and the window divides a day.
+    /// A layout with the given bounds. `None` unless they ascend strictly and the window divides a
+    /// day.
     pub fn new(window_ms: u32, bounds_ns: Vec<u64>) -> Option<Self> {
         let ascending = bounds_ns.is_sorted_by(|a, b| a < b);
         let aligned = window_ms > 0 && 86_400_000 % window_ms == 0;
@@ -69,7 +71,8 @@ impl Layout {
         &self.fine().bounds_ns
     }
 
-    /// For each fine bucket, the duration that stands for its spans: the geometric mean of its bounds.
+    /// For each fine bucket, the duration that stands for its spans: the geometric mean of its
+    /// bounds.
     pub fn middles_ns(&self) -> &[u64] {
         &self.fine().middles_ns
     }
@@ -86,8 +89,9 @@ impl Layout {
         (grid::bounds_below(duration_ns) + dividing) as u16
     }
 
-    /// For each fine bucket, the index of the bucket that it belongs to in a classic histogram with these bounds. If one of them lies
-    /// inside a fine bucket, that belongs to the side which has its middle.
+    /// For each fine bucket, the index of the bucket that it belongs to in a classic histogram with
+    /// these bounds. If one of them lies inside a fine bucket, that belongs to the side which has
+    /// its middle.
     pub fn classic_buckets(&self, bounds_ns: &[u64]) -> Vec<u16> {
         let mut below = 0;
         let index = |middle: &u64| {
@@ -113,7 +117,8 @@ impl Layout {
         })
     }
 
-    /// The window that contains `time_ns`. A time on a boundary belongs to the window that starts there.
+    /// The window that contains `time_ns`. A time on a boundary belongs to the window that starts
+    /// there.
     #[inline]
     pub fn window(&self, time_ns: u64) -> WindowEnd {
         let width_ns = u64::from(self.window_ms) * 1_000_000;
@@ -173,8 +178,8 @@ impl std::fmt::Debug for Layout {
     }
 }
 
-/// Windows of ten seconds and bounds from 2 ms to 15 s, which are the defaults of the Collector's span
-/// metrics connector.
+/// Windows of ten seconds and bounds from 2 ms to 15 s, which are the defaults of the Collector's
+/// span metrics connector.
 impl Default for Layout {
     fn default() -> Self {
         const BOUNDS_MS: [u64; 16] =

@@ -1,8 +1,9 @@
-//! The metric names and labels of a group's series. The defaults are the names that the getting-started
-//! queries use. The names of all families begin as that of the calls does, such as with `traces_span_metrics_`.
+//! The metric names and labels of a group's series. The defaults are the names that the
+//! getting-started queries use. The names of all families begin as that of the calls does, such as
+//! with `traces_span_metrics_`.
 //!
-//! If a span's label has the name of an external label, the external label keeps it and the span's becomes
-//! `exported_<name>`.
+//! If a span's label has the name of an external label, the external label keeps it and the span's
+//! becomes `exported_<name>`.
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::labels::{Labels, METRIC_NAME};
@@ -69,8 +70,8 @@ impl Naming {
         self.arrange(group.fields())
     }
 
-    /// The group's labels, each with the index in [`Group::fields`] of the field that it holds. They are the same for all
-    /// groups that have values for the same fields.
+    /// The group's labels, each with the index in [`Group::fields`] of the field that it holds.
+    /// They are the same for all groups that have values for the same fields.
     pub fn label_fields(&self, group: &Group) -> Vec<(String, usize)> {
         let indexes: Vec<_> = (0..group.fields().count()).map(|index| index.to_string()).collect();
         let fields = group.fields().zip(&indexes);
@@ -145,8 +146,8 @@ impl Naming {
         all
     }
 
-    /// Whether the label may have been renamed because of a conflict. Which field it then holds depends on
-    /// the group's other labels.
+    /// Whether the label may have been renamed because of a conflict. Which field it then holds
+    /// depends on the group's other labels.
     pub fn is_exported_label(label: &str) -> bool {
         label.starts_with(EXPORTED_PREFIX)
     }
@@ -164,9 +165,9 @@ impl Naming {
         }
     }
 
-    /// Whether the label may hold the field's value, under the field's own name or renamed because of a
-    /// conflict. If exactly one field of a group may be held by a label that [was not
-    /// renamed](Naming::is_exported_label), it is that field.
+    /// Whether the label may hold the field's value, under the field's own name or renamed because
+    /// of a conflict. If exactly one field of a group may be held by a label that
+    /// [was not renamed](Naming::is_exported_label), it is that field.
     pub fn carries(&self, label: &str, field: Field<'_>) -> bool {
         let prefix = label.strip_suffix(&self.label(field));
         prefix.is_some_and(|prefix| prefix.split(EXPORTED_PREFIX).all(str::is_empty))

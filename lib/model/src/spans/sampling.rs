@@ -1,6 +1,8 @@
-//! The weights of sampled spans. A span that was kept with a probability of 1/10 stands for ten calls.
+//! The weights of sampled spans. A span that was kept with a probability of 1/10 stands for ten
+//! calls.
 //!
-//! A weight depends only on the span and the configuration, so it does not matter which edge counts the span.
+//! A weight depends only on the span and the configuration, so it does not matter which edge counts
+//! the span.
 
 use std::collections::BTreeMap;
 
@@ -19,13 +21,15 @@ pub struct Sampling {
     /// The rate of each service, for spans without that attribute.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub services: BTreeMap<String, f64>,
-    /// A span that states a lower probability for itself is not believed. A trace state can come from any caller of a service.
+    /// A span that states a lower probability for itself is not believed. A trace state can come
+    /// from any caller of a service.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min_probability: Option<f64>,
 }
 
 impl Sampling {
-    /// The greatest weight that a span can state for itself. It allows for thresholds that were rounded to few digits.
+    /// The greatest weight that a span can state for itself. It allows for thresholds that were
+    /// rounded to few digits.
     pub fn max_weight(&self) -> Weight {
         let limit = self.min_probability.and_then(|probability| Weight::of_rate(probability).ok());
         Weight(limit.map_or(u32::MAX, |Weight(units)| units + units / 100))
@@ -48,7 +52,8 @@ impl Weight {
     /// The most calls that one span can stand for.
     pub const MAX_CALLS: u32 = 1 << 20;
 
-    /// The weight for a probability up to 1, such as 0.1. A greater number means one in so many, such as 10.
+    /// The weight for a probability up to 1, such as 0.1. A greater number means one in so many,
+    /// such as 10.
     pub fn of_rate(rate: f64) -> Result<Self, InvalidWeight> {
         let calls = if rate <= 1.0 { 1.0 / rate } else { rate };
         let is_valid = (1.0..=f64::from(Self::MAX_CALLS)).contains(&calls);
@@ -59,7 +64,8 @@ impl Weight {
         }
     }
 
-    /// The weight that a W3C trace state such as `ot=th:e666` gives a span. `None` if it has no threshold.
+    /// The weight that a W3C trace state such as `ot=th:e666` gives a span. `None` if it has no
+    /// threshold.
     pub fn of_trace_state(state: &[u8]) -> Option<Result<Self, InvalidWeight>> {
         let threshold = Threshold::parse(TraceState(state).threshold_digits()?);
         Some(threshold.map_or(Err(InvalidWeight), |valid| Self::of_rate(valid.probability())))

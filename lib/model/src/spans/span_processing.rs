@@ -1,19 +1,23 @@
-//! Span processing: the steps that rename spans or drop them. A walker applies them when it first meets a group, and caches the result.
+//! Span processing: the steps that rename spans or drop them. A walker applies them when it first
+//! meets a group, and caches the result.
 //!
-//! The order is: names by convention, the first renaming that matches, and then the filters, which see the new name.
+//! The order is: names by convention, the first renaming that matches, and then the filters, which
+//! see the new name.
 
 use std::collections::BTreeMap;
 
 use regex::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 
-/// The attributes that become labels unless others are configured. They name the causes of most incidents, and have few values.
+/// The attributes that become labels unless others are configured. They name the causes of most
+/// incidents, and have few values.
 pub const DEFAULT_DIMENSIONS: [&str; 4] =
     ["service.version", "deployment.environment.name", "error.type", "gen_ai.request.model"];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpanProcessing {
-    /// Whether the spans of HTTP, RPC and database calls get the names that OpenTelemetry's conventions give them.
+    /// Whether the spans of HTTP, RPC and database calls get the names that OpenTelemetry's
+    /// conventions give them.
     pub name_by_conventions: bool,
     pub rename: Vec<Rename>,
     pub leave_out: Vec<SpanFilter>,
@@ -28,7 +32,8 @@ pub struct Rename {
     pub to: String,
 }
 
-/// Regular expressions, all of which have to match a span. An attribute that is absent counts as empty text.
+/// Regular expressions, all of which have to match a span. An attribute that is absent counts as
+/// empty text.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct SpanFilter {

@@ -1,4 +1,5 @@
-//! The section `sampling` of a tenant's file: which traces reach the destinations that are `sampled`.
+//! The section `sampling` of a tenant's file: which traces reach the destinations that are
+//! `sampled`.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,8 @@ pub struct TailSampling {
     /// The sampling policies. Of those that match any span of a trace, the one that keeps the most
     /// applies.
     pub policies: Vec<SamplingPolicy>,
-    /// How long a span waits for a decision to keep its trace, and how long such a decision holds for later spans.
+    /// How long a span waits for a decision to keep its trace, and how long such a decision holds
+    /// for later spans.
     pub wait: Duration,
     /// Whether the traces of exemplars are kept.
     pub exemplars: bool,

@@ -1,7 +1,9 @@
-//! The thresholds of OpenTelemetry's consistent probability sampling, and their place in a W3C trace state.
+//! The thresholds of OpenTelemetry's consistent probability sampling, and their place in a W3C
+//! trace state.
 //!
-//! Each trace has a random number of 56 bits, its randomness. A sampler keeps the trace if that is not below its threshold. So
-//! samplers with the same threshold decide alike without talking to each other.
+//! Each trace has a random number of 56 bits, its randomness. A sampler keeps the trace if that is
+//! not below its threshold. So samplers with the same threshold decide alike without talking to
+//! each other.
 
 use std::fmt;
 
@@ -22,7 +24,8 @@ impl Threshold {
     /// The threshold that keeps nothing. It cannot be written into a trace state.
     pub const NEVER: Threshold = Threshold(RANGE);
 
-    /// The probability is rounded to four significant hexadecimal digits, as the Collector does: 0.1 gives `e666`.
+    /// The probability is rounded to four significant hexadecimal digits, as the Collector does:
+    /// 0.1 gives `e666`.
     pub fn of_probability(probability: f64) -> Self {
         let kept = (probability.clamp(0.0, 1.0) * RANGE as f64) as u64;
         let unit = 1 << (4 * (kept.max(1).ilog2() / 4).saturating_sub(3));
@@ -74,8 +77,9 @@ impl<'a> TraceState<'a> {
         stated.map_or(of_id, |stated| stated.0)
     }
 
-    /// The trace state of a span that has passed `threshold`. A higher threshold of an earlier sampler stays.
-    /// [`Threshold::NEVER`] removes the threshold, for a span that was not kept by chance.
+    /// The trace state of a span that has passed `threshold`. A higher threshold of an earlier
+    /// sampler stays. [`Threshold::NEVER`] removes the threshold, for a span that was not kept by
+    /// chance.
     pub fn after_sampling(self, threshold: Threshold) -> Vec<u8> {
         let earlier = self.threshold_digits().and_then(Threshold::parse);
         let threshold = threshold.max(earlier.unwrap_or(Threshold::ALWAYS));

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// A window `[start, end)`, identified by its end in milliseconds since the epoch. Its samples have that
-/// timestamp.
+/// A window `[start, end)`, identified by its end in milliseconds since the epoch. Its samples have
+/// that timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct WindowEnd(pub i64);
 
@@ -13,7 +13,8 @@ impl fmt::Display for WindowEnd {
     }
 }
 
-/// The day in UTC, counted from 1970, of a sample or of the window that ends at this time. Midnight belongs to the day before.
+/// The day in UTC, counted from 1970, of a sample or of the window that ends at this time. Midnight
+/// belongs to the day before.
 pub fn day_of(time_ms: i64) -> i64 {
     time_ms.saturating_sub(1).div_euclid(86_400_000)
 }

@@ -1,4 +1,5 @@
-//! The one grammar of durations: in the configuration, in rule files, in the API and on the command line.
+//! The one grammar of durations: in the configuration, in rule files, in the API and on the command
+//! line.
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,8 +7,8 @@ use std::str::FromStr;
 use serde::de::{Deserialize, Deserializer, Error, Unexpected, Visitor};
 use thiserror::Error;
 
-/// A duration as Prometheus writes it: whole numbers with units from large to small, such as `30s`, `5m` or `1h30m`.
-/// `min` is read as `m`, and `us` and `ns` are units too.
+/// A duration as Prometheus writes it: whole numbers with units from large to small, such as `30s`,
+/// `5m` or `1h30m`. `min` is read as `m`, and `us` and `ns` are units too.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Duration(std::time::Duration);
 

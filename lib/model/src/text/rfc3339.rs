@@ -11,10 +11,11 @@ pub fn format(time_ms: i64) -> String {
     format!("{}T{hour:02}:{minute:02}:{second:02}{fraction}Z", time.date())
 }
 
-/// Returns milliseconds since 1970. Digits after the third decimal are ignored. A leap second counts as the first
-/// second of the next minute.
+/// Returns milliseconds since 1970. Digits after the third decimal are ignored. A leap second
+/// counts as the first second of the next minute.
 pub fn parse(text: &str) -> Option<i64> {
-    // The crate `time` accepts any character after the date, and leap seconds only at the end of a month.
+    // The crate `time` accepts any character after the date, and leap seconds only at the end of a
+    // month.
     if !matches!(text.get(10..11), Some("T" | "t")) {
         return None;
     }

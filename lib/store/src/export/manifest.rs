@@ -1,4 +1,5 @@
-//! The manifest of an export: a text file with a line for each shard and file, and a hash of all lines at the end.
+//! The manifest of an export: a text file with a line for each shard and file, and a hash of all
+//! lines at the end.
 //!
 //! ```text
 //! tributary export 5

@@ -1,19 +1,21 @@
-//! Exports: the data of shards at one moment, as files that do not change until the export is released.
+//! Exports: the data of shards at one moment, as files that do not change until the export is
+//! released.
 //!
 //! ```text
 //! shard: checkpoint ▸ link its files ─▶ exports/NAME/00003/…   the shard continues here
 //!                     hash each file ─▶ exports/NAME/manifest
 //! ```
 //!
-//! Shards are not exported at the same moment, but each contains everything that it acknowledged before the export
-//! began. An unfinished export contains a marker file, and an export that is being removed is renamed first.
-//! Leftovers of either are removed at the next start or export.
+//! Shards are not exported at the same moment, but each contains everything that it acknowledged
+//! before the export began. An unfinished export contains a marker file, and an export that is
+//! being removed is renamed first. Leftovers of either are removed at the next start or export.
 //!
-//! The files are hard links, which take no extra space until the shard deletes its own. An old export therefore takes
-//! up more and more space until it is released.
+//! The files are hard links, which take no extra space until the shard deletes its own. An old
+//! export therefore takes up more and more space until it is released.
 //!
-//! Other cores and the backup copy exports. An [`Import`] reads the files from anywhere, and rejects one that does not match the
-//! manifest. See `shard::storage::place` for how the shard switches to the imported data.
+//! Other cores and the backup copy exports. An [`Import`] reads the files from anywhere, and
+//! rejects one that does not match the manifest. See `shard::storage::place` for how the shard
+//! switches to the imported data.
 
 mod error;
 mod manifest;
@@ -214,8 +216,8 @@ pub struct Import {
     pub read: ReadExported,
 }
 
-/// Copies a shard's files from an export to the folder `to`, which is created. Checks each file against the manifest.
-/// All are durable on return.
+/// Copies a shard's files from an export to the folder `to`, which is created. Checks each file
+/// against the manifest. All are durable on return.
 pub(crate) async fn copy(Import { part, read }: &Import, disk: &dyn Disk, to: &str) -> Result<()> {
     disk.create_dir(to).await?;
     for file in &part.files {

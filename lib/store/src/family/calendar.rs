@@ -13,7 +13,8 @@ pub(crate) fn month_start(time_ms: i64) -> i64 {
     (days + 1 - i64::from(date_in_cycle(days).day())).saturating_mul(DAY_MS)
 }
 
-/// Returns the start of the month after the one that contains `time_ms`. Saturates instead of overflowing.
+/// Returns the start of the month after the one that contains `time_ms`. Saturates instead of
+/// overflowing.
 pub(crate) fn next_month_start(time_ms: i64) -> i64 {
     let days = time_ms.div_euclid(DAY_MS);
     let (year, month, day) = date_in_cycle(days).to_calendar_date();
@@ -28,7 +29,8 @@ pub fn date(time_ms: i64) -> String {
     format!("{year:04}-{:02}-{day:02}", u8::from(month))
 }
 
-/// The date of a day, moved by whole cycles into the years from 1970 on. Timestamps reach far beyond the range of [`Date`].
+/// The date of a day, moved by whole cycles into the years from 1970 on. Timestamps reach far
+/// beyond the range of [`Date`].
 fn date_in_cycle(days_since_1970: i64) -> Date {
     OffsetDateTime::UNIX_EPOCH.date() + Duration::days(days_since_1970.rem_euclid(CYCLE_DAYS))
 }

@@ -12,8 +12,8 @@ use super::samples::SampleKey;
 use super::totals::MonthKey;
 use super::{Damaged, envelope};
 
-/// Checks the checksum of the value and the form of the key. The value is decoded only in the dictionary, where it
-/// must match the key.
+/// Checks the checksum of the value and the form of the key. The value is decoded only in the
+/// dictionary, where it must match the key.
 pub(crate) fn check(family: ColumnFamilyId, key: &[u8], value: &[u8]) -> Result<(), Damaged> {
     envelope::check(value)?;
     let is_known = match family {

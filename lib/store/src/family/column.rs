@@ -10,8 +10,9 @@
 //! | 3, 4, 5, 6 | compressed with pco, as integers of 16, 32, 64 or 8 bits | length, bytes including pco's header |
 //! | 7 | sparse: mostly zero | number of nonzero values, a column with the number of zeros before each, a column of these values minus one |
 //!
-//! Short columns are packed. For them, pco's tables would take more space than they save. Most short columns are also
-//! merged into longer ones soon, so the time for compression would be wasted (decision 0011).
+//! Short columns are packed. For them, pco's tables would take more space than they save. Most
+//! short columns are also merged into longer ones soon, so the time for compression would be wasted
+//! (decision 0011).
 
 use std::cell::RefCell;
 
@@ -23,8 +24,8 @@ use tributary_model::codec::{DecodeError, Reader, Writer};
 
 use super::bits;
 
-/// Minimum length of a column that is compressed with pco. A column of this length is nearly complete, so it is seldom
-/// merged and written again.
+/// Minimum length of a column that is compressed with pco. A column of this length is nearly
+/// complete, so it is seldom merged and written again.
 pub(super) const PCO_MIN_LEN: usize = 256;
 /// Minimum length at which pco compresses the two columns inside the sparse encoding.
 const PCO_MIN_SPARSE_LEN: usize = 32;
@@ -84,8 +85,8 @@ fn write_with_pco_from(pco_min_len: usize, values: &[u64], w: &mut Writer) {
     w.raw(&bits::pack(values, min, bit_width));
 }
 
-/// Writes a column in the sparse encoding. `nonzero` is the number of values that are not zero. This encoding takes as
-/// much space as pco, but is decoded much faster.
+/// Writes a column in the sparse encoding. `nonzero` is the number of values that are not zero.
+/// This encoding takes as much space as pco, but is decoded much faster.
 fn write_sparse(values: &[u64], nonzero: usize, w: &mut Writer) {
     let mut zeros_before = Vec::with_capacity(nonzero);
     let mut minus_one = Vec::with_capacity(nonzero);

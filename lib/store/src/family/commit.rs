@@ -1,5 +1,5 @@
-//! The shard's metadata: the last checkpoint, producers, retention cutoffs, layouts and tombstones. Commands are
-//! checked against it, and a checkpoint writes it in the same batch as the data.
+//! The shard's metadata: the last checkpoint, producers, retention cutoffs, layouts and tombstones.
+//! Commands are checked against it, and a checkpoint writes it in the same batch as the data.
 
 use std::collections::VecDeque;
 
@@ -49,8 +49,8 @@ impl Default for ExpiredProducers {
     }
 }
 
-/// Number of batch digests that are kept for each producer. An older batch that arrives again counts as a conflict.
-/// Edges repeat only unacknowledged batches, and never have so many of them.
+/// Number of batch digests that are kept for each producer. An older batch that arrives again
+/// counts as a conflict. Edges repeat only unacknowledged batches, and never have so many of them.
 pub(crate) const DIGESTS_KEPT: usize = 128;
 
 const COMMIT_KEY: &[u8] = b"commit";
@@ -72,8 +72,8 @@ const EVALUATOR_EPOCH_V1: u8 = 1;
 const INGESTED_PREFIX: &[u8] = b"taken/";
 const INGESTED_V1: u8 = 1;
 
-/// Number of low bits in a row's version that are free for compaction. Rows that it writes sort after those of the
-/// last checkpoint, and before those of the next.
+/// Number of low bits in a row's version that are free for compaction. Rows that it writes sort
+/// after those of the last checkpoint, and before those of the next.
 const COMPACTION_BITS: u32 = 20;
 
 /// The version of the rows that a checkpoint writes: the last part of their keys.

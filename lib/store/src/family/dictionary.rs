@@ -1,4 +1,5 @@
-//! The dictionary: the labels of each group and series, by the ids that are in the keys of other families.
+//! The dictionary: the labels of each group and series, by the ids that are in the keys of other
+//! families.
 
 use tributary_model::codec::{DecodeError, Reader};
 use tributary_model::{Group, GroupId, Labels, SeriesId, Tenant};

@@ -1,4 +1,5 @@
-//! Exemplars: a row for each hour of a group. Keys begin with the day, as whole days expire at once.
+//! Exemplars: a row for each hour of a group. Keys begin with the day, as whole days expire at
+//! once.
 
 use tributary_model::{Exemplars, GroupId, Tenant};
 

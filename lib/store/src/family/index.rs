@@ -1,5 +1,5 @@
-//! Keys of the inverted index. An index part belongs to a tenant, a kind and a day, and has a few rows, which
-//! [`crate::index`] encodes.
+//! Keys of the inverted index. An index part belongs to a tenant, a kind and a day, and has a few
+//! rows, which [`crate::index`] encodes.
 
 use tributary_model::Tenant;
 

@@ -1,5 +1,6 @@
-//! Keys that sort in the order of their fields: integers are big-endian, and times have their sign bit flipped. A
-//! zero byte ends the tenant's name, which contains none, so that one tenant's keys never begin with another's.
+//! Keys that sort in the order of their fields: integers are big-endian, and times have their sign
+//! bit flipped. A zero byte ends the tenant's name, which contains none, so that one tenant's keys
+//! never begin with another's.
 
 use tributary_journal::disk::KeyRange;
 use tributary_model::Tenant;

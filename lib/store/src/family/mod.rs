@@ -1,4 +1,5 @@
-//! The column families of a shard and the encoding of their keys and values, with a file for each family.
+//! The column families of a shard and the encoding of their keys and values, with a file for each
+//! family.
 //!
 //! | family | key | value |
 //! |---|---|---|
@@ -12,11 +13,12 @@
 //! | samples | tenant, month, series, partition, version | the samples of a time partition |
 //! | exemplars | tenant, day, group, hour, version | the slowest span of each minute |
 //!
-//! A row's **version** tells which checkpoint wrote it, and orders the rows of one partition. Their deltas are summed
-//! when they are read, so late data is written as a new row without reading the old ones.
+//! A row's **version** tells which checkpoint wrote it, and orders the rows of one partition. Their
+//! deltas are summed when they are read, so late data is written as a new row without reading the
+//! old ones.
 //!
-//! A delta is in only one of the families recent, blocks and rollups. Every value begins with the version of its
-//! encoding and ends with a checksum.
+//! A delta is in only one of the families recent, blocks and rollups. Every value begins with the
+//! version of its encoding and ends with a checksum.
 
 mod bits;
 pub(crate) mod blocks;

@@ -1,16 +1,16 @@
 //! Time partitions: the intervals by which rows are divided.
 //!
-//! A partition excludes its start and includes its end, as windows are named by their end: the window that ends at
-//! midnight belongs to the day before. Only monthly partitions cross midnight in UTC, so every partition lies in one
-//! month, and every other one also in one day.
+//! A partition excludes its start and includes its end, as windows are named by their end: the
+//! window that ends at midnight belongs to the day before. Only monthly partitions cross midnight
+//! in UTC, so every partition lies in one month, and every other one also in one day.
 
 use tributary_model::{Layout, day_of};
 pub(crate) use tributary_proto::DAY_MS;
 
 use super::calendar::{month_start, next_month_start};
 
-/// Maximum number of windows in a partition. Measurements showed the best compression at this length; with a twelfth
-/// of it, data takes a fifth more space.
+/// Maximum number of windows in a partition. Measurements showed the best compression at this
+/// length; with a twelfth of it, data takes a fifth more space.
 pub(crate) const MAX_WINDOWS: u64 = 2880;
 
 pub(crate) const DAY: TimePartition = TimePartition::Part { length_ms: DAY_MS };
@@ -22,7 +22,8 @@ pub(crate) const OF_SAMPLES: TimePartition = TimePartition::Part { length_ms: 8 
 pub(crate) struct Day(pub(crate) i32);
 
 impl Day {
-    /// The day of the window that ends at `end_ms`. Times that are too far away give the first or the last day.
+    /// The day of the window that ends at `end_ms`. Times that are too far away give the first or
+    /// the last day.
     pub(crate) fn of(end_ms: i64) -> Self {
         Day(day_of(end_ms).clamp(i32::MIN.into(), i32::MAX.into()) as i32)
     }

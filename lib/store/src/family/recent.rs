@@ -1,8 +1,8 @@
 //! Recent rows: what checkpoints wrote in a time partition that is not over yet.
 //!
-//! Their keys begin with tenant and partition, so the recent rows of a partition are one key range. After the
-//! partition's end, compaction reads the range in order, merges the rows of each group or series, moves the result to
-//! its final family, and deletes the range.
+//! Their keys begin with tenant and partition, so the recent rows of a partition are one key range.
+//! After the partition's end, compaction reads the range in order, merges the rows of each group or
+//! series, moves the result to its final family, and deletes the range.
 
 use tributary_model::{LayoutId, Tenant};
 

@@ -5,11 +5,12 @@
 //!           hours_ms   minutes_ms      raw_ms
 //! ```
 //!
-//! The times below the line are the tenant's cutoffs. A window that ended at a tier's cutoff or before is not in the
-//! tier.
+//! The times below the line are the tenant's cutoffs. A window that ended at a tier's cutoff or
+//! before is not in the tier.
 //!
-//! A delta is in only one tier, which depends on its window and the tenant's cutoffs alone. Query results therefore
-//! do not depend on when compaction moves rows: until then, readers widen the windows themselves.
+//! A delta is in only one tier, which depends on its window and the tenant's cutoffs alone. Query
+//! results therefore do not depend on when compaction moves rows: until then, readers widen the
+//! windows themselves.
 
 use std::collections::BTreeMap;
 
@@ -28,8 +29,8 @@ pub enum Tier {
     Hours = 2,
 }
 
-/// The times before which a tenant's data has expired, one for each tier. All are at midnight UTC, and finer tiers
-/// expire first.
+/// The times before which a tenant's data has expired, one for each tier. All are at midnight UTC,
+/// and finer tiers expire first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetentionCutoffs {
     pub raw_ms: i64,
@@ -113,8 +114,8 @@ impl RetentionCutoffs {
         }
     }
 
-    /// The tier in which a window is stored. Expired windows stay in the last tier until their whole month has
-    /// expired, as the counters of later windows include them.
+    /// The tier in which a window is stored. Expired windows stay in the last tier until their
+    /// whole month has expired, as the counters of later windows include them.
     pub(crate) fn storage_tier(self, end: WindowEnd) -> Tier {
         self.tier(end).unwrap_or(Tier::Hours)
     }

@@ -1,5 +1,5 @@
-//! Tombstones: deletes that still hide data. Each is a row of the family `commit`, until compaction has removed the
-//! data. Expired series have tombstones as well.
+//! Tombstones: deletes that still hide data. Each is a row of the family `commit`, until compaction
+//! has removed the data. Expired series have tombstones as well.
 
 use std::sync::Arc;
 
@@ -13,12 +13,13 @@ pub(crate) struct Tombstone {
     pub(crate) delete: Arc<DeleteCommand>,
     /// The series expired: its counter sums are removed as well.
     pub(crate) is_expired_series: bool,
-    /// The tenant's retention cutoffs at the time of the delete. They determine the width of windows, and thus which
-    /// windows were in the deleted range.
+    /// The tenant's retention cutoffs at the time of the delete. They determine the width of
+    /// windows, and thus which windows were in the deleted range.
     pub(crate) cutoffs: RetentionCutoffs,
     /// Number of the log entry that made the delete.
     pub(crate) at: u64,
-    /// The first checkpoint that contains the delete. Rows of earlier checkpoints still contain the deleted data.
+    /// The first checkpoint that contains the delete. Rows of earlier checkpoints still contain the
+    /// deleted data.
     pub(crate) commit: Option<u64>,
 }
 

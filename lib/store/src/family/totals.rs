@@ -1,15 +1,17 @@
 //! Counter sums: the sum of each raw block, stored under the same key, and the sum of each month.
 //!
-//! A counter's value at the start of a partition is the sum of all earlier months and of the earlier partitions in
-//! its month. So late data changes the sums of one partition and one month only, a damaged block affects nothing
-//! after it, and counters do not change when the blocks of a month expire.
+//! A counter's value at the start of a partition is the sum of all earlier months and of the
+//! earlier partitions in its month. So late data changes the sums of one partition and one month
+//! only, a damaged block affects nothing after it, and counters do not change when the blocks of a
+//! month expire.
 
 use tributary_model::codec::DecodeError;
 use tributary_model::{Delta, GroupId, LayoutId, Tenant};
 
 use super::{Damaged, KeyReader, KeyWriter};
 
-/// The key of the sum of a group's deltas in one layout and month. There is one row, which is overwritten.
+/// The key of the sum of a group's deltas in one layout and month. There is one row, which is
+/// overwritten.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct MonthKey {
     pub(crate) tenant: Tenant,
@@ -90,7 +92,8 @@ impl CounterSum {
         self.buckets[bucket] = self.buckets[bucket].wrapping_add(units);
     }
 
-    /// Encodes the buckets from the first one that is not empty, without the low bits that are zero in all of them.
+    /// Encodes the buckets from the first one that is not empty, without the low bits that are zero
+    /// in all of them.
     pub(crate) fn value(&self) -> Vec<u8> {
         let first = self.buckets.iter().take_while(|units| **units == 0).count();
         let shift =
@@ -103,7 +106,8 @@ impl CounterSum {
         })
     }
 
-    /// Adds an encoded sum. `buckets` says where each of the layout's buckets is added. Without it they are left out.
+    /// Adds an encoded sum. `buckets` says where each of the layout's buckets is added. Without it
+    /// they are left out.
     pub(crate) fn add_value(
         &mut self,
         value: &[u8],

@@ -5,8 +5,8 @@ use std::collections::HashMap;
 use super::term;
 use super::term_rows::TermRowBuilder;
 
-/// Builds the rows of a part from groups or series. Each is given by its id and its terms, which are pairs of field
-/// and value. A field occurs once.
+/// Builds the rows of a part from groups or series. Each is given by its id and its terms, which
+/// are pairs of field and value. A field occurs once.
 pub(crate) fn build<'a, T>(series: impl IntoIterator<Item = (u128, T)>) -> Vec<Vec<u8>>
 where
     T: IntoIterator<Item = (&'a str, &'a str)>,

@@ -9,8 +9,8 @@ use super::term::TermRange;
 use super::term_rows::TermRow;
 use crate::family::Damaged;
 
-/// Returns at most `most` values of a field with their number of series, the largest first. `rows` must be those of
-/// [`Directory::rows_of`].
+/// Returns at most `most` values of a field with their number of series, the largest first. `rows`
+/// must be those of [`Directory::rows_of`].
 pub(crate) fn largest<R: AsRef<[u8]>>(
     directory: &Directory,
     field: &str,

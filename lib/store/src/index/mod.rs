@@ -1,7 +1,7 @@
 //! The inverted index of a shard: finds the groups or stored series of a day by their labels.
 //!
-//! In this module, "series" stands for either kind. A **part** indexes the series to which one checkpoint added data,
-//! or is the result of merging parts. It has a few rows, numbered from 0:
+//! In this module, "series" stands for either kind. A **part** indexes the series to which one
+//! checkpoint added data, or is the result of merging parts. It has a few rows, numbered from 0:
 //!
 //! | rows | content |
 //! |---|---|
@@ -9,8 +9,8 @@
 //! | term rows | every **term**, a field with a value, and the series that have it |
 //! | id rows | the sorted ids of all series. The position of an id is the series' **ordinal** |
 //!
-//! A series has one value for each field. If it lacks a field that others have, its value is empty, and this is a
-//! term like any other. So every matcher can be evaluated by looking at terms only.
+//! A series has one value for each field. If it lacks a field that others have, its value is empty,
+//! and this is a term like any other. So every matcher can be evaluated by looking at terms only.
 //!
 //! ```text
 //!                        caller                             part
@@ -19,8 +19,8 @@
 //! MatchedOrdinals::ids     │ ◀── id rows it asks for ─────── │
 //! ```
 //!
-//! This module does no IO. For each of the three steps, the caller reads the rows of all parts in one scan. It merges
-//! the results, as a series may be in several parts.
+//! This module does no IO. For each of the three steps, the caller reads the rows of all parts in
+//! one scan. It merges the results, as a series may be in several parts.
 
 mod build;
 mod directory;

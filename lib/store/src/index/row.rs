@@ -1,4 +1,5 @@
-//! The envelope of a row, which contains the row's number, so that a missing or exchanged row is detected.
+//! The envelope of a row, which contains the row's number, so that a missing or exchanged row is
+//! detected.
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
 

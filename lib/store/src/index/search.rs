@@ -22,9 +22,9 @@ pub(crate) struct Condition<'a> {
 
 /// A search for the series that meet all conditions.
 ///
-/// The result is exact if at most one field may carry the label of a matcher. If several may, this module does not
-/// know which one counts for a series: then the result contains every series that matches with any of them, and all
-/// series if the matcher accepts the empty value.
+/// The result is exact if at most one field may carry the label of a matcher. If several may, this
+/// module does not know which one counts for a series: then the result contains every series that
+/// matches with any of them, and all series if the matcher accepts the empty value.
 pub(crate) struct Search<'a> {
     series: u32,
     id_rows: Range<u32>,

@@ -4,8 +4,8 @@
 //! length │ FST: key → number … │ bitmap bitmap …
 //! ```
 //!
-//! An even number is the ordinal of the only series with the term, times two. An odd number is the position of a
-//! bitmap of ordinals, times two plus one.
+//! An even number is the ordinal of the only series with the term, times two. An odd number is the
+//! position of a bitmap of ordinals, times two plus one.
 
 use fst::map::{Map, MapBuilder};
 use fst::{IntoStreamer, Streamer};
@@ -35,8 +35,9 @@ impl<'a> TermRowBuilder<'a> {
         TermRowBuilder { ids, directory: Directory::default(), rows: Vec::new(), open: None }
     }
 
-    /// Adds a field with its sorted values, each with the sorted ordinals of its series. All other series get the empty value. The
-    /// time for that does not depend on their number, since there may be as many fields as series.
+    /// Adds a field with its sorted values, each with the sorted ordinals of its series. All other
+    /// series get the empty value. The time for that does not depend on their number, since there
+    /// may be as many fields as series.
     pub(super) fn push_field(&mut self, field: &str, values: &[(&str, &[u32])]) {
         let mut having = Vec::from_iter(values.iter().flat_map(|(_, ordinals)| *ordinals).copied());
         having.sort_unstable();

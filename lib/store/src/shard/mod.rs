@@ -1,5 +1,5 @@
-//! One shard: a deterministic state machine. Its log replicates the commands, and its column families hold the
-//! result.
+//! One shard: a deterministic state machine. Its log replicates the commands, and its column
+//! families hold the result.
 //!
 //! ```text
 //! commands ─▶ proposer ─▶ Consensus: append to the log, sync, commit
@@ -12,21 +12,23 @@
 //!                      publish a View
 //! ```
 //!
-//! Apply depends on the state and the command only: it reads no clock, no random numbers and no configuration. A
-//! command is acknowledged once its entry is committed and applied. An edge keeps what is not acknowledged,
-//! and proposes it again. A checkpoint is one write batch that contains the checkpoint row, so a crash keeps all of
-//! it or nothing. Later log entries are applied again at the next start (`docs/decisions/0012` and `0014`).
+//! Apply depends on the state and the command only: it reads no clock, no random numbers and no
+//! configuration. A command is acknowledged once its entry is committed and applied. An edge keeps
+//! what is not acknowledged, and proposes it again. A checkpoint is one write batch that contains
+//! the checkpoint row, so a crash keeps all of it or nothing. Later log entries are applied again
+//! at the next start (`docs/decisions/0012` and `0014`).
 //!
-//! After a failed flush or write the database is closed and opened again, as after a crash: see `database`.
+//! After a failed flush or write the database is closed and opened again, as after a crash: see
+//! `database`.
 //!
 //! A shard whose data is damaged fails as a whole, and other shards continue: see `closed`.
 //!
-//! An export is a checkpoint whose files are hard-linked into another folder before anything else is written. All
-//! data of a shard can be replaced by an export, or dropped: see `place`.
+//! An export is a checkpoint whose files are hard-linked into another folder before anything else
+//! is written. All data of a shard can be replaced by an export, or dropped: see `place`.
 //!
-//! A query reads one [`View`]: a snapshot of the database, a catalogue of where it has rows, the head, the retention
-//! cutoffs, the deletes and the producers' watermarks, all of the same moment. Snapshot and head are replaced
-//! together, so each delta is in exactly one of them.
+//! A query reads one [`View`]: a snapshot of the database, a catalogue of where it has rows, the
+//! head, the retention cutoffs, the deletes and the producers' watermarks, all of the same moment.
+//! Snapshot and head are replaced together, so each delta is in exactly one of them.
 //!
 //! The folders are layers, and each imports only from those below it:
 //!

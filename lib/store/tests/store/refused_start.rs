@@ -1,4 +1,5 @@
-//! A store does not open if none of its shards does, or with another number of shards than it was created with.
+//! A store does not open if none of its shards does, or with another number of shards than it was
+//! created with.
 
 #![cfg(feature = "rocksdb")]
 

@@ -9,13 +9,16 @@ use crate::yaml::section;
 section! {
     /// The continuous backup in object storage.
     pub struct Backup {
-        /// Where the backup goes: `s3://bucket/prefix`, `gs://bucket/prefix`, `az://container/prefix` or `file:///folder`. The
-        /// parameters `endpoint`, `region` (S3) and `account` (Azure) may follow. If empty, there is no backup.
+        /// Where the backup goes: `s3://bucket/prefix`, `gs://bucket/prefix`,
+        /// `az://container/prefix` or `file:///folder`. The parameters `endpoint`, `region` (S3)
+        /// and `account` (Azure) may follow. If empty, there is no backup.
         pub url: String = String::new(),
-        /// A file with the key that encrypts the cluster metadata: at least 32 random characters. If empty, the key is taken
-        /// from the variable TRIBUTARY_BACKUP_KEY. Without this key, the backup cannot be restored.
+        /// A file with the key that encrypts the cluster metadata: at least 32 random characters.
+        /// If empty, the key is taken from the variable TRIBUTARY_BACKUP_KEY. Without this key, the
+        /// backup cannot be restored.
         pub key_file: String = String::new(),
-        /// A file with lines such as `AWS_ACCESS_KEY_ID=…`. If empty, the environment or the machine's identity is used.
+        /// A file with lines such as `AWS_ACCESS_KEY_ID=…`. If empty, the environment or the
+        /// machine's identity is used.
         pub credentials_file: String = String::new(),
         /// Any moment of this last period can be restored.
         pub point_in_time: Duration = Duration::days(7),

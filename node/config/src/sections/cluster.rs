@@ -9,11 +9,14 @@ use crate::yaml::section;
 section! {
     /// The timers that all cores share.
     pub struct Cluster {
-        /// The longest round trip between two cores. A leader that is silent for 700ms and three times this long is replaced.
+        /// The longest round trip between two cores. A leader that is silent for 700ms and three
+        /// times this long is replaced.
         pub max_round_trip: Duration = Settings::default().max_round_trip,
-        /// How long a core may be unreachable before the other cores take over its shards. With 0s, they never do.
+        /// How long a core may be unreachable before the other cores take over its shards. With 0s,
+        /// they never do.
         pub replace_after: Duration = Settings::default().replace_after,
-        /// How long the certificates live by which nodes recognise each other. Nodes renew them after half of this time.
+        /// How long the certificates live by which nodes recognise each other. Nodes renew them
+        /// after half of this time.
         pub certificate_lifetime: Duration = Settings::default().certificate_lifetime,
     }
 }

@@ -11,7 +11,8 @@ use crate::yaml::section;
 
 const DAY: Duration = Duration::days(1);
 const YEAR: Duration = Duration::days(366);
-/// A walker reads 128 attributes at most, among them the built-in ones and those of a tenant's span processing and sums.
+/// A walker reads 128 attributes at most, among them the built-in ones and those of a tenant's span
+/// processing and sums.
 const MAX_DIMENSIONS: usize = 48;
 const MAX_EXTERNAL_LABELS: usize = 64;
 const MAX_NAME_BYTES: usize = 255;
@@ -19,15 +20,17 @@ const MAX_NAME_BYTES: usize = 255;
 section! {
     /// How spans are counted, and the limits of an edge.
     pub struct Edge {
-        /// Width of the windows in which spans are counted, by the time at which they ended. It divides a day.
+        /// Width of the windows in which spans are counted, by the time at which they ended. It
+        /// divides a day.
         pub window: Duration = Duration::seconds(10),
-        /// How long after its end a window is sent to the core. Spans that come later still count in it. `window` and
-        /// `grace` together are at most 1m, since queries wait no longer for complete data.
+        /// How long after its end a window is sent to the core. Spans that come later still count
+        /// in it. `window` and `grace` together are at most 1m, since queries wait no longer for
+        /// complete data.
         pub grace: Duration = Duration::seconds(2),
         /// The shape of the latency histogram.
         pub histogram: Histogram = Histogram::default(),
-        /// Attributes that become labels: the span's, or else its resource's. A list here replaces the default one. A
-        /// tenant can have its own, and its own histogram.
+        /// Attributes that become labels: the span's, or else its resource's. A list here replaces
+        /// the default one. A tenant can have its own, and its own histogram.
         pub dimensions: Vec<String> = DEFAULT_DIMENSIONS.map(String::from).to_vec(),
         /// Labels of this edge, on all that it counts, such as { region: eu-1 }.
         pub external_labels: BTreeMap<String, String> = BTreeMap::new(),
@@ -35,7 +38,8 @@ section! {
         pub max_span_age: Duration = Duration::days(30),
         /// A span that ends further ahead of the clock than this is dropped, with reason `future`.
         pub max_span_ahead: Duration = Duration::minutes(10),
-        /// Whether to keep exemplars: the slowest span of each label set and minute, with a link to its trace.
+        /// Whether to keep exemplars: the slowest span of each label set and minute, with a link to
+        /// its trace.
         pub exemplars: bool = true,
         /// Recognises requests that are sent again, so that they count once.
         pub dedup: Dedup = Dedup::default(),
@@ -55,8 +59,8 @@ section! {
 section! {
     /// The shape of the latency histogram.
     pub struct Histogram {
-        /// The `le` values of the `_bucket` series, ascending. +Inf is added. Quantiles do not depend on them, since every span
-        /// is also counted in a fine bucket.
+        /// The `le` values of the `_bucket` series, ascending. +Inf is added. Quantiles do not
+        /// depend on them, since every span is also counted in a fine bucket.
         pub bounds: Vec<Duration> = [
             2, 4, 6, 8, 10, 50, 100, 200, 400, 800, 1_000, 1_400, 2_000, 5_000, 10_000, 15_000,
         ].map(Duration::ms).to_vec(),
@@ -68,7 +72,8 @@ section! {
     pub struct Dedup {
         /// How long a request is remembered. 0s: never.
         pub window: Duration = Duration::minutes(10),
-        /// Memory for remembered requests. Beyond it the oldest are forgotten early, which a metric counts.
+        /// Memory for remembered requests. Beyond it the oldest are forgotten early, which a metric
+        /// counts.
         pub memory: Size = Size::mib(64),
     }
 }
@@ -76,9 +81,11 @@ section! {
 section! {
     /// Limits of the label sets that are counted.
     pub struct GroupLimits {
-        /// Maximum number of groups. Spans of further ones count in overflow groups, which keep only service, kind and status.
+        /// Maximum number of groups. Spans of further ones count in overflow groups, which keep
+        /// only service, kind and status.
         pub limit: u64 = 1_000_000,
-        /// Maximum memory of the groups. If it is full, spans of new groups count in overflow groups too.
+        /// Maximum memory of the groups. If it is full, spans of new groups count in overflow
+        /// groups too.
         pub memory: Size = Size::mib(512),
         /// A group without spans for this long is removed.
         pub idle: Duration = Duration::minutes(60),
@@ -88,7 +95,8 @@ section! {
 section! {
     /// Requests on disk that were not counted into batches yet.
     pub struct Journal {
-        /// Maximum size. A full journal rejects requests, which clients send again, until the outbox has room.
+        /// Maximum size. A full journal rejects requests, which clients send again, until the
+        /// outbox has room.
         pub limit: Size = Size::gib(1),
     }
 }
@@ -104,10 +112,11 @@ section! {
 section! {
     /// Limits of the process's memory in use, without that of queries.
     pub struct Memory {
-        /// Above this, requests are rejected, and clients send them again. Large bodies are rejected above three quarters of
-        /// it.
+        /// Above this, requests are rejected, and clients send them again. Large bodies are
+        /// rejected above three quarters of it.
         pub soft: Size = Size::gib(1),
-        /// Memory in use stays below this. Bodies that are being received may fill half of the gap above `soft`.
+        /// Memory in use stays below this. Bodies that are being received may fill half of the gap
+        /// above `soft`.
         pub hard: Size = Size::mib(1536),
     }
 }
@@ -115,17 +124,19 @@ section! {
 section! {
     /// What happens after SIGTERM. A second signal ends the waiting.
     pub struct Shutdown {
-        /// How long a node that listens beyond loopback serves on after it has reported that it is not ready, so that load
-        /// balancers can follow.
+        /// How long a node that listens beyond loopback serves on after it has reported that it is
+        /// not ready, so that load balancers can follow.
         pub delay: Duration = Duration::seconds(5),
-        /// How long an edge then tries to send its remaining counts. What is left stays on its disk.
+        /// How long an edge then tries to send its remaining counts. What is left stays on its
+        /// disk.
         pub timeout: Duration = Duration::seconds(20),
     }
 }
 
 impl Edge {
     pub(crate) fn check(&self, checks: &mut Checks) {
-        // How long queries wait for complete data. A window and its grace period together must not be longer.
+        // How long queries wait for complete data. A window and its grace period together must not
+        // be longer.
         let most = Duration::ms(MAX_HOLD_MS.unsigned_abs());
         let window = Duration::ms(self.window.as_ms());
         let in_range = (Duration::seconds(1)..=most).contains(&window);

@@ -1,4 +1,5 @@
-//! The sections `destinations` and `forwarding`: the servers that get the OTLP requests of a node, and the queue before them.
+//! The sections `destinations` and `forwarding`: the servers that get the OTLP requests of a node,
+//! and the queue before them.
 
 use std::collections::BTreeMap;
 
@@ -18,11 +19,14 @@ section! {
     pub struct Forwarding {
         /// The size of the queue. Gzip stays compressed in it.
         pub limit: Size = Size::gib(5),
-        /// What a full queue does: `drop_oldest`, or `wait`, which tells clients to retry. Their spans are then not counted either.
+        /// What a full queue does: `drop_oldest`, or `wait`, which tells clients to retry. Their
+        /// spans are then not counted either.
         pub when_full: WhenFull = WhenFull::DropOldest,
-        /// The disk space for spans that wait for tail sampling, beside the queue. If it is too small, they wait for a shorter time.
+        /// The disk space for spans that wait for tail sampling, beside the queue. If it is too
+        /// small, they wait for a shorter time.
         pub sampling_limit: Size = Size::gib(5),
-        /// The same for the memory that has the ids of kept traces, and the index of the spans that wait.
+        /// The same for the memory that has the ids of kept traces, and the index of the spans that
+        /// wait.
         pub sampling_memory: Size = Size::mib(128),
     }
 }

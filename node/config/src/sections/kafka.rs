@@ -1,4 +1,5 @@
-//! The section `sources`, and the field `kafka` of sources and destinations. `docs/guides/kafka.md` describes the fields.
+//! The section `sources`, and the field `kafka` of sources and destinations. `docs/guides/kafka.md`
+//! describes the fields.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,8 @@ use tributary_model::{Signal, Tenant};
 use crate::checks::Checks;
 use crate::yaml::{ToYaml, YamlWriter};
 
-/// Properties that the guarantees depend on, or that a field sets. An entry also stands for all that begin with it.
+/// Properties that the guarantees depend on, or that a field sets. An entry also stands for all
+/// that begin with it.
 const RESERVED_PROPERTIES: [&str; 13] = [
     "acks",
     "request.required.acks",

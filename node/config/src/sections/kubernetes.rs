@@ -9,15 +9,17 @@ const MAX_NAME_BYTES: usize = 40;
 section! {
     /// For nodes that run in Kubernetes. The Helm chart sets these fields.
     pub struct Kubernetes {
-        /// The name of the installation. If it is set, pods join by the service accounts NAME-core and NAME-edge, the cores publish
-        /// their CA in the ConfigMap NAME-ca, and they apply the ConfigMap NAME-declarations.
+        /// The name of the installation. If it is set, pods join by the service accounts NAME-core
+        /// and NAME-edge, the cores publish their CA in the ConfigMap NAME-ca, and they apply the
+        /// ConfigMap NAME-declarations.
         pub name: String = String::new(),
         /// The label app.kubernetes.io/instance of the ConfigMap NAME-ca.
         pub instance: String = String::new(),
-        /// The host names in the certificates of the edges that join by their service account. Only cores read it.
+        /// The host names in the certificates of the edges that join by their service account. Only
+        /// cores read it.
         pub edge_hosts: Vec<String> = Vec::new(),
-        /// Whether spans get the namespace, workload, name and node of their pod. It adds the dimensions k8s.namespace.name and
-        /// k8s.workload.name.
+        /// Whether spans get the namespace, workload, name and node of their pod. It adds the
+        /// dimensions k8s.namespace.name and k8s.workload.name.
         pub attributes: bool = false,
     }
 }

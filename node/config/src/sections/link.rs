@@ -11,16 +11,20 @@ choice! {
 section! {
     /// Connections between nodes, for `tributary core` and `tributary edge`.
     pub struct Link {
-        /// The addresses of the cores, each with the UDP port of its link. Nodes learn them from the cluster, so this is only
-        /// for an edge that reaches the cores under other addresses, and for cores that have all moved at once.
+        /// The addresses of the cores, each with the UDP port of its link. Nodes learn them from
+        /// the cluster, so this is only for an edge that reaches the cores under other addresses,
+        /// and for cores that have all moved at once.
         pub cores: Vec<String> = Vec::new(),
-        /// The address at which other nodes reach this core. Empty: its first host name, with the port of its link.
+        /// The address at which other nodes reach this core. Empty: its first host name, with the
+        /// port of its link.
         pub address: String = String::new(),
-        /// The failure domain of this core, such as an availability zone or a data centre. Each shard has its replicas in three zones, if there are that
-        /// many, so cores that can fail together should have the same zone. If empty, the zone comes from --zone or from the core's token.
+        /// The failure domain of this core, such as an availability zone or a data centre. Each
+        /// shard has its replicas in three zones, if there are that many, so cores that can fail
+        /// together should have the same zone. If empty, the zone comes from --zone or from the
+        /// core's token.
         pub zone: String = String::new(),
-        /// The congestion control algorithm. `bbr` stays fast on high-latency links that lose packets. `cubic` slows down
-        /// after each loss, as TCP usually does.
+        /// The congestion control algorithm. `bbr` stays fast on high-latency links that lose
+        /// packets. `cubic` slows down after each loss, as TCP usually does.
         pub congestion_control: CongestionControl = CongestionControl::Bbr,
     }
 }

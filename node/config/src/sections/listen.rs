@@ -12,13 +12,15 @@ const LOCALHOST: &str = "localhost";
 section! {
     /// Where the ports listen.
     pub struct Listen {
-        /// The IP address of all ports: `localhost` for both loopback addresses, 0.0.0.0 for all of IPv4, "::" for all.
-        /// --listen wins.
+        /// The IP address of all ports: `localhost` for both loopback addresses, 0.0.0.0 for all of
+        /// IPv4, "::" for all. --listen wins.
         pub address: String = LOCALHOST.into(),
-        /// The host names and IP addresses under which others reach a core, for its certificate. Other nodes use the first one.
-        /// --host adds to them. An edge has those that its token names.
+        /// The host names and IP addresses under which others reach a core, for its certificate.
+        /// Other nodes use the first one. --host adds to them. An edge has those that its token
+        /// names.
         pub names: Vec<String> = Vec::new(),
-        /// Another address for this port, such as 10.0.0.5:4317 or localhost:4317. Empty: `address` with port 4317.
+        /// Another address for this port, such as 10.0.0.5:4317 or localhost:4317. Empty: `address`
+        /// with port 4317.
         pub otlp_grpc: String = String::new(),
         /// The same for port 4318.
         pub otlp_http: String = String::new(),
@@ -34,15 +36,19 @@ section! {
         pub health: String = String::new(),
         /// The same for UDP port 7443.
         pub link: String = String::new(),
-        /// The same for port 7444. Beyond loopback it requires TLS and an operator key, whatever the fields below say.
+        /// The same for port 7444. Beyond loopback it requires TLS and an operator key, whatever
+        /// the fields below say.
         pub admin: String = String::new(),
-        /// Your own TLS certificate for the ports that clients use. Without it, the node presents a certificate from the cluster's CA.
+        /// Your own TLS certificate for the ports that clients use. Without it, the node presents a
+        /// certificate from the cluster's CA.
         pub tls: Tls = Tls::default(),
         /// Speaks plain HTTP beyond loopback too, for a proxy that ends TLS.
         pub without_tls: bool = false,
-        /// Requires no API keys, and lets the header X-Scope-OrgID name the tenant. Use it behind a proxy that authenticates all clients.
+        /// Requires no API keys, and lets the header X-Scope-OrgID name the tenant. Use it behind a
+        /// proxy that authenticates all clients.
         pub without_keys: bool = false,
-        /// Requires API keys even if all ports are on loopback. Use it behind a proxy on this machine that does not authenticate clients.
+        /// Requires API keys even if all ports are on loopback. Use it behind a proxy on this
+        /// machine that does not authenticate clients.
         pub keys_on_loopback: bool = false,
     }
 }
@@ -86,7 +92,8 @@ impl ListenAddress {
 }
 
 impl Listen {
-    /// The address of a port whose field has the value `own`. `None` if that or `address` is invalid.
+    /// The address of a port whose field has the value `own`. `None` if that or `address` is
+    /// invalid.
     pub fn resolve(&self, own: &str, usual_port: u16) -> Option<ListenAddress> {
         if own.is_empty() {
             let ip = (self.address != LOCALHOST).then(|| self.address.parse()).transpose().ok()?;

@@ -10,7 +10,8 @@ use crate::yaml::{choice, section};
 section! {
     /// The log on standard error.
     pub struct Log {
-        /// The log format: text, or json with one object per line. --log-format and TRIBUTARY_LOG_FORMAT override it.
+        /// The log format: text, or json with one object per line. --log-format and
+        /// TRIBUTARY_LOG_FORMAT override it.
         pub format: Format = Format::Text,
         /// error, warn, info, debug or trace; of libraries at most info. RUST_LOG wins.
         pub level: Level = Level::Info,

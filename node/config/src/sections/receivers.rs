@@ -12,14 +12,16 @@ section! {
     pub struct Receivers {
         /// Maximum size of a request, both compressed and decompressed.
         pub max_request: Size = Size::mib(64),
-        /// Maximum number of connections over all ports. A further one replaces the connection that has been idle longest.
+        /// Maximum number of connections over all ports. A further one replaces the connection that
+        /// has been idle longest.
         pub max_connections: u64 = 1024,
         /// Maximum number of concurrent calls on one HTTP/2 connection.
         pub max_streams: u64 = 128,
-        /// Memory for the bodies of all requests. Further requests are rejected, and clients send them again.
+        /// Memory for the bodies of all requests. Further requests are rejected, and clients send
+        /// them again.
         pub max_buffered: Size = Size::mib(128),
-        /// Memory for flow control over all connections: HTTP/2 windows of 64 KiB or more, HTTP/1 read buffers of half as
-        /// much. At least 64 KiB for each of `max_connections`.
+        /// Memory for flow control over all connections: HTTP/2 windows of 64 KiB or more, HTTP/1
+        /// read buffers of half as much. At least 64 KiB for each of `max_connections`.
         pub flow_control: Size = Size::mib(64),
         /// How long the edge waits for a request's body. The client may send it again.
         pub read_timeout: Duration = Duration::seconds(30),
@@ -27,7 +29,8 @@ section! {
         pub header_timeout: Duration = Duration::seconds(60),
         /// A connection without requests is closed after this time.
         pub idle_timeout: Duration = Duration::minutes(5),
-        /// A connection is closed gracefully at this age, so that load balancers can distribute clients again.
+        /// A connection is closed gracefully at this age, so that load balancers can distribute
+        /// clients again.
         pub max_connection_age: Duration = Duration::minutes(30),
         /// Other origins from which browsers may send over HTTP.
         pub cors: Cors = Cors::default(),
@@ -37,7 +40,8 @@ section! {
 section! {
     /// Other origins from which browsers may send over HTTP.
     pub struct Cors {
-        /// Origins such as https://*.example.com, where * stands for any text. "*" allows all; an empty list none.
+        /// Origins such as https://*.example.com, where * stands for any text. "*" allows all; an
+        /// empty list none.
         pub allowed_origins: Vec<String> = Vec::new(),
         /// Additional request headers to allow.
         pub allowed_headers: Vec<String> = Vec::new(),
@@ -100,7 +104,8 @@ impl Cors {
     }
 }
 
-/// Whether the text is an origin as a browser sends it, without a path, a user or blanks. It may contain one `*`.
+/// Whether the text is an origin as a browser sends it, without a path, a user or blanks. It may
+/// contain one `*`.
 fn is_origin(origin: &str) -> bool {
     // The receivers support only one `*` in a pattern.
     if origin.matches('*').count() > 1 {

@@ -1,4 +1,5 @@
-//! The section `store.retention`, and the same in the file of a tenant: how long data is retained, by resolution.
+//! The section `store.retention`, and the same in the file of a tenant: how long data is retained,
+//! by resolution.
 
 use serde::{Deserialize, Serialize};
 use tributary_metadata::Settings;
@@ -10,7 +11,8 @@ use crate::yaml::section;
 section! {
     /// How long data is retained, by resolution.
     pub struct Retention {
-        /// Windows at full resolution, and stored samples. Counters keep their values when windows expire.
+        /// Windows at full resolution, and stored samples. Counters keep their values when windows
+        /// expire.
         pub raw: Duration = Settings::default().retention.raw,
         /// Older windows, added up by the minute. 0s: no longer than `raw`.
         pub minutes: Duration = Settings::default().retention.minutes,

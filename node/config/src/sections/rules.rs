@@ -9,15 +9,18 @@ use crate::checks::Checks;
 use crate::yaml::{ToYaml, YamlWriter, section};
 
 section! {
-    /// Recording and alerting rules. Give all cores the same section, since any of them may evaluate the rules.
+    /// Recording and alerting rules. Give all cores the same section, since any of them may
+    /// evaluate the rules.
     pub struct Rules {
-        /// Rule files for `tributary dev`, with `*` as a wildcard. It reads them again on SIGHUP and on a POST to `/-/reload`.
-        /// A cluster gets its files from `tributary ctl rule apply`.
+        /// Rule files for `tributary dev`, with `*` as a wildcard. It reads them again on SIGHUP
+        /// and on a POST to `/-/reload`. A cluster gets its files from `tributary ctl rule apply`.
         pub files: Vec<String> = Vec::new(),
-        /// The Alertmanagers, each of which gets all alerts: `[{url: "http://localhost:9093"}]`. A name stands for all its
-        /// addresses. Further fields: `username` with `password_file`, or `token_file`; `ca_file`; `tenants`, if not all.
+        /// The Alertmanagers, each of which gets all alerts: `[{url: "http://localhost:9093"}]`. A
+        /// name stands for all its addresses. Further fields: `username` with `password_file`, or
+        /// `token_file`; `ca_file`; `tenants`, if not all.
         pub alertmanagers: Vec<Alertmanager> = Vec::new(),
-        /// The URL at which users reach the web UI, for the links in alerts. If empty, the core's own address is used.
+        /// The URL at which users reach the web UI, for the links in alerts. If empty, the core's
+        /// own address is used.
         pub external_url: String = String::new(),
         /// Labels that are added to the alerts that are sent, unless they have them.
         pub external_labels: BTreeMap<String, String> = BTreeMap::new(),

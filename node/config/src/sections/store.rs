@@ -10,18 +10,21 @@ use crate::yaml::section;
 section! {
     /// Memory, log size and retention of the shards.
     pub struct Store {
-        /// The number of parts into which a new cluster divides its series, each with a log and tables of its own. It cannot be
-        /// changed later. A cluster can grow to about as many cores. 0: 64, or 16 for `tributary dev`.
+        /// The number of parts into which a new cluster divides its series, each with a log and
+        /// tables of its own. It cannot be changed later. A cluster can grow to about as many
+        /// cores. 0: 64, or 16 for `tributary dev`.
         pub shards: u64 = 0,
-        /// Memory, over all shards, for data that is in the log and not yet in tables. 0: write tables at once.
+        /// Memory, over all shards, for data that is in the log and not yet in tables. 0: write
+        /// tables at once.
         pub head_size: Size = Size::mib(128),
-        /// Maximum size of the shards' write-ahead log. A full log rejects batches, which edges send again, until tables are
-        /// written.
+        /// Maximum size of the shards' write-ahead log. A full log rejects batches, which edges
+        /// send again, until tables are written.
         pub log_size: Size = Size::gib(4),
         /// Reads all stored data from time to time, to find damage.
         pub scrub: Scrub = Scrub::default(),
-        /// How long data is retained, by resolution, unless its tenant says otherwise. `tributary core` reads this only for a new
-        /// cluster; `tributary ctl settings set` changes it afterwards.
+        /// How long data is retained, by resolution, unless its tenant says otherwise.
+        /// `tributary core` reads this only for a new cluster; `tributary ctl settings set` changes
+        /// it afterwards.
         pub retention: Retention = Retention::default(),
     }
 }

@@ -7,11 +7,14 @@ use crate::checks::Checks;
 use crate::yaml::section;
 
 section! {
-    /// The table for analysts: span metrics by the minute, as Parquet files. Give all cores the same section.
+    /// The table for analysts: span metrics by the minute, as Parquet files. Give all cores the
+    /// same section.
     pub struct Table {
-        /// Where the files are written: `s3://bucket/prefix`, `gs://…`, `az://…` or `file:///folder`. If empty, there is no table.
+        /// Where the files are written: `s3://bucket/prefix`, `gs://…`, `az://…` or
+        /// `file:///folder`. If empty, there is no table.
         pub url: String = String::new(),
-        /// A file with lines such as `AWS_ACCESS_KEY_ID=…`. If empty, credentials come from the environment or the machine's identity.
+        /// A file with lines such as `AWS_ACCESS_KEY_ID=…`. If empty, credentials come from the
+        /// environment or the machine's identity.
         pub credentials_file: String = String::new(),
         /// How often the days that have changed are written again.
         pub every: Duration = Duration::minutes(60),

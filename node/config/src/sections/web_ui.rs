@@ -6,8 +6,10 @@ use crate::yaml::section;
 section! {
     /// The web UI.
     pub struct WebUi {
-        /// The URL that a click on an exemplar opens, such as `http://localhost:16686/trace/{trace}?uiFind={span}`. Other placeholders:
-        /// {service}, {start} and {end} in seconds, {start_ms} and {end_ms}. docs/guides/web-ui.md has the addresses of other viewers.
+        /// The URL that a click on an exemplar opens, such as
+        /// `http://localhost:16686/trace/{trace}?uiFind={span}`. Other placeholders: {service},
+        /// {start} and {end} in seconds, {start_ms} and {end_ms}. docs/guides/web-ui.md has the
+        /// addresses of other viewers.
         pub trace_url: String = String::new(),
     }
 }

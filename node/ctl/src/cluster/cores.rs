@@ -23,7 +23,8 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 pub enum NodeCommand {
     /// Prints the command that joins a new core to the cluster
     Token {
-        /// Failure domain of the core, such as its availability zone. The replicas of a shard are placed in different zones
+        /// Failure domain of the core, such as its availability zone. The replicas of a shard are
+        /// placed in different zones
         #[arg(long, default_value = "")]
         zone: String,
         #[command(flatten)]
@@ -39,7 +40,8 @@ pub enum NodeCommand {
         #[command(flatten)]
         leave: LeaveArgs,
     },
-    /// Removes a permanently lost core and its node registration. The other cores take over its shards
+    /// Removes a permanently lost core and its node registration. The other cores take over its
+    /// shards
     Remove(LeaveArgs),
 }
 

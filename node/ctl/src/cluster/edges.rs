@@ -15,7 +15,8 @@ use crate::table::{age, table};
 pub enum EdgeCommand {
     /// Prints the command that joins a new edge to the cluster
     Token {
-        /// Value of the label `region` on all metrics of the edge. With '*', each edge names its own region and hosts
+        /// Value of the label `region` on all metrics of the edge. With '*', each edge names its
+        /// own region and hosts
         #[arg(long, default_value = "")]
         region: String,
         #[command(flatten)]
@@ -26,12 +27,14 @@ pub enum EdgeCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Removes an edge's node registration, so that queries stop waiting for it. Data that it has not sent is lost
+    /// Removes an edge's node registration, so that queries stop waiting for it. Data that it has
+    /// not sent is lost
     Remove {
         /// Name or id
         #[arg(value_name = "EDGE")]
         edge: String,
-        /// Removes the edge even if it is connected. It exits, and needs an empty data folder and a new token to join again
+        /// Removes the edge even if it is connected. It exits, and needs an empty data folder and a
+        /// new token to join again
         #[arg(long)]
         force: bool,
         #[command(flatten)]

@@ -18,17 +18,20 @@ pub enum ShardCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Rebuilds shards that have lost most of their replicas, from a surviving replica or the backup, and from the edges
+    /// Rebuilds shards that have lost most of their replicas, from a surviving replica or the
+    /// backup, and from the edges
     Rebuild {
         /// The default is all shards that have no majority
         shards: Vec<u32>,
-        /// Also rebuilds a shard that works, or one that will be empty because neither a replica nor a backup has it
+        /// Also rebuilds a shard that works, or one that will be empty because neither a replica
+        /// nor a backup has it
         #[arg(long)]
         force: bool,
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Discards a log entry that the replicas of a shard cannot apply. The counts and samples in it are lost
+    /// Discards a log entry that the replicas of a shard cannot apply. The counts and samples in it
+    /// are lost
     Skip {
         shard: u32,
         /// The entry that `tributary ctl status` names

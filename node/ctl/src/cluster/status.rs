@@ -14,7 +14,8 @@ use crate::table::{age, size, table};
 
 #[derive(Args)]
 pub struct StatusArgs {
-    /// Shows the progress until all cores are up and every replica is caught up and on its assigned core
+    /// Shows the progress until all cores are up and every replica is caught up and on its assigned
+    /// core
     #[arg(long)]
     wait: bool,
     #[command(flatten)]

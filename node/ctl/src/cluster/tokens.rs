@@ -20,10 +20,12 @@ use crate::table::{after, expiry, table};
 
 #[derive(Args)]
 pub struct TokenArgs {
-    /// Host name or IP address under which others reach the node. Without one, the node listens on loopback only
+    /// Host name or IP address under which others reach the node. Without one, the node listens on
+    /// loopback only
     #[arg(long = "host", value_name = "HOST")]
     hosts: Vec<String>,
-    /// Name of the node. It replaces a disconnected node of the same name. The default is an unused name
+    /// Name of the node. It replaces a disconnected node of the same name. The default is an unused
+    /// name
     #[arg(long)]
     name: Option<String>,
     /// How long the token can be used. A node needs it only for its first start
@@ -111,9 +113,9 @@ impl TokenArgs {
     }
 }
 
-/// The install command: it fetches `install.sh` from a core, and runs it if its hash is right. The hashes stand in for the
-/// core's certificate, which the new machine cannot verify yet. `echo` is part of the shell, so no process has the token as an
-/// argument.
+/// The install command: it fetches `install.sh` from a core, and runs it if its hash is right. The
+/// hashes stand in for the core's certificate, which the new machine cannot verify yet. `echo` is
+/// part of the shell, so no process has the token as an argument.
 fn install_line(archive: &ServedArchive, token: &JoinToken, arguments: &str) -> String {
     let ServedArchive { address, script_sha256, archive_sha256 } = archive;
     let fetch = r#"{ curl -gfsSk -m 20 --noproxy '*' "$u" || wget -qO- -T 20 -t 1 --no-proxy --no-check-certificate "$u"; } >"$f""#;

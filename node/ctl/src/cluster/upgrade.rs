@@ -26,7 +26,8 @@ const RESTART_TIMEOUT: Duration = Duration::from_secs(900);
 pub enum UpgradeCommand {
     /// Lists the release that install.sh has put on each node
     Status {
-        /// Waits until the cores and the Terraform-managed edges run the release. Fails if the release has failed on one of them
+        /// Waits until the cores and the Terraform-managed edges run the release. Fails if the
+        /// release has failed on one of them
         #[arg(long)]
         wait: bool,
         #[command(flatten)]
@@ -36,16 +37,19 @@ pub enum UpgradeCommand {
     },
     /// Lets the nodes retry releases that have failed
     Retry(AdminArgs),
-    /// Switches the cluster to the newest storage and network format that its cores support. No node can be downgraded afterwards
+    /// Switches the cluster to the newest storage and network format that its cores support. No
+    /// node can be downgraded afterwards
     Finish(AdminArgs),
 }
 
 #[derive(Args)]
 pub struct WantedReleases {
-    /// The release that the cores must have. The default is the latest archive that a core has begun to install
+    /// The release that the cores must have. The default is the latest archive that a core has
+    /// begun to install
     #[arg(long, value_name = "RELEASE", requires = "wait")]
     cores: Option<String>,
-    /// The release that the edges must have. The default is the archive of the cores, with any configuration
+    /// The release that the edges must have. The default is the archive of the cores, with any
+    /// configuration
     #[arg(long, value_name = "RELEASE", requires = "wait")]
     edges: Option<String>,
 }

@@ -1,7 +1,7 @@
 //! `tributary ctl import`: copies the samples of another server (decision 0066).
 //!
-//! It takes one metric after the other, each in slices of time, and notes each finished slice in a file. Writing a sample again
-//! changes nothing, so a slice can be repeated.
+//! It takes one metric after the other, each in slices of time, and notes each finished slice in a
+//! file. Writing a sample again changes nothing, so a slice can be repeated.
 
 mod progress;
 mod server;
@@ -24,7 +24,8 @@ use crate::client::default_data;
 use crate::rules::time_ms;
 use crate::table::time;
 
-/// The length of a metric's first slice, and the shortest one. Slices grow up to a day while they are small.
+/// The length of a metric's first slice, and the shortest one. Slices grow up to a day while they
+/// are small.
 const FIRST_SLICE_MS: i64 = 2 * 3_600_000;
 const MIN_SLICE_MS: i64 = 10_000;
 const SMALL_SLICE_SAMPLES: usize = 250_000;
@@ -32,9 +33,11 @@ const PRINT_EVERY: Duration = Duration::from_secs(2);
 
 #[derive(Args)]
 pub struct ImportArgs {
-    /// URL of the server's API without /api/v1, such as http://prometheus:9090 or http://mimir/prometheus
+    /// URL of the server's API without /api/v1, such as http://prometheus:9090 or
+    /// http://mimir/prometheus
     source: String,
-    /// Start of the range: a duration before now, such as 30d, or a time such as 2026-01-02T15:04:05Z
+    /// Start of the range: a duration before now, such as 30d, or a time such as
+    /// 2026-01-02T15:04:05Z
     #[arg(long, value_name = "TIME")]
     from: String,
     /// End of the range [default: now]
@@ -61,7 +64,8 @@ pub struct ImportArgs {
     /// File with an API key that may write, or - for standard input. The default is TRIBUTARY_KEY
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// File with the core's CA certificate, instead of the one in the data folder or those of the system
+    /// File with the core's CA certificate, instead of the one in the data folder or those of the
+    /// system
     #[arg(long, value_name = "FILE", env = "TRIBUTARY_CA")]
     ca: Option<PathBuf>,
     /// Data folder of a core on this machine, which contains the CA certificate

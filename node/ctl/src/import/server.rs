@@ -1,4 +1,5 @@
-//! Requests to the source or the target of an import, which are repeated while that is down or busy.
+//! Requests to the source or the target of an import, which are repeated while that is down or
+//! busy.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Reads the raw samples of another server: by remote read if it has that, and otherwise by queries such as `up[2h]`.
+//! Reads the raw samples of another server: by remote read if it has that, and otherwise by queries
+//! such as `up[2h]`.
 
 use anyhow::{Context, Result, bail, ensure};
 use reqwest::Method;

@@ -14,7 +14,8 @@ use super::server::Server;
 use crate::client::KEY_VARIABLE;
 
 const REQUEST_SAMPLES: usize = 40_000;
-/// The most samples of one series in a message, so that it stays within the core's limit on its size.
+/// The most samples of one series in a message, so that it stays within the core's limit on its
+/// size.
 const MESSAGE_FLOATS: usize = 10_000;
 const MESSAGE_HISTOGRAMS: usize = 100;
 

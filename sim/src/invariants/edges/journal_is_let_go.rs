@@ -1,5 +1,5 @@
-//! Invariant 9: when all batches are acknowledged, an edge buffers nothing, and its journal is trimmed to the records
-//! that describe its current state.
+//! Invariant 9: when all batches are acknowledged, an edge buffers nothing, and its journal is
+//! trimmed to the records that describe its current state.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
 //! Invariant 3: after a restart an edge recognises the requests that it acknowledged within the
 //! deduplication window, even if they have been trimmed from its journal.
 //!
-//! An edge that has just started gets only requests that it acknowledged before. Its counters must show that it
-//! recognised each of them.
+//! An edge that has just started gets only requests that it acknowledged before. Its counters must
+//! show that it recognised each of them.
 
 use tributary_edge::{EdgeMetrics, TraceResponse};
 use tributary_receivers::IngestError;

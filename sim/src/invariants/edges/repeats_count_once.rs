@@ -1,5 +1,5 @@
-//! Invariant 3: a request counts once, however often its client has sent it, on however many connections,
-//! through however many restarts.
+//! Invariant 3: a request counts once, however often its client has sent it, on however many
+//! connections, through however many restarts.
 
 use crate::invariants::{Violation, violated};
 use crate::oracle::{Oracle, Tally};

@@ -1,4 +1,5 @@
-//! Invariant 3: every batch that a shard has acknowledged is in each later view of it, also after crashes.
+//! Invariant 3: every batch that a shard has acknowledged is in each later view of it, also after
+//! crashes.
 
 use tributary_proto::ShardId;
 

@@ -21,7 +21,8 @@ pub(crate) struct Healed {
     pub(crate) complete_to_ms: i64,
     /// The only producers that may still be open.
     pub(crate) live: BTreeSet<ProducerId>,
-    /// When all accepted spans are flushed, in the world's time. A clock that was ahead does not delay it.
+    /// When all accepted spans are flushed, in the world's time. A clock that was ahead does not
+    /// delay it.
     pub(crate) flushed_at_ms: i64,
 }
 

@@ -7,7 +7,8 @@ use tributary_store::StoreHandle;
 
 use crate::invariants::{Violation, violated};
 
-/// How long the replicas may take to have applied the same entries at one moment. New ones come every few seconds.
+/// How long the replicas may take to have applied the same entries at one moment. New ones come
+/// every few seconds.
 const BOUND: Duration = Duration::from_secs(30);
 const GLANCE: Duration = Duration::from_millis(50);
 

@@ -1,4 +1,5 @@
-//! The prepared requests, which are reused with new ids and times, and a log of those that were acknowledged.
+//! The prepared requests, which are reused with new ids and times, and a log of those that were
+//! acknowledged.
 
 use std::collections::VecDeque;
 
@@ -67,7 +68,8 @@ impl Supply {
     }
 
     pub(super) fn tally(&self, groups: usize) -> Tally<GroupIndex> {
-        // A run has many millions of spans. One tally for each group saves a search for each of them.
+        // A run has many millions of spans. One tally for each group saves a search for each of
+        // them.
         let mut by_group = vec![Tally::default(); groups];
         for sent in &self.acked {
             for (group, duration_ns, end_ns) in self.requests[sent.which].each_span(sent.end_ns) {

@@ -1,4 +1,5 @@
-//! The distributions from which a group's calls and durations are drawn. Each group has its busiest hour of the day.
+//! The distributions from which a group's calls and durations are drawn. Each group has its busiest
+//! hour of the day.
 
 use super::shape::Variant;
 use crate::rng::Rng;

@@ -1,4 +1,5 @@
-//! Span metrics as a store gets them: count, sum and buckets by group and window, without the spans.
+//! Span metrics as a store gets them: count, sum and buckets by group and window, without the
+//! spans.
 //!
 //! ```text
 //! Shape ─▶ Law (of each group) ─▶ History (one group, window after window)
@@ -8,11 +9,13 @@
 //!                                        Survey: what was in it
 //! ```
 //!
-//! Each group draws its calls of a window from a Poisson distribution whose mean follows the time of day,
-//! and the duration of each call from its own log-normal one. A group's history depends on nothing but the
-//! shape and its number, so it can be made again, alone, to be compared with what was read back.
+//! Each group draws its calls of a window from a Poisson distribution whose mean follows the time
+//! of day, and the duration of each call from its own log-normal one. A group's history depends on
+//! nothing but the shape and its number, so it can be made again, alone, to be compared with what
+//! was read back.
 //!
-//! What a window holds is counted here, by the shipped bounds or by exponential ones. The peers get the former.
+//! What a window holds is counted here, by the shipped bounds or by exponential ones. The peers get
+//! the former.
 
 mod feed;
 mod history;

@@ -1,4 +1,5 @@
-//! A feed as Prometheus remote write 1.0: cumulative counters as scrapes in every window would find them.
+//! A feed as Prometheus remote write 1.0: cumulative counters as scrapes in every window would find
+//! them.
 //!
 //! <https://prometheus.io/docs/specs/prw/remote_write_spec/>
 

@@ -26,7 +26,8 @@ pub struct Shape {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Variant {
-    /// As many buckets are used as keep the load comparable with the reference measurement of VictoriaMetrics
+    /// As many buckets are used as keep the load comparable with the reference measurement of
+    /// VictoriaMetrics
     Usual,
     /// Most buckets of most windows are used
     Full,

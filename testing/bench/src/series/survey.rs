@@ -1,4 +1,5 @@
-//! Statistics of a feed: the totals that a store has to return, and how full the windows and buckets are.
+//! Statistics of a feed: the totals that a store has to return, and how full the windows and
+//! buckets are.
 
 use std::collections::BTreeMap;
 

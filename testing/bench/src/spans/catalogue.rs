@@ -1,7 +1,7 @@
 //! The simulated services, their operations, and the resulting groups.
 //!
-//! Method, route, status code and environment follow from service, name and outcome. So there are as many
-//! groups with these four as dimensions as there are without.
+//! Method, route, status code and environment follow from service, name and outcome. So there are
+//! as many groups with these four as dimensions as there are without.
 
 use super::shape::Shape;
 use crate::rng::Rng;

@@ -6,13 +6,16 @@
 //!                      └───────────▶ Tally ◀─── add_to ─────┘
 //! ```
 //!
-//! - The same shape and seed give the same requests. Only a stamp brings in numbers and times from outside.
-//! - A stamp gives every span new ids and an end of its own within the second before the given end, so
-//!   that each send is unique and current, while names, attributes and durations stay.
-//! - A [`Tally`](tributary_oracle::Tally) says what must come out of the requests that were added to it.
+//! - The same shape and seed give the same requests. Only a stamp brings in numbers and times from
+//!   outside.
+//! - A stamp gives every span new ids and an end of its own within the second before the given end,
+//!   so that each send is unique and current, while names, attributes and durations stay.
+//! - A [`Tally`](tributary_oracle::Tally) says what must come out of the requests that were added
+//!   to it.
 //!
-//! Spans of one request come from several resources, each drawn from a shuffled deck, so that every group
-//! occurs about as often as every other: a table of groups gets no help from a few that are hot.
+//! Spans of one request come from several resources, each drawn from a shuffled deck, so that every
+//! group occurs about as often as every other: a table of groups gets no help from a few that are
+//! hot.
 
 mod catalogue;
 mod deck;

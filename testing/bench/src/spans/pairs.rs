@@ -1,7 +1,7 @@
 //! The attributes of a span: ten, as instrumentation of HTTP servers sets them.
 //!
-//! Three of them are dimensions (the fourth is the resource's). The others have a few values each, or, with
-//! `distinct_values`, one of their own in each span.
+//! Three of them are dimensions (the fourth is the resource's). The others have a few values each,
+//! or, with `distinct_values`, one of their own in each span.
 
 use std::fmt::Write;
 

@@ -1,7 +1,7 @@
 //! Protobuf, written by hand, and where in it the changing fields lie.
 //!
-//! A message inside another is written apart and then put in after its length. The positions that it marked
-//! move along with it.
+//! A message inside another is written apart and then put in after its length. The positions that
+//! it marked move along with it.
 
 use super::request::Mark;
 

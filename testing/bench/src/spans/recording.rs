@@ -1,7 +1,9 @@
-//! Requests that were encoded by the exporters of OpenTelemetry's own libraries. `testing/bench/recordings` has them.
+//! Requests that were encoded by the exporters of OpenTelemetry's own libraries.
+//! `testing/bench/recordings` has them.
 //!
-//! Encoders differ in the order of fields and in which empty fields they write. All recordings have the same spans:
-//! those of a [`Generator`](super::Generator) with the default shape and the seed [`SEED`].
+//! Encoders differ in the order of fields and in which empty fields they write. All recordings have
+//! the same spans: those of a [`Generator`](super::Generator) with the default shape and the seed
+//! [`SEED`].
 
 use std::collections::HashMap;
 use std::io::Read;

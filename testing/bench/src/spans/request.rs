@@ -123,7 +123,8 @@ impl Request {
         std::mem::take(&mut self.framed).freeze()
     }
 
-    /// Takes the bytes back. Returns whether that was possible without copying: nothing else may hold them any more.
+    /// Takes the bytes back. Returns whether that was possible without copying: nothing else may
+    /// hold them any more.
     pub fn take_back(&mut self, framed: Bytes) -> bool {
         match framed.try_into_mut() {
             Ok(bytes) => {

@@ -6,7 +6,8 @@ use thiserror::Error;
 pub struct Shape {
     /// Spans in a request.
     pub spans: usize,
-    /// Consecutive spans of one resource; a request has about `spans / spans_per_resource` resources.
+    /// Consecutive spans of one resource; a request has about `spans / spans_per_resource`
+    /// resources.
     pub spans_per_resource: usize,
     pub services: usize,
     /// Span names of each service. A name determines kind, method and route.
@@ -33,7 +34,8 @@ pub enum BadShape {
 pub(super) const FAILS_ONE_IN: usize = 10;
 
 impl Shape {
-    /// About `groups` groups with `spans` spans a request: as many services as names, if it divides so.
+    /// About `groups` groups with `spans` spans a request: as many services as names, if it divides
+    /// so.
     pub fn of(spans: usize, groups: usize) -> Self {
         let outcomes = if groups.is_multiple_of(2) && groups > 0 { 2 } else { 1 };
         let pairs = groups / outcomes;

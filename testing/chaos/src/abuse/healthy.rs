@@ -137,7 +137,8 @@ struct Connection {
 impl Connection {
     async fn run(mut self, mut due: Instant, stop: watch::Receiver<bool>) -> Seen {
         loop {
-            // The request is built before it is due, so that building it is not part of its latency.
+            // The request is built before it is due, so that building it is not part of its
+            // latency.
             let request = self.draw();
             tokio::time::sleep_until(due.into()).await;
             if *stop.borrow() || !self.send(request, due, &stop).await {

@@ -22,7 +22,8 @@ impl Latency {
     }
 }
 
-/// The lowest sample that this percentage of the samples does not exceed, or zero if there are none.
+/// The lowest sample that this percentage of the samples does not exceed, or zero if there are
+/// none.
 fn at(sorted: &[Duration], percent: usize) -> Duration {
     let rank = (sorted.len() * percent).div_ceil(100);
     sorted.get(rank.saturating_sub(1)).copied().unwrap_or_default()

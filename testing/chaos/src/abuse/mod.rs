@@ -7,8 +7,9 @@
 //!   rounds: quiet, abuse, quiet, abuse … ─▶ report: the medians of both, the highest memory, exact sums
 //! ```
 //!
-//! The hostile clients (the crowd) run in a process of lower priority, so that the healthy client is delayed by the
-//! product and not by a lack of processors. Their bodies are built beforehand, and `crowd` has their rates.
+//! The hostile clients (the crowd) run in a process of lower priority, so that the healthy client
+//! is delayed by the product and not by a lack of processors. Their bodies are built beforehand,
+//! and `crowd` has their rates.
 
 mod crowd;
 mod healthy;

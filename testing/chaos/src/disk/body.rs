@@ -7,10 +7,11 @@
 //!    └────────────── sync ──────────────┘
 //! ```
 //!
-//! A cut takes each unsynced write by itself: kept, dropped, torn, or its length without its bytes. That
-//! is all that POSIX promises, on a disk whose pages are not atomic; an orderly file system (ext4 with
-//! `data=ordered`) leaves a prefix of what was written. A change of length is metadata, and what was written after a lost one is lost with it: the blocks
-//! that it would stand on were not given out yet.
+//! A cut takes each unsynced write by itself: kept, dropped, torn, or its length without its bytes.
+//! That is all that POSIX promises, on a disk whose pages are not atomic; an orderly file system
+//! (ext4 with `data=ordered`) leaves a prefix of what was written. A change of length is metadata,
+//! and what was written after a lost one is lost with it: the blocks that it would stand on were
+//! not given out yet.
 
 use rand::Rng;
 

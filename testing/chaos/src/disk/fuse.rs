@@ -1,7 +1,7 @@
 //! The volume as a FUSE file system. Each FUSE call becomes one call of the volume.
 //!
-//! The kernel's page cache is written through, so that a write is the volume's before the caller goes
-//! on; reads and `mmap` go through the cache, and locks are the kernel's own.
+//! The kernel's page cache is written through, so that a write is the volume's before the caller
+//! goes on; reads and `mmap` go through the cache, and locks are the kernel's own.
 
 use std::ffi::OsStr;
 use std::io;

@@ -7,9 +7,9 @@
 //!          faults, traps, hold, cut, restore
 //! ```
 //!
-//! The volume is a core without IO, held in memory: the disk lives as long as its run, and what it held
-//! can be copied out. A cut loses what POSIX and ext4 allow to be lost, in a seeded way; see `body` for
-//! bytes and `names` for names. The process that made the mount must not use it itself.
+//! The volume is a core without IO, held in memory: the disk lives as long as its run, and what it
+//! held can be copied out. A cut loses what POSIX and ext4 allow to be lost, in a seeded way; see
+//! `body` for bytes and `names` for names. The process that made the mount must not use it itself.
 
 mod body;
 mod faults;
@@ -71,7 +71,8 @@ impl Disk {
         // The kernel closes the files of a dead process asynchronously.
         let mut tries = 0;
         loop {
-            // A container that has started meanwhile has a copy of the mount. Without force, the threads would serve that for ever.
+            // A container that has started meanwhile has a copy of the mount. Without force, the
+            // threads would serve that for ever.
             match rustix::mount::unmount(&self.point, rustix::mount::UnmountFlags::FORCE) {
                 Ok(()) => break,
                 Err(rustix::io::Errno::BUSY) if tries < UNMOUNT_TRIES => {

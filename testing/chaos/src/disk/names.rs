@@ -1,10 +1,10 @@
 //! The directory entries: as readers see them, as they survive any power cut, and the operations in
 //! between.
 //!
-//! Every operation takes a name away, gives one, or both in one step (a rename). Syncing a folder makes
-//! its operations durable, with those that they build on. A cut keeps a prefix of all, a prefix in each
-//! folder, or any subset in which nothing stands on what was lost: ext4 promises the first, POSIX no
-//! more than the last.
+//! Every operation takes a name away, gives one, or both in one step (a rename). Syncing a folder
+//! makes its operations durable, with those that they build on. A cut keeps a prefix of all, a
+//! prefix in each folder, or any subset in which nothing stands on what was lost: ext4 promises the
+//! first, POSIX no more than the last.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ffi::{OsStr, OsString};
@@ -128,7 +128,8 @@ impl Names {
         self.live.clone_from(&self.durable);
     }
 
-    /// Every file and folder that can be reached from `root`, with the folder and name that lead there.
+    /// Every file and folder that can be reached from `root`, with the folder and name that lead
+    /// there.
     pub(crate) fn reachable(&self, root: Ino) -> Vec<(Ino, Slot)> {
         let mut found = Vec::new();
         let mut open = vec![root];

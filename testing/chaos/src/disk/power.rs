@@ -1,11 +1,12 @@
-//! The volume with its power supply. The threads that serve the kernel share it with the test that cuts the power.
+//! The volume with its power supply. The threads that serve the kernel share it with the test that
+//! cuts the power.
 //!
 //! ```text
 //!  on ──hold, or a trap──▶ held ──release──▶ off ──restore──▶ on
 //! ```
 //!
-//! While held, every call that would change or sync anything waits. So the process that wrote is killed at that very
-//! step and never sees an error. Afterwards its last calls end with EIO.
+//! While held, every call that would change or sync anything waits. So the process that wrote is
+//! killed at that very step and never sees an error. Afterwards its last calls end with EIO.
 
 use std::path::{Path, PathBuf};
 

@@ -22,7 +22,8 @@ use super::wire::{How, Outcome, Ports, Wire};
 
 /// Acked requests that may be sent once more, as if their answer had been lost.
 const RECENT: usize = 64;
-/// A request that is sent again later than this may count twice: the product recognizes repeats for 10 minutes.
+/// A request that is sent again later than this may count twice: the product recognizes repeats for
+/// 10 minutes.
 const DEDUP_LIMIT: Duration = Duration::from_secs(9 * 60);
 /// One that was acked is not sent again later than this.
 const AGAIN_LIMIT: Duration = Duration::from_secs(5 * 60);

@@ -1,4 +1,5 @@
-//! The clients, which generate spans, send them with retries and hang-ups, and keep the expected counts.
+//! The clients, which generate spans, send them with retries and hang-ups, and keep the expected
+//! counts.
 
 mod client;
 mod crew;

@@ -1,5 +1,5 @@
-//! Random spans with many corner cases: bounds of buckets, half microseconds, boundaries of windows, and ends before
-//! their start.
+//! Random spans with many corner cases: bounds of buckets, half microseconds, boundaries of
+//! windows, and ends before their start.
 
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};

@@ -1,7 +1,7 @@
 //! Compares the product's query results with the data that was sent, exactly.
 //!
-//! At every window's end, for every group: calls, count, sum and each bucket are running totals, so a
-//! span too much, too few, or in a wrong window or bucket shows there and from there on.
+//! At every window's end, for every group: calls, count, sum and each bucket are running totals, so
+//! a span too much, too few, or in a wrong window or bucket shows there and from there on.
 
 mod api;
 mod compare;

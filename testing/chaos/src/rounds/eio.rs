@@ -22,7 +22,8 @@ pub(super) async fn round(run: &mut Run) -> anyhow::Result<()> {
     let load = run.take_crew()?.load(run.server.ports());
     run.pause(50, 500).await;
     let wrong = match run.rng.gen_range(0..20) {
-        // A slow machine does not get through many syncs before the fault ends, and would never see one succeed after a failure.
+        // A slow machine does not get through many syncs before the fault ends, and would never see
+        // one succeed after a failure.
         0..=5 => Wrong { syncs: 1, ..Wrong::default() },
         6..=10 => Wrong { syncs: run.rng.gen_range(2..=20), ..Wrong::default() },
         11..=14 => Wrong { syncs: u64::MAX, ..Wrong::default() },

@@ -207,7 +207,8 @@ impl Run {
         tokio::time::sleep(drawn).await;
     }
 
-    /// Waits while a round's load lasts: mostly a short time, or until about the next flush if that is near.
+    /// Waits while a round's load lasts: mostly a short time, or until about the next flush if that
+    /// is near.
     async fn pause_for_load(&mut self) {
         let to_flush = oracle::until_flush();
         if to_flush < NEAR_FLUSH && self.rng.gen_bool(0.5) {

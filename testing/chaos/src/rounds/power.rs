@@ -1,7 +1,7 @@
 //! Power cuts: the process dies, and the disk loses some or all of its unsynced data.
 //!
-//! Half of the cuts come at a step of the disk rather than at a time, so that they fall between a write
-//! and its sync, or between two files.
+//! Half of the cuts come at a step of the disk rather than at a time, so that they fall between a
+//! write and its sync, or between two files.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -20,8 +20,9 @@ const PLACES: [&str; 5] = ["journal/", "journal/", "log/", "shards/", ""];
 
 pub(super) async fn round(run: &mut Run) -> anyhow::Result<()> {
     if !run.server.is_running() && run.rng.gen_bool(0.3) {
-        // A machine that goes down again while it comes up. Its first write to the outbox has the windows that it has
-        // recovered. Later ones are mostly cursors, so only here can a cut be aimed at a flush.
+        // A machine that goes down again while it comes up. Its first write to the outbox has the
+        // windows that it has recovered. Later ones are mostly cursors, so only here can a cut be
+        // aimed at a flush.
         let (places, steps, longest_ms) = if run.rng.gen_bool(0.5) {
             (&["outbox/"][..], 1..=2, 10_000)
         } else {

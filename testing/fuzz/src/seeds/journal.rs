@@ -23,7 +23,8 @@ use super::NOW_NS;
 
 const DIR: &str = "edge/journal";
 
-/// The journal's files one after the other, the same records in small segments, and each record alone.
+/// The journal's files one after the other, the same records in small segments, and each record
+/// alone.
 pub(super) fn records(requests: &[Vec<u8>]) -> anyhow::Result<Vec<Vec<u8>>> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build()?;

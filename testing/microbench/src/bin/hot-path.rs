@@ -1,5 +1,6 @@
-//! Measures the path of a request through an edge, in one thread: bytes → fingerprint → partial counts → encoded record
-//! → merge into the windows. The transport and the write to the journal are left out.
+//! Measures the path of a request through an edge, in one thread: bytes → fingerprint → partial
+//! counts → encoded record → merge into the windows. The transport and the write to the journal are
+//! left out.
 //!
 //! `make bench NAME=hot-path ARGS=--help` lists the options.
 

@@ -1,7 +1,8 @@
-//! Writes a long history straight into a data folder, which `tributary dev` can then open. `make bench NAME=queries` uses it where
-//! sending the spans would take hours.
+//! Writes a long history straight into a data folder, which `tributary dev` can then open.
+//! `make bench NAME=queries` uses it where sending the spans would take hours.
 //!
-//! Each group has one or two spans in every window. The spans of eight hours are drawn once, and then repeated.
+//! Each group has one or two spans in every window. The spans of eight hours are drawn once, and
+//! then repeated.
 
 use std::path::PathBuf;
 

@@ -1,5 +1,5 @@
-//! `avg`: a sum divided by the count, or a running mean if the sum would overflow. Rounding errors are compensated as
-//! in `sum`.
+//! `avg`: a sum divided by the count, or a running mean if the sum would overflow. Rounding errors
+//! are compensated as in `sum`.
 
 use super::Accumulator;
 use crate::error::Error;

@@ -1,5 +1,5 @@
-//! Binary operators between two vectors with `group_left` or `group_right`: several series of one side match one of the
-//! other.
+//! Binary operators between two vectors with `group_left` or `group_right`: several series of one
+//! side match one of the other.
 
 use super::matches::{MatchGroup, match_groups};
 use super::vector_match::duplicates;
@@ -21,8 +21,8 @@ pub(crate) struct ManyToOne {
     /// Whether the side with many series is the left operand.
     many_is_left: bool,
     groups: Vec<MatchGroup>,
-    /// Whether the side with many series has any value, for each step. Without one, Prometheus does not look at the other
-    /// side. This is computed only if several series there may match.
+    /// Whether the side with many series has any value, for each step. Without one, Prometheus does
+    /// not look at the other side. This is computed only if several series there may match.
     many_has_value: Vec<bool>,
     out: Frame,
     meter: Meter,

@@ -1,7 +1,8 @@
 //! Binary operators between two vectors with one-to-one matching.
 //!
-//! The result overwrites the left side. The labels determine which rows may match. Whether the match is
-//! one-to-one has to be checked for each step, since one series can end where another begins.
+//! The result overwrites the left side. The labels determine which rows may match. Whether the
+//! match is one-to-one has to be checked for each step, since one series can end where another
+//! begins.
 
 use tributary_model::Labels;
 
@@ -20,8 +21,8 @@ pub(crate) struct VectorMatch {
     matching: Matching,
     op: CellOperation,
     groups: Vec<MatchGroup>,
-    /// Whether the left side has any value, for each step. This is computed only if several rows on the right
-    /// may match, which is no error while the left side is empty.
+    /// Whether the left side has any value, for each step. This is computed only if several rows on
+    /// the right may match, which is no error while the left side is empty.
     left_has_value: Vec<bool>,
     /// The error that Prometheus would find first, as it evaluates step by step.
     failure: Option<Failure>,

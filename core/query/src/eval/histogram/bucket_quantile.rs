@@ -1,10 +1,12 @@
-//! Computes a quantile of one classic histogram at one evaluation time, or the fraction between two values.
+//! Computes a quantile of one classic histogram at one evaluation time, or the fraction between two
+//! values.
 //!
-//! This follows Prometheus's `BucketQuantile`: observations are assumed to be spread evenly within a bucket;
-//! the lowest bucket starts at zero if its bound is positive; for the last bucket, the greatest finite bound
-//! is returned.
+//! This follows Prometheus's `BucketQuantile`: observations are assumed to be spread evenly within
+//! a bucket; the lowest bucket starts at zero if its bound is positive; for the last bucket, the
+//! greatest finite bound is returned.
 
-/// The relative difference below which two counts are treated as equal. Counts may be sums of floats.
+/// The relative difference below which two counts are treated as equal. Counts may be sums of
+/// floats.
 const SMALL_DIFFERENCE: f64 = 1e-12;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -50,7 +52,8 @@ fn merge_equal(buckets: &mut Vec<Bucket>) {
     });
 }
 
-/// Computes the fraction of observations between two values. The buckets must be sorted by their bounds; they are modified.
+/// Computes the fraction of observations between two values. The buckets must be sorted by their
+/// bounds; they are modified.
 pub(crate) fn bucket_fraction(lower: f64, upper: f64, buckets: &mut Vec<Bucket>) -> f64 {
     merge_equal(buckets);
     let Some(last) = buckets.last().filter(|last| last.upper == f64::INFINITY) else {
@@ -115,8 +118,8 @@ fn interpolated(q: f64, buckets: &[Bucket]) -> f64 {
     }
 }
 
-/// Raises counts that are less than a lower bucket's. Returns whether a difference was large enough for an
-/// annotation.
+/// Raises counts that are less than a lower bucket's. Returns whether a difference was large enough
+/// for an annotation.
 fn make_monotonic(buckets: &mut [Bucket]) -> bool {
     let mut forced = false;
     let Some((first, rest)) = buckets.split_first_mut() else {

@@ -1,5 +1,5 @@
-//! `histogram_quantile` and `histogram_fraction` over native and classic histograms. Rows of floats that differ only in `le` belong
-//! to one classic histogram.
+//! `histogram_quantile` and `histogram_fraction` over native and classic histograms. Rows of floats
+//! that differ only in `le` belong to one classic histogram.
 
 use std::collections::{BTreeSet, HashMap};
 

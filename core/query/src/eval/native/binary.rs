@@ -16,7 +16,8 @@ pub(crate) struct CellOperation {
     op: BinaryOp,
     meter: Meter,
     notes: Annotations,
-    /// The pairs of types for which it had no result, by whether the left and the right one is a histogram.
+    /// The pairs of types for which it had no result, by whether the left and the right one is a
+    /// histogram.
     undefined: [[bool; 2]; 2],
     /// The size of the histograms that it has read since this was last taken.
     work: usize,
@@ -128,7 +129,8 @@ impl CellOperation {
     }
 }
 
-/// Applies a function to all numbers of a histogram. If that changes their sign, the result is no counter any more.
+/// Applies a function to all numbers of a histogram. If that changes their sign, the result is no
+/// counter any more.
 pub(crate) fn scaled(
     histogram: &NativeHistogram,
     function: impl Fn(f64) -> f64,

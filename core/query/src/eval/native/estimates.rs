@@ -1,11 +1,12 @@
 //! Quantiles, fractions and the variance of one native histogram, as Prometheus estimates them.
 //!
-//! In an exponential bucket, the logarithms of the observations are taken to be spread evenly. In the zero bucket and between custom
-//! bounds, the observations themselves are.
+//! In an exponential bucket, the logarithms of the observations are taken to be spread evenly. In
+//! the zero bucket and between custom bounds, the observations themselves are.
 
 use tributary_model::{HistogramBucket, NativeHistogram, compensated_add};
 
-/// An estimate, and what follows for it if some observations were NaN. These are in the count, and in no bucket.
+/// An estimate, and what follows for it if some observations were NaN. These are in the count, and
+/// in no bucket.
 pub(crate) type Estimate = (f64, Option<&'static str>);
 
 pub(crate) fn quantile(q: f64, histogram: &NativeHistogram) -> Estimate {
@@ -96,7 +97,8 @@ pub(crate) fn variance(histogram: &NativeHistogram) -> f64 {
     (squares + rest) / histogram.count
 }
 
-/// The share of a bucket's observations that are below a value inside it. Those of a bucket without an end are all at infinity.
+/// The share of a bucket's observations that are below a value inside it. Those of a bucket without
+/// an end are all at infinity.
 pub(super) fn share_below(value: f64, bucket: HistogramBucket, histogram: &NativeHistogram) -> f64 {
     match (bucket.lower, bucket.upper) {
         (f64::NEG_INFINITY, _) => 1.0,
@@ -119,7 +121,8 @@ pub(super) fn is_linear(bucket: HistogramBucket, histogram: &NativeHistogram) ->
     histogram.has_custom_bounds() || (bucket.lower <= 0.0 && bucket.upper >= 0.0)
 }
 
-/// If all other observations are on one side of zero, those of the bucket around zero are taken to be there too.
+/// If all other observations are on one side of zero, those of the bucket around zero are taken to
+/// be there too.
 pub(super) fn narrowed(
     mut bucket: HistogramBucket,
     histogram: &NativeHistogram,

@@ -1,4 +1,5 @@
-//! The functions that compute a float from each native histogram, such as `histogram_count`. They leave floats out.
+//! The functions that compute a float from each native histogram, such as `histogram_count`. They
+//! leave floats out.
 
 use super::estimates::variance;
 use crate::annotations::Annotations;

@@ -36,7 +36,8 @@ struct CellSeries {
     metric: String,
     times: Arc<[TimeMs]>,
     cells: Vec<Cell>,
-    /// For each sample, whether the counter was reset since the one before. A change between float and histogram is a reset.
+    /// For each sample, whether the counter was reset since the one before. A change between float
+    /// and histogram is a reset.
     is_reset: Vec<bool>,
 }
 
@@ -192,7 +193,8 @@ impl CellSeries {
         }
     }
 
-    /// The last of at least two histograms minus the first. For a counter, what its resets have lost is added.
+    /// The last of at least two histograms minus the first. For a counter, what its resets have
+    /// lost is added.
     fn difference(
         &self,
         histograms: &[&NativeHistogram],
@@ -208,7 +210,8 @@ impl CellSeries {
             notes.wrong_histogram_kind("gauge", &self.metric);
         }
         let is_lost = |at: &usize| is_counter && self.is_reset[samples.start + at + 1];
-        // The first sample cancels out if a reset follows it, so its buckets need not fit the others.
+        // The first sample cancels out if a reset follows it, so its buckets need not fit the
+        // others.
         let mut terms = Vec::from_iter(
             [(last, 1.0)].into_iter().chain((!is_lost(&0)).then_some((first, -1.0))),
         );

@@ -64,7 +64,8 @@ impl Operator for NativeSum {
     }
 }
 
-/// The sum or the mean of cells, if they are all floats or all histograms that can be added. Warnings name the `metric`.
+/// The sum or the mean of cells, if they are all floats or all histograms that can be added.
+/// Warnings name the `metric`.
 pub(super) fn add_cells(
     cells: &[Cell],
     is_mean: bool,
@@ -92,7 +93,8 @@ pub(super) fn add_cells(
         notes.mixed_floats_and_histograms(metric);
         return Ok(None);
     }
-    // Scaling by a power of two rounds nothing, and keeps the sum from overflowing where the mean does not.
+    // Scaling by a power of two rounds nothing, and keeps the sum from overflowing where the mean
+    // does not.
     let scale = if is_mean { (terms.len().next_power_of_two() as f64).recip() } else { 1.0 };
     terms.iter_mut().for_each(|(_, factor)| *factor = scale);
     let Ok(sum) = NativeHistogram::weighted_sum(&terms) else {

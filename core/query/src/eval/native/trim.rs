@@ -1,4 +1,5 @@
-//! The operators `</` and `>/`, which keep the observations of a histogram that are below or above a value.
+//! The operators `</` and `>/`, which keep the observations of a histogram that are below or above
+//! a value.
 
 use tributary_model::{HistogramBucket, NativeHistogram};
 

@@ -1,8 +1,9 @@
 //! `rate`, `increase` and `delta`: how much a value changed over a time range.
 //!
-//! The first and last samples rarely are at the ends of the range. As in Prometheus (`extrapolatedRate`),
-//! the change is extrapolated to an end that is near, which means less than 1.1 average sample intervals
-//! away, and otherwise by half an interval. A counter is not extrapolated to below zero.
+//! The first and last samples rarely are at the ends of the range. As in Prometheus
+//! (`extrapolatedRate`), the change is extrapolated to an end that is near, which means less than
+//! 1.1 average sample intervals away, and otherwise by half an interval. A counter is not
+//! extrapolated to below zero.
 
 use super::resets::Resets;
 use super::windows::SampleRange;
@@ -12,8 +13,8 @@ use crate::source::TimeMs;
 /// An end of the range is near if it is less than this many average sample intervals away.
 const NEAR: f64 = 1.1;
 
-/// The part of a time range that its samples cover, computed from timestamps only. All lengths are in
-/// seconds.
+/// The part of a time range that its samples cover, computed from timestamps only. All lengths are
+/// in seconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Coverage {
     sampled: f64,
@@ -22,8 +23,8 @@ pub(crate) struct Coverage {
 }
 
 impl Coverage {
-    /// `samples` are the times of the first and the last of `count` samples in the range `start..=end`. `None` if there
-    /// are fewer than two.
+    /// `samples` are the times of the first and the last of `count` samples in the range
+    /// `start..=end`. `None` if there are fewer than two.
     pub(crate) fn of(
         samples: (TimeMs, TimeMs),
         count: usize,

@@ -1,4 +1,5 @@
-//! Instant selectors: the latest sample of each series within the lookback, unless it is a stale marker.
+//! Instant selectors: the latest sample of each series within the lookback, unless it is a stale
+//! marker.
 
 use std::sync::Arc;
 
@@ -17,7 +18,8 @@ pub(crate) struct Lookup {
     series: Arc<[Samples]>,
     ranges: SelectorRanges,
     order: Vec<usize>,
-    /// The index of the latest sample at each evaluation time. Series with the same timestamps share it.
+    /// The index of the latest sample at each evaluation time. Series with the same timestamps
+    /// share it.
     latest: Vec<usize>,
     /// Whether the time of the sample is returned, in seconds, instead of its value.
     of_times: bool,

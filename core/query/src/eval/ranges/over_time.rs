@@ -24,12 +24,14 @@ pub(crate) struct OverTime {
     units: Vec<Unit>,
     /// The current series, if stale markers had to be removed from it.
     cleaned: Option<Samples>,
-    /// The last range of the current series, with its result: at many evaluation times the range has the same samples.
+    /// The last range of the current series, with its result: at many evaluation times the range
+    /// has the same samples.
     last: Option<(usize, usize, Option<f64>)>,
     out: Columns,
 }
 
-/// Some evaluation times of one series. The ranges of a few may have as many samples as those of many others.
+/// Some evaluation times of one series. The ranges of a few may have as many samples as those of
+/// many others.
 struct Unit {
     series: usize,
     steps: Range<usize>,

@@ -19,8 +19,9 @@ pub(crate) struct Samples {
     pub(crate) complete_to: Option<TimeMs>,
 }
 
-/// Checks the series that a source returned, and sorts them by labels, so that results do not depend on the
-/// source's order. Of a span metric and stored samples with the same labels, the span metric remains.
+/// Checks the series that a source returned, and sorts them by labels, so that results do not
+/// depend on the source's order. Of a span metric and stored samples with the same labels, the span
+/// metric remains.
 pub(crate) fn prepare(
     series: Vec<Series>,
     ignore_completeness: bool,
@@ -58,8 +59,8 @@ pub(crate) fn prepare(
 }
 
 impl Samples {
-    /// The time at which to evaluate the series for `time`. If the series is not complete up to `time`, this
-    /// is the time up to which it is, but at most [`MAX_HOLD_MS`] earlier.
+    /// The time at which to evaluate the series for `time`. If the series is not complete up to
+    /// `time`, this is the time up to which it is, but at most [`MAX_HOLD_MS`] earlier.
     pub(crate) fn as_of(complete_to: Option<TimeMs>, time: TimeMs) -> TimeMs {
         match complete_to {
             Some(complete) if time > complete => complete.max(time - MAX_HOLD_MS),
@@ -84,8 +85,8 @@ pub(crate) fn is_stale(value: f64) -> bool {
     value.to_bits() == SampleValue::STALE_BITS
 }
 
-/// The indexes of the series, ordered so that those with the same timestamps are adjacent. What depends only
-/// on timestamps is then computed once for all of them.
+/// The indexes of the series, ordered so that those with the same timestamps are adjacent. What
+/// depends only on timestamps is then computed once for all of them.
 pub(crate) fn by_shared_times(series: &[Samples]) -> Vec<usize> {
     let mut seen = HashMap::new();
     let classes: Vec<usize> = series

@@ -6,13 +6,14 @@ use super::samples::Samples;
 use crate::source::TimeMs;
 use crate::steps::Steps;
 
-/// The samples `from..until` of a series, which are those in the time range `start < timestamp <= end`.
+/// The samples `from..until` of a series, which are those in the time range
+/// `start < timestamp <= end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SampleRange {
     /// The start of the time range, which is excluded.
     pub(crate) start: TimeMs,
-    /// The end of the time range: the evaluation time minus the offset, or earlier if the series is not
-    /// complete.
+    /// The end of the time range: the evaluation time minus the offset, or earlier if the series is
+    /// not complete.
     pub(crate) end: TimeMs,
     pub(crate) from: usize,
     pub(crate) until: usize,
@@ -38,8 +39,8 @@ impl SelectorRanges {
         self.over_steps(0..self.steps.count(), times, complete_to)
     }
 
-    /// Returns the sample ranges of some evaluation times, given by their indexes. Ranges only move forward, so the series is
-    /// scanned once.
+    /// Returns the sample ranges of some evaluation times, given by their indexes. Ranges only move
+    /// forward, so the series is scanned once.
     pub(crate) fn over_steps(
         &self,
         steps: Range<usize>,

@@ -1,4 +1,5 @@
-//! Compares aggregations that are computed from deltas with those that the engine computes from series.
+//! Compares aggregations that are computed from deltas with those that the engine computes from
+//! series.
 
 use std::fmt::Write;
 
@@ -201,7 +202,8 @@ async fn world(history: &History) -> World {
         world.ship(1, content, MIDNIGHT + history.complete_to * WIDTH).await;
         if burst.checkpoint_after {
             world.store.checkpoint().await.expect("the disk is well");
-            // An idle shard compacts its rows. The clock of these tests is paused, so this takes no time.
+            // An idle shard compacts its rows. The clock of these tests is paused, so this takes no
+            // time.
             tokio::time::sleep(Duration::from_secs(10)).await;
         }
     }
@@ -268,7 +270,8 @@ fn difference(fast: &QueryResult, general: &QueryResult) -> Option<String> {
             let _ = write!(differences, "{}: {:?} {:?}", fast.labels, times(fast), times(general));
         }
         for ((time, fast_value), (_, value)) in fast.points.iter().zip(&general.points) {
-            // The general way subtracts counters as floats, which loses digits where they are much larger than their increase.
+            // The general way subtracts counters as floats, which loses digits where they are much
+            // larger than their increase.
             let is_close = (fast_value - value).abs() <= 1e-9 * value.abs().max(fast_value.abs());
             if !is_close {
                 let time = time - MIDNIGHT;

@@ -1,10 +1,12 @@
 //! Adds what a group's counters gained at each step to the rows of its output.
 //!
-//! For each column of deltas, a running sum over the windows is made once. What the column gained in the range of a step
-//! is then the difference of two of its entries, whose positions are the same for all columns of a layout.
+//! For each column of deltas, a running sum over the windows is made once. What the column gained
+//! in the range of a step is then the difference of two of its entries, whose positions are the
+//! same for all columns of a layout.
 //!
-//! Steps are corrected one by one where a group's samples do not reach both ends of the range, or where Prometheus would
-//! not extrapolate back to the start of the range, because the counter would have been below zero there.
+//! Steps are corrected one by one where a group's samples do not reach both ends of the range, or
+//! where Prometheus would not extrapolate back to the start of the range, because the counter would
+//! have been below zero there.
 
 use std::ops::Range;
 
@@ -56,8 +58,8 @@ pub(super) struct Scratch {
     corrections: Vec<Correction>,
 }
 
-/// For each of the group's steps, how many of a layout's windows end at the first possible sample of the range or before,
-/// and at the last one or before.
+/// For each of the group's steps, how many of a layout's windows end at the first possible sample
+/// of the range or before, and at the last one or before.
 #[derive(Debug, Default)]
 struct Positions {
     /// The first of the group's steps.
@@ -84,7 +86,8 @@ struct Correction {
     step: usize,
     /// `None` if there are samples at both ends of the range.
     partial: Option<Coverage>,
-    /// The counter at the first sample, and what it gained up to the last one, in the current bucket and all below it.
+    /// The counter at the first sample, and what it gained up to the last one, in the current
+    /// bucket and all below it.
     value: f64,
     gain: f64,
     /// What is added for them.
@@ -111,7 +114,8 @@ impl DeltaAdder {
         }
     }
 
-    /// Finds the steps at which a group has a value. All of its windows must end at multiples of the width.
+    /// Finds the steps at which a group has a value. All of its windows must end at multiples of
+    /// the width.
     pub(super) fn find(&mut self, history: &GroupHistory) -> Found {
         let Scratch { stretches, steps, whole, partial, .. } = &mut self.scratch;
         let ranges = &self.ranges;
@@ -257,8 +261,9 @@ impl DeltaAdder {
         }
     }
 
-    /// Whether a counter may have been below zero at the start of a range, if it is extrapolated back from the first
-    /// sample. Counters only grow, so it is enough to compare the first value with all later gains.
+    /// Whether a counter may have been below zero at the start of a range, if it is extrapolated
+    /// back from the first sample. Counters only grow, so it is enough to compare the first value
+    /// with all later gains.
     fn may_be_below_zero(&self, buckets: usize) -> bool {
         let Scratch { whole, positions, columns, sums, .. } = &self.scratch;
         let (Some(first), Some(last)) = (whole.first(), whole.last()) else { return false };

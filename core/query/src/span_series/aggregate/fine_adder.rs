@@ -33,9 +33,8 @@ struct Source {
     /// The range of each step has the windows with `first < end <= last`.
     firsts: Vec<TimeMs>,
     lasts: Vec<TimeMs>,
-    /// For each fine bucket, those of the target that it overlaps, each with the share of it that lies up to their end, in
-    /// 1/1024. `None` if the
-    /// buckets are the same.
+    /// For each fine bucket, those of the target that it overlaps, each with the share of it that
+    /// lies up to their end, in 1/1024. `None` if the buckets are the same.
     overlaps: Option<Vec<Vec<(u16, u64)>>>,
 }
 
@@ -132,7 +131,8 @@ impl<'a> FineAdder<'a> {
     fn add_source(&mut self, layout: &Arc<Layout>) -> usize {
         let NodeRequest { aggregate, reading, .. } = self.request;
         let ranges = StepRanges::of(aggregate, reading.complete_to, layout.window_ms().into());
-        // Where windows were merged into wider ones, the first sample of a range is the end of one of those.
+        // Where windows were merged into wider ones, the first sample of a range is the end of one
+        // of those.
         let first = |time_ms| self.cutoffs.window(WindowEnd(time_ms)).0;
         let (firsts, lasts) = (0..ranges.len())
             .map(|step| (first(ranges.at(step).first), ranges.at(step).last))
@@ -163,7 +163,8 @@ fn overlaps(source: &Layout, target: &Layout) -> Vec<Vec<(u16, u64)>> {
     lowers.zip(uppers).enumerate().map(parts).collect()
 }
 
-/// Divides buckets among those of the target. A whole span is divided exactly, so it does not matter how windows were merged before.
+/// Divides buckets among those of the target. A whole span is divided exactly, so it does not
+/// matter how windows were merged before.
 fn convert(buckets: &[(u16, u64)], overlaps: &[Vec<(u16, u64)>], into: &mut Vec<(u16, u64)>) {
     into.clear();
     for &(bucket, units) in buckets {

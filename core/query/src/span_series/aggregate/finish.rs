@@ -89,7 +89,8 @@ impl Finish<'_> {
         }
     }
 
-    /// One series after the other. Series that differ only in labels that the request does not keep become one.
+    /// One series after the other. Series that differ only in labels that the request does not keep
+    /// become one.
     fn merged(&self, outputs: Outputs, keeps_bounds: bool, answer: &mut AggregatedSeries) {
         let steps = self.request.steps.count();
         let extreme = Extreme::of(self.request);

@@ -1,4 +1,5 @@
-//! Computes aggregations of span metrics from the groups' deltas, without making a series for each group.
+//! Computes aggregations of span metrics from the groups' deltas, without making a series for each
+//! group.
 //!
 //! ```text
 //! request ─▶ shards: groups ─labels─▶ outputs
@@ -8,9 +9,10 @@
 //!                        all shards: rows add up ─▶ multiplied, divided ─▶ series
 //! ```
 //!
-//! Deltas are integers, so those of all groups of an output are added up first, bucket by bucket and step by step. Only
-//! the sums become series. `SeriesAdder` takes the groups for which this is not possible. For quantiles, `FineAdder` adds up the fine
-//! buckets while they are decoded, and the rows count the spans that were seen.
+//! Deltas are integers, so those of all groups of an output are added up first, bucket by bucket
+//! and step by step. Only the sums become series. `SeriesAdder` takes the groups for which this is
+//! not possible. For quantiles, `FineAdder` adds up the fine buckets while they are decoded, and
+//! the rows count the spans that were seen.
 
 mod by_series;
 mod delta_adder;
@@ -150,7 +152,8 @@ impl SpanSeries {
             if steps.count() == request.steps.count() {
                 outputs = of_part;
             } else {
-                // Each page of fine buckets gets a row for all steps, also if it has spans in only one portion.
+                // Each page of fine buckets gets a row for all steps, also if it has spans in only
+                // one portion.
                 let pages: usize =
                     outputs.fine.iter().chain(&of_part.fine).map(StepSums::pages).sum();
                 self.options.check_points(pages * PAGE * request.steps.count())?;
@@ -170,7 +173,8 @@ impl SpanSeries {
     }
 }
 
-/// Reads shards of this node for another one. Returns `None` if the request also selects stored series.
+/// Reads shards of this node for another one. Returns `None` if the request also selects stored
+/// series.
 pub(super) async fn run_node_request(
     request: NodeRequest,
     options: &Options,
@@ -189,8 +193,8 @@ pub(super) async fn run_node_request(
     Job::new(request, metric, options, Arc::default()).run(views).await.map(Some)
 }
 
-/// The longest time that is read at once, unless the range of each step is long too. A group's windows of that time are
-/// in memory together.
+/// The longest time that is read at once, unless the range of each step is long too. A group's
+/// windows of that time are in memory together.
 const PORTION_MS: TimeMs = 32 * DAY_MS;
 
 /// Divides the steps of a request into portions, each with the index of its first step.
@@ -215,7 +219,8 @@ async fn has_stored_series(
     let found = try_join_all(found).await.map_err(store_error)?;
     // A counter without a delta since the day before may still have samples.
     let range = (start.saturating_sub(DAY_MS), *end);
-    // The usual query is spared this search: it names a built-in metric, which OTLP metrics must leave to the spans.
+    // The usual query is spared this search: it names a built-in metric, which OTLP metrics must
+    // leave to the spans.
     let searched = if requested.names_built_in_metric() { &[] } else { views };
     let counters = searched.iter().map(|view| view.find_otlp_counters(tenant, &matchers, range));
     let counters = try_join_all(counters).await.map_err(store_error)?;

@@ -1,7 +1,8 @@
-//! Computes `sum(rate(…))` of the span latency's native histogram, without a histogram for each group and window.
+//! Computes `sum(rate(…))` of the span latency's native histogram, without a histogram for each
+//! group and window.
 //!
-//! It takes three of the usual aggregations: the count, the sum and the fine buckets. The buckets are scaled to the count, which is
-//! extrapolated as in `rate`.
+//! It takes three of the usual aggregations: the count, the sum and the fine buckets. The buckets
+//! are scaled to the count, which is extrapolated as in `rate`.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
 //! Finds the output to which a group belongs.
 //!
-//! Which label holds which field of a group depends only on the fields that the group has. So this is worked out once for
-//! all groups with the same fields, and labels are made for new outputs only.
+//! Which label holds which field of a group depends only on the fields that the group has. So this
+//! is worked out once for all groups with the same fields, and labels are made for new outputs
+//! only.
 
 use std::collections::HashMap;
 
@@ -29,7 +30,8 @@ pub(super) struct OutputIndex<'a> {
 struct Shape {
     /// A group with these fields.
     example: Group,
-    /// For each matcher, the index of the field that it tests. `None` if the groups have no such label.
+    /// For each matcher, the index of the field that it tests. `None` if the groups have no such
+    /// label.
     tested: Vec<Option<usize>>,
     /// The labels that are kept, with the indexes of their fields.
     kept: Vec<(String, usize)>,

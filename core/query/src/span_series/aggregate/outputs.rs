@@ -18,11 +18,13 @@ pub(in crate::span_series) struct Outputs {
     pub(in crate::span_series) by_width: Vec<OfWidth>,
     /// The fine buckets of each output, if they are requested. Those at the end may be missing.
     pub(in crate::span_series) fine: Vec<StepSums>,
-    /// Whether fine buckets had to be divided, because their layout lacks one of the present bounds.
+    /// Whether fine buckets had to be divided, because their layout lacks one of the present
+    /// bounds.
     pub(in crate::span_series) has_other_bounds: bool,
     /// Whether any group has samples in the time range of the request.
     pub(in crate::span_series) have_samples: bool,
-    /// The time of the first sample, of those groups whose series were evaluated one by one. `MAX` if there are none.
+    /// The time of the first sample, of those groups whose series were evaluated one by one. `MAX`
+    /// if there are none.
     pub(in crate::span_series) first_sample: TimeMs,
 }
 
@@ -76,7 +78,8 @@ impl Outputs {
         &mut rows[index]
     }
 
-    /// Adds the outputs of some of the steps, of which the first is `at`. `steps` is the number of all steps.
+    /// Adds the outputs of some of the steps, of which the first is `at`. `steps` is the number of
+    /// all steps.
     pub(super) fn place(&mut self, part: Outputs, at: usize, steps: usize) {
         let indexes: Vec<_> = part.labels.into_iter().map(|labels| self.index(labels)).collect();
         for OfWidth { width_ms, rows } in part.by_width {

@@ -89,7 +89,8 @@ pub(super) async fn compare(
     Ok(())
 }
 
-/// One service whose spans take 20 s to 40 s in each window of an hour. That is beyond the last bound.
+/// One service whose spans take 20 s to 40 s in each window of an hour. That is beyond the last
+/// bound.
 async fn slow_service() -> World {
     let spans = (1..=360)
         .flat_map(|window| (0..100).map(move |span| (window, 20_100 + 200 * span)))
@@ -172,7 +173,8 @@ async fn old_data_gets_the_present_bounds() {
     assert!((moved - 1.0).abs() < 1e-4, "{moved}");
 }
 
-/// The classic way samples such a series at the narrower width, so its ranges begin up to one window earlier.
+/// The classic way samples such a series at the narrower width, so its ranges begin up to one
+/// window earlier.
 fn has_series_of_two_widths(history: &History) -> bool {
     let series_of = |is_wide: bool| {
         let bursts = history.bursts.iter().filter(|burst| (burst.layout == 2) == is_wide);

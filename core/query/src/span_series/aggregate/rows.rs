@@ -1,8 +1,8 @@
 //! The sums of one output series at each step, or of the buckets of one output histogram.
 //!
-//! Most groups of an aggregation have samples at both ends of a step's range. What they gained is then extrapolated by
-//! the same factor, so the gains are added up as integers first, and multiplied once. What the others contribute is
-//! added as floats.
+//! Most groups of an aggregation have samples at both ends of a step's range. What they gained is
+//! then extrapolated by the same factor, so the gains are added up as integers first, and
+//! multiplied once. What the others contribute is added as floats.
 
 use super::step_ranges::StepRanges;
 use crate::source::{AggregateOp, AggregateRequest, SampleFunction};
@@ -10,9 +10,11 @@ use crate::source::{AggregateOp, AggregateRequest, SampleFunction};
 /// Rows of one value for each step, one after the other: a row for each bucket, or a single one.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(in crate::span_series) struct Rows {
-    /// What groups gained, for each bucket by itself. These are integers, which floats hold exactly up to 2^53.
+    /// What groups gained, for each bucket by itself. These are integers, which floats hold exactly
+    /// up to 2^53.
     pub(in crate::span_series) bucket_sums: Vec<f64>,
-    /// Values that are added after the sums were multiplied, for each bucket with all below it. Empty if there are none.
+    /// Values that are added after the sums were multiplied, for each bucket with all below it.
+    /// Empty if there are none.
     pub(in crate::span_series) cumulative: Vec<f64>,
     /// The number of groups that have a value at each step.
     pub(in crate::span_series) groups: Vec<u32>,
@@ -83,8 +85,8 @@ impl Rows {
         self.groups.iter_mut().zip(groups).for_each(|(mine, theirs)| *mine += theirs);
     }
 
-    /// Turns the sums into the values of the function: one row for each bucket, which contains all buckets below it.
-    /// `units` is how many units of the rows make one unit of the values.
+    /// Turns the sums into the values of the function: one row for each bucket, which contains all
+    /// buckets below it. `units` is how many units of the rows make one unit of the values.
     pub(super) fn values(
         &self,
         function: SampleFunction,

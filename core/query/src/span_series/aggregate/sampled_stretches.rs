@@ -1,14 +1,15 @@
 //! The stretches of time in which a group's series have samples.
 //!
-//! A window makes samples from one window before its end until the idle time after it. Stretches that touch are one.
-//! `Grid` computes the same as a list of timestamps, and handles deleted and merged windows too.
+//! A window makes samples from one window before its end until the idle time after it. Stretches
+//! that touch are one. `Grid` computes the same as a list of timestamps, and handles deleted and
+//! merged windows too.
 
 use crate::source::TimeMs;
 
 use super::step_ranges::StepRange;
 
-/// Stretches in ascending order, each with its first and its last sample. Between them there is one sample for each
-/// window.
+/// Stretches in ascending order, each with its first and its last sample. Between them there is one
+/// sample for each window.
 #[derive(Debug, Default)]
 pub(super) struct SampledStretches {
     stretches: Vec<(TimeMs, TimeMs)>,
@@ -72,7 +73,8 @@ impl SampledStretches {
         self.stretches.last().is_some_and(|(_, last)| *last > start)
     }
 
-    /// Returns which samples of a range exist. `at` is where to begin to search; it moves forward with the ranges.
+    /// Returns which samples of a range exist. `at` is where to begin to search; it moves forward
+    /// with the ranges.
     pub(super) fn sampled(&self, range: StepRange, at: &mut usize) -> Sampled {
         let StepRange { first, last, .. } = range;
         while self.stretches.get(*at).is_some_and(|stretch| stretch.1 < first) {

@@ -23,7 +23,8 @@ use crate::span_series::{ShardReader, store_error};
 const NUMBERS: usize = 3;
 /// The maximum number of groups whose rows are read together.
 const MAX_GROUPS: usize = 4096;
-/// The maximum number of windows in these rows. Each takes up to some ten bytes, since rows are decoded one by one.
+/// The maximum number of windows in these rows. Each takes up to some ten bytes, since rows are
+/// decoded one by one.
 const MAX_WINDOWS: usize = 1 << 22;
 
 /// Adds the groups of a shard to their outputs.
@@ -33,7 +34,8 @@ struct GroupReader<'a> {
     metric: Metric,
     /// One for each width of windows that was found so far. Mostly there is only one.
     adders: Vec<DeltaAdder>,
-    /// For groups with deleted data or with windows that are not aligned, and for lower resolutions.
+    /// For groups with deleted data or with windows that are not aligned, and for lower
+    /// resolutions.
     by_series: SeriesAdder<'a>,
     is_full_resolution: bool,
     extreme: Option<Extreme>,
@@ -120,7 +122,8 @@ impl ShardReader<'_> {
         Ok(())
     }
 
-    /// What `DeltaAdder` needs of a history that is read up to `to`. The store uses it only if all windows have one width.
+    /// What `DeltaAdder` needs of a history that is read up to `to`. The store uses it only if all
+    /// windows have one width.
     fn precision(&self, request: &AggregateRequest, to: TimeMs) -> Option<Precision> {
         let (_, layout) = self.view.layouts(&request.tenant).next()?;
         let width_ms = TimeMs::from(layout.window_ms());
@@ -136,7 +139,8 @@ impl ShardReader<'_> {
         Some(Precision { cuts_ms, pause_ms: self.reading.idle_ms })
     }
 
-    /// Returns the groups that match, in ascending order, each with the index of the output to which it belongs.
+    /// Returns the groups that match, in ascending order, each with the index of the output to
+    /// which it belongs.
     async fn output_of_groups(
         &self,
         request: &AggregateRequest,
@@ -250,8 +254,8 @@ fn width_ms(history: &GroupHistory) -> Option<TimeMs> {
     layouts.map(|of_layout| TimeMs::from(of_layout.layout.window_ms())).min()
 }
 
-/// Whether all windows end at multiples of the narrowest width, as they do unless the width was changed to one that is not
-/// a multiple of another.
+/// Whether all windows end at multiples of the narrowest width, as they do unless the width was
+/// changed to one that is not a multiple of another.
 fn has_aligned_windows(history: &GroupHistory) -> bool {
     let widths = || history.layouts.values().map(|of_layout| of_layout.layout.window_ms());
     let narrowest = widths().min().unwrap_or(1);

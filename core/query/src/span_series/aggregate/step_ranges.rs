@@ -5,8 +5,8 @@ use std::ops::Range;
 use crate::eval::Samples;
 use crate::source::{AggregateRequest, TimeMs};
 
-/// For each step, the end of its time range, and the first and the last time in it at which a series can have a sample.
-/// These are the same for all groups with windows of one width.
+/// For each step, the end of its time range, and the first and the last time in it at which a
+/// series can have a sample. These are the same for all groups with windows of one width.
 #[derive(Clone, Debug)]
 pub(super) struct StepRanges {
     pub(super) width_ms: TimeMs,
@@ -53,7 +53,8 @@ impl StepRanges {
         self.ranges[step]
     }
 
-    /// The steps whose ranges overlap a stretch of samples, which is given by its first and its last one.
+    /// The steps whose ranges overlap a stretch of samples, which is given by its first and its
+    /// last one.
     pub(super) fn steps_in(&self, samples: Option<(TimeMs, TimeMs)>) -> Range<usize> {
         let Some((first, last)) = samples else { return 0..0 };
         let from = self.ranges.partition_point(|range| range.last < first);
@@ -61,8 +62,8 @@ impl StepRanges {
         from..to.max(from)
     }
 
-    /// The time between the start of a step's range and its first sample, divided by the time between its first and its
-    /// last sample.
+    /// The time between the start of a step's range and its first sample, divided by the time
+    /// between its first and its last sample.
     pub(super) fn lead(&self, step: usize) -> f64 {
         self.ranges[step].lead(self.range_ms)
     }
@@ -71,7 +72,8 @@ impl StepRanges {
         self.greatest_lead
     }
 
-    /// By what the integer sums of each step are multiplied: for an increase, the range divided by its sampled part.
+    /// By what the integer sums of each step are multiplied: for an increase, the range divided by
+    /// its sampled part.
     pub(super) fn scale(&self, step: usize) -> f64 {
         let sampled_ms = self.ranges[step].sampled_ms();
         if sampled_ms > 0 { self.range_ms as f64 / sampled_ms as f64 } else { 0.0 }

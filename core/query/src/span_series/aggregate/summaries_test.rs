@@ -7,7 +7,8 @@ use super::*;
 const HOUR: i64 = 360;
 const HOUR_MS: i64 = HOUR * WIDTH;
 
-/// Spans in most windows of some hours, with pauses of which some are about as long as the idle time.
+/// Spans in most windows of some hours, with pauses of which some are about as long as the idle
+/// time.
 fn bursts() -> impl Strategy<Value = Burst> {
     let pause = prop_oneof![0..40i64, HOUR - 2..HOUR + 6, 0..3 * HOUR];
     let runs = prop::collection::vec(
@@ -62,7 +63,8 @@ fn long_histories() -> impl Strategy<Value = History> {
         })
 }
 
-/// A partition moves to blocks once its shard has a later one. So each group gets a much later span first.
+/// A partition moves to blocks once its shard has a later one. So each group gets a much later span
+/// first.
 fn with_ended_partitions(bursts: Vec<Burst>) -> Vec<Burst> {
     let later = bursts.iter().map(|burst| Burst {
         spans: vec![(48 * HOUR, 1)],

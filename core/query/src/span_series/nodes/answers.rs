@@ -1,5 +1,5 @@
-//! Converts answers to the messages of `query.proto` and back. The way back checks what protobuf cannot, beginning with
-//! whether the answer has the kind of its request.
+//! Converts answers to the messages of `query.proto` and back. The way back checks what protobuf
+//! cannot, beginning with whether the answer has the kind of its request.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -232,7 +232,8 @@ pub(super) fn write_aggregate(outputs: &Outputs) -> Kind {
     })
 }
 
-/// Returns `None` if the request also selects stored series. The numbers of buckets and steps are those of the request.
+/// Returns `None` if the request also selects stored series. The numbers of buckets and steps are
+/// those of the request.
 pub(super) fn read_aggregate(
     answer: Kind,
     buckets: usize,

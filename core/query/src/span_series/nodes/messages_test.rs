@@ -1,4 +1,5 @@
-//! Round trips of the messages that are converted. `span_series_test.rs` sends each kind of request to a real store.
+//! Round trips of the messages that are converted. `span_series_test.rs` sends each kind of request
+//! to a real store.
 
 use tributary_model::{
     Exemplar, Labels, Naming, NativeHistogram, SampleExemplar, SampleValue, SpanIds,
@@ -26,7 +27,8 @@ fn labels(service: &str) -> Labels {
     Labels::from_pairs([("service_name", service), ("x", "y")])
 }
 
-/// Its message contains a `ReadRequest`, which is all that requests for series, labels and exemplars say.
+/// Its message contains a `ReadRequest`, which is all that requests for series, labels and
+/// exemplars say.
 fn aggregate(function: SampleFunction, aggregation: Option<Aggregation>) -> NodeRequest {
     let ops = [MatchOp::Equal, MatchOp::NotEqual, MatchOp::Regex, MatchOp::NotRegex];
     let aggregate = AggregateRequest {

@@ -5,10 +5,11 @@
 //! 2. Read:  series, labels, exemplars or sums up to then ─▶ parts, which are added to those of this node
 //! ```
 //!
-//! A node that was found in the first step also answers the second one, so that both see the same data. If it is lost in
-//! between, the query starts again.
+//! A node that was found in the first step also answers the second one, so that both see the same
+//! data. If it is lost in between, the query starts again.
 //!
-//! The messages are those of `query.proto`. This file asks, `serve` answers, and `requests` and `answers` convert.
+//! The messages are those of `query.proto`. This file asks, `serve` answers, and `requests` and
+//! `answers` convert.
 
 mod answers;
 mod packed_rows;
@@ -89,7 +90,8 @@ impl SpanSeries {
         &self,
         selection: &Selection,
     ) -> Result<OpenShards, SourceError> {
-        // This comes before the views are taken, so that none is from the time when its replica still lagged.
+        // This comes before the views are taken, so that none is from the time when its replica
+        // still lagged.
         let others = self.others.as_deref().map(|others| (others, others.elsewhere()));
         let (mut views, mut failed) = self.store.views_and_failures();
         self.limit_reads(&mut views);
@@ -244,7 +246,8 @@ fn encode(request: request::Kind) -> Bytes {
     proto::Request { kind: Some(request) }.encode_to_vec().into()
 }
 
-/// Decodes a node's answer and converts it with `read`. An answer that the protocol does not allow is reported.
+/// Decodes a node's answer and converts it with `read`. An answer that the protocol does not allow
+/// is reported.
 fn decode<T>(
     others: &dyn OtherNodes,
     node: u64,

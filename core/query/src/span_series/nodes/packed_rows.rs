@@ -1,4 +1,5 @@
-//! Rows of numbers in a field of bytes. `query.proto` describes the format, and why it is not protobuf's own.
+//! Rows of numbers in a field of bytes. `query.proto` describes the format, and why it is not
+//! protobuf's own.
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
 

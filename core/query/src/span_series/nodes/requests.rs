@@ -1,4 +1,5 @@
-//! Converts requests to the messages of `query.proto` and back. The way back checks what protobuf cannot.
+//! Converts requests to the messages of `query.proto` and back. The way back checks what protobuf
+//! cannot.
 
 use tributary_model::codec::DecodeError::{self, Bad};
 use tributary_model::{Layout, Naming, Tenant};

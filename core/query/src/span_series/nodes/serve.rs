@@ -19,8 +19,8 @@ use crate::span_series::statistics::statistics_in;
 use crate::span_series::{SpanSeries, task};
 
 impl SpanSeries {
-    /// Reads some of this node's shards for another node. The request and the answer are encoded messages of `query.proto`.
-    /// An error means that another node should be asked.
+    /// Reads some of this node's shards for another node. The request and the answer are encoded
+    /// messages of `query.proto`. An error means that another node should be asked.
     pub async fn answer_node(&self, shards: &[ShardId], request: &[u8]) -> Result<Vec<u8>, String> {
         let mut views = self.store.views();
         views.retain(|view| shards.contains(&view.shard()));

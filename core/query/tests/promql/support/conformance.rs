@@ -3,8 +3,8 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-/// Returns the folder that `variable` names, which has to exist, or else `../shared/conformance/{name}`. Without either, the
-/// test is reported as skipped.
+/// Returns the folder that `variable` names, which has to exist, or else
+/// `../shared/conformance/{name}`. Without either, the test is reported as skipped.
 pub(crate) fn folder(variable: &str, name: &str) -> Option<PathBuf> {
     if let Some(named) = std::env::var_os(variable).filter(|named| !named.is_empty()) {
         assert!(Path::new(&named).is_dir(), "{variable} is {named:?}, which is not a folder");

@@ -1,6 +1,7 @@
 //! Remote write to other servers (decision 0065). The evaluator runs a task for each **target**.
 //!
-//! There is no queue: the shards have the samples, and a target is a time up to which they were sent.
+//! There is no queue: the shards have the samples, and a target is a time up to which they were
+//! sent.
 //!
 //! ```text
 //! wait until the data is complete ─▶ read a chunk of time ─▶ for each round of requests: send ─▶ save the position

@@ -26,10 +26,12 @@ impl Sender {
         Sender { target, metrics, logged: Mutex::default() }
     }
 
-    /// Sends series in one request. `may_be_known`: whether the target may have got some of them before.
+    /// Sends series in one request. `may_be_known`: whether the target may have got some of them
+    /// before.
     ///
-    /// Prometheus rejects a whole request if it has one of its samples already. So a request that may be such a repetition is
-    /// divided, until the new series have got through without the known ones.
+    /// Prometheus rejects a whole request if it has one of its samples already. So a request that
+    /// may be such a repetition is divided, until the new series have got through without the known
+    /// ones.
     pub(super) async fn send(&self, series: &[SeriesPoints], mut may_be_known: bool) {
         let mut waiting = vec![series];
         let mut backoff = INITIAL_BACKOFF;

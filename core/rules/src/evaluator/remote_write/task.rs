@@ -18,7 +18,8 @@ use crate::definition::Rule;
 use crate::evaluator::context::Context;
 use crate::evaluator::role::Deposed;
 
-/// How often samples are sent. Data is read this long after it was found to be complete, so that all replicas have it.
+/// How often samples are sent. Data is read this long after it was found to be complete, so that
+/// all replicas have it.
 const SEND_EVERY: Duration = Duration::from_secs(10);
 /// The longest time that is read at once, and the shortest.
 const MAX_CHUNK_MS: i64 = 10 * 60_000;
@@ -34,7 +35,8 @@ pub(crate) struct TargetTask {
     sender: Sender,
     key: Key,
     position: TargetPosition,
-    /// The values of `sent_ms` that are not settled yet, each with the time at which it was reached.
+    /// The values of `sent_ms` that are not settled yet, each with the time at which it was
+    /// reached.
     unsettled: VecDeque<(Instant, i64)>,
     chunk_ms: i64,
 }
@@ -100,7 +102,8 @@ impl TargetTask {
         });
         let of_rules = groups
             .map(|group| positions.get(&group.key).map_or(i64::MIN, |position| position.until_ms));
-        // A group that begins in the next window has a sample at the end of this one. So the watermark must be beyond the time.
+        // A group that begins in the next window has a sample at the end of this one. So the
+        // watermark must be beyond the time.
         let of_edges = freshness.edges.iter().map(|edge| edge.watermark_ms.saturating_sub(1));
         let [latest_ms, earliest_ms] =
             [target.delay, target.max_wait].map(|age| now_ms - age.as_millis() as i64);
@@ -119,7 +122,8 @@ impl TargetTask {
         late_edges: &BTreeSet<EdgeId>,
     ) -> Result<bool, Deposed> {
         let TargetPosition { sent_ms, abandoned_ms, .. } = self.position;
-        // A request must not have new samples of a series together with known ones, for which the target may reject it.
+        // A request must not have new samples of a series together with known ones, for which the
+        // target may reject it.
         let until_ms = if sent_ms < abandoned_ms { until_ms.min(abandoned_ms) } else { until_ms };
         let mut may_be_known = self.position.chunk.is_some();
         let (end_ms, done) =
@@ -199,8 +203,9 @@ impl TargetTask {
         self.unsettled.push_back((Instant::now(), sent_ms));
     }
 
-    /// Sends chunks for the second time, when `resend` has passed. A target may lose what it has acknowledged, and be back from its
-    /// crash before any request fails. So this does not wait for a failure.
+    /// Sends chunks for the second time, when `resend` has passed. A target may lose what it has
+    /// acknowledged, and be back from its crash before any request fails. So this does not wait for
+    /// a failure.
     async fn settle(&mut self, late_edges: &BTreeSet<EdgeId>) {
         let resend = self.sender.target.resend;
         while let Some(&(_, end_ms)) =
@@ -239,7 +244,8 @@ impl TargetTask {
     }
 }
 
-/// Deletes the positions of targets that the configuration has lacked for a day. Until then, another core may still have them.
+/// Deletes the positions of targets that the configuration has lacked for a day. Until then,
+/// another core may still have them.
 pub(crate) async fn forget_removed_targets(context: Arc<Context>) -> Result<(), Deposed> {
     loop {
         let states = context.rules.cluster.rule_states();

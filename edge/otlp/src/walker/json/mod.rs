@@ -5,9 +5,9 @@
 //!                                                                  └ accepted ─▶ decoded and counted
 //! ```
 //!
-//! No tree of the request is built. Fields that are needed are kept as pieces of the text, and are decoded
-//! only if the span is accepted; attributes have a maximum size. All other fields, known or not, are skipped:
-//! they only have to be valid JSON. `null` means that a field is absent.
+//! No tree of the request is built. Fields that are needed are kept as pieces of the text, and are
+//! decoded only if the span is accepted; attributes have a maximum size. All other fields, known or
+//! not, are skipped: they only have to be valid JSON. `null` means that a field is absent.
 
 mod object;
 mod reader;

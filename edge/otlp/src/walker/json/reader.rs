@@ -1,7 +1,7 @@
 //! Finds the spans of a JSON request.
 //!
-//! A resource may follow its spans in the text. The spans are then skipped at first, and read once the
-//! resource is known.
+//! A resource may follow its spans in the text. The spans are then skipped at first, and read once
+//! the resource is known.
 
 use opentelemetry_proto::tonic::common::v1::AnyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
@@ -316,8 +316,8 @@ impl<'de> Fields<'de> for Attribute<'de> {
     }
 }
 
-/// Decodes the attribute values. `key` returns an attribute's key, for the error message about one that is
-/// too large.
+/// Decodes the attribute values. `key` returns an attribute's key, for the error message about one
+/// that is too large.
 pub(super) fn decoded<'k>(
     text: &str,
     values: &[AttributeValue<'_>],
@@ -337,8 +337,8 @@ pub(super) fn decoded<'k>(
     values.iter().enumerate().map(decode).collect()
 }
 
-/// If a value holds nothing but one text, returns the beginning of the text, which is longer than the part
-/// that is kept.
+/// If a value holds nothing but one text, returns the beginning of the text, which is longer than
+/// the part that is kept.
 pub(super) fn large_text(value: Piece<'_>) -> Option<String> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase", deny_unknown_fields)]

@@ -1,6 +1,7 @@
 //! Decodes numbers and texts from pieces of JSON.
 //!
-//! The pieces are known to be valid JSON. These functions check that a value has the type of its field.
+//! The pieces are known to be valid JSON. These functions check that a value has the type of its
+//! field.
 
 use std::borrow::Cow;
 use std::str::FromStr;
@@ -72,7 +73,8 @@ pub(super) fn hexadecimal<const N: usize>(text: &str) -> Option<[u8; N]> {
     Some(bytes)
 }
 
-/// Decodes a text that will be shortened. Only the beginning of a long text with escapes is decoded.
+/// Decodes a text that will be shortened. Only the beginning of a long text with escapes is
+/// decoded.
 pub(super) fn beginning(piece: &str) -> Option<Cow<'_, str>> {
     if piece.len() <= LONG_BYTES || !piece.starts_with('"') || !piece.contains('\\') {
         return text(piece);

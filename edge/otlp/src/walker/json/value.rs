@@ -1,5 +1,5 @@
-//! Decodes an attribute's value into a tree. Attributes that are read have a maximum size, so the tree is
-//! small.
+//! Decodes an attribute's value into a tree. Attributes that are read have a maximum size, so the
+//! tree is small.
 
 use base64::Engine;
 use base64::alphabet::{STANDARD, URL_SAFE};

@@ -1,9 +1,9 @@
-//! A walker reads any legal encoding of a request with the same result as `prost`, with and without cached
-//! groups.
+//! A walker reads any legal encoding of a request with the same result as `prost`, with and without
+//! cached groups.
 //!
-//! A request that `prost` encoded is taken apart and written again with everything that the format allows:
-//! fields in any order, split messages, overlong integers, values that are overridden by later ones, unknown
-//! fields and groups.
+//! A request that `prost` encoded is taken apart and written again with everything that the format
+//! allows: fields in any order, split messages, overlong integers, values that are overridden by
+//! later ones, unknown fields and groups.
 
 use std::cell::RefCell;
 
@@ -321,7 +321,8 @@ thread_local! {
     pub(crate) static WARM: RefCell<TestWalker> = RefCell::new(TestWalker::new(&config()));
 }
 
-/// Encodes the same message with the fields in descending order, as the OpenTelemetry Collector does.
+/// Encodes the same message with the fields in descending order, as the OpenTelemetry Collector
+/// does.
 fn descending(message: &[u8], schema: &Schema) -> Vec<u8> {
     let mut all = fields(message);
     all.sort_by_key(|(number, ..)| std::cmp::Reverse(*number));

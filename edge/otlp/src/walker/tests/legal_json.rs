@@ -1,9 +1,9 @@
-//! A walker reads any legal JSON of a request with the same result as the request in protobuf, with and
-//! without cached groups.
+//! A walker reads any legal JSON of a request with the same result as the request in protobuf, with
+//! and without cached groups.
 //!
-//! A request is written with everything that OTLP's JSON allows: fields in any order, unknown fields at every
-//! level, names in snake case and `null` (both ignored), 64-bit integers as numbers and texts, escapes, white
-//! space.
+//! A request is written with everything that OTLP's JSON allows: fields in any order, unknown
+//! fields at every level, names in snake case and `null` (both ignored), 64-bit integers as numbers
+//! and texts, escapes, white space.
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE, URL_SAFE_NO_PAD};

@@ -1,5 +1,5 @@
-//! Computes the expected result of a request from `prost`'s tree, in the simplest way. It knows no filters and no older names of
-//! attributes.
+//! Computes the expected result of a request from `prost`'s tree, in the simplest way. It knows no
+//! filters and no older names of attributes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

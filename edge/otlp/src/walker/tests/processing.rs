@@ -14,7 +14,8 @@ fn with(name: &str, attributes: &[(&str, &str)]) -> Span {
     Span { attributes: attributes.iter().map(text).collect(), ..span(name, NOW - 1, NOW) }
 }
 
-/// Checks the name and the number of spans of each group: in both encodings, and with an empty and a filled cache.
+/// Checks the name and the number of spans of each group: in both encodings, and with an empty and
+/// a filled cache.
 fn assert_groups(rules: SpanProcessing, spans: Vec<Span>, expected: &[(&str, u64)]) {
     let mut walker = TestWalker::new(&Config { rules, ..Config::default() });
     let sent = spans.len() as u64;

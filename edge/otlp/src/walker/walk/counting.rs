@@ -74,8 +74,8 @@ impl Walk<'_> {
         usual_weight: Weight,
         ids: impl FnOnce() -> Option<SpanIds>,
     ) -> Result<(u32, Observation), Broken> {
-        // An end before the start means that the clock was set back. The span is counted with a duration of
-        // zero.
+        // An end before the start means that the clock was set back. The span is counted with a
+        // duration of zero.
         let duration_ns = end_ns.saturating_sub(start_ns);
         self.walked.clamped += u64::from(end_ns < start_ns);
         self.walked.shortened += u64::from(self.cache.known.get(known).shortened);
@@ -103,7 +103,8 @@ impl Walk<'_> {
             Contribution::Duration => (duration, None),
             Contribution::Attribute(key) => {
                 let value = self.values[key].as_ref().and_then(millionths);
-                // An invalid value adds zero. So its group has a cell, which counts towards the limits of the request.
+                // An invalid value adds zero. So its group has a cell, which counts towards the
+                // limits of the request.
                 self.walked.invalid_numbers += u64::from(value.is_none());
                 (of_value(value.unwrap_or(0)), None)
             }
@@ -131,8 +132,8 @@ impl Walk<'_> {
         self.other_cell(known, window, span)
     }
 
-    /// Finds or adds a cell for a group whose latest cell is of another request, window or weight, or full. Returns
-    /// its index.
+    /// Finds or adds a cell for a group whose latest cell is of another request, window or weight,
+    /// or full. Returns its index.
     fn other_cell(&mut self, known: u32, window: u32, span: Observation) -> Result<u32, Broken> {
         let partial = &mut self.walked.partial;
         let group = self.cache.known.get_mut(known);

@@ -1,4 +1,5 @@
-//! Reads the spans of one request, and finds the groups of each. `counting` then adds them to the request's deltas.
+//! Reads the spans of one request, and finds the groups of each. `counting` then adds them to the
+//! request's deltas.
 
 mod counting;
 
@@ -33,8 +34,8 @@ use crate::wire::{each_message, each_message_range};
 const DECODED: u64 = 1 << 63;
 /// The size in bytes of the parts into which an encoded group is split for its signature.
 const ENCODED_PART_BYTES: usize = 32 << 10;
-/// The maximum size in bytes of a span that is copied because too few bytes follow it. Larger ones take the
-/// slow path.
+/// The maximum size in bytes of a span that is copied because too few bytes follow it. Larger ones
+/// take the slow path.
 const MAX_COPIED_BYTES: usize = 64 << 10;
 
 const REQUEST_RESOURCE_SPANS: u32 = 1;
@@ -146,7 +147,8 @@ impl Walk<'_> {
         self.count_pending(bytes)
     }
 
-    /// Reads a span that is too close to the end of the request, by copying it into a larger buffer.
+    /// Reads a span that is too close to the end of the request, by copying it into a larger
+    /// buffer.
     #[cold]
     #[inline(never)]
     fn last_span(&mut self, span: &[u8], resource: u32) -> Result<(), Broken> {
@@ -161,7 +163,8 @@ impl Walk<'_> {
     /// Finds or decodes the resource, wherever it is among the fields.
     fn resource(&mut self, resource_spans: &[u8]) -> Result<u32, Broken> {
         let mut first: Option<&[u8]> = None;
-        // Protobuf allows a message to be split into several fields. Their concatenation is the message.
+        // Protobuf allows a message to be split into several fields. Their concatenation is the
+        // message.
         let mut joined = Vec::new();
         each_message::<Broken>(resource_spans, RESOURCE_SPANS_RESOURCE, |piece| {
             match first {
@@ -251,7 +254,8 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Counts a pending span whose attributes have to be decoded: it has numeric ones, or its group may not be cached.
+    /// Counts a pending span whose attributes have to be decoded: it has numeric ones, or its group
+    /// may not be cached.
     #[inline(never)]
     fn count_decoded(&mut self, bytes: &[u8], span: &PendingSpan, at: usize) -> Result<(), Broken> {
         let PendingSpan { ref range, resource, hash, measured, ends_with_ids } = *span;
@@ -382,8 +386,8 @@ impl Walk<'_> {
     /// Finds or adds the cached group whose signature is the encoding of this one.
     fn known_of(&mut self, group: &Group, shortened: bool) -> u32 {
         let encoded = encode(group);
-        // Groups with and without shortened texts are cached separately, so that shortened spans are counted
-        // correctly.
+        // Groups with and without shortened texts are cached separately, so that shortened spans
+        // are counted correctly.
         let numbers = DECODED | u64::from(shortened) << 32 | u64::from(self.tenant_at);
         let parts = encoded.chunks(ENCODED_PART_BYTES);
         self.signature.begin(numbers, parts.len());
@@ -401,7 +405,8 @@ impl Walk<'_> {
         })
     }
 
-    /// Whether a span with this end time is accepted. Updates the counters of accepted and dropped spans.
+    /// Whether a span with this end time is accepted. Updates the counters of accepted and dropped
+    /// spans.
     #[inline(always)]
     pub(super) fn admit(&mut self, end_ns: u64) -> bool {
         let admission = self.accepted_times.check(end_ns);
@@ -476,7 +481,8 @@ fn read<'s>(
     Some(raw)
 }
 
-/// Writes the signature of a span. Returns false if the span cannot have one, for example because a field is too long.
+/// Writes the signature of a span. Returns false if the span cannot have one, for example because a
+/// field is too long.
 #[inline(always)]
 fn sign(
     signature: &mut Signature,
@@ -513,7 +519,8 @@ pub(super) struct WalkerCache {
     pub(super) pending: PendingSpans,
     /// The generation for which the cached group indexes are valid.
     pub(super) generation: PastGeneration,
-    /// The number of the current request. Cached groups use it to recognise cells of earlier requests.
+    /// The number of the current request. Cached groups use it to recognise cells of earlier
+    /// requests.
     pub(super) request: u32,
 }
 
@@ -538,6 +545,6 @@ impl WalkerCache {
     }
 }
 
-/// The maximum size of a walker's cache, in bytes. If it is exceeded, the cache is cleared before the next
-/// request.
+/// The maximum size of a walker's cache, in bytes. If it is exceeded, the cache is cleared before
+/// the next request.
 pub(super) const MAX_CACHE_BYTES: usize = 16 << 20;

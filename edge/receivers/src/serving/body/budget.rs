@@ -1,7 +1,8 @@
-//! The memory budget that all request bodies share, and a limit on how many large bodies are processed at once.
+//! The memory budget that all request bodies share, and a limit on how many large bodies are
+//! processed at once.
 //!
-//! Decompressing and reading a large body keeps a thread busy for milliseconds. At most half of the threads do so
-//! at a time, so that small requests do not wait behind large ones.
+//! Decompressing and reading a large body keeps a thread busy for milliseconds. At most half of the
+//! threads do so at a time, so that small requests do not wait behind large ones.
 
 use std::num::NonZero;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
 //! Decompresses gzip (one or several members) and deflate (with a zlib header, or raw).
 //!
-//! HTTP's `deflate` is the zlib format (RFC 9110, 8.4.1.2), but some clients send a raw deflate stream under
-//! that name. The first two bytes tell them apart, because a zlib header contains a checksum of itself.
+//! HTTP's `deflate` is the zlib format (RFC 9110, 8.4.1.2), but some clients send a raw deflate
+//! stream under that name. The first two bytes tell them apart, because a zlib header contains a
+//! checksum of itself.
 
 use flate2::{Decompress, FlushDecompress, Status};
 

@@ -1,4 +1,5 @@
-//! A request's body: received in parts, decompressed, limited in size, and counted against a memory budget.
+//! A request's body: received in parts, decompressed, limited in size, and counted against a memory
+//! budget.
 //!
 //! ```text
 //! Body ─ part ─▶ Unpacker ┬ identity ───────▶ Output ─▶ DecodedBody
@@ -7,8 +8,8 @@
 //! ```
 //!
 //! A received part counts against its connection's flow control window until it has been copied or
-//! decompressed, and is then released. The output counts against the [`BodyBudget`]. So every buffered byte is
-//! counted in one of the two.
+//! decompressed, and is then released. The output counts against the [`BodyBudget`]. So every
+//! buffered byte is counted in one of the two.
 
 mod budget;
 mod coding;

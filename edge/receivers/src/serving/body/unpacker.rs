@@ -1,8 +1,8 @@
 //! Receives a body in parts, decompresses it and buffers the result.
 //!
-//! The size limit applies to the decompressed body. Each step decompresses at most [`STEP_BYTES`] of input into the
-//! free part of the output buffer, so decompression stops at the limit. It yields to other tasks every
-//! [`YIELD_BYTES`], and a body that takes longer than that waits for a permit
+//! The size limit applies to the decompressed body. Each step decompresses at most [`STEP_BYTES`]
+//! of input into the free part of the output buffer, so decompression stops at the limit. It yields
+//! to other tasks every [`YIELD_BYTES`], and a body that takes longer than that waits for a permit
 //! ([`BodyBudget::processing_permit`]).
 
 use std::fmt;

@@ -1,8 +1,8 @@
 //! Decompresses zstd, of one frame or several.
 //!
-//! The header of each frame (RFC 8878, 3.1.1.1) is parsed here before the decoder gets it, so that memory for the
-//! window is reserved first. A window above [`WINDOW_BYTES`] is rejected; the RFC asks every decoder to support
-//! windows up to that size.
+//! The header of each frame (RFC 8878, 3.1.1.1) is parsed here before the decoder gets it, so that
+//! memory for the window is reserved first. A window above [`WINDOW_BYTES`] is rejected; the RFC
+//! asks every decoder to support windows up to that size.
 
 use zstd::stream::raw::{DParameter, Decoder, InBuffer, Operation, OutBuffer};
 

@@ -1,4 +1,5 @@
-//! The standard health service of gRPC, `grpc.health.v1.Health`. It reports SERVING until the receivers shut down.
+//! The standard health service of gRPC, `grpc.health.v1.Health`. It reports SERVING until the
+//! receivers shut down.
 
 use std::future::poll_fn;
 
@@ -77,8 +78,8 @@ pub(super) fn check(service: &Service, is_known_service: bool) -> Result<Bytes, 
     Ok(status_frame(current_status(service)))
 }
 
-/// Responds to `Watch`: sends the current status, and NOT_SERVING when the receivers shut down. For an
-/// unknown service the protocol requires the status SERVICE_UNKNOWN instead of an error.
+/// Responds to `Watch`: sends the current status, and NOT_SERVING when the receivers shut down. For
+/// an unknown service the protocol requires the status SERVICE_UNKNOWN instead of an error.
 pub(super) async fn watch(
     service: &Service,
     is_known_service: bool,

@@ -1,7 +1,8 @@
 //! OTLP over gRPC: `Export` of the trace, metrics and logs services, and `grpc.health.v1`.
 //!
-//! Messages are framed here and not by a tonic server. Tonic responds to a message above the size limit with
-//! OUT_OF_RANGE, which OTLP clients retry again and again, and it decompresses a message in one go.
+//! Messages are framed here and not by a tonic server. Tonic responds to a message above the size
+//! limit with OUT_OF_RANGE, which OTLP clients retry again and again, and it decompresses a message
+//! in one go.
 
 use bytes::Bytes;
 use frame::{Unframer, framed};

@@ -1,6 +1,7 @@
 //! OTLP over HTTP: `POST` of protobuf or JSON to `/v1/traces`, `/v1/metrics` and `/v1/logs`.
 //!
-//! A response has the content type of its request. The body of an error response is a `google.rpc.Status`.
+//! A response has the content type of its request. The body of an error response is a
+//! `google.rpc.Status`.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,12 +1,13 @@
-//! A budget for HTTP/2 flow control: the bytes that all clients together may send without waiting for permission.
+//! A budget for HTTP/2 flow control: the bytes that all clients together may send without waiting
+//! for permission.
 //!
-//! A client may fill a granted window at any moment, so the window counts in full until it is used up. It cannot be
-//! taken back, only not be renewed.
+//! A client may fill a granted window at any moment, so the window counts in full until it is used
+//! up. It cannot be taken back, only not be renewed.
 //!
-//! A new connection gets its fair share: half the budget divided by the number of open HTTP/2 connections, and at most
-//! a quarter of what is free, so that there is room for the next one. While it is in use, its window follows the
-//! current fair share. The window of an idle connection cannot shrink, so idle connections with large windows are
-//! closed while the budget is short.
+//! A new connection gets its fair share: half the budget divided by the number of open HTTP/2
+//! connections, and at most a quarter of what is free, so that there is room for the next one.
+//! While it is in use, its window follows the current fair share. The window of an idle connection
+//! cannot shrink, so idle connections with large windows are closed while the budget is short.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,7 +1,8 @@
 //! Reduces the head of a request to the fields that are needed while the body is received.
 //!
-//! A head may be large, and its values are slices of the connection's read buffer, which is larger still. Neither is
-//! counted against a limit. So a call keeps copies of the few fields that it reads, and the rest is freed at once.
+//! A head may be large, and its values are slices of the connection's read buffer, which is larger
+//! still. Neither is counted against a limit. So a call keeps copies of the few fields that it
+//! reads, and the rest is freed at once.
 
 use http::header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE, EXPECT, HeaderName, ORIGIN};
 use http::{HeaderMap, HeaderValue, Method, Request, Uri};
@@ -48,7 +49,8 @@ fn path(uri: &Uri) -> Uri {
     if path.len() > MAX_PATH_BYTES { Uri::default() } else { path.parse().unwrap_or_default() }
 }
 
-/// Copies the headers that are kept. Only the first value of a repeated header is used, but two tenants name none.
+/// Copies the headers that are kept. Only the first value of a repeated header is used, but two
+/// tenants name none.
 fn kept_headers(headers: &HeaderMap) -> HeaderMap {
     let first = |name: HeaderName| {
         let value = headers.get(&name)?.as_bytes();

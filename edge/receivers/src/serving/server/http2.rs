@@ -6,11 +6,13 @@
 //!            └── released ─┘
 //! ```
 //!
-//! The connection and its calls are polled in turn until none of them can make progress. So the responses of many
-//! calls leave in one write, and a request needs no task and no wakeup of its own.
+//! The connection and its calls are polled in turn until none of them can make progress. So the
+//! responses of many calls leave in one write, and a request needs no task and no wakeup of its
+//! own.
 //!
-//! A running call is never dropped. If the client resets it or disconnects, the call still runs to its end, which
-//! comes soon if it is waiting for its body. So a request that was passed to the ingest is counted in any case.
+//! A running call is never dropped. If the client resets it or disconnects, the call still runs to
+//! its end, which comes soon if it is waiting for its body. So a request that was passed to the
+//! ingest is counted in any case.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};

@@ -1,6 +1,8 @@
-//! Accepts connections within the limits, detects their protocol, serves them, and closes them at shutdown.
+//! Accepts connections within the limits, detects their protocol, serves them, and closes them at
+//! shutdown.
 //!
-//! If there is no room for a new connection, an idle one is evicted (see [`ConnectionSlots`]), or the new one waits.
+//! If there is no room for a new connection, an idle one is evicted (see [`ConnectionSlots`]), or
+//! the new one waits.
 
 use std::hash::{BuildHasher, RandomState};
 use std::pin::pin;

@@ -141,7 +141,8 @@ impl Rig {
         let (stop_others, others_stopped) = Shutdown::channel();
         let groups = store.groups().clone();
         let others = vec![tokio::spawn(store.run(others_stopped))];
-        // The first start of openraft computes tables, which would block the test's only thread during its timeouts.
+        // The first start of openraft computes tables, which would block the test's only thread
+        // during its timeouts.
         groups.ready().await;
         let listeners = Listeners { grpc: vec![grpc], http: vec![http] };
         let consumer = Arc::new(HookedEdge(hook, handle.clone()));

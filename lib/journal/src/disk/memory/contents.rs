@@ -85,7 +85,8 @@ impl FileContents {
         }
     }
 
-    /// Simulates a power failure: some of the unsynced bytes are lost, and the others become durable.
+    /// Simulates a power failure: some of the unsynced bytes are lost, and the others become
+    /// durable.
     pub(super) fn crash(&mut self, rng: &mut SeededRng) {
         let lost = clip(&self.unwritten, self.synced);
         if !lost.is_empty() && rng.coin() {

@@ -18,7 +18,8 @@ pub struct Options {
     pub open_files: i32,
     pub flush_threads: i32,
     pub compaction_threads: i32,
-    /// Wraps what a read does on another thread, for example to count its memory for the query that reads.
+    /// Wraps what a read does on another thread, for example to count its memory for the query that
+    /// reads.
     pub wrap_read: fn(BlockingRead) -> BlockingRead,
 }
 
@@ -42,8 +43,8 @@ pub type BlockingRead = Box<dyn FnOnce() + Send>;
 #[derive(Clone)]
 pub(super) struct Reads {
     pub(super) wrap: fn(BlockingRead) -> BlockingRead,
-    /// One permit for each read that may run. A query of many shards would otherwise take all blocking threads, and hold up
-    /// the syncs of the log.
+    /// One permit for each read that may run. A query of many shards would otherwise take all
+    /// blocking threads, and hold up the syncs of the log.
     pub(super) running: Arc<Semaphore>,
 }
 

@@ -11,9 +11,9 @@
 //! - *Reserve*: other operations fill the space that is reserved for them, and two segments are
 //!   dead.
 //!
-//! A batch includes about [`BATCH_COPY_BYTES`] of copies at most, so that appends are not delayed for
-//! long. Records that were copied while the log is idle are not copied again until there are new
-//! operations, so copying ends.
+//! A batch includes about [`BATCH_COPY_BYTES`] of copies at most, so that appends are not delayed
+//! for long. Records that were copied while the log is idle are not copied again until there are
+//! new operations, so copying ends.
 
 use std::ops::Range;
 

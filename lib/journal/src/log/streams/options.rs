@@ -21,11 +21,11 @@ pub struct Options {
     /// The size of one segment file in bytes. It also limits the size of one append, and the tables
     /// are limited to a quarter of it.
     pub segment_bytes: u64,
-    /// The size of all files in bytes, which is never exceeded. **When the log is full**, appends fail
-    /// with `StreamError::Full`, and may be tried again. This begins six segments below `max_bytes`.
-    /// Truncates, purges, drops and metadata succeed until three segments below it, because they free
-    /// space. The last three segments are for copying live records forward. At least three quarters of
-    /// the space for appends can hold live records.
+    /// The size of all files in bytes, which is never exceeded. **When the log is full**, appends
+    /// fail with `StreamError::Full`, and may be tried again. This begins six segments below
+    /// `max_bytes`. Truncates, purges, drops and metadata succeed until three segments below it,
+    /// because they free space. The last three segments are for copying live records forward. At
+    /// least three quarters of the space for appends can hold live records.
     pub max_bytes: u64,
     /// The size of the queue of operations, in bytes. When it is full, writers wait.
     pub queue_bytes: usize,

@@ -12,7 +12,8 @@ pub(super) struct BitWriter {
     held_bits: u32,
 }
 
-/// Reads zeros after the end of the stream, so that only [`BitReader::finish`] and loops have to check for it.
+/// Reads zeros after the end of the stream, so that only [`BitReader::finish`] and loops have to
+/// check for it.
 pub(super) struct BitReader<'a> {
     bytes: &'a [u8],
     /// The number of bits that were read.
@@ -37,7 +38,8 @@ impl BitWriter {
         self.write(1 << (value % 32), value % 32 + 1);
     }
 
-    /// Writes a small number in Elias's gamma code: 0 takes one bit, 1 and 2 take three, 3 to 6 take five.
+    /// Writes a small number in Elias's gamma code: 0 takes one bit, 1 and 2 take three, 3 to 6
+    /// take five.
     pub(super) fn gamma(&mut self, value: u32) {
         let width = (value + 1).ilog2();
         self.unary(width);

@@ -1,7 +1,7 @@
 //! A decoded block, with the windows that queries see and the deleted ones.
 //!
-//! Deleted windows (`hidden`) make no samples, but counters still include them. A block that has some uses an
-//! encoding of its own, in which they come first, with a resolution of a millisecond.
+//! Deleted windows (`hidden`) make no samples, but counters still include them. A block that has
+//! some uses an encoding of its own, in which they come first, with a resolution of a millisecond.
 
 use tributary_model::codec::{DecodeError, Reader};
 use tributary_model::{Delta, Deltas, Layout, WindowEnd};

@@ -7,10 +7,12 @@
 //!
 //! Each window takes the shorter of two forms:
 //!
-//! - **By span:** the distances between the buckets of its sorted spans, in a Rice code. The lower bits of all distances come first,
-//!   and then their upper parts in unary, so that decoding needs one step for each set bit. The number of lower bits follows from
-//!   the number of spans and the chunk's spread, which is the mean distance between a window's first and last bucket.
-//! - **By bucket:** the numbers of spans in eight buckets at a time, with as many bits each as the largest of the eight needs.
+//! - **By span:** the distances between the buckets of its sorted spans, in a Rice code. The lower
+//!   bits of all distances come first, and then their upper parts in unary, so that decoding needs
+//!   one step for each set bit. The number of lower bits follows from the number of spans and the
+//!   chunk's spread, which is the mean distance between a window's first and last bucket.
+//! - **By bucket:** the numbers of spans in eight buckets at a time, with as many bits each as the
+//!   largest of the eight needs.
 
 use tributary_model::Delta;
 use tributary_model::codec::{DecodeError, Reader, Writer};
@@ -167,7 +169,8 @@ impl<'a> ChunkReader<'a> {
         Ok(Some(ChunkReader { header, bits: BitReader::new(r.raw(r.left())?), buckets }))
     }
 
-    /// Decodes the buckets of the next window, whose spans have this mean weight. Inlined, its loops would run out of registers.
+    /// Decodes the buckets of the next window, whose spans have this mean weight. Inlined, its
+    /// loops would run out of registers.
     #[inline(never)]
     pub(super) fn read(
         &mut self,
@@ -198,7 +201,8 @@ impl<'a> ChunkReader<'a> {
         if last < self.buckets { Ok(()) } else { Err(INVALID) }
     }
 
-    /// Returns the last bucket. Whether a span begins a new bucket cannot be predicted, so the loop does not branch on it.
+    /// Returns the last bucket. Whether a span begins a new bucket cannot be predicted, so the loop
+    /// does not branch on it.
     #[inline(always)]
     fn read_by_span(
         &mut self,

@@ -1,13 +1,14 @@
-//! Blocks: the deltas of one group and layout in one time partition. A partition may have several blocks, whose
-//! deltas are summed when they are read.
+//! Blocks: the deltas of one group and layout in one time partition. A partition may have several
+//! blocks, whose deltas are summed when they are read.
 //!
 //! ```text
 //! rows · first end · gaps │ spans │ weights │ remainders │ sums │ the buckets of 128 windows │ of the next 128 │ …
 //! ```
 //!
-//! Gaps, spans, weights and remainders are encoded by [`mod@column`]. A window's count is its number of spans times their weight, plus
-//! a remainder if the weights differ; mostly the last two columns take a few bytes. The [`sums`] and each chunk of [`buckets`] begin
-//! with their length, so a reader skips what it does not need.
+//! Gaps, spans, weights and remainders are encoded by [`mod@column`]. A window's count is its
+//! number of spans times their weight, plus a remainder if the weights differ; mostly the last two
+//! columns take a few bytes. The [`sums`] and each chunk of [`buckets`] begin with their length, so
+//! a reader skips what it does not need.
 
 mod bit_stream;
 mod block;
@@ -39,8 +40,8 @@ pub(crate) struct BlockKey {
 }
 
 impl BlockKey {
-    /// The common prefix of all rows of a month, so that a month can be deleted as one key range. `month_ms` is its
-    /// start.
+    /// The common prefix of all rows of a month, so that a month can be deleted as one key range.
+    /// `month_ms` is its start.
     pub(crate) fn of_month(tenant: &Tenant, tier: Tier, month_ms: i64) -> KeyWriter {
         KeyWriter::tenant(tenant).u8(tier as u8).time(month_ms)
     }
@@ -116,7 +117,8 @@ pub(crate) fn is_plain(value: &[u8]) -> bool {
     value.first() == Some(&BLOCK_V4)
 }
 
-/// Passes the windows of a block to `take`, in ascending order. `delta` is the memory into which they are decoded.
+/// Passes the windows of a block to `take`, in ascending order. `delta` is the memory into which
+/// they are decoded.
 #[inline]
 pub(crate) fn each_window(
     value: &[u8],

@@ -1,4 +1,5 @@
-//! Summaries: a raw block with fewer windows, which gives the same answers to the queries of dashboards.
+//! Summaries: a raw block with fewer windows, which gives the same answers to the queries of
+//! dashboards.
 //!
 //! A query needs two things of a group: its counters at some times, called **cuts**, and the times
 //! at which it has samples. A summary keeps both. It adds the windows between two cuts to the last
@@ -10,11 +11,11 @@
 //! summary          █ ▪ ▪                                                 █ ▪ ▪
 //! ```
 //!
-//! A range ends at its step, and its first sample is one window after its start. So each round time has cuts around it, for the
-//! ranges that Grafana sends.
+//! A range ends at its step, and its first sample is one window after its start. So each round time
+//! has cuts around it, for the ranges that Grafana sends.
 //!
-//! Each row of a raw block has one summary for each resolution, which is written and deleted with it. A summary that would save
-//! little is only a reference to its block.
+//! Each row of a raw block has one summary for each resolution, which is written and deleted with
+//! it. A summary that would save little is only a reference to its block.
 
 use tributary_journal::disk::Batch;
 use tributary_model::{Delta, Layout, Tenant, WindowEnd};
@@ -46,7 +47,8 @@ impl Resolution {
         Resolution::ALL.into_iter().any(|resolution| resolution as u8 == tag)
     }
 
-    /// The distance of the round times. A summary has a longer distance between two windows only where its block has it too.
+    /// The distance of the round times. A summary has a longer distance between two windows only
+    /// where its block has it too.
     pub(crate) fn interval_ms(self) -> i64 {
         match self {
             Resolution::FiveMinutes => 5 * MINUTE_MS,

@@ -1,7 +1,8 @@
-//! The sums of a block's windows, encoded as their difference from an estimate: each span is taken to last as long as the middle
-//! of its fine bucket. That saves about five bits in each window.
+//! The sums of a block's windows, encoded as their difference from an estimate: each span is taken
+//! to last as long as the middle of its fine bucket. That saves about five bits in each window.
 //!
-//! All sums are divided by their greatest common divisor first, which mostly is the weight of a span.
+//! All sums are divided by their greatest common divisor first, which mostly is the weight of a
+//! span.
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::{Delta, Layout, SPAN_WEIGHT};
@@ -11,7 +12,8 @@ use crate::family::column;
 pub(super) struct Sums<'a> {
     layout: &'a Layout,
     divisor: u128,
-    /// The least difference from the estimate, and the lower and upper half of what each one has above it.
+    /// The least difference from the estimate, and the lower and upper half of what each one has
+    /// above it.
     least: u128,
     low: Vec<u64>,
     high: Vec<u64>,

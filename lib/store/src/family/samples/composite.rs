@@ -4,8 +4,9 @@
 //! rows with exemplars │ their bytes │ rows with histograms │ number of fields │ for each field: key · histograms that have it · floats
 //! ```
 //!
-//! Each [field](NativeHistogram::fields) is a column of its own, so a bucket that rises steadily takes a few bits for each sample. A
-//! column has only the histograms with that field, so its size does not depend on how much their buckets differ.
+//! Each [field](NativeHistogram::fields) is a column of its own, so a bucket that rises steadily
+//! takes a few bits for each sample. A column has only the histograms with that field, so its size
+//! does not depend on how much their buckets differ.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +45,8 @@ pub(super) fn write<'a>(values: impl Iterator<Item = &'a SampleValue>, w: &mut W
     }
 }
 
-/// Returns the value of each row, or `None` if it is a float. A histogram that is not wanted is not built, and comes as a stale marker.
+/// Returns the value of each row, or `None` if it is a float. A histogram that is not wanted is not
+/// built, and comes as a stale marker.
 pub(super) fn read(
     r: &mut Reader<'_>,
     of: usize,

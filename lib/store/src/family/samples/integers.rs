@@ -1,5 +1,5 @@
-//! The encoding of a column of signed integers: the values, or the steps from each value to the next, whichever takes
-//! less space.
+//! The encoding of a column of signed integers: the values, or the steps from each value to the
+//! next, whichever takes less space.
 //!
 //! The first byte is a tag:
 //!
@@ -11,8 +11,9 @@
 //! | 3 | steps | the first value, then as for tag 2 |
 //! | 4, 5 | sparse values or steps: few differ from the minimum | as for tags 2 and 3, but with only the differing [`rows`] and their column |
 //!
-//! The unit is the greatest common divisor of the differences, such as the size of a memory page. Sparse steps are
-//! typical for a counter that rarely changes. Arithmetic wraps, so any values can be encoded.
+//! The unit is the greatest common divisor of the differences, such as the size of a memory page.
+//! Sparse steps are typical for a counter that rarely changes. Arithmetic wraps, so any values can
+//! be encoded.
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
 
@@ -121,7 +122,8 @@ impl Differences {
         differences
     }
 
-    /// Chooses the sparse encoding if it is smaller. Not for long columns, as pco compresses a frequent minimum well.
+    /// Chooses the sparse encoding if it is smaller. Not for long columns, as pco compresses a
+    /// frequent minimum well.
     fn choose_sparse(&mut self, width: usize, packed: usize) {
         let differing = || self.units.iter().enumerate().filter(|(_, units)| **units > 0);
         if self.units.len() >= column::PCO_MIN_LEN || differing().count() > self.units.len() / 2 {

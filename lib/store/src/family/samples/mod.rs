@@ -1,12 +1,13 @@
-//! Samples of stored series. If a timestamp has two values, the one of the earlier checkpoint counts.
+//! Samples of stored series. If a timestamp has two values, the one of the earlier checkpoint
+//! counts.
 //!
 //! ```text
 //! rows │ times │ special values │ form · other values
 //! ```
 //!
-//! [`times`] are stored as their deviation from a regular interval. [`special`] has values like NaN. The other
-//! [`values`] are stored as whole numbers where possible (decision 0013). Times and values are encoded by
-//! [`integers`].
+//! [`times`] are stored as their deviation from a regular interval. [`special`] has values like
+//! NaN. The other [`values`] are stored as whole numbers where possible (decision 0013). Times and
+//! values are encoded by [`integers`].
 //!
 //! A row that has histograms or exemplars has another version, and this form:
 //!
@@ -41,8 +42,8 @@ pub(crate) struct SampleKey {
 }
 
 impl SampleKey {
-    /// The common prefix of all rows of a month, so that a month can be deleted as one key range. `month_ms` is its
-    /// start.
+    /// The common prefix of all rows of a month, so that a month can be deleted as one key range.
+    /// `month_ms` is its start.
     pub(crate) fn of_month(tenant: &Tenant, month_ms: i64) -> KeyWriter {
         KeyWriter::tenant(tenant).time(month_ms)
     }
@@ -144,7 +145,8 @@ pub(crate) fn is_slow_to_decode(value: &[u8]) -> bool {
     composite_bytes(value) > 64 << 10
 }
 
-/// Adds the points of a later checkpoint. Returns how many were dropped because their timestamp had another value.
+/// Adds the points of a later checkpoint. Returns how many were dropped because their timestamp had
+/// another value.
 pub(crate) fn add_later(into: &mut Points, later: Points) -> u64 {
     let mut differs =
         |(time_ms, value): Point| *into.entry(time_ms).or_insert_with(|| value.clone()) != value;

@@ -1,11 +1,12 @@
-//! Special values: NaN, the infinities and minus zero. They are stored apart from the others, which compress well
-//! only without them.
+//! Special values: NaN, the infinities and minus zero. They are stored apart from the others, which
+//! compress well only without them.
 //!
 //! ```text
 //! rows │ bits XOR those of the stale marker
 //! ```
 //!
-//! Prometheus' stale marker, a NaN, is the most common one: every series that disappears ends with it.
+//! Prometheus' stale marker, a NaN, is the most common one: every series that disappears ends with
+//! it.
 
 use tributary_model::SampleValue;
 use tributary_model::codec::{DecodeError, Reader, Writer};

@@ -4,8 +4,8 @@
 //! first time · interval │ intervals skipped before each time │ deviation of each time from the regular grid
 //! ```
 //!
-//! For a series that is scraped on time, both columns are zero and take no space. Jitter takes as many bits for each
-//! time as it needs, and a missed scrape one bit, as it does not shift the grid.
+//! For a series that is scraped on time, both columns are zero and take no space. Jitter takes as
+//! many bits for each time as it needs, and a missed scrape one bit, as it does not shift the grid.
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
 
@@ -54,8 +54,8 @@ pub(super) fn read(r: &mut Reader<'_>, rows: usize) -> Result<Vec<i64>, DecodeEr
     }
 }
 
-/// Finds the scrape interval. The median gap gives an estimate, and the average over all intervals makes it exact, as
-/// jitter cancels out.
+/// Finds the scrape interval. The median gap gives an estimate, and the average over all intervals
+/// makes it exact, as jitter cancels out.
 fn interval(gaps: &[u64]) -> u64 {
     if gaps.is_empty() {
         return 0;

@@ -1,15 +1,16 @@
-//! The encoding of finite values as integers: decimals without their point if the values have few decimal places, or
-//! else their bits.
+//! The encoding of finite values as integers: decimals without their point if the values have few
+//! decimal places, or else their bits.
 //!
 //! | form | encoding | content |
 //! |---|---|---|
 //! | 0 to 9 | decimals with this number of places | the values without their point, then a correction for each |
 //! | 10 | floats | the position of each among all floats in order |
 //!
-//! Most metrics are counts or have few decimal places. A sum of decimals may differ from the nearest decimal by a few
-//! floats. The correction is this number, and mostly zero.
+//! Most metrics are counts or have few decimal places. A sum of decimals may differ from the
+//! nearest decimal by a few floats. The correction is this number, and mostly zero.
 //!
-//! Every finite value is restored exactly, as the correction also covers rounding errors of the division.
+//! Every finite value is restored exactly, as the correction also covers rounding errors of the
+//! division.
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
 
@@ -18,7 +19,8 @@ use super::integers::{self, Integers};
 const POWERS: [f64; 10] = [1e0, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9];
 const FLOATS: u8 = POWERS.len() as u8;
 
-/// Maximum correction of a decimal, in floats. With a larger one, any value would be near some decimal.
+/// Maximum correction of a decimal, in floats. With a larger one, any value would be near some
+/// decimal.
 const MAX_CORRECTION: u64 = 1 << 10;
 
 pub(super) fn write(values: &[f64], w: &mut Writer) {

@@ -1,5 +1,5 @@
-//! The encoding of commands as records of the shard's log. The messages of edges have the encoding of [`message`], and
-//! the other commands use the kinds that it leaves free.
+//! The encoding of commands as records of the shard's log. The messages of edges have the encoding
+//! of [`message`], and the other commands use the kinds that it leaves free.
 
 use bytes::Bytes;
 use tributary_journal::message::{self, RECORD_V1};

@@ -1,4 +1,5 @@
-//! The pure half of apply: computes how the commands of an entry change a shard's state, without changing it.
+//! The pure half of apply: computes how the commands of an entry change a shard's state, without
+//! changing it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,8 +32,8 @@ pub(crate) struct ApplyContext<'a> {
     pub(crate) active_series: &'a ActiveSeriesCache,
     /// Number of entries applied, including the one of these commands.
     pub(crate) applied: u64,
-    /// Whether an operator has skipped the entry. Its batches then count as applied, so that edges do not send them again, but
-    /// their content is not read. Its other commands have no effect.
+    /// Whether an operator has skipped the entry. Its batches then count as applied, so that edges
+    /// do not send them again, but their content is not read. Its other commands have no effect.
     pub(crate) is_skipped: bool,
 }
 
@@ -45,7 +46,8 @@ pub(crate) struct StateChange {
     pub(crate) batches: Vec<HeadBatch>,
     /// The new state of each producer whose state changed.
     pub(crate) producers: BTreeMap<ProducerId, ProducerState>,
-    /// Expired producers, whose state is removed. One that has sent a message since is also in `producers`.
+    /// Expired producers, whose state is removed. One that has sent a message since is also in
+    /// `producers`.
     pub(crate) removed_producers: BTreeSet<ProducerId>,
     pub(crate) expired_producers: Option<ExpiredProducers>,
     /// The epoch of a new evaluator of rules.
@@ -53,13 +55,15 @@ pub(crate) struct StateChange {
     /// The new cutoffs of each tenant whose cutoffs moved.
     pub(crate) cutoffs: BTreeMap<Tenant, RetentionCutoffs>,
     pub(crate) tombstones: Vec<Tombstone>,
-    /// Tenants of which every series without data after this time has expired, so that older sample counts can go.
+    /// Tenants of which every series without data after this time has expired, so that older sample
+    /// counts can go.
     pub(crate) expired_counts: Vec<(Tenant, i64)>,
     /// Number of samples that were dropped because their time is before the tenant's cutoff.
     pub(crate) samples_expired: u64,
     /// Number of samples that were dropped because their time is too far ahead.
     pub(crate) samples_ahead: u64,
-    /// Number of samples that were dropped because the labels of their series exceed [`Limit::SERIES_BYTES`].
+    /// Number of samples that were dropped because the labels of their series exceed
+    /// [`Limit::SERIES_BYTES`].
     pub(crate) samples_too_large: u64,
     /// The size of the batches so far, as [`Limit::INDEXED_BYTES`] counts it.
     indexed_bytes: usize,
@@ -78,7 +82,8 @@ pub(crate) fn plan_apply(
             _ if context.is_skipped && command.producer().is_none() => {
                 unavailable("an operator has skipped the entry")
             }
-            // The proposer cannot see for how many days the labels of a batch count. The command is proposed again.
+            // The proposer cannot see for how many days the labels of a batch count. The command is
+            // proposed again.
             _ if change.indexed_bytes > Limit::INDEXED_BYTES.allowed => {
                 unavailable("the earlier batches of the entry have filled it")
             }
@@ -239,8 +244,8 @@ impl StateChange {
         Ok(Ack::Applied)
     }
 
-    /// Expires closed producers up to `until_ms`, but never beyond the lowest watermark of a live producer: that edge
-    /// may still deliver batches of its earlier processes.
+    /// Expires closed producers up to `until_ms`, but never beyond the lowest watermark of a live
+    /// producer: that edge may still deliver batches of its earlier processes.
     fn expire_producers(
         &mut self,
         context: ApplyContext<'_>,
@@ -277,8 +282,8 @@ impl StateChange {
         Ok(Ack::Applied)
     }
 
-    /// Whether a message comes from an expired producer, if the shard has no state for its producer: the message's
-    /// watermark is not above the limit up to which producers have expired.
+    /// Whether a message comes from an expired producer, if the shard has no state for its
+    /// producer: the message's watermark is not above the limit up to which producers have expired.
     fn is_expired(&self, context: ApplyContext<'_>, message: &ProducerMessage) -> bool {
         let ExpiredProducers { until_ms, .. } =
             self.expired_producers.unwrap_or(context.producers.expired);
@@ -289,8 +294,8 @@ impl StateChange {
             | ProducerMessage::Close { .. }
             | ProducerMessage::Exemplars { .. } => return false,
         };
-        // A message without a watermark may come from a new producer: batches that an edge recovers after a crash have
-        // none.
+        // A message without a watermark may come from a new producer: batches that an edge recovers
+        // after a crash have none.
         watermark_ms > i64::MIN && watermark_ms <= until_ms
     }
 

@@ -1,4 +1,5 @@
-//! A shard's state in memory: the view that queries read, and what the next checkpoint has to write.
+//! A shard's state in memory: the view that queries read, and what the next checkpoint has to
+//! write.
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -90,8 +91,8 @@ impl ShardState {
         }
     }
 
-    /// Applies the next entry of the log. Its outcome depends on this state and the entry only. After an error or a panic, the state
-    /// must not be used any more.
+    /// Applies the next entry of the log. Its outcome depends on this state and the entry only.
+    /// After an error or a panic, the state must not be used any more.
     pub(crate) fn apply_entry(
         &mut self,
         options: &ShardOptions,
@@ -191,8 +192,8 @@ impl ShardState {
         }
     }
 
-    /// Whether a checkpoint has nothing to write. Entries that changed nothing count too, since the checkpoint row
-    /// records how many were applied.
+    /// Whether a checkpoint has nothing to write. Entries that changed nothing count too, since the
+    /// checkpoint row records how many were applied.
     pub(crate) fn is_checkpointed(&self) -> bool {
         self.written_until == self.view.applied
     }
@@ -202,8 +203,8 @@ impl ShardState {
         self.view.head.bytes_behind(self.frozen_until)
     }
 
-    /// Whether rows have expired since the last checkpoint. The writer gets the new cutoffs with the next one, and can
-    /// delete the rows then.
+    /// Whether rows have expired since the last checkpoint. The writer gets the new cutoffs with
+    /// the next one, and can delete the rows then.
     pub(crate) fn has_expired_rows(&self) -> bool {
         let View { catalogue, cutoffs, .. } = &self.view;
         !self.changed.cutoffs.is_empty()

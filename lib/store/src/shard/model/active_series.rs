@@ -1,7 +1,9 @@
-//! A cache of the groups and series that recently had data, and the days under which each is indexed.
+//! A cache of the groups and series that recently had data, and the days under which each is
+//! indexed.
 //!
-//! A series that is not in the cache is defined and indexed again, which changes nothing if it was before. So the
-//! cache needs memory for active series only, and applying a command needs no lookup in the database.
+//! A series that is not in the cache is defined and indexed again, which changes nothing if it was
+//! before. So the cache needs memory for active series only, and applying a command needs no lookup
+//! in the database.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
@@ -17,8 +19,8 @@ pub(crate) struct ActiveSeriesCache {
 
 type Days = HashMap<[u32; 4], ActiveDays, BuildHasherDefault<IdHasher>>;
 
-/// The last day under which a series is indexed, and which of the 32 days before it. Late data mostly belongs to
-/// these.
+/// The last day under which a series is indexed, and which of the 32 days before it. Late data
+/// mostly belongs to these.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ActiveDays {
     last: Day,
@@ -26,7 +28,8 @@ pub(crate) struct ActiveDays {
     before: u32,
 }
 
-/// The cache is rotated once it holds this many times as many series as were recently active, plus `MIN_SERIES`.
+/// The cache is rotated once it holds this many times as many series as were recently active, plus
+/// `MIN_SERIES`.
 const SIZE_FACTOR: usize = 4;
 /// Number of series below which the cache is never rotated.
 const MIN_SERIES: usize = 10_000;
@@ -50,8 +53,8 @@ impl ActiveSeriesCache {
         self.previous.remove(&id);
     }
 
-    /// Drops series without recent data, once the cache is large. `active`: number of series that had data since the
-    /// last checkpoint.
+    /// Drops series without recent data, once the cache is large. `active`: number of series that
+    /// had data since the last checkpoint.
     pub(crate) fn rotate(&mut self, active: usize) {
         if self.recent.len() + self.previous.len() > SIZE_FACTOR * active + MIN_SERIES {
             self.previous = std::mem::take(&mut self.recent);
@@ -97,7 +100,8 @@ impl Hasher for IdHasher {
     }
 
     fn write(&mut self, bytes: &[u8]) {
-        // Ids are hashes already. The low half is used, since the first bits are equal for all ids of a shard.
+        // Ids are hashes already. The low half is used, since the first bits are equal for all ids
+        // of a shard.
         if let Some(low) = bytes.first_chunk() {
             self.0 = u64::from_le_bytes(*low);
         }

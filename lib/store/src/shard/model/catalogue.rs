@@ -1,4 +1,5 @@
-//! A catalogue of where a shard has rows. Queries read nothing else, and the writer finds in it what to compact.
+//! A catalogue of where a shard has rows. Queries read nothing else, and the writer finds in it
+//! what to compact.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -38,7 +39,8 @@ pub(crate) struct RecentRunCount {
 }
 
 impl Catalogue {
-    /// Reads the catalogue from a snapshot, with one lookup for each partition instead of a scan of all rows.
+    /// Reads the catalogue from a snapshot, with one lookup for each partition instead of a scan of
+    /// all rows.
     pub(crate) async fn of(snapshot: &dyn Snapshot) -> disk::Result<Self> {
         let mut catalogue = Catalogue::default();
         visit_prefixes(snapshot, family::RECENT, |key, _| {
@@ -140,7 +142,8 @@ impl Catalogue {
         of_tenant.map(|part| part.commit).max().unwrap_or_default()
     }
 
-    /// A catalogue of only those parts of a tenant's label index that were written after checkpoint `commit`.
+    /// A catalogue of only those parts of a tenant's label index that were written after checkpoint
+    /// `commit`.
     pub(crate) fn index_behind(&self, tenant: &Tenant, commit: u64) -> Self {
         let is_later = |part: &PartKey| part.tenant == *tenant && part.commit > commit;
         let parts = self.parts.iter().filter(|(part, _)| is_later(part));
@@ -161,9 +164,9 @@ impl Catalogue {
     }
 }
 
-/// Visits one row of each key prefix. `note` gets the first row and returns its prefix; the search continues after
-/// all keys with that prefix. `None` means that the key cannot be read: it is skipped here, and reported by the query
-/// that needs it.
+/// Visits one row of each key prefix. `note` gets the first row and returns its prefix; the search
+/// continues after all keys with that prefix. `None` means that the key cannot be read: it is
+/// skipped here, and reported by the query that needs it.
 async fn visit_prefixes(
     snapshot: &dyn Snapshot,
     family: ColumnFamilyId,

@@ -26,7 +26,8 @@ pub(crate) struct CheckpointInput {
     pub(crate) all_cutoffs: Arc<CutoffsByTenant>,
     pub(crate) deletes: Arc<TombstoneSet>,
     pub(crate) ingested: Arc<IngestedSamples>,
-    /// Number of log entries that the checkpoint contains, and the leader that proposed the last one.
+    /// Number of log entries that the checkpoint contains, and the leader that proposed the last
+    /// one.
     pub(crate) applied: u64,
     pub(crate) leader: Leader,
 }
@@ -37,6 +38,7 @@ pub(crate) struct WrittenCheckpoint {
     pub(crate) row: CheckpointRow,
     /// Number of groups and series that it wrote.
     pub(crate) series_refs: usize,
-    /// The log entry of the last purged tombstone. Rows contain no data any more that it or an earlier one hides.
+    /// The log entry of the last purged tombstone. Rows contain no data any more that it or an
+    /// earlier one hides.
     pub(crate) cleared: u64,
 }

@@ -1,5 +1,5 @@
-//! The first damage found in a shard's data, by a query or by the writer. The shard's task then marks the shard
-//! failed.
+//! The first damage found in a shard's data, by a query or by the writer. The shard's task then
+//! marks the shard failed.
 
 use std::sync::Arc;
 

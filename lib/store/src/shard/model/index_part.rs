@@ -24,8 +24,8 @@ struct DayEntries {
     series: Vec<(SeriesId, Labels)>,
 }
 
-/// Returns the index parts for all groups and series of a tenant that the head has seen on days whose index does not
-/// contain them yet.
+/// Returns the index parts for all groups and series of a tenant that the head has seen on days
+/// whose index does not contain them yet.
 pub(crate) fn new_index_parts<'a>(
     tenant: &'a Tenant,
     commit: u64,

@@ -2,7 +2,8 @@
 //!
 //! The count of a month is kept until a scan has expired every series without later data.
 //!
-//! A window of a group counts as the samples that Prometheus would hold for it: its buckets, sum and count.
+//! A window of a group counts as the samples that Prometheus would hold for it: its buckets, sum
+//! and count.
 
 use std::collections::BTreeMap;
 

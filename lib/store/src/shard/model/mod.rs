@@ -1,5 +1,5 @@
-//! The data that the parts of a shard share: a view of the shard, what the view consists of, and what the parts pass to
-//! each other.
+//! The data that the parts of a shard share: a view of the shard, what the view consists of, and
+//! what the parts pass to each other.
 
 pub(crate) mod active_series;
 pub(crate) mod catalogue;

@@ -6,8 +6,10 @@ use tributary_proto::ShardId;
 pub(crate) struct ShardOptions {
     pub shard: ShardId,
     pub shards: u16,
-    /// Size of the head, in bytes, above which a checkpoint writes it as rows. 0: after each commit.
+    /// Size of the head, in bytes, above which a checkpoint writes it as rows. 0: after each
+    /// commit.
     pub head_bytes: usize,
-    /// Size of the shard's part of the log, in bytes, above which a checkpoint is due, however small the head is.
+    /// Size of the shard's part of the log, in bytes, above which a checkpoint is due, however
+    /// small the head is.
     pub log_bytes: usize,
 }

@@ -37,7 +37,8 @@ impl<'a> DataPresence<'a> {
     ) -> disk::Result<Vec<SeriesRef>> {
         let from_ms = cutoffs.month_ms();
         series_refs.retain(|series_ref| !self.head.has(tenant, *series_ref));
-        // A group has a monthly sum for every month with data, except for data that is still in recent rows.
+        // A group has a monthly sum for every month with data, except for data that is still in
+        // recent rows.
         let sums =
             |id| (of_group(tenant, id).time(from_ms).done(), all_of(of_group(tenant, id).done()).1);
         series_refs = self.without_rows(family::TOTALS, series_refs, is_group, sums).await?;
@@ -71,8 +72,8 @@ impl<'a> DataPresence<'a> {
         self.without_rows(family::RECENT, series_refs, is_checked, rows).await
     }
 
-    /// Removes the groups or series that have a row in their range `rows(id)`. Those that `is_checked` does not select
-    /// stay in the result.
+    /// Removes the groups or series that have a row in their range `rows(id)`. Those that
+    /// `is_checked` does not select stay in the result.
     async fn without_rows(
         &self,
         family: ColumnFamilyId,

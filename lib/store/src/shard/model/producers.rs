@@ -1,11 +1,13 @@
 //! A shard's state of its producers, and the rules for acknowledging their messages.
 //!
-//! A batch is applied if its number is the next one of its producer. A batch that was applied before is recognised by
-//! its digest. The shard is complete up to the lowest watermark of all live producers: every window before it has
-//! arrived. No clock moves a watermark, and only the producer's own `Close` ends a producer.
+//! A batch is applied if its number is the next one of its producer. A batch that was applied
+//! before is recognised by its digest. The shard is complete up to the lowest watermark of all live
+//! producers: every window before it has arrived. No clock moves a watermark, and only the
+//! producer's own `Close` ends a producer.
 //!
-//! A shard that was restored may lack batches that it had acknowledged. The edge sends them again, or says with a `Gap` that it no
-//! longer has them. A **suspended** producer counts as closed until its next message, since it may have ended.
+//! A shard that was restored may lack batches that it had acknowledged. The edge sends them again,
+//! or says with a `Gap` that it no longer has them. A **suspended** producer counts as closed until
+//! its next message, since it may have ended.
 //!
 //! Producers that were closed long ago expire. Only the highest of their watermarks is kept.
 

@@ -1,9 +1,9 @@
 //! The deletes of a shard, as queries and compaction apply them.
 //!
-//! A delete hides the data that was applied before it. For data in the head, the number of applied entries shows what
-//! came first; for rows, the checkpoint that wrote them does. The checkpoint that contains the delete leaves the
-//! deleted data out of its own rows, and compaction leaves it out of the rows that it moves. So only rows of earlier
-//! checkpoints have to be filtered.
+//! A delete hides the data that was applied before it. For data in the head, the number of applied
+//! entries shows what came first; for rows, the checkpoint that wrote them does. The checkpoint
+//! that contains the delete leaves the deleted data out of its own rows, and compaction leaves it
+//! out of the rows that it moves. So only rows of earlier checkpoints have to be filtered.
 //!
 //! ```text
 //! head   until < at            hidden          rows of checkpoints before the delete's   hidden
@@ -11,12 +11,13 @@
 //! head   until > at            visible         rows of that checkpoint and later ones    visible
 //! ```
 //!
-//! Deleted windows become **silent**: they give no samples any more, but counters still include them, so that no
-//! counter falls. The silent windows of an hour are merged into one. It counts from the start of the hour, or of the
-//! deleted range if that is later.
+//! Deleted windows become **silent**: they give no samples any more, but counters still include
+//! them, so that no counter falls. The silent windows of an hour are merged into one. It counts
+//! from the start of the hour, or of the deleted range if that is later.
 //!
-//! The data of an **expired** series (`is_expired_series`) is hidden in the same way, but counters do not include it any
-//! more. None of it is retained, so the tombstone itself is removed once no row contains such data.
+//! The data of an **expired** series (`is_expired_series`) is hidden in the same way, but counters
+//! do not include it any more. None of it is retained, so the tombstone itself is removed once no
+//! row contains such data.
 
 use tributary_model::{Exemplars, Layout, Point, Tenant, WindowEnd};
 
@@ -32,7 +33,8 @@ use crate::family::{HOUR, RetentionCutoffs, Tier, TimePartition};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TombstoneSet {
     all: Vec<Tombstone>,
-    /// Indexes into `all` of the deletes that match a series of this shard. Most deletes match none here.
+    /// Indexes into `all` of the deletes that match a series of this shard. Most deletes match none
+    /// here.
     matching: Vec<usize>,
 }
 
@@ -74,7 +76,8 @@ impl TombstoneSet {
         });
     }
 
-    /// Removes the tombstones of expired series up to entry `cleared`: no row contains their data any more.
+    /// Removes the tombstones of expired series up to entry `cleared`: no row contains their data
+    /// any more.
     pub(crate) fn remove_cleared(&mut self, cleared: u64) {
         self.retain(|tombstone| !tombstone.is_done(cleared));
     }
@@ -133,8 +136,8 @@ impl SeriesTombstones<'_> {
         deletes.map(|tombstone| tombstone.delete.range)
     }
 
-    /// The time before which stored counter sums must be ignored: the series has expired, and no checkpoint has
-    /// removed its sums yet.
+    /// The time before which stored counter sums must be ignored: the series has expired, and no
+    /// checkpoint has removed its sums yet.
     pub(crate) fn sums_from_ms(&self) -> Option<i64> {
         let unwritten = self.tombstones.iter().filter(|tombstone| tombstone.commit.is_none());
         unwritten
@@ -172,7 +175,8 @@ impl SeriesTombstones<'_> {
         })
     }
 
-    /// Removes the exemplars of deleted minutes, as there is one for each minute. Returns whether there were any.
+    /// Removes the exemplars of deleted minutes, as there is one for each minute. Returns whether
+    /// there were any.
     pub(crate) fn hide_exemplars(&self, version: WriteVersion, exemplars: &mut Exemplars) -> bool {
         let before = exemplars.len();
         for tombstone in self.tombstones.iter().filter(|tombstone| tombstone.applies_to(version)) {
@@ -226,8 +230,8 @@ impl Tombstone {
         block.len() < before
     }
 
-    /// The time from which a hidden window counts: the start of its hour, but not before its time partition or the
-    /// deleted range. A window that is downsampled already keeps its end.
+    /// The time from which a hidden window counts: the start of its hour, but not before its time
+    /// partition or the deleted range. A window that is downsampled already keeps its end.
     fn silent_end(&self, end: WindowEnd, layout: &Layout) -> WindowEnd {
         if self.cutoffs.tier(end) != Some(Tier::Raw) {
             return end;

@@ -1,4 +1,5 @@
-//! A consistent view of a shard. Entries that are applied later, checkpoints and compaction do not change it.
+//! A consistent view of a shard. Entries that are applied later, checkpoints and compaction do not
+//! change it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,7 +48,8 @@ pub struct View {
     pub(crate) budget: Option<ReadBudget>,
 }
 
-/// Gets the number of bytes whenever a read has loaded labels or samples. An error is the reason why the read has to end.
+/// Gets the number of bytes whenever a read has loaded labels or samples. An error is the reason
+/// why the read has to end.
 pub type ReadBudget = Arc<dyn Fn(usize) -> Result<(), String> + Send + Sync>;
 
 /// The range of a tenant's months in [`IngestedSamples`], from `from_ms` on.
@@ -60,7 +62,8 @@ impl View {
         self.shard
     }
 
-    /// Limits the memory of this view's reads. Beyond the budget they fail with [`ErrorKind::OverBudget`].
+    /// Limits the memory of this view's reads. Beyond the budget they fail with
+    /// [`ErrorKind::OverBudget`].
     pub fn set_budget(&mut self, budget: ReadBudget) {
         self.budget = Some(budget);
     }
@@ -80,8 +83,8 @@ impl View {
         self.producers.completeness()
     }
 
-    /// Returns a `Close` message for each live producer, for a caller that knows that none of them will send any more
-    /// data.
+    /// Returns a `Close` message for each live producer, for a caller that knows that none of them
+    /// will send any more data.
     pub fn close_messages(&self) -> Vec<ProducerMessage> {
         let live = self.producers.iter().filter(|(_, state)| !state.closed);
         live.map(|(producer, _)| ProducerMessage::Close { producer: *producer, after: Seq(0) })
@@ -125,15 +128,17 @@ impl View {
         before.max().map(|day| (i64::from(day.0) + 1) * DAY_MS)
     }
 
-    /// The number of samples that were ingested for a tenant, in the months that are still retained. Each window of a
-    /// group counts as the samples that Prometheus would store for it: its buckets, sum and count.
+    /// The number of samples that were ingested for a tenant, in the months that are still
+    /// retained. Each window of a group counts as the samples that Prometheus would store for it:
+    /// its buckets, sum and count.
     pub fn samples_ingested(&self, tenant: &Tenant) -> u64 {
         let first_ms = self.cutoffs(tenant).month_ms();
         self.ingested.range(months_from(tenant, first_ms)).map(|(_, samples)| samples).sum()
     }
 
-    /// The retained months in which the tenant has data, each with a revision that changes whenever data of that month arrives or is
-    /// deleted: the number of its samples, and the log entry of its last delete. Both are the same on all replicas.
+    /// The retained months in which the tenant has data, each with a revision that changes whenever
+    /// data of that month arrives or is deleted: the number of its samples, and the log entry of
+    /// its last delete. Both are the same on all replicas.
     pub fn month_revisions(&self, tenant: &Tenant) -> Vec<(TimeRange, (u64, u64))> {
         let months = self.ingested.range(months_from(tenant, self.cutoffs(tenant).month_ms()));
         let revisions = months.map(|(&(_, from_ms), &samples)| {
@@ -152,7 +157,8 @@ impl View {
         revisions.collect()
     }
 
-    /// Whether the tenant had data in a month that has expired. Otherwise all its groups and series have retained data.
+    /// Whether the tenant had data in a month that has expired. Otherwise all its groups and series
+    /// have retained data.
     pub(crate) fn has_expired_months(&self, tenant: &Tenant) -> bool {
         let first = self.ingested.range(months_from(tenant, i64::MIN)).next();
         first.is_some_and(|((_, month_ms), _)| *month_ms < self.cutoffs(tenant).month_ms())

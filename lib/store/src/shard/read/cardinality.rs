@@ -1,5 +1,5 @@
-//! Cardinality statistics of a tenant's groups and series, for a status page. They come from the index of the last day
-//! with data, and from the index entries in the head.
+//! Cardinality statistics of a tenant's groups and series, for a status page. They come from the
+//! index of the last day with data, and from the index entries in the head.
 
 use bytes::Bytes;
 use tributary_journal::disk;
@@ -53,8 +53,9 @@ impl View {
         })
     }
 
-    /// Returns the number of a tenant's groups that have data on the day of `now_ms`, without those of volatile families. Pods come
-    /// and go all day, so their groups would leave no room for others.
+    /// Returns the number of a tenant's groups that have data on the day of `now_ms`, without those
+    /// of volatile families. Pods come and go all day, so their groups would leave no room for
+    /// others.
     pub async fn groups_today(&self, tenant: &Tenant, now_ms: i64) -> disk::Result<u64> {
         let most = |field: &str| if field == Field::Family.name() { MAX_FAMILIES } else { 0 };
         let Members { day_ms, count, fields } =

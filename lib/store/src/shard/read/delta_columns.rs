@@ -1,6 +1,7 @@
 //! The deltas of one group and layout as a query gets them: in columns, with a row for each window.
 //!
-//! Rows are ordered by the end of their window. A column may lack zeros at its end, and is empty if it was not read.
+//! Rows are ordered by the end of their window. A column may lack zeros at its end, and is empty if
+//! it was not read.
 
 use std::ops::Range;
 
@@ -92,8 +93,9 @@ impl DeltaColumns {
         3 * self.len() + 2 * self.sum.len() + self.buckets.iter().map(Vec::len).sum::<usize>()
     }
 
-    /// Adds a delta to the last row if that has the same end, or else as a new row. `bucket` says in which column each of its buckets is
-    /// added, and must keep their order. [`DeltaColumns::sort`] has to follow.
+    /// Adds a delta to the last row if that has the same end, or else as a new row. `bucket` says
+    /// in which column each of its buckets is added, and must keep their order.
+    /// [`DeltaColumns::sort`] has to follow.
     #[inline(always)]
     pub(super) fn add(
         &mut self,

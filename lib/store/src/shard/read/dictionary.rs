@@ -41,7 +41,8 @@ impl View {
         Ok(series)
     }
 
-    /// Calls `take` with the definition of each group and series of a tenant, of some more than once.
+    /// Calls `take` with the definition of each group and series of a tenant, of some more than
+    /// once.
     pub(crate) async fn definitions(
         &self,
         tenant: &Tenant,
@@ -67,8 +68,8 @@ impl View {
         Ok(())
     }
 
-    /// Reads one page of the dictionary, from the key `from` on. Returns the groups and series in it that have no
-    /// retained data, and the key at which the next page begins; `None` at the end.
+    /// Reads one page of the dictionary, from the key `from` on. Returns the groups and series in
+    /// it that have no retained data, and the key at which the next page begins; `None` at the end.
     pub(crate) async fn expired_page(
         &self,
         tenant: &Tenant,

@@ -1,5 +1,6 @@
-//! Everything that a shard holds, in canonical form, for tests. Two shards that received the same data have the same
-//! content, however it was divided into batches and checkpoints, and however far it has been compacted.
+//! Everything that a shard holds, in canonical form, for tests. Two shards that received the same
+//! data have the same content, however it was divided into batches and checkpoints, and however far
+//! it has been compacted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,8 +17,8 @@ use super::history_builder::{GroupHistory, HistoryVisitor, Projection};
 use crate::shard::model::view::View;
 
 impl View {
-    /// Returns all deltas and samples at the resolution in which they are retained, without the state of producers.
-    /// The whole result is held in memory.
+    /// Returns all deltas and samples at the resolution in which they are retained, without the
+    /// state of producers. The whole result is held in memory.
     pub async fn content(&self) -> disk::Result<DeltaSet> {
         let mut content = DeltaSet::default();
         for tenant in self.tenants() {
@@ -40,8 +41,8 @@ impl View {
         Ok(Digest(self.content().await?.digest()))
     }
 
-    /// A digest of the content and of the replicated state, such as producers, retention cutoffs and deletes: equal for
-    /// replicas that applied the same entries.
+    /// A digest of the content and of the replicated state, such as producers, retention cutoffs
+    /// and deletes: equal for replicas that applied the same entries.
     pub async fn replica_digest(&self) -> disk::Result<Digest> {
         let content = self.content().await?;
         let mut bytes = content.encode();

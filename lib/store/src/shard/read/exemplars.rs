@@ -10,7 +10,8 @@ use crate::shard::model::tombstones::WriteVersion;
 use crate::shard::model::view::View;
 
 impl View {
-    /// Returns the exemplars of each group, in the order of `groups`, of minutes with `from_ms < end <= to_ms`.
+    /// Returns the exemplars of each group, in the order of `groups`, of minutes with
+    /// `from_ms < end <= to_ms`.
     pub async fn exemplars(
         &self,
         tenant: &Tenant,

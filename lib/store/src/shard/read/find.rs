@@ -1,8 +1,9 @@
-//! Finds the groups and series that match label matchers: through the index of each day in the range, and through the
-//! index entries in the head, which no checkpoint has written yet.
+//! Finds the groups and series that match label matchers: through the index of each day in the
+//! range, and through the index entries in the head, which no checkpoint has written yet.
 //!
-//! The result may contain groups without data in the range, and groups that do not match: which field an `exported_…`
-//! label stands for depends on the group's other labels. A caller that needs exact matches checks the labels itself.
+//! The result may contain groups without data in the range, and groups that do not match: which
+//! field an `exported_…` label stands for depends on the group's other labels. A caller that needs
+//! exact matches checks the labels itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -25,8 +26,8 @@ use crate::shard::model::view::View;
 
 /// Number of index parts whose ids are read into memory together.
 const PARTS_PER_READ: usize = 32;
-/// Number of definitions that are read from the dictionary together: at first, and at most. In between, as many are read as probably
-/// have `DEFINITION_BYTES_PER_READ`.
+/// Number of definitions that are read from the dictionary together: at first, and at most. In
+/// between, as many are read as probably have `DEFINITION_BYTES_PER_READ`.
 const DEFINITIONS_PER_READ: RangeInclusive<usize> = 256..=4096;
 const DEFINITION_BYTES_PER_READ: usize = 1 << 20;
 
@@ -40,8 +41,9 @@ pub(crate) struct DeleteCandidates {
 }
 
 impl View {
-    /// Returns the groups that may match and may have windows that end in the range. `naming` maps label names to the
-    /// fields of a group. Matchers on the metric name select the families of which they match a metric.
+    /// Returns the groups that may match and may have windows that end in the range. `naming` maps
+    /// label names to the fields of a group. Matchers on the metric name select the families of
+    /// which they match a metric.
     pub async fn find_groups(
         &self,
         tenant: &Tenant,
@@ -50,8 +52,8 @@ impl View {
         from_ms: i64,
         to_ms: i64,
     ) -> disk::Result<BTreeMap<GroupId, Group>> {
-        // Whether a group has an `exported_…` label depends on its other labels. So a matcher on such a label that also
-        // accepts a missing one excludes no group here.
+        // Whether a group has an `exported_…` label depends on its other labels. So a matcher on
+        // such a label that also accepts a missing one excludes no group here.
         let is_usable =
             |matcher: &&Matcher| !Naming::is_exported_label(matcher.name()) || !matcher.matches("");
         let selector = MetricSelector::new(matchers.iter().copied(), naming);
@@ -84,7 +86,8 @@ impl View {
         Ok(groups.collect())
     }
 
-    /// Returns the counters of OTLP's delta metrics that match, and may have windows that end in the range.
+    /// Returns the counters of OTLP's delta metrics that match, and may have windows that end in
+    /// the range.
     pub async fn find_otlp_counters(
         &self,
         tenant: &Tenant,
@@ -111,8 +114,8 @@ impl View {
         Ok(Vec::from_iter(BTreeMap::from_iter(counters)))
     }
 
-    /// Returns on how many days of the range the tenant's groups have data. Data that no checkpoint has written yet is
-    /// not counted.
+    /// Returns on how many days of the range the tenant's groups have data. Data that no checkpoint
+    /// has written yet is not counted.
     pub fn days(&self, tenant: &Tenant, from_ms: i64, to_ms: i64) -> usize {
         if from_ms >= to_ms {
             return 0;
@@ -142,8 +145,9 @@ impl View {
         Ok(series.filter(matches).collect())
     }
 
-    /// Searches for the groups and series that a delete request matches, without holding up the shard. There may be a
-    /// million of them; `find_to_delete` then only has to search what was added since.
+    /// Searches for the groups and series that a delete request matches, without holding up the
+    /// shard. There may be a million of them; `find_to_delete` then only has to search what was
+    /// added since.
     pub(crate) async fn find_delete_candidates(
         &self,
         deletion: &DeleteRequest,
@@ -153,8 +157,9 @@ impl View {
         Ok(DeleteCandidates { found, dir: self.dir.clone(), last_checkpoint })
     }
 
-    /// Returns the groups and series that a delete request matches exactly and that may have data in the range.
-    /// `looked` is the result of an earlier search: then only index parts that were written since are searched.
+    /// Returns the groups and series that a delete request matches exactly and that may have data
+    /// in the range. `looked` is the result of an earlier search: then only index parts that were
+    /// written since are searched.
     pub(crate) async fn find_to_delete(
         &self,
         deletion: &DeleteRequest,
@@ -282,8 +287,9 @@ impl View {
         Ok(found)
     }
 
-    /// Searches the index parts of some days, and returns the ids that may match. It reads first the directories of all
-    /// parts, then the rows for the matchers' values, and last the ids, `PARTS_PER_READ` parts at a time.
+    /// Searches the index parts of some days, and returns the ids that may match. It reads first
+    /// the directories of all parts, then the rows for the matchers' values, and last the ids,
+    /// `PARTS_PER_READ` parts at a time.
     async fn search_index(
         &self,
         tenant: &Tenant,

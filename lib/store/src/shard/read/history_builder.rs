@@ -1,7 +1,8 @@
-//! The history of a group as a query gets it, and how it is built from deltas that come in any order.
+//! The history of a group as a query gets it, and how it is built from deltas that come in any
+//! order.
 //!
-//! A history has the classic buckets for the bounds that the query names. Fine buckets would take too much memory: they are passed on
-//! window by window while they are decoded.
+//! A history has the classic buckets for the bounds that the query names. Fine buckets would take
+//! too much memory: they are passed on window by window while they are decoded.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,8 +20,8 @@ use crate::family::totals::CounterSum;
 #[derive(Clone, Debug, Default)]
 pub struct GroupHistory {
     pub layouts: BTreeMap<LayoutId, LayoutHistory>,
-    /// The ranges of time that were deleted, in the order of the deletes. In them, `windows` has only data that came in
-    /// after the delete.
+    /// The ranges of time that were deleted, in the order of the deletes. In them, `windows` has
+    /// only data that came in after the delete.
     pub deleted: Vec<TimeRange>,
 }
 
@@ -28,11 +29,13 @@ pub struct GroupHistory {
 #[derive(Clone, Debug)]
 pub struct LayoutHistory {
     pub layout: Arc<Layout>,
-    /// The sum of all deltas before the range, or before the data that is still retained, if that begins later.
+    /// The sum of all deltas before the range, or before the data that is still retained, if that
+    /// begins later.
     pub opening: CounterSum,
     /// The deltas in the range. Older windows are merged into wider ones: see [`RetentionCutoffs`].
     pub windows: DeltaColumns,
-    /// Deleted deltas. They produce no samples, but counters still contain them, as a counter must not decrease.
+    /// Deleted deltas. They produce no samples, but counters still contain them, as a counter must
+    /// not decrease.
     pub hidden: DeltaColumns,
 }
 
@@ -53,7 +56,8 @@ pub struct Projection {
 
 /// Receives the histories of groups, each with the group's index.
 pub trait HistoryVisitor {
-    /// Receives a delta with its fine buckets. A group's deltas come before its history, in any order and without the deleted ones.
+    /// Receives a delta with its fine buckets. A group's deltas come before its history, in any
+    /// order and without the deleted ones.
     fn window(&mut self, _group: usize, _layout: &Arc<Layout>, _end: WindowEnd, _delta: &Delta) {}
 
     /// The memory of a history is reused for the next one, unless this takes it.

@@ -1,4 +1,5 @@
-//! Chooses the coarsest summaries that give a query the same answer as the blocks, and merges the windows that it need not tell apart.
+//! Chooses the coarsest summaries that give a query the same answer as the blocks, and merges the
+//! windows that it need not tell apart.
 
 use tributary_model::{Delta, Layout, WindowEnd};
 
@@ -26,7 +27,8 @@ pub(super) struct PartitionRun {
     pub(super) resolution: Option<Resolution>,
 }
 
-/// Merges windows while they are read, as a summary does. So the size of a history depends on the steps of the query.
+/// Merges windows while they are read, as a summary does. So the size of a history depends on the
+/// steps of the query.
 pub(super) struct Thinning<'a> {
     precision: &'a Precision,
     /// The index of the first cut that is not before the last row.
@@ -68,8 +70,8 @@ impl Precision {
         Thinning { precision: self, next_cut: self.cuts_ms.partition_point(|cut| *cut < from_ms) }
     }
 
-    /// Divides the raw partitions from that which starts at `from_ms` up to `until_ms`, all within one month. They must all have
-    /// windows as wide as those of `layout`.
+    /// Divides the raw partitions from that which starts at `from_ms` up to `until_ms`, all within
+    /// one month. They must all have windows as wide as those of `layout`.
     pub(super) fn runs(&self, layout: &Layout, from_ms: i64, until_ms: i64) -> Vec<PartitionRun> {
         let partition = TimePartition::of(layout);
         let width_ms = i64::from(layout.window_ms());

@@ -14,7 +14,8 @@ use crate::shard::model::tombstones::{SeriesTombstones, WriteVersion};
 use crate::shard::model::view::View;
 
 impl View {
-    /// Returns the samples of each series, in the order of `series`, with `from_ms < time <= to_ms`. Their times ascend.
+    /// Returns the samples of each series, in the order of `series`, with
+    /// `from_ms < time <= to_ms`. Their times ascend.
     pub async fn samples(
         &self,
         tenant: &Tenant,

@@ -1,12 +1,12 @@
 //! A shard's RocksDB column families, which can be opened again after a disk error.
 //!
-//! Once a flush or a write has failed, the families reject all writes, even if the disk works again. So they are
-//! closed, and opened as after a crash. What was not flushed may be lost then, but none of it is missing from the
-//! log.
+//! Once a flush or a write has failed, the families reject all writes, even if the disk works
+//! again. So they are closed, and opened as after a crash. What was not flushed may be lost then,
+//! but none of it is missing from the log.
 //!
-//! A full disk is different: the next flush succeeds once there is space. But sometimes RocksDB does not notice, and
-//! each flush returns the first error again. So after several such errors the families are opened again too, once
-//! there is space for a small file.
+//! A full disk is different: the next flush succeeds once there is space. But sometimes RocksDB
+//! does not notice, and each flush returns the first error again. So after several such errors the
+//! families are opened again too, once there is space for a small file.
 
 use std::sync::Arc;
 
@@ -29,7 +29,8 @@ pub(crate) struct Database {
     /// `None` while the database is closed.
     families: Option<Arc<dyn ColumnFamilies>>,
     has_failed: bool,
-    /// Number of writes and flushes that failed because the disk was full, since the last successful flush.
+    /// Number of writes and flushes that failed because the disk was full, since the last
+    /// successful flush.
     full_errors: u32,
     pub(crate) damage: Damage,
 }
@@ -67,7 +68,8 @@ impl Database {
         self.families()?.reclaim(deleted).await
     }
 
-    /// Writes the database into the new folder `dir`. It is flushed first, so this can fail as a flush does.
+    /// Writes the database into the new folder `dir`. It is flushed first, so this can fail as a
+    /// flush does.
     pub(crate) async fn export(&mut self, dir: &str) -> disk::Result<()> {
         let exported = self.families()?.export(dir).await;
         self.record(exported)
@@ -83,7 +85,8 @@ impl Database {
         }
     }
 
-    /// Closes the database to new queries. On an error the disk does not work yet, and the database stays open.
+    /// Closes the database to new queries. On an error the disk does not work yet, and the database
+    /// stays open.
     pub(crate) async fn close(&mut self) -> disk::Result<()> {
         let path = format!("{}.probe", self.dir);
         self.disk.replace(&path, Bytes::from_static(TEST_WRITE)).await?;

@@ -21,15 +21,16 @@ use crate::shard::storage::database::Database;
 /// A shard as of its last checkpoint.
 pub(crate) struct LoadedShard {
     pub(crate) written: CheckpointRow,
-    /// The log entry of the last purged tombstone. Rows contain no data any more that it or an earlier one hides.
+    /// The log entry of the last purged tombstone. Rows contain no data any more that it or an
+    /// earlier one hides.
     pub(crate) cleared: u64,
     pub(crate) view: View,
     /// All stored deletes, including those that have expired but still have a row.
     pub(crate) deletes: Arc<TombstoneSet>,
 }
 
-/// Loads a shard's metadata. `memory`: the current view, if a running shard reopens its database. Then cutoffs and
-/// layouts are taken from it.
+/// Loads a shard's metadata. `memory`: the current view, if a running shard reopens its database.
+/// Then cutoffs and layouts are taken from it.
 pub(crate) async fn load(
     database: &Database,
     shard: ShardId,
@@ -57,7 +58,8 @@ pub(crate) async fn load(
                 layouts_used_ms.insert((tenant.clone(), layout.id()), used_ms);
                 layouts.insert((tenant, layout.id()), Arc::new(layout));
             }
-            // Rows are sorted by entry number, which is the order in which the deletes were applied.
+            // Rows are sorted by entry number, which is the order in which the deletes were
+            // applied.
             StateRow::Tombstone(tombstone) => deletes.push(tombstone),
             StateRow::Cleared(at) => cleared = at,
             StateRow::EvaluatorEpoch(epoch) => producers.evaluator_epoch = Some(epoch),

@@ -1,4 +1,5 @@
-//! The storage of a shard: its database, its stream in the log, and the folder that currently holds its data.
+//! The storage of a shard: its database, its stream in the log, and the folder that currently holds
+//! its data.
 
 pub(crate) mod database;
 pub(crate) mod load;

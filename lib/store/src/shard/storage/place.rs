@@ -1,7 +1,8 @@
 //! The folder and the log stream that currently hold a shard's data.
 //!
-//! Both carry the same number, which a small file beside the folder states. To replace all data of a shard, by an
-//! import or by nothing, the new data is first written completely under the next number. Then the file is replaced:
+//! Both carry the same number, which a small file beside the folder states. To replace all data of
+//! a shard, by an import or by nothing, the new data is first written completely under the next
+//! number. Then the file is replaced:
 //!
 //! ```text
 //! shards/00003         stream 3            the shard's data
@@ -9,8 +10,8 @@
 //! shards/00003.place   "1"                 from now on the new data is valid
 //! ```
 //!
-//! So a crash leaves either the old data or the new. Folders and streams with other numbers are deleted, at the next
-//! start at the latest.
+//! So a crash leaves either the old data or the new. Folders and streams with other numbers are
+//! deleted, at the next start at the latest.
 
 use tracing::warn;
 use tributary_journal::disk::{self, Disk, DiskError, ErrorKind};
@@ -34,8 +35,8 @@ impl Place {
         Place { shard, number: 0 }
     }
 
-    /// Finds the shard's current data. If the file that states the number is missing or damaged, the only folder of
-    /// the shard is used.
+    /// Finds the shard's current data. If the file that states the number is missing or damaged,
+    /// the only folder of the shard is used.
     pub(crate) async fn find(disk: &dyn Disk, shard: ShardId) -> disk::Result<Self> {
         let first = Place::first(shard);
         let path = first.current_file();
@@ -60,7 +61,8 @@ impl Place {
         Ok(place)
     }
 
-    /// Makes this the shard's current data, also after a restart. After an error it may or may not be.
+    /// Makes this the shard's current data, also after a restart. After an error it may or may not
+    /// be.
     pub(crate) async fn make_current(self, disk: &dyn Disk) -> disk::Result<()> {
         number::write(disk, &self.current_file(), self.number).await
     }
@@ -94,8 +96,8 @@ impl Place {
         format!("{DIR}/{:05}{CURRENT_SUFFIX}", self.shard.0)
     }
 
-    /// Deletes the shard's other folders and log streams. Must be called at start, when there are no queries. What
-    /// cannot be deleted is tried again at the next start.
+    /// Deletes the shard's other folders and log streams. Must be called at start, when there are
+    /// no queries. What cannot be deleted is tried again at the next start.
     pub(crate) async fn remove_others(self, disk: &dyn Disk, streams: &StreamsHandle) {
         let of_shard = |stream: &StreamId| stream.0 as u16 == self.shard.0;
         for stream in streams.reader().streams().into_iter().filter(of_shard) {

@@ -1,4 +1,5 @@
-//! A shard's stream in the node's log. The shard reads it; the shard's Raft group appends to it and purges it.
+//! A shard's stream in the node's log. The shard reads it; the shard's Raft group appends to it and
+//! purges it.
 
 use std::ops::Range;
 
@@ -19,7 +20,8 @@ pub(crate) struct ShardLog {
 const READ_BYTES: usize = 1 << 20;
 
 impl ShardLog {
-    /// Opens the log of the data in `place`, whose last checkpoint contains the entries before `checkpoint`.
+    /// Opens the log of the data in `place`, whose last checkpoint contains the entries before
+    /// `checkpoint`.
     pub(crate) fn open(
         reader: StreamReader,
         place: Place,

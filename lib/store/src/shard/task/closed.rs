@@ -1,9 +1,10 @@
-//! A shard without open data: it is absent from this node, could not be opened, or is damaged. It answers every request
-//! with the reason, and the other shards continue.
+//! A shard without open data: it is absent from this node, could not be opened, or is damaged. It
+//! answers every request with the reason, and the other shards continue.
 //!
-//! If the disk could not be read, opening is tried again at intervals. Damaged data stays damaged until all data of
-//! the shard is replaced. Then the shard continues as if it had just been opened. A shard that has stopped at an entry which it cannot
-//! apply is opened again, as of its last checkpoint, once an operator has skipped that entry.
+//! If the disk could not be read, opening is tried again at intervals. Damaged data stays damaged
+//! until all data of the shard is replaced. Then the shard continues as if it had just been opened.
+//! A shard that has stopped at an entry which it cannot apply is opened again, as of its last
+//! checkpoint, once an operator has skipped that entry.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -89,13 +90,15 @@ impl ClosedShard {
         None
     }
 
-    /// Deletes the shard's data. After an error the shard stays failed until the next attempt to open it.
+    /// Deletes the shard's data. After an error the shard stays failed until the next attempt to
+    /// open it.
     pub(crate) async fn discard(&mut self) {
         let discarded = self.storage.discard(std::mem::replace(&mut self.dir, Arc::from(""))).await;
         self.publish(discarded.err(), None);
     }
 
-    /// Runs until the shard can be opened. Returns `None` on shutdown, or if every handle was dropped.
+    /// Runs until the shard can be opened. Returns `None` on shutdown, or if every handle was
+    /// dropped.
     pub(crate) async fn run(mut self, shutdown: Shutdown) -> Option<Reopened> {
         let (opened, waiter) = loop {
             let retry = self.retry;
@@ -130,7 +133,8 @@ impl ClosedShard {
         Some(Reopened { context: self.context, storage: self.storage, opened, waiter })
     }
 
-    /// Answers a request, or replaces the shard's data. Replies may fail, since a caller may have gone away.
+    /// Answers a request, or replaces the shard's data. Replies may fail, since a caller may have
+    /// gone away.
     async fn answer(&mut self, request: ShardRequest) -> Option<(OpenShard, ReplaceReply)> {
         let shard = self.context.options.shard;
         let reason = self.failure.as_ref().map_or(NOT_HERE.to_owned(), ToString::to_string);

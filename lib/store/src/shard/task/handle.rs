@@ -1,5 +1,5 @@
-//! Access to a shard from other tasks: a request queue, limited by the bytes of the commands in it, and the current
-//! view. If the queue is full, callers wait.
+//! Access to a shard from other tasks: a request queue, limited by the bytes of the commands in it,
+//! and the current view. If the queue is full, callers wait.
 
 use std::sync::Arc;
 
@@ -19,7 +19,8 @@ use crate::shard::task::request::{
     stopped,
 };
 
-/// Most memory that queued commands of one shard may take, in bytes. A larger command is queued alone.
+/// Most memory that queued commands of one shard may take, in bytes. A larger command is queued
+/// alone.
 const MAX_QUEUE_BYTES: usize = 16 << 20;
 /// Memory of a queued command without its payload, in bytes.
 const COMMAND_BYTES: usize = 256;
@@ -56,7 +57,8 @@ impl ShardHandle {
         &self.requests
     }
 
-    /// Waits for space in the queue, then for the acknowledgement. Dropping the future does not withdraw the command.
+    /// Waits for space in the queue, then for the acknowledgement. Dropping the future does not
+    /// withdraw the command.
     pub(crate) async fn propose(&self, command: TimestampedCommand) -> Result<Ack, ProposeError> {
         let bytes = COMMAND_BYTES + payload_bytes(&command.command);
         let permits = bytes.min(MAX_QUEUE_BYTES) as u32;
@@ -75,8 +77,8 @@ impl ShardHandle {
         self.ask_task(ShardRequest::Checkpoint).await?
     }
 
-    /// Deletes matching data that was proposed before this call. Returns `Duplicate` if the delete was applied under
-    /// this id.
+    /// Deletes matching data that was proposed before this call. Returns `Duplicate` if the delete
+    /// was applied under this id.
     pub async fn delete(&self, deletion: Arc<DeleteRequest>) -> Result<Ack, ProposeError> {
         // If this fails, the proposer searches itself and returns the error.
         let candidates = match self.view() {
@@ -100,8 +102,8 @@ impl ShardHandle {
         self.ask_task(|answer| ShardRequest::Scrub(cursor, answer)).await?
     }
 
-    /// Writes an export into the new folder `dir`. It contains at least everything acknowledged before this call.
-    /// Returns the checkpoint that it contains.
+    /// Writes an export into the new folder `dir`. It contains at least everything acknowledged
+    /// before this call. Returns the checkpoint that it contains.
     pub(crate) async fn export(&self, dir: String) -> Result<CheckpointRow, ProposeError> {
         self.ask_task(|answer| ShardRequest::Export(ExportRequest { dir, answer })).await?
     }
@@ -121,8 +123,8 @@ impl ShardHandle {
         ask(self.shard, &self.proposals, request).await
     }
 
-    /// The current view. It contains at least everything acknowledged before this call. `None` if the node has no replica
-    /// of the shard.
+    /// The current view. It contains at least everything acknowledged before this call. `None` if
+    /// the node has no replica of the shard.
     pub fn view(&self) -> Option<Result<View, ShardFailure>> {
         self.published.borrow().clone()
     }

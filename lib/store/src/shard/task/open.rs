@@ -34,8 +34,8 @@ pub(crate) struct ShardChannels {
 }
 
 impl Shard {
-    /// Opens the shard. If that fails, the result is a failed shard, which reports the reason. A shard without a folder is
-    /// absent, unless `may_create` is set.
+    /// Opens the shard. If that fails, the result is a failed shard, which reports the reason. A
+    /// shard without a folder is absent, unless `may_create` is set.
     pub(crate) async fn open(
         disk: Arc<dyn Disk>,
         streams: StreamsHandle,
@@ -64,8 +64,8 @@ impl Shard {
         (shard, ShardChannels { handle, proposals, replica_state })
     }
 
-    /// Runs until `shutdown` is requested or every handle is dropped. Commands that are being applied are finished
-    /// first.
+    /// Runs until `shutdown` is requested or every handle is dropped. Commands that are being
+    /// applied are finished first.
     pub(crate) async fn run(mut self, shutdown: Shutdown) {
         loop {
             let next = match self {

@@ -1,7 +1,8 @@
-//! Brings a shard's commands into its log: those that wait go together as one entry, which shares one sync.
+//! Brings a shard's commands into its log: those that wait go together as one entry, which shares
+//! one sync.
 //!
-//! One entry is proposed after the other. So nothing is applied between the search for the data of a delete and the
-//! delete itself.
+//! One entry is proposed after the other. So nothing is applied between the search for the data of
+//! a delete and the delete itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,12 +39,12 @@ const EXPIRE_ATTEMPTS: usize = 8;
 /// Puts entries into the logs of shards, in an order on which their replicas agree.
 #[async_trait]
 pub trait Consensus: Send + Sync + 'static {
-    /// Proposes an entry with these encoded commands, and waits until this node has applied it. Returns the answer to
-    /// each command. After an error, the commands may or may not be applied.
+    /// Proposes an entry with these encoded commands, and waits until this node has applied it.
+    /// Returns the answer to each command. After an error, the commands may or may not be applied.
     async fn propose(&self, shard: ShardId, commands: Bytes) -> Result<Vec<Answer>, ProposeError>;
 
-    /// Waits until this node has applied all entries that were acknowledged before. Returns false if it has no replica that
-    /// could.
+    /// Waits until this node has applied all entries that were acknowledged before. Returns false
+    /// if it has no replica that could.
     async fn caught_up(&self, shard: ShardId) -> Result<bool, ProposeError>;
 
     /// Deletes data of a shard that this node cannot read.
@@ -52,10 +53,12 @@ pub trait Consensus: Send + Sync + 'static {
     /// Whether the cluster has other nodes, from which lost data can be copied.
     fn has_peers(&self) -> bool;
 
-    /// Whether the shard's disks have room for batches. Other commands always pass, since they are small or free space.
+    /// Whether the shard's disks have room for batches. Other commands always pass, since they are
+    /// small or free space.
     fn has_room(&self, shard: ShardId) -> bool;
 
-    /// Whether an operator has decided that all replicas discard the data of an entry, which none of them could apply.
+    /// Whether an operator has decided that all replicas discard the data of an entry, which none
+    /// of them could apply.
     fn is_skipped(&self, shard: ShardId, entry: EntryId) -> bool;
 
     /// Waits until an operator has decided that.
@@ -76,12 +79,14 @@ pub(crate) struct Proposer {
     pub(crate) next_warning: Instant,
 }
 
-/// An entry ends with the command that reaches this size in bytes before compression, so that it can be sent to replicas quickly.
+/// An entry ends with the command that reaches this size in bytes before compression, so that it
+/// can be sent to replicas quickly.
 const ENTRY_BYTES: usize = 512 << 10;
 const NO_ROOM: &str = "most disks that hold it are nearly full: enlarge them, add cores, delete data or shorten the retention";
 /// Most commands in an entry.
 const ENTRY_COMMANDS: usize = 256;
-/// Least time between two warnings that commands are rejected. Edges propose them again every few seconds.
+/// Least time between two warnings that commands are rejected. Edges propose them again every few
+/// seconds.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 impl Proposer {
@@ -120,7 +125,8 @@ impl Proposer {
         }
     }
 
-    /// Proposes a command together with others that wait. Returns a request that does not fit into the entry.
+    /// Proposes a command together with others that wait. Returns a request that does not fit into
+    /// the entry.
     async fn propose_waiting(&mut self, first: Proposal) -> Option<ProposerRequest> {
         let mut w = Writer::new();
         let mut waiting = Vec::new();
@@ -246,8 +252,9 @@ impl Proposer {
         self.propose_one(ShardCommand::from(delete).into()).await
     }
 
-    /// Searches again for series without retained data, since some may have got new data after the caller's search. It does so
-    /// several times if other nodes propose entries meanwhile. What remains expires in the next round.
+    /// Searches again for series without retained data, since some may have got new data after the
+    /// caller's search. It does so several times if other nodes propose entries meanwhile. What
+    /// remains expires in the next round.
     async fn expire_series(&mut self, tenant: Tenant, series_refs: Vec<SeriesRef>) -> Answer {
         for _ in 0..EXPIRE_ATTEMPTS {
             if self.try_to_expire(&tenant, series_refs.clone()).await? {

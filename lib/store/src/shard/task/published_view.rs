@@ -7,8 +7,8 @@ use tributary_proto::ShardId;
 use crate::log_position::EntryId;
 use crate::shard::model::view::View;
 
-/// What queries get from a shard: the current view, or the reason why the shard has failed. It is `None` while
-/// the node has no replica of the shard.
+/// What queries get from a shard: the current view, or the reason why the shard has failed. It is
+/// `None` while the node has no replica of the shard.
 pub(crate) type PublishedView = Option<Result<View, ShardFailure>>;
 
 /// Why a shard's data is unavailable.

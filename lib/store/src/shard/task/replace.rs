@@ -1,7 +1,8 @@
 //! Replacing all data of a shard, by an export or by nothing.
 //!
-//! The shard's task does this after all requests that came before; later ones wait. Other shards are not affected,
-//! queries keep their views, and a shutdown waits until it is done. For the steps see `shard_storage`.
+//! The shard's task does this after all requests that came before; later ones wait. Other shards
+//! are not affected, queries keep their views, and a shutdown waits until it is done. For the steps
+//! see `shard_storage`.
 
 use std::sync::Arc;
 

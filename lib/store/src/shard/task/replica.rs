@@ -1,5 +1,5 @@
-//! One of a shard's replicas, as a consensus algorithm drives it: the algorithm writes the shard's log, and the shard
-//! applies the entries that are committed.
+//! One of a shard's replicas, as a consensus algorithm drives it: the algorithm writes the shard's
+//! log, and the shard applies the entries that are committed.
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
@@ -51,8 +51,8 @@ impl Replica {
         drop(self.requests.send(ShardRequest::LogIsDamaged(reason)).await);
     }
 
-    /// Replaces all data of this replica by an export or by nothing, and its log by an empty one that continues after it, with
-    /// this metadata. After an error the data is unchanged.
+    /// Replaces all data of this replica by an export or by nothing, and its log by an empty one
+    /// that continues after it, with this metadata. After an error the data is unchanged.
     pub async fn replace(
         &self,
         import: Option<Import>,
@@ -62,8 +62,8 @@ impl Replica {
         ask(self.shard, &self.requests, request).await?
     }
 
-    /// Appends records to the log and applies all of it, while no consensus algorithm drives the replica. It purges what a
-    /// checkpoint contains, so any number of calls fits into the log.
+    /// Appends records to the log and applies all of it, while no consensus algorithm drives the
+    /// replica. It purges what a checkpoint contains, so any number of calls fits into the log.
     pub async fn replay(&self, records: Vec<Bytes>) -> Result<(), ExportError> {
         let stream = self.open_state()?.stream;
         let end = || self.log.reader().bounds(stream).unwrap_or_default().end;
@@ -76,8 +76,8 @@ impl Replica {
         Ok(self.log.purge_lazily(stream, Index(self.open_state()?.checkpoint.entries)).await?)
     }
 
-    /// Ends a replay with the first entry of a new timeline. A checkpoint then has everything, and the log is empty.
-    /// Returns the stream of the log.
+    /// Ends a replay with the first entry of a new timeline. A checkpoint then has everything, and
+    /// the log is empty. Returns the stream of the log.
     pub async fn begin_timeline(
         &self,
         leader: Leader,

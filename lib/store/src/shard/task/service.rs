@@ -1,7 +1,9 @@
-//! The task that owns an open shard. It applies the entries of the shard's log in memory, in order, and answers them.
+//! The task that owns an open shard. It applies the entries of the shard's log in memory, in order,
+//! and answers them.
 //!
-//! The writer stores rows in a task of its own (`writing`), so applying entries does not wait for it. If the head
-//! grows to several times its normal size, entries wait in the log until a checkpoint succeeds.
+//! The writer stores rows in a task of its own (`writing`), so applying entries does not wait for
+//! it. If the head grows to several times its normal size, entries wait in the log until a
+//! checkpoint succeeds.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -40,7 +42,8 @@ use crate::shard::writer::job::CompactionEffort;
 
 /// A head may grow to this many times `head_bytes` before entries have to wait.
 const MAX_HEAD_FACTOR: usize = 4;
-/// This many bytes of the head count as one byte of an entry in the estimate of how long the entry takes to apply.
+/// This many bytes of the head count as one byte of an entry in the estimate of how long the entry
+/// takes to apply.
 const HEAD_BYTES_PER_ENTRY_BYTE: usize = 16;
 /// Time without new commands after which the writer also does optional compaction.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
@@ -65,7 +68,8 @@ pub(crate) struct ShardService {
     pub(crate) pause: Duration,
     /// When the shard counts as idle, unless a command comes before.
     pub(crate) idle_from: Instant,
-    /// Callers that wait for the checkpoint in progress, and callers that need one that begins later.
+    /// Callers that wait for the checkpoint in progress, and callers that need one that begins
+    /// later.
     pub(crate) waiting: Vec<CheckpointWaiter>,
     pub(crate) next_waiting: Vec<CheckpointWaiter>,
     /// The next page to check for damage.
@@ -114,8 +118,8 @@ impl ShardService {
         service
     }
 
-    /// Runs until `shutdown` is requested or every handle is dropped, and then writes a last checkpoint. Returns a
-    /// closed shard if the data turns out to be damaged, or is discarded.
+    /// Runs until `shutdown` is requested or every handle is dropped, and then writes a last
+    /// checkpoint. Returns a closed shard if the data turns out to be damaged, or is discarded.
     pub(crate) async fn run(mut self: Box<Self>, shutdown: Shutdown) -> Option<Box<ClosedShard>> {
         let mut requests = Vec::new();
         loop {
@@ -126,7 +130,8 @@ impl ShardService {
             let may_idle =
                 retry.is_none() && self.writer.has_compaction_work(CompactionEffort::Full);
             tokio::select! {
-                // Shutdown comes before new work. A command without an acknowledgement is proposed again later.
+                // Shutdown comes before new work. A command without an acknowledgement is proposed
+                // again later.
                 biased;
                 () = shutdown.requested() => break,
                 error = damage.found() => return Some(self.close(Some(error), None).await),
@@ -196,7 +201,8 @@ impl ShardService {
         Box::new(ClosedShard::new(context, storage, dir, error, stopped_at))
     }
 
-    /// Fails at an entry that cannot be applied. The remaining requests are then dropped, which their callers take for an error.
+    /// Fails at an entry that cannot be applied. The remaining requests are then dropped, which
+    /// their callers take for an error.
     async fn handle_requests(
         &mut self,
         requests: &mut Vec<ShardRequest>,
@@ -237,8 +243,8 @@ impl ShardService {
         Ok(())
     }
 
-    /// Applies committed entries of the log up to `until`, or fewer if they are large. Returns the answers to the commands
-    /// of each entry.
+    /// Applies committed entries of the log up to `until`, or fewer if they are large. Returns the
+    /// answers to the commands of each entry.
     async fn apply_log(
         &mut self,
         stream: StreamId,
@@ -305,8 +311,8 @@ impl ShardService {
         self.unavailable(error)
     }
 
-    /// Waits for the checkpoint in progress if the head is far too large. Returns an error if the last checkpoint
-    /// failed.
+    /// Waits for the checkpoint in progress if the head is far too large. Returns an error if the
+    /// last checkpoint failed.
     async fn wait_for_room(&mut self) -> Result<(), ShardError> {
         if !self.is_head_full() {
             return Ok(());

@@ -1,4 +1,5 @@
-//! Where a shard stores its data: the disk, the log, the current folder, and earlier folders that queries still read.
+//! Where a shard stores its data: the disk, the log, the current folder, and earlier folders that
+//! queries still read.
 
 use std::sync::Arc;
 
@@ -21,8 +22,8 @@ pub(crate) struct ShardStorage {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) streams: StreamsHandle,
     pub(crate) place: Place,
-    /// Whether the next start may use the next folder, since an attempt to switch failed. Until this is settled,
-    /// nothing may be acknowledged.
+    /// Whether the next start may use the next folder, since an attempt to switch failed. Until
+    /// this is settled, nothing may be acknowledged.
     is_uncertain: bool,
     /// Whether the shard starts empty if it has no folder. Otherwise it is absent then.
     pub(crate) may_create: bool,
@@ -57,7 +58,8 @@ impl ShardStorage {
         }
     }
 
-    /// Opens the shard's current data, as of its last checkpoint. Returns `None` if the shard is absent.
+    /// Opens the shard's current data, as of its last checkpoint. Returns `None` if the shard is
+    /// absent.
     pub(crate) async fn find(&mut self) -> disk::Result<Option<OpenShard>> {
         let place = Place::find(&*self.disk, self.place.shard()).await?;
         self.place = place;
@@ -65,7 +67,8 @@ impl ShardStorage {
         self.confirm_current().await?;
         let is_here = self.may_create || Place::all(&*self.disk).await?.contains(&place);
         let opened = if is_here { Some(self.open(place).await?) } else { None };
-        // Only after the data could be opened: until then, other folders may help to repair the shard by hand.
+        // Only after the data could be opened: until then, other folders may help to repair the
+        // shard by hand.
         place.remove_others(&*self.disk, &self.streams).await;
         Ok(opened)
     }
@@ -80,15 +83,16 @@ impl ShardStorage {
         Ok(OpenShard { writer, state: ShardState::new(loaded.view, loaded.written.leader), log })
     }
 
-    /// Replaces all data of the shard, by an export or by nothing. `dir`: shared with the views of the old data.
-    /// After an error the old data is unchanged.
+    /// Replaces all data of the shard, by an export or by nothing. `dir`: shared with the views of
+    /// the old data. After an error the old data is unchanged.
     pub(crate) async fn replace(
         &mut self,
         import: Option<Import>,
         metadata: Vec<(MetadataKey, Bytes)>,
         dir: Arc<str>,
     ) -> Result<OpenShard, ExportError> {
-        // Without this file, the next start would take half a copy for the only folder of an absent shard.
+        // Without this file, the next start would take half a copy for the only folder of an absent
+        // shard.
         self.place.make_current(&*self.disk).await?;
         let next = self.next_unused().await?;
         self.streams.drop_stream(next.stream()).await?;
@@ -104,7 +108,8 @@ impl ShardStorage {
         Ok(opened)
     }
 
-    /// Makes the shard absent, by switching to a folder that does not exist. `dir`: shared with the views of the old data.
+    /// Makes the shard absent, by switching to a folder that does not exist. `dir`: shared with the
+    /// views of the old data.
     pub(crate) async fn discard(&mut self, dir: Arc<str>) -> disk::Result<()> {
         let before = self.place;
         let next = self.next_unused().await?;
@@ -148,8 +153,8 @@ impl ShardStorage {
         Ok(opened)
     }
 
-    /// Finds the next unused folder. Leftovers of earlier attempts are kept until the next start: if the file that
-    /// states the current folder is lost, one of them may be the shard's.
+    /// Finds the next unused folder. Leftovers of earlier attempts are kept until the next start:
+    /// if the file that states the current folder is lost, one of them may be the shard's.
     async fn next_unused(&self) -> disk::Result<Place> {
         let used = Place::all(&*self.disk).await?;
         let mut next = self.place.next();

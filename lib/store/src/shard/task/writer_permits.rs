@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Limits how many writers of a store work at one time. Edges send batches to all shards together, so all checkpoints
-/// are due together too. If they all ran at once, they would take several times the memory of the heads, and all CPU
-/// threads.
+/// Limits how many writers of a store work at one time. Edges send batches to all shards together,
+/// so all checkpoints are due together too. If they all ran at once, they would take several times
+/// the memory of the heads, and all CPU threads.
 #[derive(Clone, Debug)]
 pub struct WriterPermits {
     free: Arc<Semaphore>,

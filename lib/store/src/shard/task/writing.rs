@@ -24,8 +24,8 @@ use crate::shard::task::writer_slot::{CheckpointWaiter, RETRY_BACKOFF, WriterRes
 use crate::shard::writer::Writer;
 use crate::shard::writer::job::CompactionEffort;
 
-/// Number of commits after which a checkpoint is due, however small the head is: four hours of windows. Fewer and
-/// longer rows take less space and less compaction.
+/// Number of commits after which a checkpoint is due, however small the head is: four hours of
+/// windows. Fewer and longer rows take less space and less compaction.
 const MAX_HEAD_COMMITS: u32 = 1440;
 /// The maximum backoff, after repeated failures. Each attempt encodes the whole head before it
 /// fails.
@@ -103,8 +103,8 @@ impl ShardService {
         let shard = self.options.shard.0;
         let permits = self.permits.clone();
         self.send_writer(|mut writer| async move {
-            // Encoded rows take several times the memory of the head, and all shards have checkpoints at the same
-            // time.
+            // Encoded rows take several times the memory of the head, and all shards have
+            // checkpoints at the same time.
             let _permit = permits.acquire().await;
             let span = debug_span!(target: "tributary::batch", "checkpoint", shard);
             let done = isolated(writer.checkpoint(input)).instrument(span).await;
@@ -194,7 +194,8 @@ impl ShardService {
         self.answer_waiting(&Err(self.unavailable(error)));
     }
 
-    /// Answers the callers that waited for a checkpoint. Exports follow at once, before the writer changes any file.
+    /// Answers the callers that waited for a checkpoint. Exports follow at once, before the writer
+    /// changes any file.
     pub(crate) fn answer_waiting(&mut self, done: &Result<(), ProposeError>) {
         let mut exports = Vec::new();
         for waiter in self.waiting.drain(..) {
@@ -216,8 +217,8 @@ impl ShardService {
         }
     }
 
-    /// Closes the database and opens it again after a disk error. The head is kept, except what a checkpoint on disk
-    /// contains.
+    /// Closes the database and opens it again after a disk error. The head is kept, except what a
+    /// checkpoint on disk contains.
     async fn reopen(&mut self) -> Result<(), ShardError> {
         let WriterSlot::Idle(writer) = &mut self.writer else { return Ok(()) };
         writer.database.close().await?;
@@ -240,8 +241,8 @@ impl ShardService {
         if let WriterSlot::Idle(writer) = std::mem::replace(&mut self.writer, WriterSlot::Gone) {
             self.writer = WriterSlot::Idle(Box::new(Writer::new(writer.database, &loaded)));
         }
-        // The checkpoint may be durable although it seemed to fail. The new snapshot is published only after the head
-        // has dropped what it contains, so that no query counts data twice.
+        // The checkpoint may be durable although it seemed to fail. The new snapshot is published
+        // only after the head has dropped what it contains, so that no query counts data twice.
         let View { snapshot, catalogue, .. } = loaded.view;
         self.state.set_snapshot(snapshot, catalogue);
         self.state.drop_written(found);
@@ -256,7 +257,8 @@ impl ShardService {
     }
 }
 
-/// Runs work of the writer. It may compute for seconds, so it does not hold up other tasks, and a panic fails only this shard.
+/// Runs work of the writer. It may compute for seconds, so it does not hold up other tasks, and a
+/// panic fails only this shard.
 async fn isolated<T>(work: impl Future<Output = Result<T, ShardError>>) -> Result<T, ShardError> {
     let outcome = poll_off_runtime(AssertUnwindSafe(Box::pin(work)).catch_unwind()).await;
     outcome.unwrap_or_else(|panic| Err(ShardError::of_panic(None, &*panic)))

@@ -1,7 +1,8 @@
-//! Writes a checkpoint: everything that the shard holds in memory and the database does not contain yet.
+//! Writes a checkpoint: everything that the shard holds in memory and the database does not contain
+//! yet.
 //!
-//! A checkpoint is one batch, so a crash keeps all or nothing of it. If it fails, or its outcome is unknown, the next
-//! one writes the same data again under the same id.
+//! A checkpoint is one batch, so a crash keeps all or nothing of it. If it fails, or its outcome is
+//! unknown, the next one writes the same data again under the same id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -183,7 +184,8 @@ impl CheckpointBatch {
                     tombstones.hide(WriteVersion::Entry(entry), &mut more, layout);
                     block.add(more);
                 }
-                // A failed checkpoint may have left rows with deleted data: see `add_visible_points`.
+                // A failed checkpoint may have left rows with deleted data: see
+                // `add_visible_points`.
                 for partition_ms in std::mem::take(&mut partitions) {
                     let recent =
                         RecentRows { tenant: tenant.clone(), partition_ms, kind: Kind::Deltas(id) };
@@ -226,8 +228,9 @@ impl CheckpointBatch {
         self.series_refs += 1;
     }
 
-    /// Adds the samples of `part` that are not deleted to `points`. An earlier attempt at this checkpoint may have written the
-    /// others before the delete came, and failed then; so the rows under these keys are deleted, unless they are written again.
+    /// Adds the samples of `part` that are not deleted to `points`. An earlier attempt at this
+    /// checkpoint may have written the others before the delete came, and failed then; so the rows
+    /// under these keys are deleted, unless they are written again.
     fn add_visible_points(
         &mut self,
         tenant: &Tenant,

@@ -1,5 +1,6 @@
-//! Applies the retention cutoffs to rows. Blocks whose tier has expired are downsampled to a coarser tier; data that is
-//! not retained in any tier is dropped, and so are expired samples and exemplars.
+//! Applies the retention cutoffs to rows. Blocks whose tier has expired are downsampled to a
+//! coarser tier; data that is not retained in any tier is dropped, and so are expired samples and
+//! exemplars.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +23,8 @@ use crate::shard::model::error::ShardError;
 use crate::shard::writer::job::{DownsampleJob, Job};
 
 impl Writer {
-    /// Downsamples a page of groups, or drops the month's rows if no group is left. Returns whether it wrote anything.
+    /// Downsamples a page of groups, or drops the month's rows if no group is left. Returns whether
+    /// it wrote anything.
     pub(super) async fn downsample(&mut self, mut job: DownsampleJob) -> Result<bool, ShardError> {
         let cutoffs = self.cutoffs_of(&job.tenant);
         let month = BlockKey::of_month(&job.tenant, job.tier, job.month_ms);

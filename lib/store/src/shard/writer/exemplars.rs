@@ -1,5 +1,5 @@
-//! Writes exemplars. A checkpoint merges them into the existing row of their group and hour, so there is one row for
-//! each, and nothing to compact.
+//! Writes exemplars. A checkpoint merges them into the existing row of their group and hour, so
+//! there is one row for each, and nothing to compact.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,8 @@ use crate::shard::model::tombstones::WriteVersion;
 const ROWS_PER_READ: usize = 1024;
 
 impl Writer {
-    /// Adds the head's exemplars to `batch`, merged with those in the database. Returns the days that received some.
+    /// Adds the head's exemplars to `batch`, merged with those in the database. Returns the days
+    /// that received some.
     pub(super) async fn write_exemplars(
         &mut self,
         input: &CheckpointInput,
@@ -53,8 +54,8 @@ impl Writer {
     }
 }
 
-/// Returns the head's exemplars by group and hour, without deleted ones. If all of an hour are deleted, its entry is
-/// empty: a failed checkpoint may have left a row that has to be removed.
+/// Returns the head's exemplars by group and hour, without deleted ones. If all of an hour are
+/// deleted, its entry is empty: a failed checkpoint may have left a row that has to be removed.
 fn by_hour(input: &CheckpointInput, tenant: &Tenant) -> BTreeMap<ExemplarKey, Exemplars> {
     let mut hours = BTreeMap::<_, Exemplars>::new();
     for (entry, head_batch) in input.head.by_entry(tenant) {

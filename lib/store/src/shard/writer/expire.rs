@@ -1,6 +1,6 @@
-//! Removes expired groups and series. The checkpoint that contains an `ExpireSeries` command also deletes their monthly
-//! sums, and the definitions of those that have no other data. Their remaining rows are purged later, as deleted data
-//! is.
+//! Removes expired groups and series. The checkpoint that contains an `ExpireSeries` command also
+//! deletes their monthly sums, and the definitions of those that have no other data. Their
+//! remaining rows are purged later, as deleted data is.
 
 use tributary_journal::disk::Batch;
 
@@ -14,7 +14,8 @@ use crate::shard::model::error::ShardError;
 use crate::shard::model::presence::DataPresence;
 
 impl Writer {
-    /// Called before anything else is added to `batch`, so that new data of the same series is not deleted.
+    /// Called before anything else is added to `batch`, so that new data of the same series is not
+    /// deleted.
     pub(super) async fn expire_series(
         &self,
         input: &CheckpointInput,

@@ -1,5 +1,6 @@
-//! Writes the index of groups and series by day. A checkpoint writes a new part for each day that has groups or series
-//! not indexed there yet; compaction merges the parts of a day, and drops those of expired days.
+//! Writes the index of groups and series by day. A checkpoint writes a new part for each day that
+//! has groups or series not indexed there yet; compaction merges the parts of a day, and drops
+//! those of expired days.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

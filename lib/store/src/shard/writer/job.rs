@@ -8,7 +8,8 @@ use crate::family::recent::RecentRows;
 use crate::family::tombstone::Tombstone;
 use crate::family::{Day, Tier};
 
-/// A compaction job. Long ones are done in steps, and carry the position at which the next step continues.
+/// A compaction job. Long ones are done in steps, and carry the position at which the next step
+/// continues.
 #[derive(Clone, Debug)]
 pub(super) enum Job {
     RecentRows(MergeRecentRows),
@@ -28,7 +29,8 @@ pub(super) enum Job {
     MergeParts(Vec<PartKey>),
     /// Deletes the index of a tenant's expired days.
     DropParts(Vec<PartKey>),
-    /// Frees the disk space of deleted ranges, which new snapshots do not contain any more; starts with the last one.
+    /// Frees the disk space of deleted ranges, which new snapshots do not contain any more; starts
+    /// with the last one.
     Reclaim(Vec<DeletedRange>),
 }
 
@@ -48,7 +50,8 @@ pub(super) struct MergeRecentRows {
     /// Whether the partition has ended, so that the rows move to blocks or samples.
     pub(super) has_ended: bool,
     pub(super) effort: CompactionEffort,
-    /// The last checkpoint when the job began. Later ones may have added rows that the job did not see.
+    /// The last checkpoint when the job began. Later ones may have added rows that the job did not
+    /// see.
     pub(super) since: u64,
     /// The key at which the next step continues.
     pub(super) cursor: Vec<u8>,
@@ -68,13 +71,15 @@ pub(super) struct DownsampleJob {
 #[derive(Clone, Debug)]
 pub(super) struct PurgeJob {
     pub(super) tombstone: Tombstone,
-    /// Rows that may contain deleted data and have not been purged yet. The last target is in progress.
+    /// Rows that may contain deleted data and have not been purged yet. The last target is in
+    /// progress.
     pub(super) targets: Vec<PurgeTarget>,
     /// Number of the tombstone's groups or series that have been purged in the last target.
     pub(super) purged: usize,
 }
 
-/// A set of rows that may contain deleted data. Months and days are given by their start in milliseconds.
+/// A set of rows that may contain deleted data. Months and days are given by their start in
+/// milliseconds.
 #[derive(Clone, Debug)]
 pub(super) enum PurgeTarget {
     RecentRows(RecentRows),

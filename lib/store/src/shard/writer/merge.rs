@@ -8,23 +8,28 @@ use crate::family::blocks::summary::{delete_block, put_block};
 use crate::family::blocks::{self, Block, BlockKey};
 use crate::shard::model::tombstones::{SeriesTombstones, WriteVersion};
 
-/// Rows are merged once they hold together at least this many times the windows of the largest of them. So a window is
-/// rewritten at most as often as the logarithm of a partition's length to this base.
+/// Rows are merged once they hold together at least this many times the windows of the largest of
+/// them. So a window is rewritten at most as often as the logarithm of a partition's length to this
+/// base.
 const FAN_IN: u64 = 8;
 
-/// When to merge rows. One row for the whole partition takes the fewest bytes, but costs the most writes.
+/// When to merge rows. One row for the whole partition takes the fewest bytes, but costs the most
+/// writes.
 #[derive(Clone, Copy)]
 pub(super) enum MergePolicy {
     /// Merge only rows of similar size: see [`FAN_IN`].
     SizeTiered,
-    /// The partition has ended: merge all rows if the others hold at least 1/16 of the windows of the largest.
+    /// The partition has ended: merge all rows if the others hold at least 1/16 of the windows of
+    /// the largest.
     Ended,
-    /// There is nothing else to do: merge all rows if the others hold at least 1/64 of the windows of the largest.
+    /// There is nothing else to do: merge all rows if the others hold at least 1/64 of the windows
+    /// of the largest.
     Idle,
 }
 
 impl MergePolicy {
-    /// How many times larger than all others together the largest row may be if all are merged. 0: they never are.
+    /// How many times larger than all others together the largest row may be if all are merged. 0:
+    /// they never are.
     fn max_ratio(self) -> u64 {
         match self {
             MergePolicy::SizeTiered => 0,
@@ -34,8 +39,8 @@ impl MergePolicy {
     }
 }
 
-/// Returns the index of the first row to merge: this one and all later ones become one row. `windows` is the number of
-/// windows in each row, the oldest first.
+/// Returns the index of the first row to merge: this one and all later ones become one row.
+/// `windows` is the number of windows in each row, the oldest first.
 pub(super) fn first_to_merge(windows: &[u64], policy: MergePolicy) -> usize {
     let mut sum = 0;
     let mut largest = 0;
@@ -50,8 +55,8 @@ pub(super) fn first_to_merge(windows: &[u64], policy: MergePolicy) -> usize {
     if (sum - largest) * policy.max_ratio() >= largest.max(1) { 0 } else { from }
 }
 
-/// Adds a block to a partition that has the rows `existing`: as one more row, or merged with the last of them.
-/// `row_version` is the version of rows that are written now.
+/// Adds a block to a partition that has the rows `existing`: as one more row, or merged with the
+/// last of them. `row_version` is the version of rows that are written now.
 pub(super) fn add_to_partition(
     batch: &mut Batch,
     key: &BlockKey,
@@ -67,8 +72,8 @@ pub(super) fn add_to_partition(
     let from = first_to_merge(&window_counts, MergePolicy::Ended).min(existing.len());
     block.add(merge_blocks(&existing[from..], layout, tombstones, width_ms)?);
     existing[from..].iter().for_each(|(row, _)| delete_block(batch, key, row));
-    // The last row may have the same version: several partitions of a finer tier can be moved to this one between two
-    // checkpoints.
+    // The last row may have the same version: several partitions of a finer tier can be moved to
+    // this one between two checkpoints.
     let last = existing.last().and_then(|(key, _)| key.last_chunk());
     let row_version =
         last.map_or(row_version, |last| row_version.max(u64::from_be_bytes(*last) + 1));
@@ -90,8 +95,8 @@ pub(super) fn merge_blocks(
     Ok(merged)
 }
 
-/// Reads the block of a row without deleted data. The caller writes it with a new row version, after which these
-/// tombstones do not apply to it any more.
+/// Reads the block of a row without deleted data. The caller writes it with a new row version,
+/// after which these tombstones do not apply to it any more.
 pub(super) fn read_block(
     (key, value): &KeyValue,
     layout: &Layout,

@@ -1,5 +1,5 @@
-//! Compacts recent rows. While a partition of time is open, the rows of each group or series are merged into fewer;
-//! once it has ended, they move to blocks or samples.
+//! Compacts recent rows. While a partition of time is open, the rows of each group or series are
+//! merged into fewer; once it has ended, they move to blocks or samples.
 
 use std::sync::Arc;
 
@@ -25,7 +25,8 @@ use crate::shard::writer::job::{CompactionEffort, Job, MergeRecentRows};
 
 /// Number of recent rows at which a series' samples are merged.
 const SAMPLE_ROWS_TO_MERGE: usize = 8;
-/// Rows of one series are not merged if their histograms take more memory than this, in bytes. That takes several large ones a second.
+/// Rows of one series are not merged if their histograms take more memory than this, in bytes. That
+/// takes several large ones a second.
 const MAX_MERGED_BYTES: u64 = 16 << 20;
 
 impl Writer {
@@ -103,7 +104,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Moves the recent rows of groups to the blocks of their tier, and adds them to the partition and monthly sums.
+    /// Moves the recent rows of groups to the blocks of their tier, and adds them to the partition
+    /// and monthly sums.
     async fn move_deltas(
         &mut self,
         snapshot: &dyn Snapshot,
@@ -293,8 +295,8 @@ fn fit_in_one_row<'a>(rows: impl IntoIterator<Item = &'a KeyValue>) -> bool {
     sizes.fold(0, u64::saturating_add) <= MAX_MERGED_BYTES
 }
 
-/// Merges rows of samples, the oldest first, without deleted ones. Also returns how many samples were dropped because
-/// there was another value for the same time.
+/// Merges rows of samples, the oldest first, without deleted ones. Also returns how many samples
+/// were dropped because there was another value for the same time.
 fn merge_points<'a>(
     rows: impl IntoIterator<Item = &'a KeyValue>,
     tombstones: &SeriesTombstones<'_>,
@@ -322,8 +324,8 @@ fn sum_with(
     Ok(sum)
 }
 
-/// Divides windows of one month among the tiers that retain them. Returns the block of each tier, with its first
-/// window; nothing if the whole month has expired.
+/// Divides windows of one month among the tiers that retain them. Returns the block of each tier,
+/// with its first window; nothing if the whole month has expired.
 pub(super) fn by_tier(
     block: Block,
     cutoffs: RetentionCutoffs,

@@ -1,5 +1,5 @@
-//! Writes a shard's rows: checkpoints and compaction. The writer owns the shard's database, and works beside the task
-//! that applies entries.
+//! Writes a shard's rows: checkpoints and compaction. The writer owns the shard's database, and
+//! works beside the task that applies entries.
 //!
 //! ```text
 //!      checkpoint         merge         move                  downsample          drop
@@ -8,10 +8,10 @@
 //!                                        partition ends         expires
 //! ```
 //!
-//! Each arrow is one batch of writes, or several that each move some groups. So a delta is in exactly one place for
-//! every reader, and after every crash. Only a checkpoint writes new data. Compaction changes where rows are but not
-//! what a query returns, so it can run at any time. A step that moves rows leaves out deleted data; [`purge`] removes
-//! it from rows that do not move.
+//! Each arrow is one batch of writes, or several that each move some groups. So a delta is in
+//! exactly one place for every reader, and after every crash. Only a checkpoint writes new data.
+//! Compaction changes where rows are but not what a query returns, so it can run at any time. A
+//! step that moves rows leaves out deleted data; [`purge`] removes it from rows that do not move.
 
 mod checkpoint;
 mod downsample;
@@ -55,14 +55,16 @@ pub(crate) struct Writer {
     layouts: Arc<Layouts>,
     deletes: Arc<TombstoneSet>,
     ingested: Arc<IngestedSamples>,
-    /// The log entry of the last purged tombstone. Rows contain no data any more that it or an earlier one hides.
+    /// The log entry of the last purged tombstone. Rows contain no data any more that it or an
+    /// earlier one hides.
     cleared: u64,
-    /// Number of samples that were dropped because there was another value for the same time. Reset when the metric is
-    /// updated.
+    /// Number of samples that were dropped because there was another value for the same time. Reset
+    /// when the metric is updated.
     pub(crate) conflicts: u64,
     /// The job that is in progress.
     job: Option<Job>,
-    /// Deleted ranges that still take disk space, mostly because a reader's snapshot contains their rows.
+    /// Deleted ranges that still take disk space, mostly because a reader's snapshot contains their
+    /// rows.
     unreclaimed: Vec<DeletedRange>,
     /// When it last failed to free such a range.
     last_reclaim: Instant,
@@ -104,8 +106,8 @@ impl Writer {
         self.catalogue.clone()
     }
 
-    /// The version of rows that compaction writes now. Tombstones of the last checkpoint and of earlier ones do not
-    /// apply to such rows.
+    /// The version of rows that compaction writes now. Tombstones of the last checkpoint and of
+    /// earlier ones do not apply to such rows.
     fn row_version(&self) -> u64 {
         row_version(self.written.id)
     }
@@ -157,7 +159,8 @@ impl Writer {
         }
     }
 
-    /// Whether the next step only frees disk space. The database does that in a thread of its own, and may take long.
+    /// Whether the next step only frees disk space. The database does that in a thread of its own,
+    /// and may take long.
     pub(crate) fn is_reclaiming(&self, effort: CompactionEffort) -> bool {
         match &self.job {
             Some(job) => matches!(job, Job::Reclaim(..)),

@@ -1,7 +1,9 @@
-//! Purges deleted data from rows, so that its disk space is freed even if no other job rewrites these rows.
+//! Purges deleted data from rows, so that its disk space is freed even if no other job rewrites
+//! these rows.
 //!
-//! A purged row keeps its key, and with it the version that says which tombstones apply. So the tombstone is applied
-//! again whenever the row is read. This changes nothing, as the data is gone already.
+//! A purged row keeps its key, and with it the version that says which tombstones apply. So the
+//! tombstone is applied again whenever the row is read. This changes nothing, as the data is gone
+//! already.
 
 use tokio::task::yield_now;
 use tributary_journal::disk::{Batch, ColumnFamilyId, KeyRange, KeyValue};
@@ -61,7 +63,8 @@ impl Writer {
         Some(PurgeJob { tombstone, targets, purged: 0 })
     }
 
-    /// Does one step of the job: purges the rows of some groups or series. Returns whether anything was written.
+    /// Does one step of the job: purges the rows of some groups or series. Returns whether anything
+    /// was written.
     pub(super) async fn purge(&mut self, mut job: PurgeJob) -> Result<bool, ShardError> {
         let mut batch = Batch::default();
         let Some(target) = job.targets.last() else {
@@ -171,7 +174,8 @@ impl PurgeTarget {
         }
     }
 
-    /// Returns the next groups or series of the tombstone that may have rows here, after the `purged` first ones.
+    /// Returns the next groups or series of the tombstone that may have rows here, after the
+    /// `purged` first ones.
     fn series_refs(&self, tombstone: &Tombstone, purged: usize) -> Vec<SeriesRef> {
         let groups = &tombstone.delete.groups;
         let series = &tombstone.delete.series;

@@ -42,7 +42,8 @@ impl Writer {
         self.catalogue.recent_rows.iter().filter_map(move |(recent, run_count)| {
             let has_ended = self.has_ended(recent);
             let RecentRunCount { commits, last } = *run_count;
-            // An ended partition may receive late data for a while: wait until none has come in for some checkpoints.
+            // An ended partition may receive late data for a while: wait until none has come in for
+            // some checkpoints.
             let is_settled =
                 has_ended && self.written.id >= last + u64::from(CHECKPOINTS_PER_MERGE);
             let is_due = match effort {
@@ -59,7 +60,8 @@ impl Writer {
         })
     }
 
-    /// Whether a partition has ended: the tenant has newer data of the same kind, in a later partition.
+    /// Whether a partition has ended: the tenant has newer data of the same kind, in a later
+    /// partition.
     fn has_ended(&self, recent: &RecentRows) -> bool {
         let following = self.catalogue.recent_rows.range(recent..).map(|(other, _)| other);
         let mut of_tenant = following.take_while(|other| other.tenant == recent.tenant);

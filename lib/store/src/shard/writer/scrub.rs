@@ -1,5 +1,5 @@
-//! Reads all rows of a shard, a page at a time, and verifies their checksums: those of the database and those of the
-//! values.
+//! Reads all rows of a shard, a page at a time, and verifies their checksums: those of the database
+//! and those of the values.
 
 use super::Writer;
 use crate::family::{after_key, check};

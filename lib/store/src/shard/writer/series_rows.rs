@@ -4,14 +4,16 @@ use tributary_journal::disk::{self, ColumnFamilyId, KeyRange, KeyValue, Snapshot
 
 use crate::family::after_prefix;
 
-/// The rows of one group or series in the order of their versions, after the key prefix that they share.
+/// The rows of one group or series in the order of their versions, after the key prefix that they
+/// share.
 pub(super) type SeriesRows = (Vec<u8>, Vec<KeyValue>);
 
 /// Number of rows that are read together.
 const PAGE_ROWS: usize = 512;
 
-/// Reads the next groups or series of `range`, each with all its rows, and moves the start of `range` past them. The
-/// result is empty at the end of the range. `prefix_len` is the length of the key prefix that identifies one of them.
+/// Reads the next groups or series of `range`, each with all its rows, and moves the start of
+/// `range` past them. The result is empty at the end of the range. `prefix_len` is the length of
+/// the key prefix that identifies one of them.
 pub(super) async fn next_series(
     snapshot: &dyn Snapshot,
     family: ColumnFamilyId,

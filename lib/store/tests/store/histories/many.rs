@@ -125,7 +125,8 @@ pub(crate) fn one(
     let longest =
         (history.seed % LONGEST_LABELS_EVERY == LONGEST_LABELS_EVERY / 2).then(Names::longest);
     let names = longest.as_ref().unwrap_or(names);
-    // A Raft group waits for a failing disk until its proposals time out. With the memory disk, waiting takes no real time.
+    // A Raft group waits for a failing disk until its proposals time out. With the memory disk,
+    // waiting takes no real time.
     let is_paused = matches!(kind, Kind::Memory);
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().start_paused(is_paused).build().expect("a runtime");

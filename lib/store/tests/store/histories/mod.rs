@@ -18,8 +18,9 @@
 //! - [`pair`]: two stores that get the same entries.
 //! - [`many`]: runs many seeds, and shrinks the first history that fails.
 //!
-//! `.ci/full histories` runs many (the variable `HISTORIES` sets their number), and a twentieth of them on RocksDB, where
-//! a crash is a restart and no disk fails: a process cannot lose what it has told RocksDB, and lives on.
+//! `.ci/full histories` runs many (the variable `HISTORIES` sets their number), and a twentieth of
+//! them on RocksDB, where a crash is a restart and no disk fails: a process cannot lose what it has
+//! told RocksDB, and lives on.
 
 mod calendar;
 mod history;

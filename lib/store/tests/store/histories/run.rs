@@ -272,7 +272,8 @@ impl Run<'_> {
         self.subject.heal();
         self.troubles.clear();
         if self.subject.is_in_memory() {
-            // After a stop with a full disk, tasks of the Raft groups hold the tables until their timers end. The clock is paused.
+            // After a stop with a full disk, tasks of the Raft groups hold the tables until their
+            // timers end. The clock is paused.
             tokio::time::sleep(std::time::Duration::from_secs(300)).await;
         }
         self.subject.begin().await

@@ -1,4 +1,5 @@
-//! The bodies that the hostile clients send. They are built once, because that costs more than sending them.
+//! The bodies that the hostile clients send. They are built once, because that costs more than
+//! sending them.
 
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -61,7 +62,8 @@ impl Template {
     }
 }
 
-/// Compression bombs: gigabytes of zeros, and a valid request just below the limit that is nearly all one attribute.
+/// Compression bombs: gigabytes of zeros, and a valid request just below the limit that is nearly
+/// all one attribute.
 fn bombs() -> Vec<Body> {
     let zeros = |bytes| io::repeat(0).take(bytes);
     let good = || {
@@ -122,7 +124,8 @@ fn deep() -> Vec<Body> {
     bodies
 }
 
-/// JSON with very many empty objects. Each takes three bytes, and a hundred times as much in a parsed tree.
+/// JSON with very many empty objects. Each takes three bytes, and a hundred times as much in a
+/// parsed tree.
 fn wide(count: usize) -> Vec<Template> {
     let objects = |object: &str, count| vec![object; count].join(",");
     let spans = |objects: &str| {
@@ -168,7 +171,8 @@ fn request_with(key: &str, value: Vec<u8>) -> Vec<u8> {
 fn before_text(bytes: u64) -> Vec<u8> {
     let key = message(1, b"large");
     let name = message(5, NAME.as_bytes());
-    // From the inside out: a tag around all that is there, and what stands before it in the same message.
+    // From the inside out: a tag around all that is there, and what stands before it in the same
+    // message.
     let steps: [(u8, &[u8]); 6] =
         [(0x0a, &[]), (0x12, &key), (0x4a, &name), (0x12, &[]), (0x12, &[]), (0x0a, &[])];
     steps.into_iter().fold(Vec::new(), |inside, (tag, before)| {

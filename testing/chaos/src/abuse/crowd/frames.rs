@@ -71,7 +71,8 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8], into: &mut Vec<u8>) {
     into.extend(payload);
 }
 
-/// The compressed head (RFC 7541) of an export of traces, each field literal or of the static table.
+/// The compressed head (RFC 7541) of an export of traces, each field literal or of the static
+/// table.
 pub(super) fn export_block() -> Vec<u8> {
     // :method POST, :scheme http.
     let mut block = vec![0x83, 0x86];

@@ -1,5 +1,5 @@
-//! Calls of HTTP/2 whose heads are nearly as large as the product says it takes, and whose bodies never come:
-//! as many on each connection as it allows.
+//! Calls of HTTP/2 whose heads are nearly as large as the product says it takes, and whose bodies
+//! never come: as many on each connection as it allows.
 
 use std::time::Duration;
 
@@ -116,7 +116,8 @@ mod tests {
 
     const LIMIT: u32 = 64 << 10;
 
-    /// How many streams a product with that limit takes, and the bytes of a head as HTTP/2 counts them.
+    /// How many streams a product with that limit takes, and the bytes of a head as HTTP/2 counts
+    /// them.
     async fn taken(filling: Filling) -> (u32, usize) {
         let (client, server) = tokio::io::duplex(1 << 20);
         let (_read, mut write) = tokio::io::split(client);

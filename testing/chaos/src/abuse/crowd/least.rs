@@ -1,4 +1,5 @@
-//! The minimum amount of each kind of abuse in half a round. A run with less fails, because it would prove nothing.
+//! The minimum amount of each kind of abuse in half a round. A run with less fails, because it
+//! would prove nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

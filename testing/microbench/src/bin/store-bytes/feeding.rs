@@ -1,4 +1,5 @@
-//! Sends batches as an edge does: each shard gets its next batch once it has acknowledged the last one.
+//! Sends batches as an edge does: each shard gets its next batch once it has acknowledged the last
+//! one.
 
 use std::time::Instant;
 

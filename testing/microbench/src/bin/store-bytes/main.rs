@@ -32,7 +32,8 @@ struct Arguments {
     /// Windows that a batch holds
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     flush_windows: u32,
-    /// Where the data folder is made, and removed in the end [default: the system's folder for such files]
+    /// Where the data folder is made, and removed in the end [default: the system's folder for such
+    /// files]
     #[arg(long)]
     dir: Option<std::path::PathBuf>,
     /// One line of JSON in place of tables

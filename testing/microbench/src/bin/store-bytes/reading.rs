@@ -19,7 +19,8 @@ pub(crate) struct Scanned {
     /// The rate of the first round, in a store that was just opened. The page cache was dropped if
     /// possible.
     pub(crate) first: f64,
-    /// (group, window) pairs a CPU-second, of all threads; the median of the rounds after the first.
+    /// (group, window) pairs a CPU-second, of all threads; the median of the rounds after the
+    /// first.
     pub(crate) pairs_a_cpu_second: f64,
 }
 

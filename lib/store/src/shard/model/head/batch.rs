@@ -1,7 +1,7 @@
 //! One applied batch in the head, as it was encoded.
 //!
-//! A group takes the bytes of its deltas, 16 for its id and 4 for the end of its deltas. Queries find a group by
-//! binary search; a checkpoint reads all of them in order.
+//! A group takes the bytes of its deltas, 16 for its id and 4 for the end of its deltas. Queries
+//! find a group by binary search; a checkpoint reads all of them in order.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +40,8 @@ pub(crate) struct TenantBatch {
     pub(crate) conflicts: u64,
     pub(crate) pending_index: PendingIndex,
     pub(crate) ingested: SamplesByDay,
-    /// The memory that a checkpoint needs for the largest group. Decoded, a bucket takes up to 16 times as many bytes.
+    /// The memory that a checkpoint needs for the largest group. Decoded, a bucket takes up to 16
+    /// times as many bytes.
     decoded_bytes: usize,
 }
 
@@ -70,13 +71,15 @@ pub(crate) struct LayoutBatch {
 
 /// Approximate memory of a map entry, in bytes, without what it points to.
 const NODE_BYTES: usize = 64;
-/// What each day of a tenant counts in [`Limit::INDEXED_BYTES`], since it gets a part of the index. All days since 1970 still fit.
+/// What each day of a tenant counts in [`Limit::INDEXED_BYTES`], since it gets a part of the index.
+/// All days since 1970 still fit.
 const DAY_BYTES: usize = 2 << 10;
 
 impl HeadBatch {
-    /// `is_home`: whether an id belongs to this shard. `active_series`: series whose definitions and days need not be
-    /// stored again. `wanted` gets the encoded labels and the samples of each series, and returns those that are to be stored.
-    /// Also returns the size of the batch as [`Limit::INDEXED_BYTES`] counts it.
+    /// `is_home`: whether an id belongs to this shard. `active_series`: series whose definitions
+    /// and days need not be stored again. `wanted` gets the encoded labels and the samples of each
+    /// series, and returns those that are to be stored. Also returns the size of the batch as
+    /// [`Limit::INDEXED_BYTES`] counts it.
     pub(crate) fn read(
         payload: &[u8],
         received_ms: i64,
@@ -209,7 +212,8 @@ impl HeadBatch {
     }
 }
 
-/// The days of a group's deltas (mostly one), and the number of its windows. Adds `samples` to `ingested` for each, and raises `last_end`.
+/// The days of a group's deltas (mostly one), and the number of its windows. Adds `samples` to
+/// `ingested` for each, and raises `last_end`.
 fn days_of(
     deltas: Deltas<'_>,
     samples: u64,

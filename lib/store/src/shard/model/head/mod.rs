@@ -1,9 +1,10 @@
 //! The head: the data that was applied since the last checkpoint, in memory.
 //!
-//! It is a list of immutable batches, so a query keeps its own version of the list. Each batch knows up to which
-//! entry it reaches, so the batches that a checkpoint has written can be told from later ones. Queries look into
-//! every batch, so neighbours of similar size are merged. The number of batches, and how often data is copied, both grow with the
-//! logarithm of the head's size.
+//! It is a list of immutable batches, so a query keeps its own version of the list. Each batch
+//! knows up to which entry it reaches, so the batches that a checkpoint has written can be told
+//! from later ones. Queries look into every batch, so neighbours of similar size are merged. The
+//! number of batches, and how often data is copied, both grow with the logarithm of the head's
+//! size.
 
 use std::sync::Arc;
 
@@ -30,8 +31,8 @@ pub(crate) struct Head {
 const FEW_BATCHES: usize = 8;
 
 impl Head {
-    /// Adds a batch. `written`: number of entries that the checkpoint in progress contains. Batches are not merged
-    /// across that number, nor across a delete.
+    /// Adds a batch. `written`: number of entries that the checkpoint in progress contains. Batches
+    /// are not merged across that number, nor across a delete.
     pub(crate) fn push(&mut self, batch: HeadBatch, written: u64, deletes: &TombstoneSet) {
         let batches = Arc::make_mut(&mut self.batches);
         batches.push(Arc::new(batch));
@@ -91,8 +92,8 @@ impl Head {
         tenants
     }
 
-    /// A tenant's deltas of one layout, sorted by group. Those of one group are in the order in which they were
-    /// applied.
+    /// A tenant's deltas of one layout, sorted by group. Those of one group are in the order in
+    /// which they were applied.
     pub(crate) fn by_group(&self, tenant: &Tenant, id: LayoutId) -> Vec<(GroupId, Deltas<'_>)> {
         let layouts = self.of_tenant(tenant).flat_map(|of_tenant| &of_tenant.layouts);
         let runs: Vec<&LayoutBatch> = layouts.filter(|of_layout| of_layout.id == id).collect();

@@ -1,4 +1,5 @@
-//! Index entries that no checkpoint has written yet: groups and series with the days on which they had data.
+//! Index entries that no checkpoint has written yet: groups and series with the days on which they
+//! had data.
 
 use tributary_model::codec::Reader;
 use tributary_model::{Labels, METRIC_NAME};
@@ -15,13 +16,15 @@ pub(crate) struct PendingIndex {
     entries: Vec<PackedEntry>,
     /// The entries for several days of a series share one definition.
     definitions: Vec<u8>,
-    /// The size of the definitions of all entries, which the checkpoint writes into the index of each day.
+    /// The size of the definitions of all entries, which the checkpoint writes into the index of
+    /// each day.
     indexed_bytes: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct PackedEntry {
-    /// Zero for a group, and the [`key_of`] its metric name for a series. So a query looks only at a few of the entries.
+    /// Zero for a group, and the [`key_of`] its metric name for a series. So a query looks only at
+    /// a few of the entries.
     key: u16,
     series_ref: SeriesRef,
     day: Day,
@@ -127,7 +130,8 @@ impl PendingIndex {
         self.entries.iter().map(|entry| self.unpack(entry))
     }
 
-    /// The entries of one kind. With the name of a metric, most series of other metrics are left out.
+    /// The entries of one kind. With the name of a metric, most series of other metrics are left
+    /// out.
     pub(crate) fn candidates(
         &self,
         kind: SeriesKind,

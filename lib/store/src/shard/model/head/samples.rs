@@ -1,6 +1,8 @@
-//! The samples of one batch in the head. A series takes 20 bytes, its first sample about 12, and each further one 3 to 10.
+//! The samples of one batch in the head. A series takes 20 bytes, its first sample about 12, and
+//! each further one 3 to 10.
 //!
-//! A sample is encoded as the distance from the time before it, and the bits in which it differs from the value before it.
+//! A sample is encoded as the distance from the time before it, and the bits in which it differs
+//! from the value before it.
 
 use std::cmp::Ordering;
 
@@ -54,7 +56,8 @@ impl SampleBatch {
         self.push_encoded(id, &[]);
     }
 
-    /// Adds a batch that was applied later. Returns how many of its samples were dropped, since their time had another value.
+    /// Adds a batch that was applied later. Returns how many of its samples were dropped, since
+    /// their time had another value.
     pub(super) fn add(&mut self, later: &SampleBatch) -> u64 {
         let earlier = std::mem::take(self);
         self.points.reserve_exact(earlier.points.len() + later.points.len());

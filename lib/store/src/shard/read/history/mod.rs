@@ -1,4 +1,5 @@
-//! Reads the history of groups in a range of time: for each layout an opening sum, and the windows after it.
+//! Reads the history of groups in a range of time: for each layout an opening sum, and the windows
+//! after it.
 //!
 //! ```text
 //!  whole months   whole partitions   windows       from           windows            to
@@ -7,9 +8,9 @@
 //!  ╰─────── added up to the opening sum ──────────╯ ╰─── returned one by one ───────╯
 //! ```
 //!
-//! A delta is in exactly one of blocks, rollups, recent rows and head. The monthly and partition sums contain blocks
-//! and rollups only, so recent rows and the head are read for the whole time up to the end of the range. Summaries take
-//! the place of blocks where they are precise enough.
+//! A delta is in exactly one of blocks, rollups, recent rows and head. The monthly and partition
+//! sums contain blocks and rollups only, so recent rows and the head are read for the whole time up
+//! to the end of the range. Summaries take the place of blocks where they are precise enough.
 
 mod decoder;
 
@@ -37,9 +38,11 @@ struct HistoryRange {
     cutoffs: RetentionCutoffs,
     from_ms: i64,
     to_ms: i64,
-    /// The tier of the first window. Only rows of this tier and of finer ones have windows in the range.
+    /// The tier of the first window. Only rows of this tier and of finer ones have windows in the
+    /// range.
     tier: Tier,
-    /// Up to this time the opening sum is read from monthly and partition sums, after it from blocks.
+    /// Up to this time the opening sum is read from monthly and partition sums, after it from
+    /// blocks.
     totals_to_ms: i64,
 }
 
@@ -81,7 +84,8 @@ impl View {
         Ok(histories)
     }
 
-    /// Passes the history of each group to `visitor`: the deltas of windows with `from_ms < end <= to_ms`, and the sum up to `from_ms`.
+    /// Passes the history of each group to `visitor`: the deltas of windows with
+    /// `from_ms < end <= to_ms`, and the sum up to `from_ms`.
     ///
     /// With a `precision`, groups without deletes may have windows that are the sum of several.
     pub async fn read_histories(
@@ -197,7 +201,8 @@ impl HistoryReader<'_> {
         let tenant = self.tenant;
         let range = self.range;
         let HistoryRange { totals_to_ms, .. } = range;
-        // Windows before the range belong to the opening sum, so they are read even if the range is empty.
+        // Windows before the range belong to the opening sum, so they are read even if the range is
+        // empty.
         let last = range.to_ms.max(range.from_ms);
         let months = view.catalogue.months.iter().filter(|(of, tier, month_ms)| {
             of == tenant
@@ -240,13 +245,15 @@ impl HistoryReader<'_> {
         Ok(found)
     }
 
-    /// A layout of the tenant, if all of them have windows of the same width, and so the same partitions and cuts.
+    /// A layout of the tenant, if all of them have windows of the same width, and so the same
+    /// partitions and cuts.
     fn only_width(&self) -> Option<&Layout> {
         let mut layouts = self.view.layouts(self.tenant).map(|(_, layout)| &**layout);
         layouts.next().filter(|first| layouts.all(|other| other.window_ms() == first.window_ms()))
     }
 
-    /// Replaces summaries by their blocks where they only refer to them, and in groups with deletes.
+    /// Replaces summaries by their blocks where they only refer to them, and in groups with
+    /// deletes.
     async fn replace_by_blocks(&self, summaries: &mut [Vec<KeyValue>]) -> disk::Result<()> {
         let mut replaced = Vec::new();
         for (group, rows) in self.groups.iter().zip(summaries) {

@@ -11,7 +11,8 @@ use super::{Crash, Drawn, History, Ill, Pace, Said, Step, Trouble, Word};
 use crate::histories::names::{Names, SHARDS};
 
 const EDGES: usize = 4;
-/// One of this many seeds has a dense series. Such a history is short, since each of its steps takes long.
+/// One of this many seeds has a dense series. Such a history is short, since each of its steps
+/// takes long.
 const DENSE_EVERY: u64 = 200;
 
 struct Draw<'a> {

@@ -147,7 +147,8 @@ impl<'a> Values<'a> {
         }
     }
 
-    /// A million samples of one series within about a quarter of an hour, in batches that fit into an entry.
+    /// A million samples of one series within about a quarter of an hour, in batches that fit into
+    /// an entry.
     pub(super) fn dense_series(&self, rng: &mut StdRng) -> Vec<Plain> {
         let tenant = rng.gen_range(0..self.layouts.len());
         let series = rng.gen_range(0..Names::SPOKEN.2);

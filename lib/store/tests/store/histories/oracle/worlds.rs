@@ -15,7 +15,8 @@ const MAX_STATES: usize = 2000;
 #[derive(Debug)]
 pub(crate) struct Worlds {
     states: Vec<State>,
-    /// States on the way through the proposals that a crash has cut off. The shard may start again in any of them.
+    /// States on the way through the proposals that a crash has cut off. The shard may start again
+    /// in any of them.
     before_cut: Vec<State>,
     /// Whether a proposal without a response may still be applied.
     pub(crate) has_unanswered: bool,
@@ -50,7 +51,8 @@ impl Worlds {
         self.states.len() > 1
     }
 
-    /// Returns whether any state agrees with an observation. Drops the others, unless the shard may still reach them.
+    /// Returns whether any state agrees with an observation. Drops the others, unless the shard may
+    /// still reach them.
     pub(crate) fn keep(&mut self, agrees: impl Fn(&State) -> bool) -> bool {
         let is_possible = self.states().any(&agrees);
         if is_possible && self.is_doubtful() && !self.has_unanswered {
