@@ -76,10 +76,10 @@ impl RaftLog {
         }
         let index = Arc::new(Mutex::new(index));
         let mut log = RaftLog { streams, stream, has_sole_leader: false, replica, activity, index };
-        let has_others = log.members()?.nodes().count() > 1 || log.index().has_membership();
-        let has_led =
-            log.vote()?.is_some_and(|vote| vote.committed && vote.leader_id.node_id == node.id);
-        log.has_sole_leader = has_led && !has_others;
+        let is_sole_member = log.members()?.nodes().map(|(id, _)| *id).eq([node.id])
+            && !log.index().has_membership();
+        let has_own_vote = log.vote()?.is_some_and(|vote| vote.leader_id.node_id == node.id);
+        log.has_sole_leader = is_sole_member && has_own_vote;
         Ok(log)
     }
 
@@ -180,7 +180,10 @@ impl RaftLogReader<TypeConfig> for RaftLog {
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        self.vote().map_err(io::Error::other)
+        // An election saves the vote twice, and a crash may have come in between. A sole member has
+        // won with its own vote, so openraft is to treat it as a former leader in either case.
+        let vote = self.vote().map_err(io::Error::other)?;
+        Ok(vote.map(|vote| Vote { committed: vote.committed || self.has_sole_leader, ..vote }))
     }
 
     /// Reads entries for another member, with their commands, but not much more than `READ_BYTES`.

@@ -271,23 +271,42 @@ async fn a_full_log_takes_entries_again_after_a_checkpoint() {
 
 #[tokio::test(start_paused = true)]
 async fn a_sole_member_that_restarts_with_a_full_log_is_elected_and_takes_entries() {
+    restart_with_a_full_log(false).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sole_member_with_a_full_log_recovers_from_a_crash_during_its_election() {
+    restart_with_a_full_log(true).await;
+}
+
+async fn restart_with_a_full_log(was_being_elected: bool) {
     let with_log_of = |max_bytes| Options {
         shards: 1,
         log: streams::Options { segment_bytes: 16 << 10, max_bytes, ..Default::default() },
         ..Options::default()
     };
     let disk = MemoryDisk::new();
-    let shard = Shard::open_with(&disk, with_log_of(384 << 10)).await;
+    let shard = Shard::open_with(&disk, with_log_of(400 << 10)).await;
     flushes_fail(&disk);
     let mut seq = 0;
     while shard.propose(seq + 1).await.is_ok() {
         seq += 1;
         assert!(seq < 10_000, "it is never full");
     }
+    if was_being_elected {
+        // The first metadata of a Raft group is its vote, whose last byte says that it has won.
+        let replica = shard.handle.groups.replica(SHARD);
+        let stream = replica.state.borrow().expect("the shard is open").stream;
+        let key = streams::MetadataKey(0);
+        let vote = replica.log.reader().metadata(stream, key).expect("is intact");
+        let mut vote = vote.expect("it has voted").to_vec();
+        *vote.last_mut().expect("is not empty") = 0;
+        replica.log.put_metadata(stream, key, vote.into()).await.expect("metadata has a reserve");
+    }
     disk.crash(1);
     disk.clear_faults();
     // With the lower limit, not even the empty entry of the election fits.
-    let shard = Shard::open_with(&disk.reopen(), with_log_of(368 << 10)).await;
+    let shard = Shard::open_with(&disk.reopen(), with_log_of(384 << 10)).await;
     assert_eq!(shard.propose(seq + 1).await, Ok(Ack::Applied));
     assert_eq!(shard.spans().await, u128::from(seq + 1));
 }

@@ -18,7 +18,7 @@ use tributary_store::{Options, Projection, StoreHandle};
 
 pub(crate) struct RunningStore {
     handle: StoreHandle,
-    groups: Arc<RaftGroups>,
+    pub(crate) groups: Arc<RaftGroups>,
     stop: watch::Sender<bool>,
     task: JoinHandle<()>,
 }
