@@ -7,8 +7,8 @@ const ALERTS: &str = include_str!("../../../../deploy/alerts/tributary.yml");
 const TESTS: &str = include_str!("../../../../deploy/alerts/tributary_test.yml");
 const OPERATIONS: &str = include_str!("../../../../docs/guides/operations.md");
 
-async fn failures(alerts: &str) -> Vec<String> {
-    let outcomes = TestFile::parse(TESTS)
+async fn failures(alerts: &str, tests: &str) -> Vec<String> {
+    let outcomes = TestFile::parse(tests)
         .expect("valid")
         .run(parse_file("alerts", alerts).expect("valid"))
         .await;
@@ -17,8 +17,10 @@ async fn failures(alerts: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn own_alerts_pass_their_tests_and_changed_ones_fail() {
-    assert_eq!(failures(ALERTS).await, [""; 0]);
-    assert_ne!(failures(&ALERTS.replace("severity: critical", "severity: page")).await, [""; 0]);
+    assert_eq!(failures(ALERTS, TESTS).await, [""; 0]);
+    let (second_test, _) = TESTS.match_indices("\n  - name:").nth(1).expect("there are several");
+    let changed = ALERTS.replace("severity: warning", "severity: ticket");
+    assert_ne!(failures(&changed, &TESTS[..second_test]).await, [""; 0]);
 }
 
 #[test]
