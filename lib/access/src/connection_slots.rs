@@ -5,12 +5,12 @@
 //!
 //! The tenant with the most connections loses the one that has been idle for the longest.
 //! Connections that have not presented a valid API key are strangers, and count together as one
-//! tenant. So neither strangers nor a tenant can block a port.
+//! tenant. So strangers cannot block a port, and neither can a tenant with idle connections.
 //!
 //! A server may spare the connections that are protected. A connection is protected while a request
-//! is in progress, for [`AFTER_RESPONSE`] after each response, and for [`AFTER_ACCEPT`] after it
-//! was opened. The last one is short, because new connections have to wait for it when all others
-//! are new as well.
+//! is in progress, for [`AFTER_RESPONSE`] after each response to a tenant, and for [`AFTER_ACCEPT`]
+//! after it was opened. The last one is short, because new connections have to wait for it when all
+//! others are new as well.
 //!
 //! A request takes no lock: it only changes atomics of its own connection.
 
@@ -166,9 +166,12 @@ impl ConnectionActivity {
     }
 
     /// Whether a request is in progress, or the connection is new or has had a response recently.
+    /// Responses do not protect a stranger, who could ask for a rejection every second.
     pub fn is_protected(&self) -> bool {
-        let until =
-            self.last_response().map_or(self.opened + AFTER_ACCEPT, |at| at + AFTER_RESPONSE);
+        let until = match (self.tenant.get(), self.last_response()) {
+            (Some(_), Some(responded)) => responded + AFTER_RESPONSE,
+            _ => self.opened + AFTER_ACCEPT,
+        };
         self.is_busy() || Instant::now() < until
     }
 
@@ -219,7 +222,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_connection_idle_for_the_longest_is_evicted_first() {
         let slots = ConnectionSlots::new();
-        let [busy, silent] = [slots.add(), slots.add()];
+        let [busy, silent] = [add_for(&slots, "a"), slots.add()];
         busy.responded();
         tokio::time::advance(AFTER_ACCEPT).await;
         let late = slots.add();
@@ -232,6 +235,16 @@ mod tests {
         assert!(!slots.evict(Evictable::Unprotected));
         tokio::time::advance(AFTER_RESPONSE).await;
         assert!(slots.evict(Evictable::Unprotected) && is_evicted(&busy));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stranger_that_keeps_getting_responses_is_evicted_before_an_idle_tenant() {
+        let slots = ConnectionSlots::new();
+        let [idle, stranger] = [add_for(&slots, "a"), slots.add()];
+        tokio::time::advance(AFTER_RESPONSE).await;
+        stranger.responded();
+        assert!(slots.evict(Evictable::Unprotected));
+        assert!(is_evicted(&stranger) && !is_evicted(&idle));
     }
 
     #[tokio::test(start_paused = true)]

@@ -118,10 +118,12 @@ async fn connections_beyond_the_maximum_wait_until_one_ends() {
     let rig = Rig::start(Options { limits, ..Options::default() }).await;
     let mut first = Http2Client::connect(rig.grpc).await;
     let mut on_the_other_port = Http2Client::connect(rig.http).await;
-    // A connection that has just received a response is not evicted.
-    for client in [&mut first, &mut on_the_other_port] {
-        soon(client.export(TRACES, &one_span())).await;
-    }
+    // A connection whose tenant has just received a response is not evicted.
+    soon(first.export(TRACES, &one_span())).await;
+    let mut call =
+        on_the_other_port.call("/v1/traces", &[("content-type", "application/json")]).await;
+    call.send(&serde_json::to_vec(&spans(&[0])).unwrap(), true);
+    assert_eq!(soon(call.answer()).await.http, 200);
     let mut third = FrameClient::connect(rig.grpc).await;
     assert!(timeout(100 * MS, third.read()).await.is_err(), "it was accepted above the maximum");
     first.hang_up();
