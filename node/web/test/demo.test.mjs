@@ -21,6 +21,12 @@ await until("the past hour has arrived", async () => {
   const { data } = await (await fetch(`${server.url}api/v1/query${search({ query })}`)).json();
   return data?.result.length;
 });
+// The demo sends the latest minutes first, and the callers' changes show only against the earlier ones.
+await until("the incident has reached the callers", async () => {
+  const end = Math.floor(Date.now() / 1000);
+  const { data } = await (await fetch(`${server.url}api/v1/services${search({ start: end - 3600, end })}`)).json();
+  return data?.incidents[0]?.services.length === 3;
+});
 
 const open = (path = "") => page.goto(server.url + path);
 
