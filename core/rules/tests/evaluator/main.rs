@@ -80,8 +80,7 @@ async fn hours_without_an_evaluator_are_left_to_a_backfill() {
     ))
     .await;
     world.until(10).await;
-    world.stop_evaluator().await;
-    world.until(36_000).await;
+    world.stop_core_until(36_000).await;
     world.start_evaluator();
     world.until(36_010).await;
     assert_eq!(
@@ -227,8 +226,7 @@ async fn budgets_are_exact_counts_and_few_failures_raise_no_alert() {
         at("night", 0, 2, 0, 1),
     ];
     world.deliver(1, history, 10).await;
-    // The first timestamp also waits for the built-in edge, which flushes after 12 s.
-    world.until(15).await;
+    world.until(10).await;
 
     let naming = Naming::default();
     let objectives = world.core.rules.objectives(&tenant).unwrap();
@@ -332,8 +330,7 @@ async fn notifications_name_a_silent_service_and_its_incident() {
             })
         });
     world.deliver(1, history, 10).await;
-    // The first timestamp also waits for the built-in edge, which flushes after 12 s.
-    world.until(15).await;
+    world.until(10).await;
     let notified = world.notified();
     let expected = ["pay: It has served no request since", "pay has served no request for 5m"];
     assert!(

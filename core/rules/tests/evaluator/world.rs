@@ -148,9 +148,17 @@ impl World {
 
     /// Restarts the core without its services, so that it has its data but evaluates no rules.
     pub(crate) async fn stop_evaluator(&mut self) {
+        self.stop_core_until(0).await;
+    }
+
+    /// The same, but the core stays down until this time.
+    pub(crate) async fn stop_core_until(&mut self, seconds: i64) {
         let (stop, task) = self.running.take().expect("it runs");
         stop.send_replace(true);
         task.await.expect("no panics");
+        self.until(seconds).await;
+        // This releases the databases, which the old handles of the core still hold.
+        self.disk.kill(1);
         self.disk = self.disk.reopen();
         let core = start_core(&self.disk, &self.clock, &self.rule_options).await;
         self.core = core.handle().clone();
@@ -253,6 +261,10 @@ impl World {
 async fn start_core(disk: &MemoryDisk, clock: &Arc<TokioClock>, rules: &Options) -> Core {
     let mut options = tributary_core::Options { rules: rules.clone(), ..Default::default() };
     options.member.shards = 1;
+    // Rules also wait for the built-in edge, so it must be ahead of the test's edges.
+    options.edge.grace = Duration::ZERO;
+    options.edge.config.layout =
+        Layout::new(2500, Layout::default().bounds_ns().into()).expect("valid");
     let environment = Environment::new(disk.clone(), clock.clone());
     Core::start(environment, options).await.expect("the core starts")
 }
