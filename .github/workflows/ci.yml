@@ -47,6 +47,9 @@ jobs:
       fail-fast: false
       matrix:
         group: ${{ fromJSON(needs.groups.outputs.names) }}
+        exclude:
+          # Its cluster needs cgroup v1, which GitHub's machines lack.
+          - group: kubernetes
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/prepare

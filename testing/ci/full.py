@@ -24,6 +24,8 @@ from testing.harness import ROOT, processes
 
 # The gate runs these suites whenever their inputs change.
 IN_THE_GATE = "web", "terraform", "ci"
+# Only the release workflow builds for arm64, and it runs this test.
+IN_THE_RELEASE = "machines/arm64"
 # These suites take so long that each of their files is a step.
 BY_FILE = "clients", "machines"
 # How long a step of a suite takes, until the record says it.
@@ -43,7 +45,7 @@ class Step:
 def main():
     options = parse_arguments()
     steps = [*rust_steps(options), *suite_steps(options)]
-    record = Record(CHECKOUT / ".ci/record.tsv", [step.name for step in steps])
+    record = Record(CHECKOUT / ".ci/record.tsv", [step.name for step in steps], options.scale)
     if options.groups:
         return print(json.dumps(list(dict.fromkeys(step.name.split("/")[0] for step in steps))))
     chosen = select(steps, options.names)
@@ -55,8 +57,9 @@ def main():
     run = Run()
     commit = describe_commit()
     print(f"Commit {commit}, --seed {options.seed}. The steps are:", *(step.name for step in chosen), sep="\n  ")
-    if run.step("setup", lambda: setup() and rust.provide_conformance_data()).verdict != "PASS":
+    if run.step("setup", setup).verdict != "PASS":
         run.finish()
+    run.step("promqltest", rust.provide_conformance_data)
     needed = builds.with_predecessors(need for step in chosen for need in step.needs)
     built = {name: run.step(f"build {name}", lambda name=name: builds.provide(name)).verdict for name in needed}
     has_started = False
@@ -70,7 +73,9 @@ def main():
         else:
             result = run.add(Result(step.name, "FAIL", 0, "a build has failed"))
         ended = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-        record.put(step.name, Entry(result.verdict, ended, commit, str(options.seed), str(result.seconds)))
+        record.put(
+            step.name, Entry(result.verdict, ended, commit, str(options.seed), record.scale, str(result.seconds))
+        )
     print_what_is_left(steps, record, options.limit)
     run.finish()
 
@@ -132,7 +137,8 @@ def suite_steps(options):
         processes.run([*PYTEST, "testing", "--collect-only", f"--describe={file.name}"], cwd=ROOT)
         tests = [test for test in json.load(file) if test["suite"] not in IN_THE_GATE or test["long_minutes"]]
     for name, group in itertools.groupby(sorted(tests, key=step_name), step_name):
-        yield suite_step(name, list(group), options)
+        if name != IN_THE_RELEASE:
+            yield suite_step(name, list(group), options)
 
 
 def step_name(test):
@@ -186,9 +192,9 @@ def within(limit, steps, record, build_seconds):
 
 
 def expected_seconds(step, record):
-    """A step that failed may have ended early, so only the duration of a pass counts."""
+    """A step that failed may have ended early, so only the duration of a pass at the same scale counts."""
     entry = record.entries[step.name]
-    return int(entry.seconds) if entry.result == "PASS" else 60 * step.minutes
+    return int(entry.seconds) if (entry.result, entry.scale) == ("PASS", record.scale) else 60 * step.minutes
 
 
 def describe_commit():

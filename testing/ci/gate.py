@@ -65,7 +65,6 @@ class Gate(Run):
             ("web-browser", ["-m", "web", "-k", "browser"], {"only": web, "programs": [binary]}),
             ("web-sources", ["-m", "web", "-k", "not browser"], {"only": web}),
             ("terraform", ["-m", "terraform and not long"], {"only": terraform}),
-            ("ci", ["-m", "ci"], {"only": [*HARNESS, "testing/suites/*"]}),
         ):
             inputs = digest(self.files, **{"without": [".ci/record.tsv"], **inputs})
             if not self._is_due(name, inputs):
@@ -76,6 +75,12 @@ class Gate(Run):
             result = self.step(name, lambda pytest=pytest, options=options: command(*pytest, **options))
             self._passes.record({name: inputs}, result.verdict == "PASS")
 
+    def is_tree_unchanged(self):
+        """The test that wrote into the tree is not known, and must not be left out of the next run."""
+        if not (is_unchanged := super().is_tree_unchanged()):
+            self._passes.forget_all()
+        return is_unchanged
+
     def _is_due(self, name, inputs):
         return self._runs_all or not self._passes.has_passed(name, inputs)
 
@@ -85,11 +90,13 @@ def main():
     parser.add_argument("--all", action="store_true", help="also run what has passed before")
     gate = Gate(parser.parse_args().all)
     for name, action in (
-        ("setup", lambda: setup() and rust.provide_conformance_data()),
+        ("setup", setup),
         ("build", lambda: builds.provide("tests") and builds.provide("debug")),
     ):
         if gate.step(name, action).verdict != "PASS":
             gate.finish()
+    gate.step("ci", lambda: command(*PYTEST, "testing", "-m", "ci"))
+    gate.step("promqltest", rust.provide_conformance_data)
     gate.step("promql-golden", rust.has_golden_data)
     gate.step("test", gate.rust_tests)
 

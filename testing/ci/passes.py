@@ -25,6 +25,9 @@ class Passes:
             self._inputs |= {name: inputs if passed else None for name, inputs in inputs_by_name.items()}
             self._path.write_text(json.dumps(self._inputs, indent=1))
 
+    def forget_all(self):
+        self._path.unlink(missing_ok=True)
+
 
 def digest(files, only=("*",), without=(), programs=()):
     """A hash of those `files` whose names match, and of these compiled programs.

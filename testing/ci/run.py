@@ -69,14 +69,14 @@ class Run:
         return result
 
     def finish(self):
-        self.step("tree", self._is_tree_unchanged)
+        self.step("tree", self.is_tree_unchanged)
         print("", *self.results, sep="\n")
         verdicts = [result.verdict for result in self.results]
         print("took {} min {} s".format(*divmod(round(self.seconds()), 60)))
         print(f"{verdicts.count('PASS')} passed, {verdicts.count('FAIL')} failed, {verdicts.count('SKIP')} skipped")
         sys.exit("FAIL" in verdicts)
 
-    def _is_tree_unchanged(self):
+    def is_tree_unchanged(self):
         changed = {name for name, _ in self.files.items() ^ file_hashes().items()}
         for name in sorted(changed):
             print(f"The run has changed {name}.")

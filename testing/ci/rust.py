@@ -53,7 +53,9 @@ def run(*arguments, **env):
     shutil.rmtree(folder, ignore_errors=True)
     reporting = f'[store]\ndir = "{folder}"\n[profile.default.junit]\npath = "junit.xml"\n'
     config = write_file(folder, "config.toml", (ROOT / ".ci/nextest.toml").read_text() + reporting)
-    passed = command("cargo", "nextest", "run", f"--config-file={config}", *OPTIONS, "--no-fail-fast", *arguments, env=env)
+    passed = command(
+        "cargo", "nextest", "run", f"--config-file={config}", *OPTIONS, "--no-fail-fast", *arguments, env=env
+    )
     [report] = folder.glob("*/junit.xml")
     cases = sorted(ElementTree.parse(report).iter("testcase"), key=lambda case: -float(case.get("time", 0)))
     print(f"The slowest tests, from {report}:")

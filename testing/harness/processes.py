@@ -42,20 +42,20 @@ def succeeds(command, timeout, **options):
 
 
 def end_all_on_interrupt():
-    """Lets SIGINT and SIGTERM also reach the programs that other threads are waiting for."""
+    """Lets a signal that ends this process also reach the programs that other threads are waiting for."""
 
     def interrupt(number, frame):
         for group in list(_groups):
             _interrupt(group)
         os._exit(128 + number)
 
-    signal.signal(signal.SIGINT, interrupt)
-    signal.signal(signal.SIGTERM, interrupt)
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, interrupt)
 
 
 def _interrupt(group):
     with contextlib.suppress(ProcessLookupError):
-        os.killpg(group, signal.SIGTERM)
+        os.killpg(group, signal.SIGINT)  # Only after this signal does pytest stop what its fixtures have started.
 
 
 @contextlib.contextmanager

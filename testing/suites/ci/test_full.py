@@ -18,7 +18,7 @@ def step(name, minutes, *needs):
 
 
 def passed(day, minutes):
-    return Entry("PASS", f"2026-12-{day:02}T00:00:00Z", "abc", "1", str(minutes * MINUTE))
+    return Entry("PASS", f"2026-12-{day:02}T00:00:00Z", "abc", "1", "2", str(minutes * MINUTE))
 
 
 def chosen(minutes, steps, record, build_minutes=0):
@@ -27,7 +27,7 @@ def chosen(minutes, steps, record, build_minutes=0):
 
 @pytest.fixture
 def record(tmp_path):
-    return Record(tmp_path / "record.tsv", "abc")
+    return Record(tmp_path / "record.tsv", "abc", scale=2)
 
 
 def test_steps_that_never_ran_come_first_and_then_the_oldest(record):
@@ -40,7 +40,7 @@ def test_limited_runs_reach_every_step_in_turn(tmp_path):
     steps = [step("a", 20), step("b", 20), step("c", 20)]
     ran = []
     for day in range(1, 5):
-        record = Record(tmp_path / "record.tsv", "abc")
+        record = Record(tmp_path / "record.tsv", "abc", scale=2)
         [name] = chosen(30, steps, record)
         record.put(name, passed(day, 20))
         ran.append(name)
@@ -55,6 +55,11 @@ def test_a_build_counts_once_and_a_step_that_is_too_long_holds_up_no_other(recor
 def test_an_early_failure_does_not_make_a_step_look_short(record):
     record.put("a", passed(1, 1)._replace(result="FAIL"))
     assert chosen(5, [step("a", 10)], record) == []
+
+
+def test_a_run_at_a_larger_scale_does_not_make_a_step_look_long(record):
+    record.put("a", passed(1, 100)._replace(scale="10"))
+    assert chosen(30, [step("a", 20)], record) == ["a"]
 
 
 def test_each_step_has_its_own_name_and_one_binary():

@@ -1,10 +1,13 @@
 """What the gate leaves out, and the comparison of cargo features."""
 
+import json
 import os
+import re
+from pathlib import Path
 
 from testing.ci import features
 from testing.ci.passes import Passes, digest
-from testing.harness import write_file
+from testing.harness import ROOT, processes, write_file
 
 
 def test_only_a_recorded_pass_with_the_same_inputs_counts(tmp_path):
@@ -36,3 +39,11 @@ def test_a_feature_that_only_tests_have_is_reported():
     tested = {("serde_json", "v1"): {"std", "float_roundtrip"}, ("tributary-edge", "v0"): {"testing"}}
     allowed = {"workspace": ["testing"]}
     assert list(features.differences(release, tested, allowed)) == [("serde_json", "float_roundtrip")]
+
+
+def test_no_test_is_in_a_crate_that_cargo_is_told_not_to_test():
+    metadata = processes.run(["cargo", "metadata", "--no-deps", "--format-version=1"], cwd=ROOT).stdout
+    for package in json.loads(metadata)["packages"]:
+        if not any(target["test"] for target in package["targets"] if target["kind"] in (["lib"], ["bin"])):
+            for source in Path(package["manifest_path"]).parent.glob("src/**/*.rs"):
+                assert not re.search(r"#\[(tokio::)?test", source.read_text()), source
