@@ -19,7 +19,8 @@ QUERIES = (
     CALLS,
     f"sum by (region) ({CALLS})",
     f"histogram_quantile(0.99, sum by (le, service_name) ({LATENCY}))",
-    "count by (__name__) ({service_name='shop'})",
+    # The rules of the default SLOs write their first series for the service at some time while the cores are asked.
+    "count by (__name__) ({service_name='shop', __name__!~'slo:.*|ALERTS.*'})",
 )
 
 
