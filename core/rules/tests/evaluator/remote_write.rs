@@ -64,7 +64,7 @@ impl RemoteWriteClient for Server {
             tributary_model::keep_first_values(points);
         }
         *requests += 1;
-        if !self.is_lenient && *requests % 7 == 0 {
+        if !self.is_lenient && requests.is_multiple_of(7) {
             Delivery::Failed("the answer is lost".into())
         } else {
             Delivery::Accepted
@@ -146,7 +146,10 @@ async fn what_a_crashed_server_has_lost_is_sent_again() {
         match end_s {
             200 => on_disk = server.samples.lock().clone(),
             240 => {
-                assert_ne!(std::mem::replace(&mut *server.samples.lock(), on_disk.clone()), on_disk)
+                assert_ne!(
+                    std::mem::replace(&mut *server.samples.lock(), on_disk.clone()),
+                    on_disk
+                );
             }
             _ => {}
         }
