@@ -11,8 +11,8 @@
 //! - [`RequestDeltas`] and [`WindowDeltas`] hold deltas in flat tables, indexed by the
 //!   [`GroupIndex`] of an edge's [`GroupTable`].
 //! - [`metrics`] translates OTLP metrics to the series of Prometheus.
-//! - [`json_to_protobuf`] converts a request by its [`schema`]. [`fields`] reads and writes encoded
-//!   messages field by field.
+//! - [`json_to_protobuf()`] converts a request by its [`schema`]. [`fields`] reads and writes
+//!   encoded messages field by field.
 
 mod config;
 pub mod fields;
