@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use tributary_access::{
@@ -53,6 +54,8 @@ pub(crate) struct EdgeTenant {
     pub(crate) account: Arc<Account>,
     pub(crate) walkers: Arc<WalkerPool>,
     pub(crate) limits: Limits,
+    /// How long the tenant's data is kept at full resolution.
+    pub(crate) retention: Duration,
     otlp_rules: Option<OtlpMetrics>,
     otlp_metrics: OnceLock<TenantMetrics>,
     /// Whether the tenant has to leave room for others.
@@ -126,6 +129,7 @@ impl Tenants {
                 Arc::new(WalkerPool::new(Arc::new(config), self.groups.clone(), self.seed))
             }),
             limits: tenant_registry.limits(tenant),
+            retention: tenant_registry.retention(tenant),
             otlp_rules: tenant_registry
                 .tenants
                 .get(tenant)

@@ -61,8 +61,7 @@ impl EdgeHandle {
         };
         let config = &sender.walkers.config;
         let now_ms = self.clock.now_ms();
-        let checks =
-            SeriesChecks::new(&sender.account, &sender.limits, now_ms, config.max_span_age);
+        let checks = SeriesChecks::new(&sender.account, &sender.limits, now_ms, sender.retention);
         let series = RequestSeries::read(
             &body,
             sender.otlp_metrics(),

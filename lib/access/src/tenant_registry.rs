@@ -2,6 +2,7 @@
 //! twice.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use tributary_model::{TailSampling, Tenant};
 
@@ -18,6 +19,8 @@ pub struct TenantRegistry {
     pub keys: BTreeMap<Fingerprint, Key>,
     /// The tenants that have reached their limit of groups today.
     pub full_tenants: BTreeSet<Tenant>,
+    /// A copy of the cluster's setting `store.retention.raw`. Edges get no other settings.
+    pub default_retention_ms: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,6 +80,13 @@ impl TenantRegistry {
         self.tenants.get(tenant).map(|spec| spec.limits).unwrap_or_default()
     }
 
+    /// How long the tenant's data is kept at full resolution. It is unlimited for a node that has
+    /// not received its cluster's tenant registry yet.
+    pub fn retention(&self, tenant: &Tenant) -> Duration {
+        let own_ms = self.tenants.get(tenant).and_then(|spec| spec.retention.raw_ms);
+        own_ms.or(self.default_retention_ms).map_or(Duration::MAX, Duration::from_millis)
+    }
+
     pub fn sampling(&self, tenant: &Tenant) -> Option<&TailSampling> {
         self.tenants.get(tenant)?.sampling.as_ref()
     }
@@ -107,6 +117,12 @@ impl TenantRegistry {
         };
         self.version += u64::from(has_changed);
         Ok(())
+    }
+
+    /// Follows a change of the cluster's settings.
+    pub fn set_default_retention(&mut self, raw_ms: u64) {
+        let earlier_ms = self.default_retention_ms.replace(raw_ms);
+        self.version += u64::from(earlier_ms != Some(raw_ms));
     }
 
     fn put_tenant(&mut self, name: Tenant, spec: TenantSpec) -> Result<bool, RegistryRejection> {

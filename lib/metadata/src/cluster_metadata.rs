@@ -92,9 +92,11 @@ impl ClusterMetadata {
                 },
             )
         };
+        let default_retention_ms = Some(membership.settings.retention.raw.as_ms());
+        let tenant_registry = TenantRegistry { default_retention_ms, ..TenantRegistry::first() };
         let mut state = ClusterMetadata {
             membership,
-            tenant_registry: Arc::new(TenantRegistry::first()),
+            tenant_registry: Arc::new(tenant_registry),
             placements: topology.voters.iter().map(place).collect(),
             ..ClusterMetadata::default()
         };

@@ -183,6 +183,8 @@ impl ClusterMetadata {
                     return Err(Rejection::SettingsChanged);
                 }
                 self.membership.settings = to;
+                Arc::make_mut(&mut self.tenant_registry)
+                    .set_default_retention(to.retention.raw.as_ms());
             }
             MetadataCommand::FinishUpgrade => self.finish_upgrade()?,
             MetadataCommand::ChangeRegistry(change) => {

@@ -1,4 +1,5 @@
-use tributary_access::Fingerprint;
+use tributary_access::{Fingerprint, RegistryChange, TenantSpec};
+use tributary_model::{Duration, Tenant};
 use tributary_proto::link::{CoreMember, Levels};
 
 use super::cluster_metadata::{ClusterMetadata, EdgeMember};
@@ -32,6 +33,28 @@ fn report_that_all_has_moved(state: &mut ClusterMetadata) {
     state
         .apply(Placed { placements: ClusterMetadata::first(state.membership.clone()).placements })
         .unwrap();
+}
+
+#[test]
+fn edges_learn_the_retention_of_each_tenant_with_the_tenant_registry() {
+    let mut state = cluster("a");
+    let shop = Tenant::new("shop").unwrap();
+    let mut spec = Box::<TenantSpec>::default();
+    spec.retention.raw_ms = Some(Duration::days(2).as_ms());
+    state.apply(ChangeRegistry(RegistryChange::PutTenant { name: shop.clone(), spec })).unwrap();
+    let before = state.tenant_registry.for_edges();
+    assert_eq!(before.retention(&Tenant::default()), Duration::days(366).get());
+
+    let from = Settings::default();
+    let mut to = from;
+    to.retention.raw = Duration::days(7);
+    for _ in 0..2 {
+        state.apply(ChangeSettings { from, to }).unwrap();
+    }
+    let after = state.tenant_registry.for_edges();
+    assert_eq!(after.version, before.version + 1);
+    assert_eq!(after.retention(&Tenant::default()), Duration::days(7).get());
+    assert_eq!(after.retention(&shop), Duration::days(2).get());
 }
 
 #[test]
