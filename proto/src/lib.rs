@@ -16,8 +16,10 @@
 //! its encoding.
 //!
 //! The crate also holds the interfaces that every component shares: [`Clock`], [`Shutdown`],
-//! [`Metric`], [`Shards`], [`DecisionRelay`] and [`OtherNodes`].
+//! [`Metric`], [`Shards`], [`DecisionRelay`] and [`OtherNodes`]. Retries use [`Backoff`], and a
+//! request to a server outside the cluster ends with an [`Outcome`].
 
+mod backoff;
 mod clock;
 mod decision_relay;
 mod generated;
@@ -29,6 +31,7 @@ mod metric;
 mod metric_spec;
 mod off_runtime;
 mod other_nodes;
+mod outcome;
 pub mod query;
 mod shards;
 mod shutdown;
@@ -36,6 +39,7 @@ mod shutdown;
 pub mod testing;
 mod timeline;
 
+pub use backoff::Backoff;
 pub use clock::{Clock, DAY_MS, SystemClock};
 pub use decision_relay::DecisionRelay;
 pub use generated::metadata::v1 as metadata;
@@ -47,6 +51,7 @@ pub use metric::{Counter, Distribution, Gauge, Instrument, Metric, MetricSample,
 pub use metric_spec::{Breakdown, MetricKind, MetricSpec};
 pub use off_runtime::{off_runtime, off_runtime_if_large, poll_off_runtime};
 pub use other_nodes::{FoundNodes, NodeResponse, OtherNodes};
+pub use outcome::{Cause, Outcome};
 pub use shards::Shards;
 pub use shutdown::Shutdown;
 pub use timeline::Timeline;

@@ -255,7 +255,7 @@ mod tests {
     fn kind(outcome: Outcome) -> &'static str {
         match outcome {
             Outcome::Accepted { .. } => "accepted",
-            Outcome::Rejected { .. } => "rejected",
+            Outcome::Rejected { .. } | Outcome::TooLarge { .. } => "rejected",
             Outcome::Unavailable { .. } => "waits",
         }
     }

@@ -1,12 +1,12 @@
 //! A server to which requests are forwarded, and the interface by which it is reached.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tributary_model::{Signal, Tenant};
+use tributary_proto::Outcome;
 
 use crate::entry::Audience;
 use crate::message::edits::Edits;
@@ -53,28 +53,6 @@ pub struct Export {
     pub body: Bytes,
     /// Whether the body is one gzip member.
     pub is_gzip: bool,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// The destination has the request, except for the items that its partial success counts.
-    Accepted { rejected: u64, reason: String },
-    /// The destination will never accept this request, because of its content.
-    Rejected { reason: String },
-    /// The request has to wait, for `retry_after` if the destination has said so. Anyone can read
-    /// the `reason`, so the destination's own text is in `detail`, which only the log has.
-    Unavailable { cause: Cause, reason: String, detail: String, retry_after: Option<Duration> },
-}
-
-/// The reason why a destination does not accept a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cause {
-    /// The destination is unreachable, or does not respond.
-    Connection,
-    Busy,
-    Credential,
-    /// Something answers that does not take this signal by this protocol.
-    Address,
 }
 
 impl Destination {

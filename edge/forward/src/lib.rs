@@ -33,7 +33,7 @@ mod queue;
 mod sampling;
 mod sender;
 
-pub use destination::{Cause, Compression, Destination, Export, Exporter, Outcome};
+pub use destination::{Compression, Destination, Export, Exporter};
 pub use forwarding_consumer::ForwardingConsumer;
 pub use forwarding_service::{
     ForwardingHandle, ForwardingService, OpenError, Options, Undelivered,
@@ -41,6 +41,7 @@ pub use forwarding_service::{
 pub use message::edits::{AttributeEdits, Edits};
 pub use message::filter::Filter;
 pub use sampling::{Sampler, SamplerHandle, SamplerOptions};
+pub use tributary_proto::{Cause, Outcome};
 
 /// The declarations of this crate's metrics.
 pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[

@@ -11,7 +11,7 @@ use tributary_journal::log::Index;
 use tributary_model::Signal;
 use tributary_proto::{Counter, Gauge, Metric, metric_specs};
 
-use crate::destination::Cause;
+use crate::Cause;
 
 /// The least time between two warnings about one destination.
 const WARN_EVERY: Duration = Duration::from_secs(10);

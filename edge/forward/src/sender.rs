@@ -11,9 +11,9 @@ use futures::{StreamExt, stream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::sleep;
 use tributary_model::Signal;
-use tributary_proto::off_runtime_if_large;
+use tributary_proto::{Backoff, Outcome, off_runtime_if_large};
 
-use crate::destination::{Compression, Destination, Export, Outcome};
+use crate::destination::{Compression, Destination, Export};
 use crate::entry::Entry;
 use crate::message::{count_items, split};
 use crate::progress::{DropReason, InFlight, Progress};
@@ -28,10 +28,8 @@ const BATCH_ENTRIES: usize = 4096;
 /// Memory for the entries in flight. Beyond it the sender reads no more. A larger entry is sent
 /// alone.
 const IN_FLIGHT_BYTES: u32 = 16 << 20;
-const FIRST_RETRY: Duration = Duration::from_millis(500);
-const LAST_RETRY: Duration = Duration::from_secs(10);
-/// The longest backoff that a destination can ask for.
-const MAX_RETRY_AFTER: Duration = Duration::from_secs(300);
+/// The backoff after the queue could not be read.
+const READ_BACKOFF: Duration = Duration::from_secs(10);
 
 /// A destination with its progress.
 #[derive(Clone)]
@@ -104,7 +102,7 @@ impl Sender {
                 Ok(None) => break,
                 Err(error) => {
                     self.progress.report_failure(format!("the queue cannot be read: {error}"), "");
-                    sleep(LAST_RETRY).await;
+                    sleep(READ_BACKOFF).await;
                     self.progress.report_recovery();
                 }
             }
@@ -218,7 +216,7 @@ impl Sender {
 
     /// Fails with the reason if the destination rejects the message for good.
     async fn send(&self, message: &Export, items: u64) -> Result<(), String> {
-        let mut pause = FIRST_RETRY;
+        let mut backoff = Backoff::outgoing();
         let mut has_failed = false;
         let result = loop {
             match self.destination.exporter.export(message).await {
@@ -227,13 +225,11 @@ impl Sender {
                     self.progress.count_dropped(DropReason::Rejected, rejected.min(items), &reason);
                     break Ok(());
                 }
-                Outcome::Rejected { reason } => break Err(reason),
+                Outcome::Rejected { reason } | Outcome::TooLarge { reason } => break Err(reason),
                 Outcome::Unavailable { cause, reason, detail, retry_after } => {
                     self.progress.count_failure(cause);
                     self.progress.report_failure(reason, &detail);
-                    let asked = retry_after.unwrap_or_default().min(MAX_RETRY_AFTER);
-                    sleep(asked.max(pause.mul_f64(0.5 + rand::random::<f64>() / 2.0))).await;
-                    pause = LAST_RETRY.min(2 * pause);
+                    sleep(backoff.next_delay_after(retry_after)).await;
                     has_failed = true;
                 }
             }
