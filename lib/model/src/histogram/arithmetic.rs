@@ -3,8 +3,8 @@
 
 use std::cmp::Ordering;
 
+use super::bucket_sums::{BucketSums, Sum};
 use super::{NativeHistogram, wider_index};
-use crate::compensated_add;
 
 /// Histograms with custom bounds cannot be added to exponential ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,29 +12,30 @@ pub struct MixedSchemas;
 
 impl NativeHistogram {
     /// The sum of histograms that are each multiplied by a factor. Rounding errors are compensated.
+    /// It takes memory for the buckets of the result, however many terms there are.
     pub fn weighted_sum(terms: &[(&NativeHistogram, f64)]) -> Result<Self, MixedSchemas> {
         let mut sum = Self::with_common_buckets(terms)?;
-        let mut positive = Vec::new();
-        let mut negative = Vec::new();
-        let mut zero = Vec::new();
+        let mut positive = BucketSums::default();
+        let mut negative = BucketSums::default();
+        let mut zero = Sum::default();
         for &(term, factor) in terms {
-            zero.push(term.zero_count * factor);
+            zero.add(term.zero_count * factor);
             for (buckets, into) in
                 [(&term.positive, &mut positive), (&term.negative, &mut negative)]
             {
                 for &(index, count) in buckets {
                     match sum.index_for(term, index) {
-                        Some(index) => into.push((index, count * factor)),
-                        None => zero.push(count * factor),
+                        Some(index) => into.add(index, count * factor),
+                        None => zero.add(count * factor),
                     }
                 }
             }
         }
         sum.count = total(terms.iter().map(|(term, factor)| term.count * factor));
         sum.sum = total(terms.iter().map(|(term, factor)| term.sum * factor));
-        sum.zero_count = total(zero.into_iter());
-        sum.positive = by_index(positive);
-        sum.negative = by_index(negative);
+        sum.zero_count = zero.total();
+        sum.positive = positive.finish();
+        sum.negative = negative.finish();
         sum.is_gauge = terms.iter().any(|(term, factor)| term.is_gauge || *factor < 0.0);
         Ok(sum)
     }
@@ -160,15 +161,9 @@ impl NativeHistogram {
 }
 
 fn total(numbers: impl Iterator<Item = f64>) -> f64 {
-    let (sum, rest) =
-        numbers.fold((0.0, 0.0), |(sum, rest), number| compensated_add(number, sum, rest));
-    sum + rest
-}
-
-fn by_index(mut buckets: Vec<(i32, f64)>) -> Vec<(i32, f64)> {
-    buckets.sort_by_key(|(index, _)| *index);
-    let sum = |same: &[(i32, f64)]| (same[0].0, total(same.iter().map(|(_, count)| *count)));
-    buckets.chunk_by(|a, b| a.0 == b.0).map(sum).filter(|(_, count)| *count != 0.0).collect()
+    let mut sum = Sum::default();
+    numbers.for_each(|number| sum.add(number));
+    sum.total()
 }
 
 fn has_fallen(earlier: &[(i32, f64)], mut later: &[(i32, f64)]) -> bool {

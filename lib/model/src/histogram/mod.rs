@@ -6,6 +6,7 @@
 //! bounds** instead, like a classic one.
 
 mod arithmetic;
+mod bucket_sums;
 mod fields;
 #[cfg(test)]
 mod histogram_test;
