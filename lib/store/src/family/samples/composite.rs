@@ -1,12 +1,18 @@
 //! The encoding of the histograms and exemplars among the samples of a row.
 //!
 //! ```text
-//! rows with exemplars │ their bytes │ rows with histograms │ number of fields │ for each field: key · histograms that have it · floats
+//! row:     rows with exemplars │ their bytes │ rows with histograms │ runs
+//! run:     number of histograms │ size of its columns │ columns
+//! columns: number of fields │ for each field: key · histograms that have it · floats
 //! ```
 //!
 //! Each [field](NativeHistogram::fields) is a column of its own, so a bucket that rises steadily
 //! takes a few bits for each sample. A column has only the histograms with that field, so its size
 //! does not depend on how much their buckets differ.
+//!
+//! A field takes 16 bytes while columns are built or read, eight times as much as in a
+//! [`SampleValue`]. So the histograms of a row are divided into **runs**, and only one run is in
+//! that form at a time.
 
 use std::collections::BTreeMap;
 
@@ -15,65 +21,126 @@ use tributary_model::{NativeHistogram, SampleValue};
 
 use super::{floats, rows};
 
+/// A run ends once it has this many fields, which take 2 MiB. That is more than a time partition
+/// has if a histogram with 60 buckets is sampled every 15 seconds.
+const RUN_FIELDS: usize = 1 << 17;
+
 pub(super) fn write<'a>(values: impl Iterator<Item = &'a SampleValue>, w: &mut Writer) {
     let mut exemplar_rows = Vec::new();
     let mut exemplars = Writer::new();
     let mut histogram_rows = Vec::new();
-    let mut columns = BTreeMap::<u32, (Vec<usize>, Vec<f64>)>::new();
+    let mut runs = Writer::new();
+    let mut run = Run::default();
     for (row, value) in values.enumerate() {
         if let Some(histogram) = value.histogram() {
-            for (key, number) in histogram.fields() {
-                let (rows, numbers) = columns.entry(key).or_default();
-                rows.push(histogram_rows.len());
-                numbers.push(number);
-            }
             histogram_rows.push(row);
+            run.add(&histogram);
+            if run.fields >= RUN_FIELDS {
+                std::mem::take(&mut run).write(&mut runs);
+            }
         } else if matches!(value, SampleValue::Composite(_)) {
             exemplar_rows.push(row);
             value.encode(&mut exemplars);
         }
     }
+    if run.histograms > 0 {
+        run.write(&mut runs);
+    }
     rows::write(&exemplar_rows, w);
     w.raw(&exemplars.into_bytes());
     rows::write(&histogram_rows, w);
-    w.varint_u64(columns.len() as u64);
-    let mut last_key = 0;
-    for (key, (rows, numbers)) in columns {
-        w.varint_u64((key - std::mem::replace(&mut last_key, key)).into());
-        rows::write(&rows, w);
-        floats::write(numbers.into_iter(), w);
-    }
+    w.raw(&runs.into_bytes());
 }
 
 /// Returns the value of each row, or `None` if it is a float. A histogram that is not wanted is not
-/// built, and comes as a stale marker.
+/// built, and comes as a stale marker. `charge` gets the size in bytes of each wanted value, and
+/// ends the read with its error.
 pub(super) fn read(
     r: &mut Reader<'_>,
     of: usize,
     is_wanted: impl Fn(usize) -> bool,
+    mut charge: impl FnMut(usize) -> Result<(), DecodeError>,
 ) -> Result<Vec<Option<SampleValue>>, DecodeError> {
     let mut values = vec![None; of];
     for row in rows::read(r, of)? {
-        values[row] = Some(SampleValue::decode(r)?);
+        let exemplar = SampleValue::decode(r)?;
+        if is_wanted(row) {
+            charge(exemplar.heap_bytes())?;
+        }
+        values[row] = Some(exemplar);
     }
     let histogram_rows = rows::read(r, of)?;
-    let mut fields = vec![Vec::new(); histogram_rows.len()];
+    let mut later = &histogram_rows[..];
+    while !later.is_empty() {
+        let divided = later.split_at_checked(r.varint()? as usize);
+        let (of_run, rest) = divided.ok_or(DecodeError::Bad("samples: length of a run"))?;
+        later = rest;
+        let columns = r.bytes()?;
+        of_run.iter().for_each(|row| values[*row] = Some(SampleValue::STALE));
+        if !of_run.iter().any(|row| is_wanted(*row)) {
+            continue;
+        }
+        let fields = read_columns(columns, of_run.len(), |index| is_wanted(of_run[index]))?;
+        for (row, fields) in of_run.iter().zip(fields).filter(|(row, _)| is_wanted(**row)) {
+            let histogram = SampleValue::from(&NativeHistogram::from_fields(fields)?);
+            charge(histogram.heap_bytes())?;
+            values[*row] = Some(histogram);
+        }
+    }
+    Ok(values)
+}
+
+/// The histograms of a run, as columns.
+#[derive(Default)]
+struct Run {
+    histograms: usize,
+    fields: usize,
+    /// For each key, the histograms that have this field, and its values.
+    columns: BTreeMap<u32, (Vec<usize>, Vec<f64>)>,
+}
+
+impl Run {
+    fn add(&mut self, histogram: &NativeHistogram) {
+        for (key, number) in histogram.fields() {
+            let (rows, numbers) = self.columns.entry(key).or_default();
+            rows.push(self.histograms);
+            numbers.push(number);
+            self.fields += 1;
+        }
+        self.histograms += 1;
+    }
+
+    fn write(self, w: &mut Writer) {
+        let mut columns = Writer::new();
+        columns.varint_u64(self.columns.len() as u64);
+        let mut last_key = 0;
+        for (key, (rows, numbers)) in self.columns {
+            columns.varint_u64((key - std::mem::replace(&mut last_key, key)).into());
+            rows::write(&rows, &mut columns);
+            floats::write(numbers.into_iter(), &mut columns);
+        }
+        w.varint_u64(self.histograms as u64);
+        w.bytes(&columns.into_bytes());
+    }
+}
+
+/// Returns the fields of each histogram of a run, or none if it is not wanted.
+fn read_columns(
+    columns: &[u8],
+    histograms: usize,
+    is_wanted: impl Fn(usize) -> bool,
+) -> Result<Vec<Vec<(u32, f64)>>, DecodeError> {
+    let mut r = Reader::new(columns);
+    let mut fields = vec![Vec::new(); histograms];
     let mut key = 0u32;
     for _ in 0..r.varint()? {
         key = key.wrapping_add(r.varint()? as u32);
-        let rows = rows::read(r, fields.len())?;
-        for (row, number) in rows.iter().zip(floats::read(r, rows.len())?) {
-            if is_wanted(histogram_rows[*row]) {
+        let rows = rows::read(&mut r, histograms)?;
+        for (row, number) in rows.iter().zip(floats::read(&mut r, rows.len())?) {
+            if is_wanted(*row) {
                 fields[*row].push((key, number));
             }
         }
     }
-    for (row, fields) in histogram_rows.into_iter().zip(fields) {
-        values[row] = Some(if is_wanted(row) {
-            (&NativeHistogram::from_fields(fields)?).into()
-        } else {
-            SampleValue::STALE
-        });
-    }
-    Ok(values)
+    r.finish().map(|()| fields)
 }

@@ -68,12 +68,13 @@ impl SampleKey {
 /// Versions 1 and 2 are retired.
 const SAMPLES_V3: u8 = 3;
 
-const WITH_COMPOSITES_V1: u8 = 4;
+/// The number 4 is retired.
+const WITH_COMPOSITES_V2: u8 = 5;
 
 pub(crate) fn encode(points: &Points) -> Vec<u8> {
     let times: Vec<i64> = points.keys().copied().collect();
     let composite_bytes: usize = points.values().map(SampleValue::heap_bytes).sum();
-    super::seal(if composite_bytes > 0 { WITH_COMPOSITES_V1 } else { SAMPLES_V3 }, |w| {
+    super::seal(if composite_bytes > 0 { WITH_COMPOSITES_V2 } else { SAMPLES_V3 }, |w| {
         if composite_bytes > 0 {
             w.varint_u64(composite_bytes as u64);
         }
@@ -92,18 +93,21 @@ pub(crate) fn encode(points: &Points) -> Vec<u8> {
 
 pub(crate) fn decode(value: &[u8]) -> Result<Points, Damaged> {
     let mut points = Vec::new();
-    decode_into(value, &(i64::MIN..=i64::MAX), &mut points)?;
+    decode_into(value, &(i64::MIN..=i64::MAX), &mut points, |_| Ok(()))?;
     Ok(points.into_iter().collect())
 }
 
-/// Appends the points of a row that have a `wanted` time, in the order of their times.
+/// Appends the points of a row that have a `wanted` time, in the order of their times. A small row
+/// can have many large histograms, so `charge` gets the size in bytes of each histogram and
+/// exemplar as it is built, and can end the read.
 pub(crate) fn decode_into(
     value: &[u8],
     wanted: &RangeInclusive<i64>,
     points: &mut Vec<Point>,
+    charge: impl FnMut(usize) -> Result<(), DecodeError>,
 ) -> Result<(), Damaged> {
-    let has_composites = value.first() == Some(&WITH_COMPOSITES_V1);
-    super::open(if has_composites { WITH_COMPOSITES_V1 } else { SAMPLES_V3 }, value, |r| {
+    let has_composites = value.first() == Some(&WITH_COMPOSITES_V2);
+    super::open(if has_composites { WITH_COMPOSITES_V2 } else { SAMPLES_V3 }, value, |r| {
         if has_composites {
             r.varint()?;
         }
@@ -123,7 +127,7 @@ pub(crate) fn decode_into(
             points.extend(times.into_iter().zip(values).filter(is_wanted));
             return Ok(());
         }
-        let composites = composite::read(r, rows, |row| wanted.contains(&times[row]))?;
+        let composites = composite::read(r, rows, |row| wanted.contains(&times[row]), charge)?;
         let floats = composites.iter().filter(|value| value.is_none()).count();
         let mut floats = floats::read(r, floats)?.into_iter().map(SampleValue::from);
         let values = composites.into_iter().filter_map(|value| value.or_else(|| floats.next()));
@@ -135,7 +139,7 @@ pub(crate) fn decode_into(
 /// The memory that the histograms and exemplars of a row take when it is decoded, in bytes.
 pub(crate) fn composite_bytes(value: &[u8]) -> u64 {
     value
-        .strip_prefix(&[WITH_COMPOSITES_V1])
+        .strip_prefix(&[WITH_COMPOSITES_V2])
         .and_then(|rest| Reader::new(rest).varint().ok())
         .unwrap_or(0)
 }

@@ -197,3 +197,29 @@ fn a_row_keeps_floats_histograms_and_exemplars_and_a_bucket_takes_few_bits() {
     );
     assert_eq!(decode(&value), Ok(points));
 }
+
+#[test]
+fn wide_histograms_are_charged_one_by_one_as_their_runs_are_read() {
+    let wide = |time_ms: i64| {
+        let positive = (0..1024).map(|index| (index, (1 + time_ms % 2) as f64)).collect();
+        let histogram = tributary_model::NativeHistogram { positive, ..Default::default() };
+        (time_ms, SampleValue::from(&histogram))
+    };
+    let points: Points = (0..300).map(wide).collect();
+    let value = encode(&points);
+    let read = |wanted, limit_bytes| {
+        let mut found = Vec::new();
+        let mut bytes = 0;
+        let outcome = decode_into(&value, &wanted, &mut found, |more| {
+            bytes += more;
+            if bytes > limit_bytes { Err(DecodeError::Bad("too much")) } else { Ok(()) }
+        });
+        (outcome.map(|()| found), bytes)
+    };
+    let size = wide(0).1.heap_bytes();
+    // The first run ends after 128 histograms.
+    assert_eq!(read(127..=128, usize::MAX), (Ok(vec![wide(127), wide(128)]), 2 * size));
+    let (refused, bytes) = read(0..=299, 10 * size);
+    assert!(refused.is_err() && bytes == 11 * size);
+    assert_eq!(decode(&value), Ok(points));
+}

@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 
 use tokio::task::yield_now;
 use tributary_journal::disk::{self, ColumnFamilyId, KeyRange};
+use tributary_model::codec::DecodeError;
 use tributary_model::{Point, SeriesId, Tenant, keep_first_values};
 
 use crate::family::dictionary::SeriesRef;
@@ -12,6 +13,10 @@ use crate::family::samples::{self, SampleKey};
 use crate::family::{self, OF_SAMPLES, TimePartition, all_of};
 use crate::shard::model::tombstones::{SeriesTombstones, WriteVersion};
 use crate::shard::model::view::View;
+
+/// The size that a float has in a query, with its time.
+const FLOAT_BYTES: usize = size_of::<(i64, f64)>();
+const CHARGED_AT_ONCE_BYTES: usize = 64 << 10;
 
 impl View {
     /// Returns the samples of each series, in the order of `series`, with
@@ -60,14 +65,31 @@ impl View {
         for (entry, head_batch) in self.head.by_entry(tenant) {
             for ((history, id), tombstones) in histories.iter_mut().zip(series).zip(&tombstones) {
                 let Some(later) = head_batch.samples.get(*id) else { continue };
-                history.extend(tombstones.visible_points(WriteVersion::Entry(entry), later));
+                let wanted = later.filter(|(time_ms, _)| times.contains(time_ms));
+                let visible = tombstones.visible_points(WriteVersion::Entry(entry), wanted);
+                self.add_from_head(visible, history)?;
             }
         }
         for history in &mut histories {
-            history.retain(|(time_ms, _)| from_ms < *time_ms && *time_ms <= to_ms);
             keep_first_values(history);
         }
         Ok(histories)
+    }
+
+    fn add_from_head(
+        &self,
+        points: impl Iterator<Item = Point>,
+        history: &mut Vec<Point>,
+    ) -> disk::Result<()> {
+        let mut uncharged = 0;
+        for point in points {
+            uncharged += FLOAT_BYTES + point.1.heap_bytes();
+            history.push(point);
+            if uncharged >= CHARGED_AT_ONCE_BYTES {
+                self.charge(std::mem::take(&mut uncharged))?;
+            }
+        }
+        self.charge(uncharged)
     }
 
     async fn add_samples(
@@ -82,16 +104,17 @@ impl View {
         let mut later = Vec::new();
         for ((history, tombstones), rows) in histories.iter_mut().zip(tombstones).zip(&scanned) {
             for (key, value) in rows {
-                samples::decode_into(value, times, &mut later)
-                    .map_err(|damage| self.damaged(family, key, damage))?;
-                let before = history.len();
+                let mut charged = Ok(());
+                let decoded = samples::decode_into(value, times, &mut later, |bytes| {
+                    charged = self.charge(bytes);
+                    if charged.is_ok() { Ok(()) } else { Err(DecodeError::Bad("over budget")) }
+                });
+                // A read that the budget has ended says nothing about the row.
+                charged?;
+                decoded.map_err(|damage| self.damaged(family, key, damage))?;
+                self.charge(later.len() * FLOAT_BYTES)?;
                 history
                     .extend(tombstones.visible_points(WriteVersion::in_row(key), later.drain(..)));
-                // A float counts with the size that it has in a query.
-                let sizes = history[before..]
-                    .iter()
-                    .map(|(_, value)| size_of::<(i64, f64)>() + value.heap_bytes());
-                self.charge(sizes.sum())?;
                 if samples::is_slow_to_decode(value) {
                     yield_now().await;
                 }
