@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use tributary_config::{Config, Edge, Query, Receivers, Store};
+use tributary_config::{Config, Edge, Receivers, Store};
 use tributary_identity::{IdentityOptions, Role};
 use tributary_journal::disk::real;
 use tributary_journal::log::streams;
@@ -55,6 +55,7 @@ pub(crate) fn disk(edge: &Edge) -> real::Options {
         cache_bytes: usual.cache_bytes.min(share_bytes),
         write_buffer_bytes: usual.write_buffer_bytes.min(share_bytes),
         wrap_read: memory::count_read,
+        check_read: check_query_memory,
         ..usual
     }
 }
@@ -81,9 +82,9 @@ fn layout(edge: &Edge) -> Layout {
     Layout::new(window_ms, edge.histogram.bounds_ns()).expect("checked: bounds ascend")
 }
 
-pub(crate) fn memory_check(query: &Query) -> MemoryCheck {
-    let limit_bytes = query.memory.in_memory();
-    MemoryCheck::new(move || memory::is_short_for_query(limit_bytes))
+/// Compares the memory of the query that is being polled with its budget.
+pub(crate) fn check_query_memory(more_bytes: usize) -> Result<(), String> {
+    memory::check_query(more_bytes).map_err(|error| error.to_string())
 }
 
 /// `usual_shards` is the number of shards of a new cluster, unless the file has one.
@@ -128,7 +129,7 @@ pub(crate) fn series(config: &Config) -> span_series::Options {
         has_service_graph: config.names != tributary_config::Names::Tributary,
         bounds_ns: Arc::new(move |_| bounds_ns.clone()),
         max_points: config.query.max_points(),
-        memory: memory_check(&config.query),
+        memory: MemoryCheck::new(check_query_memory),
         parallel_tasks: processors(),
         wrap_task: Arc::new(|task| Box::pin(tributary_memory::CountedQuery::new(task))),
         ..span_series::Options::default()

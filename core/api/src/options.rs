@@ -14,6 +14,8 @@ pub struct Options {
     pub max_running: usize,
     /// Maximum number of waiting queries. Further ones are rejected.
     pub max_waiting: usize,
+    /// The memory of all queries together, with their responses, in bytes.
+    pub memory_bytes: usize,
     /// The threads that run queries. There must be more of them than `max_running`, or a small
     /// query may wait for a thread.
     pub workers: Workers,
@@ -61,6 +63,7 @@ impl Default for Options {
         Options {
             max_running: 16,
             max_waiting: 64,
+            memory_bytes: usize::MAX,
             workers: Workers::default(),
             form_timeout: Duration::from_secs(10),
             configuration: String::new(),

@@ -1,9 +1,8 @@
 //! The result of a query.
 
-use std::sync::Arc;
+use tributary_model::{Labels, Point, SampleValue};
 
-use tributary_model::{Labels, NativeHistogram, Point, SampleValue};
-
+use crate::shared_histogram::SharedHistogram;
 use crate::source::TimeMs;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -45,7 +44,7 @@ pub struct Sample {
     pub time: TimeMs,
     /// The value, which is NaN if there is a histogram.
     pub value: f64,
-    pub histogram: Option<Arc<NativeHistogram>>,
+    pub histogram: Option<SharedHistogram>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -53,7 +52,7 @@ pub struct RangeSeries {
     pub labels: Labels,
     pub points: Vec<(TimeMs, f64)>,
     /// The samples that are native histograms.
-    pub histograms: Vec<(TimeMs, Arc<NativeHistogram>)>,
+    pub histograms: Vec<(TimeMs, SharedHistogram)>,
 }
 
 impl Sample {
@@ -79,12 +78,7 @@ impl RangeSeries {
     }
 
     #[inline]
-    pub(crate) fn push(
-        &mut self,
-        time: TimeMs,
-        value: f64,
-        histogram: Option<&Arc<NativeHistogram>>,
-    ) {
+    pub(crate) fn push(&mut self, time: TimeMs, value: f64, histogram: Option<&SharedHistogram>) {
         match histogram {
             Some(histogram) => self.histograms.push((time, histogram.clone())),
             None => self.points.push((time, value)),

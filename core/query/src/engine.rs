@@ -20,6 +20,7 @@ use crate::eval::{
     Computed, Evaluation, Frame, KeyOf, Meter, Outcome, Progress, Samples, Selected, is_stale,
     order, prepare,
 };
+use crate::memory::MemoryCheck;
 use crate::options::Options;
 use crate::parse::parse;
 use crate::plan::{KeptFirst, Plan, Selector, compile};
@@ -111,7 +112,7 @@ impl Engine {
                 }
                 Outcome::Vector(frame) => {
                     work.meter.take(frame.columns.natives().repeated_points())?;
-                    matrix(&frame, steps)
+                    matrix(&frame, steps, &self.options.memory)?
                 }
                 Outcome::Matrix(_) | Outcome::Text(_) => {
                     return Err(Error::Internal(
@@ -257,7 +258,7 @@ impl<'a> Work<'a> {
             let series = match outcome {
                 Outcome::Vector(frame) => {
                     self.meter.take(frame.columns.natives().repeated_points())?;
-                    series(&frame, substeps)
+                    series(&frame, substeps, &self.options.memory)?
                 }
                 Outcome::Scalar(values) => {
                     let times = substeps.iter().collect();
@@ -391,7 +392,7 @@ fn vector(frame: Frame, time: TimeMs, sorted_by: Option<&(KeptFirst, Grouping)>)
 }
 
 /// The values of a subquery as samples.
-fn series(frame: &Frame, steps: Steps) -> Vec<Series> {
+fn series(frame: &Frame, steps: Steps, memory: &MemoryCheck) -> Result<Vec<Series>, Error> {
     let all_times: Arc<[TimeMs]> = steps.iter().collect();
     let row = |(row, labels): (usize, &Labels)| {
         let (values, present) = frame.columns.row(row);
@@ -407,13 +408,19 @@ fn series(frame: &Frame, steps: Steps) -> Vec<Series> {
         Series { labels: labels.clone(), times, values, natives, complete_to: None }
     };
     let all = frame.labels.iter().enumerate().map(row);
-    all.filter(|series| !series.values.is_empty()).collect()
+    let mut series = Vec::new();
+    for of_row in all.filter(|series| !series.values.is_empty()) {
+        memory.check()?;
+        series.push(of_row);
+    }
+    Ok(series)
 }
 
-fn matrix(frame: &Frame, steps: Steps) -> Vec<RangeSeries> {
+fn matrix(frame: &Frame, steps: Steps, memory: &MemoryCheck) -> Result<Vec<RangeSeries>, Error> {
     let mut series = Vec::with_capacity(frame.rows());
     for (row, labels) in frame.labels.iter().enumerate() {
         let (values, present) = frame.columns.row(row);
+        memory.check()?;
         let mut of_row = RangeSeries::default();
         for step in (0..values.len()).filter(|step| present[*step]) {
             of_row.push(steps.at(step), values[step], frame.columns.histogram(row, step));
@@ -423,7 +430,7 @@ fn matrix(frame: &Frame, steps: Steps) -> Vec<RangeSeries> {
         }
     }
     series.sort_by(|a, b| a.labels.cmp(&b.labels));
-    series
+    Ok(series)
 }
 
 fn millis(duration: Duration) -> TimeMs {

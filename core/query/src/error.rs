@@ -9,6 +9,8 @@ use thiserror::Error;
 use tributary_model::LimitExceeded;
 use tributary_store::InvalidRegex;
 
+use crate::memory::MemoryDenied;
+
 #[derive(Debug, Error)]
 pub enum Error {
     #[error("parse error: {0}")]
@@ -74,6 +76,18 @@ pub enum SourceError {
     Lost(String),
     #[error("the query reads too much: {0}; narrow its time range or its matchers")]
     TooMuch(String),
+}
+
+impl From<MemoryDenied> for SourceError {
+    fn from(MemoryDenied(reason): MemoryDenied) -> Self {
+        SourceError::TooMuch(reason)
+    }
+}
+
+impl From<MemoryDenied> for Error {
+    fn from(denied: MemoryDenied) -> Self {
+        Error::Source(denied.into())
+    }
 }
 
 /// Prometheus's `errorType`.

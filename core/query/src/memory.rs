@@ -1,47 +1,94 @@
-//! Rejects large queries while memory is short.
+//! Ends queries that have more memory than they may.
+//!
+//! The process measures what each query allocates, so nothing has to be declared here. A query only
+//! has to ask often enough: [`MemoryCheck::watch`] asks whenever it yields, and no
+//! [`SharedHistogram`](crate::SharedHistogram) can be made without asking.
 
 use std::fmt;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 
-use crate::source::SourceError;
+use thiserror::Error;
 
-/// Tells whether running queries use more memory than they may.
+/// Tells whether the running query may keep its memory, and allocate some more bytes.
 #[derive(Clone)]
-pub struct MemoryCheck(Arc<dyn Fn() -> bool + Send + Sync>);
+pub struct MemoryCheck(Arc<Check>);
+
+type Check = dyn Fn(usize) -> Result<(), String> + Send + Sync;
+
+/// A query may not have the memory that it needs. The text says why.
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+#[error("{0}")]
+pub struct MemoryDenied(pub String);
 
 /// The memory that a query needs for each of its points, with its intermediate results.
 pub const POINT_BYTES: usize = 16;
 
-pub(crate) const MEMORY_IS_SHORT: &str =
-    "running queries use all memory that they may have; try again, or raise query.memory";
-
-/// Queries with up to this many samples are allowed even if memory is short. They take some
-/// megabytes.
-const FEW_SAMPLES: usize = 1 << 19;
-
 impl MemoryCheck {
-    pub fn new(is_short: impl Fn() -> bool + Send + Sync + 'static) -> Self {
-        MemoryCheck(Arc::new(is_short))
+    /// `check` gets the bytes that are about to be allocated.
+    pub fn new(check: impl Fn(usize) -> Result<(), String> + Send + Sync + 'static) -> Self {
+        MemoryCheck(Arc::new(check))
     }
 
-    /// `samples`: all that the query has so far.
-    pub(crate) fn check(&self, samples: usize) -> Result<(), SourceError> {
-        if samples > FEW_SAMPLES && (self.0)() {
-            return Err(SourceError::TooMuch(MEMORY_IS_SHORT.into()));
-        }
-        Ok(())
+    /// Checks the memory that the query has.
+    pub fn check(&self) -> Result<(), MemoryDenied> {
+        self.check_more(0)
+    }
+
+    /// Checks the memory that the query will have after a large allocation.
+    pub fn check_more(&self, bytes: usize) -> Result<(), MemoryDenied> {
+        (self.0)(bytes).map_err(MemoryDenied)
+    }
+
+    /// Runs `work`, and checks the memory each time that it yields, and when it ends.
+    pub async fn watch<T>(&self, work: impl Future<Output = T>) -> Result<T, MemoryDenied> {
+        let mut work = pin!(work);
+        poll_fn(|context| {
+            let progress = work.as_mut().poll(context);
+            match self.check() {
+                Ok(()) => progress.map(Ok),
+                Err(denied) => Poll::Ready(Err(denied)),
+            }
+        })
+        .await
     }
 }
 
 impl Default for MemoryCheck {
     /// Memory is never short.
     fn default() -> Self {
-        MemoryCheck::new(|| false)
+        MemoryCheck::new(|_| Ok(()))
     }
 }
 
 impl fmt::Debug for MemoryCheck {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("MemoryCheck")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn work_that_never_asks_ends_at_its_first_yield_beyond_the_limit() {
+        let used = Arc::new(AtomicUsize::new(0));
+        let measured = used.clone();
+        let memory = MemoryCheck::new(move |_| {
+            if measured.load(Ordering::Relaxed) > 3 { Err("too much".into()) } else { Ok(()) }
+        });
+        let work = async {
+            for _ in 0..100 {
+                used.fetch_add(1, Ordering::Relaxed);
+                tokio::task::yield_now().await;
+            }
+        };
+        assert_eq!(memory.watch(work).await, Err(MemoryDenied("too much".into())));
+        assert_eq!(used.load(Ordering::Relaxed), 4);
     }
 }

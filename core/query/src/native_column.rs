@@ -1,15 +1,14 @@
 //! The native histograms among the values of a series or of a result.
 
-use std::sync::Arc;
-
 use tributary_model::NativeHistogram;
 
 use crate::memory::POINT_BYTES;
+use crate::shared_histogram::SharedHistogram;
 
 /// For each value, the histogram that takes its place. The float there is NaN. Without histograms,
 /// it takes no memory.
 #[derive(Clone, Debug, Default)]
-pub struct NativeColumn(Vec<Option<Arc<NativeHistogram>>>);
+pub struct NativeColumn(Vec<Option<SharedHistogram>>);
 
 impl NativeColumn {
     /// Whether it is known to have no histogram.
@@ -19,12 +18,12 @@ impl NativeColumn {
     }
 
     #[inline]
-    pub fn get(&self, index: usize) -> Option<&Arc<NativeHistogram>> {
+    pub fn get(&self, index: usize) -> Option<&SharedHistogram> {
         self.0.get(index)?.as_ref()
     }
 
     #[inline]
-    pub fn set(&mut self, index: usize, histogram: Option<Arc<NativeHistogram>>) {
+    pub fn set(&mut self, index: usize, histogram: Option<SharedHistogram>) {
         if index >= self.0.len() && histogram.is_some() {
             self.0.resize(index + 1, None);
         }
@@ -34,7 +33,7 @@ impl NativeColumn {
     }
 
     /// The histograms, each with its index.
-    pub fn iter(&self) -> impl Iterator<Item = (usize, &Arc<NativeHistogram>)> {
+    pub fn iter(&self) -> impl Iterator<Item = (usize, &SharedHistogram)> {
         self.0
             .iter()
             .enumerate()
@@ -53,8 +52,8 @@ impl NativeColumn {
     /// The number of floats that would take as much memory. A histogram that is repeated counts
     /// once.
     pub(crate) fn points(&self) -> usize {
-        let is_same = |a: &Option<Arc<_>>, b: &Option<Arc<_>>| {
-            a.as_ref().map(Arc::as_ptr) == b.as_ref().map(Arc::as_ptr)
+        let is_same = |a: &Option<SharedHistogram>, b: &Option<SharedHistogram>| {
+            a.as_ref().zip(b.as_ref()).is_some_and(|(a, b)| a.is_same(b))
         };
         self.0.chunk_by(is_same).filter_map(|same| same[0].as_deref()).map(points_of).sum()
     }
@@ -71,8 +70,8 @@ pub(crate) fn points_of(histogram: &NativeHistogram) -> usize {
     histogram.bytes() / POINT_BYTES
 }
 
-impl FromIterator<Option<Arc<NativeHistogram>>> for NativeColumn {
-    fn from_iter<I: IntoIterator<Item = Option<Arc<NativeHistogram>>>>(histograms: I) -> Self {
+impl FromIterator<Option<SharedHistogram>> for NativeColumn {
+    fn from_iter<I: IntoIterator<Item = Option<SharedHistogram>>>(histograms: I) -> Self {
         let mut column = NativeColumn::default();
         histograms
             .into_iter()

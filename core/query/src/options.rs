@@ -23,7 +23,7 @@ pub struct Options {
     /// The maximum number of samples that one query may read and compute in total. It limits memory
     /// and work: each sample takes about nine bytes while it is held.
     pub max_samples: usize,
-    /// Rejects large queries while memory is short.
+    /// Ends a query that has more memory than it may.
     pub memory: MemoryCheck,
     /// The maximum duration of a query, including the time that it waits for its source.
     pub timeout: Duration,

@@ -22,7 +22,9 @@ use tributary_store::Matcher;
 
 pub use crate::error::SourceError;
 use crate::fine::FineHistograms;
+use crate::memory::{MemoryCheck, MemoryDenied};
 use crate::native_column::NativeColumn;
+use crate::shared_histogram::SharedHistogram;
 use crate::steps::Steps;
 pub use crate::steps::TimeMs;
 
@@ -165,33 +167,49 @@ pub struct Series {
 
 impl Series {
     /// A series of stored samples, whose times ascend.
-    pub fn of_points(labels: Labels, points: &[Point]) -> Self {
+    pub fn of_points(
+        labels: Labels,
+        points: &[Point],
+        memory: &MemoryCheck,
+    ) -> Result<Self, MemoryDenied> {
         let mut natives = NativeColumn::default();
         for (index, (_, value)) in points.iter().enumerate() {
-            match natives.get(index.wrapping_sub(1)).cloned() {
+            let histogram = match natives.get(index.wrapping_sub(1)) {
                 // A histogram without new observations shares its memory with the one before.
-                Some(same) if points[index - 1].1 == *value => natives.set(index, Some(same)),
-                _ => natives.set(index, value.histogram().map(Arc::new)),
-            }
+                Some(same) if points[index - 1].1 == *value => Some(same.clone()),
+                _ => value.histogram().map(|new| SharedHistogram::new(new, memory)).transpose()?,
+            };
+            natives.set(index, histogram);
         }
         let times = points.iter().map(|point| point.0).collect();
         let values = points.iter().map(|point| point.1.float()).collect();
-        Series { labels, times, values, natives, complete_to: None }
+        Ok(Series { labels, times, values, natives, complete_to: None })
     }
 
-    /// The samples as they would be stored.
+    /// The samples as they would be stored. The repetitions of a histogram share its bytes.
     pub fn points(&self) -> impl Iterator<Item = Point> {
-        let value = |index: usize| {
-            self.natives
-                .get(index)
-                .map_or(self.values[index].into(), |histogram| SampleValue::from(&**histogram))
-        };
-        self.times.iter().enumerate().map(move |(index, time)| (*time, value(index)))
+        let mut last: Option<(&SharedHistogram, SampleValue)> = None;
+        self.times.iter().enumerate().map(move |(index, time)| {
+            let Some(histogram) = self.natives.get(index) else {
+                return (*time, self.values[index].into());
+            };
+            let value = match &last {
+                Some((known, value)) if known.is_same(histogram) => value.clone(),
+                _ => SampleValue::from(&**histogram),
+            };
+            last = Some((histogram, value.clone()));
+            (*time, value)
+        })
     }
 
     /// The number of floats that would take as much memory as its samples.
     pub(crate) fn size(&self) -> usize {
         self.times.len() + self.natives.points()
+    }
+
+    /// The same if each repetition of a histogram is written out.
+    pub fn written_size(&self) -> usize {
+        self.size() + self.natives.repeated_points()
     }
 }
 

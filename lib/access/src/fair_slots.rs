@@ -132,6 +132,12 @@ impl TenantQueue {
 }
 
 impl Slot {
+    pub fn is_awaited_by_other_tenant(&self) -> bool {
+        let state = self.slots.0.lock();
+        let mut others = state.tenants.iter().filter(|(tenant, _)| **tenant != self.tenant);
+        others.any(|(_, queue)| queue.waiting.iter().any(|waiter| !waiter.is_closed()))
+    }
+
     /// Lets waiting tenants go first, and takes a slot again ahead of this tenant's other requests.
     pub async fn pass(self) -> Slot {
         let (send, receive) = oneshot::channel();

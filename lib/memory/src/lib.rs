@@ -25,7 +25,7 @@ use std::thread::available_parallelism;
 use std::time::Instant;
 
 use mimalloc::MiMalloc;
-pub use queries::{CountedQuery, count_read, is_short_for_query};
+pub use queries::{CountedQuery, QueryBudget, QueryMemoryError, check_query, count_read};
 use tributary_proto::{Metric, MetricSpec, metric_specs};
 
 /// The allocator of the process, for `#[global_allocator]`.
@@ -44,7 +44,7 @@ struct ThreadCount {
     pending: Cell<i64>,
     /// Whether the thread is polling a query.
     is_in_query: Cell<bool>,
-    /// Bytes that were added to `OF_QUERIES` since the poll began.
+    /// Bytes that were added to `OF_QUERIES`, and not yet to the query that is being polled.
     of_query: Cell<i64>,
 }
 

@@ -2,7 +2,8 @@
 //!
 //! It is counted apart from other memory, so that a large query cannot make the edge reject spans.
 //! While a thread polls a part of a query, its allocations also add to that query, until its
-//! response is sent.
+//! response is sent. So a query is charged for all that it allocates, and [`check_query`] needs no
+//! estimate from its caller.
 //!
 //! Large queries share a quarter of `query.memory`. The rest is for the one query that holds the
 //! *memory lock*. So when many need much, they run one after the other, instead of all failing half
@@ -16,19 +17,39 @@ use std::sync::{Arc, LazyLock, OnceLock, Weak};
 use std::task::{Context, Poll};
 
 use parking_lot::Mutex;
+use thiserror::Error;
 use tributary_access::{FairSlots, Share, Slot};
 use tributary_journal::disk::real::BlockingRead;
 use tributary_model::Tenant;
 
 use crate::{OF_QUERIES, THREAD_COUNT, queries_bytes};
 
+/// The memory that a query may have.
+#[derive(Clone, Debug)]
+pub enum QueryBudget {
+    /// A part of `all_bytes`, which all queries share. For a large part it needs the memory lock.
+    Shared { tenant: Tenant, all_bytes: usize },
+    /// What is free of `all_bytes`. It is for the reads of other cores, which cannot wait for the
+    /// memory lock.
+    Free { all_bytes: usize },
+    /// `bytes`, however much other queries use. It is for rules.
+    Own { bytes: usize },
+}
+
+/// Why a query has to stop.
+#[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
+pub enum QueryMemoryError {
+    #[error("it needs more than {limit_bytes} bytes of memory, which depend on query.memory")]
+    TooLarge { limit_bytes: usize },
+    #[error("running queries use all memory that they may have; try again, or raise query.memory")]
+    Short,
+}
+
 /// The memory of one query: of all its tasks, and of its response until it is sent.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct QueryMemory {
     bytes: AtomicI64,
-    /// `None` for a query that cannot wait for the memory lock, as that of a rule. It may use all
-    /// memory that is free.
-    tenant: Option<Tenant>,
+    budget: QueryBudget,
     lock: OnceLock<Slot>,
     /// Whether the query was denied memory because another query had the lock.
     was_refused: AtomicBool,
@@ -37,32 +58,77 @@ struct QueryMemory {
 static MEMORY_LOCK: LazyLock<FairSlots> = LazyLock::new(|| FairSlots::new(1));
 static LOCK_HOLDER: Mutex<Weak<QueryMemory>> = Mutex::new(Weak::new());
 
-/// Whether the large query that this thread is polling has to stop. If it needs the memory lock and
-/// that is free, it takes it.
-pub fn is_short_for_query(limit_bytes: usize) -> bool {
-    let all = queries_bytes();
-    let shared = limit_bytes / 4;
-    if all <= shared {
-        return false;
-    }
-    let query = POLLED.with_borrow(Clone::clone).unwrap_or_default();
-    let tenant = match &query.tenant {
-        Some(tenant) if query.lock.get().is_none() => tenant,
-        _ => return all > limit_bytes,
-    };
-    let holder = LOCK_HOLDER.lock().upgrade();
-    let of_holder = holder.map_or(0, |holder| holder.bytes.load(Relaxed).max(0) as usize);
-    if all.saturating_sub(of_holder) <= shared && all <= limit_bytes {
-        return false;
-    }
-    match MEMORY_LOCK.try_acquire(tenant, Share::All) {
-        Some(lock) => query.hold_lock(lock),
-        None => query.was_refused.store(true, Relaxed),
-    }
-    query.lock.get().is_none() || all > limit_bytes
+/// Checks whether the query that this thread is polling may keep its memory, and allocate
+/// `more_bytes`. If it needs the memory lock for that and the lock is free, it takes it. Outside of
+/// a query, everything is allowed.
+pub fn check_query(more_bytes: usize) -> Result<(), QueryMemoryError> {
+    POLLED.with_borrow(|query| query.as_ref().map_or(Ok(()), |query| query.check(more_bytes)))
+}
+
+/// A query with up to this much memory runs even if memory is short.
+fn small_query_bytes(all_bytes: usize) -> usize {
+    (all_bytes / 128).clamp(1 << 20, 8 << 20)
 }
 
 impl QueryMemory {
+    fn new(budget: QueryBudget) -> Arc<Self> {
+        Arc::new(QueryMemory {
+            bytes: AtomicI64::new(0),
+            budget,
+            lock: OnceLock::new(),
+            was_refused: AtomicBool::new(false),
+        })
+    }
+
+    fn bytes(&self) -> usize {
+        usize::try_from(self.bytes.load(Relaxed)).unwrap_or(0)
+    }
+
+    /// The thread has to be polling this query.
+    fn check(self: &Arc<Self>, more_bytes: usize) -> Result<(), QueryMemoryError> {
+        let of_this_poll = THREAD_COUNT.with(|count| count.of_query.take());
+        if of_this_poll != 0 {
+            self.bytes.fetch_add(of_this_poll, Relaxed);
+        }
+        let own = self.bytes().saturating_add(more_bytes);
+        let (QueryBudget::Shared { all_bytes: limit_bytes, .. }
+        | QueryBudget::Free { all_bytes: limit_bytes }
+        | QueryBudget::Own { bytes: limit_bytes }) = self.budget;
+        if own > limit_bytes {
+            return Err(QueryMemoryError::TooLarge { limit_bytes });
+        }
+        if own <= small_query_bytes(limit_bytes) {
+            return Ok(());
+        }
+        let all = queries_bytes().saturating_add(more_bytes);
+        let fits = match &self.budget {
+            QueryBudget::Shared { tenant, .. } if self.lock.get().is_none() => {
+                self.share_or_lock(tenant, all, limit_bytes)
+            }
+            QueryBudget::Shared { .. } | QueryBudget::Free { .. } => all <= limit_bytes,
+            QueryBudget::Own { .. } => true,
+        };
+        if fits { Ok(()) } else { Err(QueryMemoryError::Short) }
+    }
+
+    /// Whether a query without the lock may go on, if all queries then have `all` bytes.
+    fn share_or_lock(self: &Arc<Self>, tenant: &Tenant, all: usize, limit_bytes: usize) -> bool {
+        let shared = limit_bytes / 4;
+        if all <= shared {
+            return true;
+        }
+        let holder = LOCK_HOLDER.lock().upgrade();
+        let of_holder = holder.map_or(0, |holder| holder.bytes());
+        if all.saturating_sub(of_holder) <= shared && all <= limit_bytes {
+            return true;
+        }
+        match MEMORY_LOCK.try_acquire(tenant, Share::All) {
+            Some(lock) => self.hold_lock(lock),
+            None => self.was_refused.store(true, Relaxed),
+        }
+        self.lock.get().is_some() && all <= limit_bytes
+    }
+
     fn hold_lock(self: &Arc<Self>, lock: Slot) {
         *LOCK_HOLDER.lock() = Arc::downgrade(self);
         self.lock.get_or_init(|| lock);
@@ -89,11 +155,14 @@ pub struct CountedQuery<T> {
 }
 
 impl CountedQuery<()> {
-    /// A new query that can wait for the memory lock. [`CountedQuery::with`] makes its parts.
-    pub fn of_tenant(tenant: &Tenant) -> Self {
-        let mut memory = QueryMemory::default();
-        memory.tenant = Some(tenant.clone());
-        CountedQuery { part: None, memory: Arc::new(memory) }
+    /// A new query. [`CountedQuery::with`] makes its parts.
+    pub fn start(budget: QueryBudget) -> Self {
+        CountedQuery { part: None, memory: QueryMemory::new(budget) }
+    }
+
+    /// Runs `step` as a part of this query.
+    pub fn count<R>(&self, step: impl FnOnce() -> R) -> R {
+        counted(&self.memory, step)
     }
 
     /// Whether a part has failed because another query had the memory lock. It is `false` again
@@ -106,18 +175,27 @@ impl CountedQuery<()> {
         self.memory.lock.get().is_some()
     }
 
+    /// Whether this query has the memory lock, and another tenant waits for it.
+    pub fn delays_other_tenant(&self) -> bool {
+        self.memory.lock.get().is_some_and(Slot::is_awaited_by_other_tenant)
+    }
+
     /// The query keeps the lock until all its parts are dropped.
     pub async fn wait_for_lock(&self) {
-        if let (Some(tenant), None) = (&self.memory.tenant, self.memory.lock.get()) {
+        if let QueryBudget::Shared { tenant, .. } = &self.memory.budget
+            && !self.has_lock()
+        {
             self.memory.hold_lock(MEMORY_LOCK.acquire(tenant, Share::All).await);
         }
     }
 }
 
 impl<T> CountedQuery<T> {
-    /// If a query is being polled, this is a part of it. Otherwise it is a new one.
+    /// If a query is being polled, this is a part of it. Otherwise it is a new one, without a
+    /// limit.
     pub fn new(part: T) -> Self {
-        let memory = POLLED.with_borrow(Clone::clone).unwrap_or_default();
+        let unlimited = || QueryMemory::new(QueryBudget::Own { bytes: usize::MAX });
+        let memory = POLLED.with_borrow(Clone::clone).unwrap_or_else(unlimited);
         CountedQuery { part: Some(Box::pin(part)), memory }
     }
 
@@ -125,43 +203,41 @@ impl<T> CountedQuery<T> {
     pub fn with<B>(&self, part: B) -> CountedQuery<B> {
         CountedQuery { part: Some(Box::pin(part)), memory: self.memory.clone() }
     }
+}
 
-    fn counted<R>(&mut self, step: impl FnOnce(&mut Option<Pin<Box<T>>>) -> R) -> R {
-        /// Ends the count even if the query panics.
-        struct Step<'a> {
-            memory: &'a QueryMemory,
-            // The state of the thread before the step, which may be inside another step.
-            is_in_query: bool,
-            of_query: i64,
-            polled: Option<Arc<QueryMemory>>,
-        }
-        impl Drop for Step<'_> {
-            fn drop(&mut self) {
-                POLLED.replace(self.polled.take());
-                THREAD_COUNT.with(|count| {
-                    count.set_in_query(self.is_in_query);
-                    self.memory.bytes.fetch_add(count.of_query.replace(self.of_query), Relaxed);
-                });
-            }
-        }
-        let polled = POLLED.replace(Some(self.memory.clone()));
-        let (is_in_query, of_query) = THREAD_COUNT.with(|count| {
-            let is_in_query = count.is_in_query.get();
-            count.set_in_query(true);
-            (is_in_query, count.of_query.take())
-        });
-        let _step = Step { memory: &self.memory, is_in_query, of_query, polled };
-        step(&mut self.part)
+/// Adds what `step` allocates and frees to the memory of a query.
+fn counted<R>(memory: &Arc<QueryMemory>, step: impl FnOnce() -> R) -> R {
+    /// Ends the count even if the query panics.
+    struct Step<'a> {
+        memory: &'a QueryMemory,
+        // The state of the thread before the step, which may be inside another step.
+        is_in_query: bool,
+        of_query: i64,
+        polled: Option<Arc<QueryMemory>>,
     }
+    impl Drop for Step<'_> {
+        fn drop(&mut self) {
+            POLLED.replace(self.polled.take());
+            THREAD_COUNT.with(|count| {
+                count.set_in_query(self.is_in_query);
+                self.memory.bytes.fetch_add(count.of_query.replace(self.of_query), Relaxed);
+            });
+        }
+    }
+    let polled = POLLED.replace(Some(memory.clone()));
+    let (is_in_query, of_query) = THREAD_COUNT.with(|count| {
+        let is_in_query = count.is_in_query.get();
+        count.set_in_query(true);
+        (is_in_query, count.of_query.take())
+    });
+    let _step = Step { memory, is_in_query, of_query, polled };
+    step()
 }
 
 /// Counts the memory of a read on another thread for the query that is being polled here, if any.
 pub fn count_read(read: BlockingRead) -> BlockingRead {
     let Some(memory) = POLLED.with_borrow(Clone::clone) else { return read };
-    Box::new(move || {
-        let mut part = CountedQuery { part: Some(Box::pin(())), memory };
-        part.counted(|_| read());
-    })
+    Box::new(move || counted(&memory, read))
 }
 
 const PRESENT: &str = "it is not dropped";
@@ -169,69 +245,18 @@ const PRESENT: &str = "it is not dropped";
 impl<F: Future> Future for CountedQuery<F> {
     type Output = F::Output;
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
-        self.counted(|work| work.as_mut().expect(PRESENT).as_mut().poll(context))
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
+        let CountedQuery { part, memory } = self.get_mut();
+        counted(memory, || part.as_mut().expect(PRESENT).as_mut().poll(context))
     }
 }
 
 impl<T> Drop for CountedQuery<T> {
     fn drop(&mut self) {
-        self.counted(|part| *part = None);
+        counted(&self.memory, || self.part = None);
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::count;
-    use crate::tests::ONE_TEST;
-
-    #[tokio::test]
-    async fn queries_that_need_much_memory_run_one_after_the_other() {
-        const MIB: i64 = 1 << 20;
-        let _alone = ONE_TEST.lock().await;
-        let grow = async |query: &CountedQuery<()>, bytes| {
-            let part = query.with(async move {
-                count(bytes);
-                is_short_for_query(100 << 20)
-            });
-            part.await
-        };
-        let [first, second] = [(); 2].map(|()| CountedQuery::of_tenant(&Tenant::default()));
-        assert!(!grow(&first, 60 * MIB).await, "it takes the lock");
-        assert!(!grow(&second, 20 * MIB).await, "it fits into the shared part");
-        assert!(grow(&second, 20 * MIB).await && second.needs_lock());
-        grow(&second, -40 * MIB).await;
-        let mut waiting = Box::pin(second.wait_for_lock());
-        assert!(futures::poll!(&mut waiting).is_pending());
-        drop(first);
-        waiting.await;
-        assert!(!grow(&second, 90 * MIB).await);
-        assert!(grow(&second, 20 * MIB).await && !second.needs_lock(), "waiting would not help");
-    }
-
-    /// Tests run with another allocator, so the test counts itself.
-    #[tokio::test]
-    async fn memory_of_a_query_is_counted_until_it_ends() {
-        let _alone = ONE_TEST.lock().await;
-        let (go_on, wait) = tokio::sync::oneshot::channel::<()>();
-        let mut query = Box::pin(CountedQuery::new(async {
-            count(1 << 20);
-            wait.await.expect("the test lets it go on");
-            count(-(1 << 19));
-            queries_bytes()
-        }));
-        count(1 << 20);
-        assert!(futures::poll!(&mut query).is_pending());
-        assert_eq!(queries_bytes(), 1 << 20);
-        count(1 << 20);
-        assert_eq!(queries_bytes(), 1 << 20, "this is not the query's");
-        go_on.send(()).expect("the query waits");
-        assert_eq!((&mut query).await, 1 << 19);
-        let answer = query.with(());
-        drop(query);
-        assert_eq!(queries_bytes(), 1 << 19, "the answer is not sent yet");
-        drop(answer);
-        assert_eq!(queries_bytes(), 0);
-    }
-}
+#[path = "queries_test.rs"]
+mod tests;

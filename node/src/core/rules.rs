@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use tokio::signal::unix::{SignalKind, signal};
 use tributary_http::Routes;
-use tributary_memory::CountedQuery;
+use tributary_memory::{CountedQuery, QueryBudget};
 use tributary_model::Labels;
 use tributary_rules::{External, Options, Rules};
 
@@ -36,7 +36,9 @@ pub(super) fn options(process: &Process) -> Result<Options> {
         own_alerts: config.rules.own_alerts.then(|| (process.endpoints().own_tenant(), OWN_ALERTS)),
         max_points: config.query.max_points(),
         fine_quantiles: config.query.fine_quantiles,
-        wrap_query: |query| Box::pin(CountedQuery::new(query)),
+        wrap_query: |query, bytes| {
+            Box::pin(CountedQuery::start(QueryBudget::Own { bytes }).with(query))
+        },
     })
 }
 

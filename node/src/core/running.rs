@@ -9,7 +9,7 @@ use tracing::{info, warn};
 use tributary_api::Workers;
 use tributary_config::Config;
 use tributary_core::{Core, CoreError, CoreHandle, Environment, Executor, Stage};
-use tributary_memory::CountedQuery;
+use tributary_memory::{CountedQuery, QueryBudget};
 use tributary_metadata::{Membership, Settings};
 use tributary_model::Labels;
 use tributary_raft::Cluster;
@@ -128,6 +128,7 @@ async fn start_core(
     let rule_workers =
         Workers::start("rules", processors(), 0).context("cannot start the threads for rules")?;
     let run_query = executor(query_workers);
+    let all_bytes = config.query.memory.in_memory();
     let restore = process.options().joining.restore.as_ref();
     let environment = Environment {
         disk: process.folder().disk.clone(),
@@ -136,7 +137,9 @@ async fn start_core(
         link,
         backup: backup::configured(&config.backup)?,
         restore_from: restore.map(|from| backup::open(&from.url, &config.backup)).transpose()?,
-        query_executor: Arc::new(move |read| run_query(Box::pin(CountedQuery::new(read)))),
+        query_executor: Arc::new(move |read| {
+            run_query(Box::pin(CountedQuery::start(QueryBudget::Free { all_bytes }).with(read)))
+        }),
         rule_executor: executor(rule_workers),
     };
     let options = tributary_core::Options {

@@ -155,6 +155,7 @@ impl CoreProcess {
         let cluster = self.cluster().clone();
         let ports = self.process.endpoints().ports();
         let options = api::Options {
+            memory_bytes: config.query.memory.in_memory(),
             workers: self.query_workers.clone(),
             targets: Arc::new(move || probes.report()),
             web_ui: api::WebUiSettings {
@@ -182,7 +183,7 @@ impl CoreProcess {
         };
         let engine = Engine::new(query::Options {
             max_samples: config.query.max_points(),
-            memory: crate::options::memory_check(&config.query),
+            memory: query::MemoryCheck::new(crate::options::check_query_memory),
             fine_quantiles: config.query.fine_quantiles,
             ..query::Options::default()
         });

@@ -25,7 +25,7 @@ use tributary_access::FairSlots;
 use tributary_access::Share;
 use tributary_access::Slot;
 use tributary_http::{CHUNK_BYTES, timed_body};
-use tributary_memory::CountedQuery;
+use tributary_memory::{CountedQuery, QueryBudget};
 use tributary_model::Tenant;
 
 use super::error::{ApiError, ApiErrorKind, RETRY_AFTER_S};
@@ -39,6 +39,7 @@ pub(crate) struct Admission {
     /// Counts the requests of each tenant for its limit `running_queries`, which includes large
     /// ones.
     of_tenants: FairSlots,
+    memory_bytes: usize,
     access: Arc<Access>,
 }
 
@@ -84,6 +85,7 @@ impl Admission {
             queue: FairSlots::new(options.max_running + options.max_waiting),
             running: FairSlots::new(options.max_running),
             of_tenants: FairSlots::new(usize::MAX),
+            memory_bytes: options.memory_bytes,
             access,
         }
     }
@@ -101,11 +103,8 @@ impl Admission {
                 )
             });
         };
-        Ok(QueueSlot {
-            tenant: tenant.clone(),
-            memory: CountedQuery::of_tenant(tenant),
-            _held: slot,
-        })
+        let budget = QueryBudget::Shared { tenant: tenant.clone(), all_bytes: self.memory_bytes };
+        Ok(QueueSlot { tenant: tenant.clone(), memory: CountedQuery::start(budget), _held: slot })
     }
 
     /// A request with the memory lock goes ahead of its tenant's others, since other tenants may be

@@ -17,7 +17,8 @@ use crate::state::Api;
 
 impl Api {
     /// Runs a request on the workers once it has a running slot. If it could not get memory, it
-    /// runs once more when it may have all of it. The timeout includes all waiting.
+    /// runs once more when it may have all of it. The timeout includes all waiting. The memory is
+    /// checked whenever the request yields, so no handler can go without a limit.
     pub(crate) async fn run_admitted<F>(
         &self,
         slot: &QueueSlot,
@@ -34,7 +35,9 @@ impl Api {
                 let running = waiting
                     .instrument(debug_span!(target: "tributary::query", "wait_for_slot"))
                     .await;
-                let work = slot.memory.with(work(running.admitted.clone()));
+                let work = work(running.admitted.clone());
+                let memory = self.engine().options().memory.clone();
+                let work = slot.memory.with(async move { memory.watch(work).await });
                 let started = Instant::now();
                 let holding = async move {
                     let _running = running;
@@ -44,16 +47,16 @@ impl Api {
                 self.metrics().query_micros.add(started.elapsed().as_micros() as u64);
                 if !slot.memory.needs_lock() {
                     self.metrics().queries.add(1);
-                    return outcome;
+                    return outcome.map_err(QueryError::from);
                 }
-                drop(outcome);
+                slot.memory.count(|| drop(outcome));
                 let waiting = slot.memory.wait_for_lock();
                 waiting
                     .instrument(debug_span!(target: "tributary::query", "wait_for_memory"))
                     .await;
             }
         };
-        timeout(limit, attempts).await.map_err(|_| QueryError::Timeout.into())
+        Ok(timeout(limit, attempts).await.unwrap_or(Err(QueryError::Timeout))?)
     }
 }
 

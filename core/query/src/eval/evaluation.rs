@@ -125,6 +125,7 @@ impl Evaluation {
                     Some(op) => self.start(op)?,
                 },
             }
+            self.meter.memory().check()?;
         }
         Ok(Progress::More(touched))
     }
@@ -136,7 +137,9 @@ impl Evaluation {
             RootState::Samples(id) => {
                 let ranges = ranges(&self.selectors[id.0], self.steps, self.lookback);
                 match &self.data[id.0] {
-                    Selected::Samples(series) => Outcome::Matrix(raw_samples(series, ranges)),
+                    Selected::Samples(series) => {
+                        Outcome::Matrix(raw_samples(series, ranges, &self.meter)?)
+                    }
                     Selected::Computed(_) | Selected::Statistic(_) => return Err(wrong_operands()),
                 }
             }
@@ -514,12 +517,17 @@ fn ranges(selector: &Selector, steps: Steps, lookback: i64) -> SelectorRanges {
 }
 
 /// Returns the samples in the range of the only evaluation time.
-fn raw_samples(series: &[Samples], ranges: SelectorRanges) -> Vec<RangeSeries> {
+fn raw_samples(
+    series: &[Samples],
+    ranges: SelectorRanges,
+    meter: &Meter,
+) -> Result<Vec<RangeSeries>, Error> {
     let mut matrix = Vec::new();
     for Samples { labels, times, values, natives, complete_to } in series {
         let Some(window) = ranges.over(times, *complete_to).next() else {
             continue;
         };
+        meter.take(natives.repeated_points())?;
         let mut samples = RangeSeries::default();
         for at in (window.from..window.until).filter(|at| !is_stale(values[*at])) {
             samples.push(times[at], values[at], natives.get(at));
@@ -528,7 +536,7 @@ fn raw_samples(series: &[Samples], ranges: SelectorRanges) -> Vec<RangeSeries> {
             matrix.push(RangeSeries { labels: labels.clone(), ..samples });
         }
     }
-    matrix
+    Ok(matrix)
 }
 
 /// The error for an operand of the wrong type. This cannot happen, because the parser checks types.

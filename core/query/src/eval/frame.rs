@@ -2,13 +2,13 @@
 //! time is a column.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
 
 use tributary_model::{Labels, METRIC_NAME, NativeHistogram};
 
 use super::meter::Meter;
 use crate::error::Error;
 use crate::native_column::{NativeColumn, points_of};
+use crate::shared_histogram::SharedHistogram;
 
 /// The metric name and other labels that describe a metric. Values that are computed from the
 /// metric do not have them.
@@ -31,7 +31,7 @@ pub(crate) struct Columns {
 #[derive(Clone, Debug)]
 pub(crate) enum Cell {
     Float(f64),
-    Histogram(Arc<NativeHistogram>),
+    Histogram(SharedHistogram),
 }
 
 /// An instant vector for each evaluation time.
@@ -46,12 +46,17 @@ impl Cell {
     /// A cell with a histogram that was just computed, which counts towards the query's limit.
     pub(crate) fn computed(histogram: NativeHistogram, meter: &Meter) -> Result<Self, Error> {
         meter.take(points_of(&histogram))?;
-        Ok(Cell::Histogram(Arc::new(histogram)))
+        Ok(Cell::Histogram(SharedHistogram::new(histogram, meter.memory())?))
     }
 
     #[inline]
-    pub(crate) fn of(value: f64, histogram: Option<&Arc<NativeHistogram>>) -> Self {
+    pub(crate) fn of(value: f64, histogram: Option<&SharedHistogram>) -> Self {
         histogram.map_or(Cell::Float(value), |histogram| Cell::Histogram(histogram.clone()))
+    }
+
+    /// Whether both cells share one histogram.
+    pub(crate) fn is_same_histogram(&self, other: &Cell) -> bool {
+        matches!((self, other), (Cell::Histogram(a), Cell::Histogram(b)) if a.is_same(b))
     }
 
     /// The work that computing with it takes, as a number of floats.
@@ -79,6 +84,7 @@ impl Columns {
     pub(crate) fn absent(rows: usize, width: usize, meter: &Meter) -> Result<Self, Error> {
         let cells = rows.saturating_mul(width);
         meter.take(cells)?;
+        meter.memory().check_more(cells.saturating_mul(size_of::<f64>() + size_of::<bool>()))?;
         Ok(Columns::new(width, vec![0.0; cells], vec![false; cells], NativeColumn::default()))
     }
 
@@ -121,7 +127,7 @@ impl Columns {
     }
 
     #[inline]
-    pub(crate) fn histogram(&self, row: usize, step: usize) -> Option<&Arc<NativeHistogram>> {
+    pub(crate) fn histogram(&self, row: usize, step: usize) -> Option<&SharedHistogram> {
         let cell = row * self.width + step;
         self.natives.get(cell).filter(|_| self.present[cell])
     }

@@ -33,7 +33,12 @@ impl Meter {
         if used > self.limit {
             return Err(Error::TooManySamples { found: used, limit: self.limit });
         }
-        Ok(self.memory.check(used)?)
+        Ok(self.memory.check()?)
+    }
+
+    /// The check of the memory that the query really has, whatever was counted here.
+    pub(crate) fn memory(&self) -> &MemoryCheck {
+        &self.memory
     }
 
     /// Counts labels as the samples that would take as much memory.

@@ -7,7 +7,9 @@ use tributary_model::{Labels, Metric, Naming, NativeHistogram, SPAN_WEIGHT};
 use tributary_store::{CounterSum, GroupHistory};
 
 use super::requested_series::GroupSeries;
+use crate::memory::{MemoryCheck, MemoryDenied};
 use crate::native_column::NativeColumn;
+use crate::shared_histogram::SharedHistogram;
 use crate::source::{Series, TimeMs};
 
 pub(super) struct CounterColumns<'a> {
@@ -26,11 +28,12 @@ impl CounterColumns<'_> {
         times: &Arc<[TimeMs]>,
         complete_to: Option<TimeMs>,
         labels_only: bool,
-    ) -> Vec<Series> {
+        memory: &MemoryCheck,
+    ) -> Result<Vec<Series>, MemoryDenied> {
         let columns = if labels_only {
             vec![Default::default(); self.metrics.len()]
         } else {
-            self.values(times)
+            self.values(times, memory)?
         };
         let times = if labels_only { Arc::from([]) } else { times.clone() };
         // Without a watermark no data is known to be complete; the engine then steps back as far as
@@ -43,10 +46,15 @@ impl CounterColumns<'_> {
             natives,
             complete_to,
         };
-        self.metrics.iter().zip(columns).map(series).collect()
+        Ok(self.metrics.iter().zip(columns).map(series).collect())
     }
 
-    fn values(&self, times: &[TimeMs]) -> Vec<(Vec<f64>, NativeColumn)> {
+    fn values(
+        &self,
+        times: &[TimeMs],
+        memory: &MemoryCheck,
+    ) -> Result<Vec<(Vec<f64>, NativeColumn)>, MemoryDenied> {
+        memory.check_more(self.metrics.len() * times.len() * size_of::<f64>())?;
         let layouts: Vec<_> = self.history.layouts.values().collect();
         let mut running: Vec<CounterSum> = layouts.iter().map(|l| l.opening.clone()).collect();
         let mut added = vec![[0; 2]; layouts.len()];
@@ -68,7 +76,7 @@ impl CounterColumns<'_> {
                 values.push(self.value(series, &running));
                 if series.metric == Metric::Native {
                     let histogram = if has_changed {
-                        Some(Arc::new(histogram(&running)))
+                        Some(SharedHistogram::new(histogram(&running), memory)?)
                     } else {
                         natives.get(index - 1).cloned()
                     };
@@ -76,7 +84,7 @@ impl CounterColumns<'_> {
                 }
             }
         }
-        columns
+        Ok(columns)
     }
 
     fn value(&self, series: &GroupSeries, running: &[CounterSum]) -> f64 {

@@ -5,13 +5,13 @@
 //! delta lately. So if it finds any, all of them are read in a second pass.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use tributary_model::{Labels, NativeHistogram};
 use tributary_store::{MatchOp, Matcher};
 
 use super::SpanSeries;
 use crate::native_column::{NativeColumn, points_of};
+use crate::shared_histogram::SharedHistogram;
 use crate::source::{LabelVisitor, Selection, Series, SeriesSet, SourceError};
 
 const PART: &str = NativeHistogram::PART_LABEL;
@@ -65,7 +65,7 @@ impl SpanSeries {
                     NativeHistogram::from_parts(names.iter().copied().zip(parts.iter().map(value)));
                 points += points_of(&histogram);
                 self.options.check_points(points)?;
-                natives.set(index, Some(Arc::new(histogram)));
+                natives.set(index, Some(SharedHistogram::new(histogram, &self.options.memory)?));
                 tokio::task::consume_budget().await;
             }
             answer.series.push(Series {

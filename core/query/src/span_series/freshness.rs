@@ -55,12 +55,10 @@ impl SpanSeries {
         self
     }
 
-    /// Returns a source whose answers may have this many points, however much memory other queries
-    /// use.
+    /// Returns a source whose answers may have this many points.
     #[must_use]
-    pub fn with_own_share(mut self, max_points: usize) -> Self {
+    pub fn with_max_points(mut self, max_points: usize) -> Self {
         self.options.max_points = max_points;
-        self.options.memory = Default::default();
         self
     }
 }

@@ -56,7 +56,7 @@ use self::reading::ReadRequest;
 use self::requested_series::RequestedSeries;
 use self::shard_reader::ShardReader;
 use crate::fine::FineHistograms;
-use crate::memory::{MEMORY_IS_SHORT, MemoryCheck, POINT_BYTES};
+use crate::memory::{MemoryCheck, POINT_BYTES};
 use crate::source::{
     AggregateRequest, AggregatedSeries, ExemplarSet, LabelVisitor, Selection, Series, SeriesSet,
     SeriesSource, SourceError,
@@ -132,6 +132,11 @@ impl SpanSeries {
         SpanSeries { store, options, clock, others: None }
     }
 
+    /// The check by which this source's reads end if their query has too much memory.
+    pub fn memory_check(&self) -> &MemoryCheck {
+        &self.options.memory
+    }
+
     /// Lets the views of one selection load as many bytes of labels and samples as a query may
     /// have.
     fn limit_reads(&self, views: &mut [View]) {
@@ -145,7 +150,7 @@ impl SpanSeries {
                     "it needs {all} bytes of labels and samples or more, and one query may have {limit}, which depend on query.memory"
                 ));
             }
-            memory.check(all / POINT_BYTES).map_err(|_| MEMORY_IS_SHORT.into())
+            memory.check().map_err(|denied| denied.0)
         });
         views.iter_mut().for_each(|view| view.set_budget(budget.clone()));
     }
@@ -291,7 +296,7 @@ impl Options {
                 "it needs {all} points or more, and one query may have {limit}, which depend on query.memory"
             )));
         }
-        self.memory.check(all)
+        Ok(self.memory.check()?)
     }
 }
 

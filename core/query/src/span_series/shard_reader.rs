@@ -104,7 +104,7 @@ impl ShardReader<'_> {
             |(id, _): &(GroupId, _)| by_day.is_some() && !self.view.has_deleted(tenant, *id);
         let (by_labels, by_history): (Vec<_>, Vec<_>) = groups.into_iter().partition(is_visible);
         for groups in by_labels.chunks(MAX_GROUPS_AT_ONCE) {
-            self.add_groups_without_history(metrics, groups, answer);
+            self.add_groups_without_history(metrics, groups, answer)?;
             tokio::task::yield_now().await;
         }
         let is_native = metrics.iter().any(|series| series.metric == Metric::Native);
@@ -177,13 +177,17 @@ impl ShardReader<'_> {
         metrics: &[GroupSeries],
         groups: &[(GroupId, Labels)],
         answer: &mut Vec<Series>,
-    ) {
+    ) -> Result<(), SourceError> {
         let history = GroupHistory::default();
+        let memory = &self.options.memory;
         for (_, base) in groups {
             let columns =
                 CounterColumns { history: &history, metrics, base, naming: &self.reading.naming };
-            self.add_series(columns.series(&Arc::from([]), self.reading.complete_to, true), answer);
+            let series = columns.series(&Arc::from([]), self.reading.complete_to, true, memory)?;
+            self.add_series(series, answer);
+            memory.check()?;
         }
+        Ok(())
     }
 
     fn add_series(&self, series: impl IntoIterator<Item = Series>, answer: &mut Vec<Series>) {
@@ -241,7 +245,13 @@ impl ShardReader<'_> {
                 CounterColumns { history: &history, metrics, base, naming: &self.reading.naming };
             let points = if self.visit.is_some() { 1 } else { times.len() };
             self.count(metrics.len() * (points + base.bytes() / POINT_BYTES))?;
-            let series = columns.series(&times, self.reading.complete_to, self.visit.is_some());
+            let labels_only = self.visit.is_some();
+            let series = columns.series(
+                &times,
+                self.reading.complete_to,
+                labels_only,
+                &self.options.memory,
+            )?;
             self.count(series.iter().map(|series| series.natives.points()).sum())?;
             self.add_series(series, answer);
         }
@@ -262,7 +272,7 @@ impl ShardReader<'_> {
             if points.is_empty() {
                 continue;
             }
-            let series = Series::of_points(labels.clone(), &points);
+            let series = Series::of_points(labels.clone(), &points, &self.options.memory)?;
             self.count(series.size() + labels.bytes() / POINT_BYTES)?;
             self.add_series([series], answer);
         }

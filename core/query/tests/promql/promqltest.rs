@@ -20,7 +20,10 @@ use promql_parser::parser::{AtModifier, Expr, MatrixSelector};
 use regex_automata::meta::Regex;
 use tributary_model::{Labels, SampleValue, Tenant};
 use tributary_query::source::Series;
-use tributary_query::{Engine, Error, Params, QueryResult, Sample, Steps, Value, notation};
+use tributary_query::{
+    Engine, Error, MemoryCheck, Params, QueryResult, Sample, SharedHistogram, Steps, Value,
+    notation,
+};
 
 const TOLERANCE: f64 = 1e-6;
 
@@ -154,7 +157,9 @@ impl Script {
         let mut query = rest.trim();
         let source = MemorySource::default();
         for (labels, samples) in &self.series {
-            source.add_series(Series::of_points(labels.clone(), &Vec::from_iter(samples.clone())));
+            let points = Vec::from_iter(samples.clone());
+            let series = Series::of_points(labels.clone(), &points, &MemoryCheck::default());
+            source.add_series(series.expect("memory is never short"));
         }
         if kind == "range" {
             let [_, start, _, end, _, step] = std::array::from_fn(|_| word(&mut query));
@@ -218,7 +223,10 @@ fn at(answer: QueryResult, time: i64, tree: &Expr) -> QueryResult {
             labels: series.labels,
             time,
             value: value.float(),
-            histogram: value.histogram().map(Into::into),
+            histogram: value.histogram().map(|histogram| {
+                SharedHistogram::new(histogram, &MemoryCheck::default())
+                    .expect("memory is never short")
+            }),
         })
     });
     let mut samples: Vec<_> = samples.collect();

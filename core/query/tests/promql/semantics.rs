@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use crate::support::MemorySource;
 use tributary_access::FairSlots;
-use tributary_model::{Labels, SampleValue, Tenant};
+use tributary_model::{Labels, NativeHistogram, SampleValue, Tenant};
+use tributary_query::source::Series;
 use tributary_query::{Engine, Error, MemoryCheck, Options, Params, QueryResult, Steps, Value};
 
 const SECOND: i64 = 1_000;
@@ -392,8 +393,10 @@ async fn the_limit_covers_all_subqueries_of_a_query() {
 }
 
 #[tokio::test]
-async fn large_queries_fail_while_memory_is_short() {
-    let options = Options { memory: MemoryCheck::new(|| true), ..Options::default() };
+async fn a_large_allocation_is_checked_before_it_is_made() {
+    let memory =
+        MemoryCheck::new(|bytes| if bytes > 1 << 20 { Err("no room".into()) } else { Ok(()) });
+    let options = Options { memory, ..Options::default() };
     let engine = Engine::new(options);
     let source = source_of(&[]);
     let tenant = Tenant::default();
@@ -401,7 +404,27 @@ async fn large_queries_fail_while_memory_is_short() {
     let ask = async |query: &str| engine.instant(&source, &tenant, query, MINUTE, &params).await;
     assert!(ask("sum_over_time(vector(1)[200s:1s])").await.is_ok());
     let e = ask("sum_over_time(vector(1)[1000000s:1s])").await.expect_err("memory is short");
-    assert!(e.to_string().contains("use all memory"), "{e}");
+    assert!(e.to_string().contains("no room"), "{e}");
+}
+
+#[tokio::test]
+async fn a_repeated_histogram_counts_once_unless_each_repetition_is_returned() {
+    let positive = (0..100).map(|index| (index, 1.0)).collect();
+    let histogram = NativeHistogram { count: 100.0, positive, ..NativeHistogram::default() };
+    let value = SampleValue::from(&histogram);
+    let points = Vec::from_iter((1..=1000).map(|second| (second * SECOND, value.clone())));
+    let source = MemorySource::default();
+    source.add_series(Series::of_points(labels("h"), &points, &MemoryCheck::default()).unwrap());
+    let engine = Engine::new(Options { max_samples: 10_000, ..Options::default() });
+    let tenant = Tenant::default();
+    let params = Params::default();
+    let ask =
+        async |query: &str| engine.instant(&source, &tenant, query, 60 * MINUTE, &params).await;
+    for (function, count) in [("sum", 100_000.0), ("avg", 100.0)] {
+        let answer = ask(&format!("histogram_count({function}_over_time(h[1h]))")).await.unwrap();
+        assert!(matches!(answer.value, Value::Vector(samples) if samples[0].value == count));
+    }
+    assert!(matches!(ask("h[1h]").await, Err(Error::TooManySamples { .. })));
 }
 
 #[tokio::test]

@@ -63,7 +63,7 @@ impl Default for Options {
             own_alerts: None,
             max_points: 25_000_000,
             fine_quantiles: true,
-            wrap_query: |query| query,
+            wrap_query: |query, _| query,
             alertmanagers: Vec::new(),
             remote_write: Vec::new(),
         }

@@ -2,6 +2,7 @@
 
 mod alert;
 mod error;
+mod own_memory;
 mod querier;
 mod results;
 mod state;
@@ -14,7 +15,8 @@ use tributary_query::Sample;
 
 pub use self::alert::{Alert, AlertPhase};
 pub(crate) use self::error::EvaluationError;
-pub use self::querier::WrapQuery;
+pub(crate) use self::own_memory::OwnMemory;
+pub use self::own_memory::WrapQuery;
 pub(crate) use self::querier::{Permits, Querier};
 pub(crate) use self::results::{Points, Results, is_close, is_stale};
 pub use self::state::{Gap, GroupState, RuleState};

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
@@ -15,11 +14,8 @@ use tributary_query::{Engine, Error, Params, QueryResult, Sample, Steps, Value};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::error::EvaluationError;
+use super::own_memory::OwnMemory;
 use super::results::{Results, WithResults};
-
-type RunningQuery<'a> = BoxFuture<'a, Result<QueryResult, Error>>;
-/// Wraps each query, for example to count its memory.
-pub type WrapQuery = for<'a> fn(RunningQuery<'a>) -> RunningQuery<'a>;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
@@ -68,7 +64,7 @@ pub(crate) struct Querier {
     /// Results that are stored, but that the replica which is read may not have yet.
     pub(crate) recent: Vec<Arc<Results>>,
     pub(crate) permits: Arc<Permits>,
-    pub(crate) wrap: WrapQuery,
+    pub(crate) memory: OwnMemory,
     /// The deadline for retrying a query that fails because a shard cannot be read.
     pub(crate) retry_until: Instant,
 }
@@ -105,14 +101,14 @@ impl Querier {
     ) -> Result<QueryResult, Error> {
         let stored = self.stored.as_ref().map(|stored| stored as &dyn SeriesSource);
         let results = self.recent.iter().map(Arc::as_ref).chain([results]).collect();
-        let source = WithResults { results, stored };
+        let source = WithResults { results, stored, memory: &self.memory.check };
         let params = Params::default();
         loop {
-            let running: RunningQuery<'_> = match steps {
+            let running = match steps {
                 Some(steps) => self.engine.range(&source, &self.tenant, query, steps, &params),
                 None => self.engine.instant(&source, &self.tenant, query, time_ms, &params),
             };
-            match self.permits.run(&self.tenant, query, (self.wrap)(running)).await {
+            match self.permits.run(&self.tenant, query, self.memory.run(running)).await {
                 Err(Error::Source(SourceError::Store(_) | SourceError::Lost(_)))
                     if Instant::now() < self.retry_until => {}
                 answer => return answer,

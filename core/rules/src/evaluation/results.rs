@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use tributary_model::{Labels, METRIC_NAME, SampleValue};
-use tributary_query::FineHistograms;
 use tributary_query::source::{
     AggregateRequest, AggregatedSeries, Selection, Series, SeriesSet, SeriesSource, SourceError,
 };
+use tributary_query::{FineHistograms, MemoryCheck};
 use tributary_store::Matcher;
 
 pub(crate) type Points = BTreeMap<i64, SampleValue>;
@@ -79,6 +79,7 @@ pub(super) struct WithResults<'a> {
     /// The earliest come first.
     pub(super) results: Vec<&'a Results>,
     pub(super) stored: Option<&'a dyn SeriesSource>,
+    pub(super) memory: &'a MemoryCheck,
 }
 
 #[async_trait]
@@ -106,10 +107,10 @@ impl SeriesSource for WithResults<'_> {
             points.extend(series.points());
             false
         });
-        set.series
-            .extend(new.into_iter().map(|(labels, points)| {
-                Series::of_points(labels.clone(), &Vec::from_iter(points))
-            }));
+        for (labels, points) in new {
+            let points = Vec::from_iter(points);
+            set.series.push(Series::of_points(labels.clone(), &points, self.memory)?);
+        }
         Ok(set)
     }
 

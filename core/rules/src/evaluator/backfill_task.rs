@@ -261,7 +261,8 @@ impl BackfillTask<'_> {
             Selection { tenant: tenant.clone(), matchers, start: chunk.start - 1, end: chunk.end };
         let mut replaced = Vec::new();
         let gaps = context.rules.saved_state(scheduled).unwrap_or_default().gaps;
-        for stored in context.source.select(&selection).await.map_err(Error::from)?.series {
+        let found = context.memory.run(context.source.select(&selection)).await;
+        for stored in found.map_err(Error::from)?.series {
             let old: Points = stored.points().collect();
             let is_shared = namesakes.iter().any(|other| other.may_write(&stored.labels));
             // Elsewhere, the data from which a value was recorded may have expired since.

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 use tributary_model::Tenant;
-use tributary_query::Engine;
 use tributary_query::span_series::{Freshness, SpanSeries};
+use tributary_query::{Engine, POINT_BYTES};
 
 use super::alertmanagers::Alertmanagers;
 use super::metrics::RuleMetrics;
@@ -17,10 +17,12 @@ use super::role::Role;
 use crate::cluster::Rules;
 use crate::cluster::catalogue::Catalogue;
 use crate::cluster::document::Key;
-use crate::evaluation::{Permits, Querier, Results};
+use crate::evaluation::{OwnMemory, Permits, Querier, Results};
 
 /// The queries of rules that run at the same time. Those of dashboards have a limit of their own.
 const RUNNING_QUERIES: usize = 4;
+/// The least memory that a query may have, in bytes, however small `query.memory` is.
+const MIN_QUERY_BYTES: usize = 16 << 20;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the queries of one timestamp are repeated while a shard cannot be read. An election
 /// takes less.
@@ -38,6 +40,9 @@ pub(super) struct Context {
     pub(super) positions: watch::Sender<BTreeMap<Key, Position>>,
     /// When this core became the evaluator.
     pub(super) began_ms: i64,
+    pub(super) memory: OwnMemory,
+    /// The number of points that one query may have.
+    pub(super) max_points: usize,
     engine: Engine,
     permits: Arc<Permits>,
     freshness: Mutex<Option<(Instant, Arc<Freshness>)>>,
@@ -64,20 +69,29 @@ impl Context {
         metrics: Arc<RuleMetrics>,
     ) -> Self {
         let max_samples = rules.options.max_points / RUNNING_QUERIES;
+        let memory = OwnMemory {
+            wrap: rules.options.wrap_query,
+            check: source.memory_check().clone(),
+            // The points are an estimate, without the labels and the buffers that come with them.
+            limit_bytes: max_samples.saturating_mul(2 * POINT_BYTES).max(MIN_QUERY_BYTES),
+        };
         Context {
             role,
             alertmanagers,
             metrics,
             catalogue: watch::Sender::new(rules.catalogue()),
-            source: source.with_own_share(max_samples),
+            source: source.with_max_points(max_samples),
             positions: watch::Sender::default(),
             began_ms: rules.clock.now_ms(),
             engine: Engine::new(tributary_query::Options {
                 max_samples,
+                memory: memory.check.clone(),
                 timeout: QUERY_TIMEOUT,
                 fine_quantiles: rules.options.fine_quantiles,
                 ..Default::default()
             }),
+            memory,
+            max_points: max_samples,
             permits: Arc::new(Permits::new(RUNNING_QUERIES)),
             freshness: Mutex::default(),
             rules,
@@ -108,7 +122,7 @@ impl Context {
             stored: Some(self.source.clone().not_awaiting(absent.edge_ids())),
             recent: Vec::new(),
             permits: self.permits.clone(),
-            wrap: self.rules.options.wrap_query,
+            memory: self.memory.clone(),
             retry_until: Instant::now()
                 + if absent.lacks_shards { Duration::ZERO } else { RETRY_TIME },
         }

@@ -17,7 +17,7 @@ use tributary_query::{Engine, notation};
 use self::failure::TestFailure;
 use crate::definition::{ALERT_NAME, RuleGroup, YamlError, read_yaml};
 use crate::duration::{DurationError, format_duration, parse_duration};
-use crate::evaluation::{GroupEvaluation, Inputs, Permits, Querier, Results, is_close};
+use crate::evaluation::{GroupEvaluation, Inputs, OwnMemory, Permits, Querier, Results, is_close};
 use crate::template::External;
 
 #[derive(Default, Deserialize)]
@@ -137,7 +137,7 @@ impl TestFile {
             stored: None,
             recent: Vec::new(),
             permits: Arc::new(Permits::new(1)),
-            wrap: |query| query,
+            memory: OwnMemory::unlimited(),
             retry_until: Instant::now(),
         };
         let mut outcomes = Vec::new();

@@ -9,8 +9,9 @@ use crate::yaml::section;
 section! {
     /// Limits and settings of queries.
     pub struct Query {
-        /// Memory of all queries together. Large queries wait for each other to stay within it. One
-        /// may have half of it. Rules always get up to half of it, however much other queries use.
+        /// Memory of all queries together, with their responses. Large queries wait for each other
+        /// to stay within it. The samples of one may take half of it. Those of rules always get up
+        /// to half of it, however much other queries use.
         pub memory: Size = Size::gib(1),
         /// Whether `histogram_quantile` and `histogram_fraction` use the fine buckets of span
         /// metrics. If not, they give the same answers as Prometheus, which interpolates between

@@ -180,7 +180,7 @@ impl CellSeries {
         let resets = cells.windows(2).map(|pair| match pair {
             [Cell::Float(before), Cell::Float(value)] => value < before,
             [Cell::Histogram(before), Cell::Histogram(histogram)] => {
-                histogram.is_reset_after(before)
+                !histogram.is_same(before) && histogram.is_reset_after(before)
             }
             _ => true,
         });
@@ -229,7 +229,7 @@ impl CellSeries {
 fn are_equal(a: &Cell, b: &Cell) -> bool {
     match (a, b) {
         (Cell::Float(a), Cell::Float(b)) => a == b || (a.is_nan() && b.is_nan()),
-        (Cell::Histogram(a), Cell::Histogram(b)) => a.has_same_values(b),
+        (Cell::Histogram(a), Cell::Histogram(b)) => a.is_same(b) || a.has_same_values(b),
         _ => false,
     }
 }

@@ -76,10 +76,12 @@ pub(super) fn add_cells(
     let mut terms = Vec::new();
     let mut mean = RunningMean::default();
     let mut sum = (-0.0, 0.0);
-    for cell in cells {
-        match cell {
-            Cell::Histogram(histogram) => terms.push((&**histogram, 1.0)),
+    let mut has_floats = false;
+    for same in cells.chunk_by(Cell::is_same_histogram) {
+        match &same[0] {
+            Cell::Histogram(histogram) => terms.push((&**histogram, same.len() as f64)),
             Cell::Float(value) => {
+                has_floats = true;
                 mean.add(*value);
                 sum = compensated_add(*value, sum.0, sum.1);
             }
@@ -89,14 +91,14 @@ pub(super) fn add_cells(
         return Ok((!cells.is_empty())
             .then(|| Cell::Float(if is_mean { mean.mean() } else { sum.0 + sum.1 })));
     }
-    if terms.len() < cells.len() {
+    if has_floats {
         notes.mixed_floats_and_histograms(metric);
         return Ok(None);
     }
     // Scaling by a power of two rounds nothing, and keeps the sum from overflowing where the mean
     // does not.
-    let scale = if is_mean { (terms.len().next_power_of_two() as f64).recip() } else { 1.0 };
-    terms.iter_mut().for_each(|(_, factor)| *factor = scale);
+    let scale = if is_mean { (cells.len().next_power_of_two() as f64).recip() } else { 1.0 };
+    terms.iter_mut().for_each(|(_, factor)| *factor *= scale);
     let Ok(sum) = NativeHistogram::weighted_sum(&terms) else {
         notes.mixed_schemas(metric);
         return Ok(None);
@@ -104,6 +106,6 @@ pub(super) fn add_cells(
     if terms.iter().any(|(term, _)| term.custom_bounds != sum.custom_bounds) {
         notes.reconciled_bounds("aggregation");
     }
-    let divisor = terms.len() as f64 * scale;
+    let divisor = cells.len() as f64 * scale;
     Cell::computed(if is_mean { sum.map(|number| number / divisor) } else { sum }, meter).map(Some)
 }

@@ -9,6 +9,7 @@ use tributary_store::GroupHistory;
 
 use super::rows::Rows;
 use crate::eval::{Extrapolation, RangeCoverage, SelectorRanges};
+use crate::memory::{MemoryCheck, MemoryDenied};
 use crate::plan::RangeFunction;
 use crate::source::{AggregateRequest, TimeMs};
 use crate::span_series::columns::CounterColumns;
@@ -20,6 +21,7 @@ pub(super) struct SeriesAdder<'a> {
     /// The requested metric with all of its buckets.
     pub(super) metrics: Vec<GroupSeries>,
     pub(super) naming: &'a Naming,
+    pub(super) memory: &'a MemoryCheck,
     pub(super) grid: Grid,
     /// The number of units in which rows count that make one unit of a series.
     pub(super) units: f64,
@@ -27,14 +29,19 @@ pub(super) struct SeriesAdder<'a> {
 
 impl SeriesAdder<'_> {
     /// `times` are those of the group's samples.
-    pub(super) fn add(&self, history: &GroupHistory, times: &Arc<[TimeMs]>, rows: &mut Rows) {
+    pub(super) fn add(
+        &self,
+        history: &GroupHistory,
+        times: &Arc<[TimeMs]>,
+        rows: &mut Rows,
+    ) -> Result<(), MemoryDenied> {
         let columns = CounterColumns {
             history,
             metrics: &self.metrics,
             base: &Labels::default(),
             naming: self.naming,
         };
-        let series = columns.series(times, self.grid.complete_to, false);
+        let series = columns.series(times, self.grid.complete_to, false, self.memory)?;
         let complete_to = series
             .first()
             .and_then(|series| series.complete_to)
@@ -78,5 +85,6 @@ impl SeriesAdder<'_> {
             let groups = rows.groups.iter_mut().zip(&covered);
             groups.filter(|(_, covered)| covered.is_some()).for_each(|(groups, _)| *groups += 1);
         }
+        Ok(())
     }
 }

@@ -5,7 +5,6 @@
 //! are scaled to the count, which is extrapolated as in `rate`.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
 use futures::future::try_join3;
 use tributary_model::{Family, GRID_NS, METRIC_NAME, Metric, NativeHistogram};
@@ -13,6 +12,7 @@ use tributary_store::{MatchOp, Matcher};
 
 use crate::fine::FineHistogram;
 use crate::native_column::{NativeColumn, points_of};
+use crate::shared_histogram::SharedHistogram;
 use crate::source::{AggregateOp, AggregateRequest, AggregatedSeries, SourceError};
 use crate::span_series::SpanSeries;
 
@@ -80,7 +80,9 @@ impl SpanSeries {
                 points += points_of(&scaled);
                 let histogram =
                     NativeHistogram { is_gauge: true, sum: sums[step] * unit_ns / 1e9, ..scaled };
-                natives.set(cell, answer.present[cell].then(|| Arc::new(histogram)));
+                if answer.present[cell] {
+                    natives.set(cell, Some(SharedHistogram::new(histogram, &self.options.memory)?));
+                }
             }
             self.options.check_points(points)?;
             tokio::task::consume_budget().await;

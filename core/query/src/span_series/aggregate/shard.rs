@@ -75,6 +75,7 @@ impl ShardReader<'_> {
                 // The names of these series do not matter.
                 metrics: GroupSeries::of(&Family::Spans, metric, self.reading),
                 naming: &self.reading.naming,
+                memory: &self.options.memory,
                 grid: Grid {
                     start: *start,
                     end: *end,
@@ -217,7 +218,7 @@ impl GroupReader<'_> {
         if is_simple {
             self.adders[at].add(history, rows);
         } else {
-            self.by_series.add(history, &times, rows);
+            self.by_series.add(history, &times, rows)?;
         }
         if let Some(extreme) = self.extreme {
             let function = self.request.function;

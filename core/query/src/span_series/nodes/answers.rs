@@ -14,15 +14,27 @@ use tributary_store::{Completeness, RetentionCutoffs};
 
 use super::packed_rows::{read_differences, read_rows, write_differences, write_row};
 use crate::fine::StepSums;
+use crate::memory::{MemoryCheck, MemoryDenied};
 use crate::native_column::NativeColumn;
+use crate::shared_histogram::SharedHistogram;
 use crate::source::{ExemplarSet, Series, SeriesExemplars, TimeMs};
 use crate::span_series::PartOfSeries;
 use crate::span_series::aggregate::{OfWidth, Outputs, Rows};
 use crate::span_series::reading::UsedBounds;
 
-type Result<T> = std::result::Result<T, DecodeError>;
+type Result<T> = std::result::Result<T, AnswerError>;
 
-const WRONG_KIND: DecodeError = Bad("kind of answer for this request");
+/// Why an answer is not read to its end.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub(super) enum AnswerError {
+    #[error(transparent)]
+    Invalid(#[from] DecodeError),
+    /// Labels, rows and histograms take many times as much memory as their encoding.
+    #[error(transparent)]
+    Memory(#[from] MemoryDenied),
+}
+
+const WRONG_KIND: AnswerError = AnswerError::Invalid(Bad("kind of answer for this request"));
 
 /// The state of a shard that a query needs before it reads any data.
 #[derive(Clone, Debug, PartialEq)]
@@ -99,9 +111,9 @@ pub(super) fn write_series(part: &PartOfSeries) -> Kind {
     })
 }
 
-pub(super) fn read_series(answer: Kind) -> Result<PartOfSeries> {
+pub(super) fn read_series(answer: Kind, memory: &MemoryCheck) -> Result<PartOfSeries> {
     let Kind::Series(answer) = answer else { return Err(WRONG_KIND) };
-    let labels = read_label_sets(answer.labels)?;
+    let labels = read_label_sets(answer.labels, memory)?;
     check(labels.len() == answer.series.len(), "number of label sets")?;
     let mut rows = Reader::new(&answer.rows);
     let mut times: Arc<[TimeMs]> = Arc::from([]);
@@ -111,8 +123,9 @@ pub(super) fn read_series(answer: Kind) -> Result<PartOfSeries> {
             read_differences(&mut rows, len as usize, |time| own.push(time))?;
             times = own.into();
         }
+        memory.check_more(times.len() * size_of::<f64>())?;
         let values = read_rows(&mut rows, 1, times.len())?;
-        let natives = read_natives(&series.histograms, times.len())?;
+        let natives = read_natives(&series.histograms, times.len(), memory)?;
         Ok(Series {
             labels,
             times: times.clone(),
@@ -128,9 +141,9 @@ pub(super) fn read_series(answer: Kind) -> Result<PartOfSeries> {
 
 fn write_natives(natives: &NativeColumn) -> Vec<u8> {
     let mut w = Writer::new();
-    let mut last = None;
+    let mut last: Option<&SharedHistogram> = None;
     for (index, histogram) in natives.iter() {
-        let is_repeated = last.replace(histogram).is_some_and(|last| Arc::ptr_eq(last, histogram));
+        let is_repeated = last.replace(histogram).is_some_and(|last| last.is_same(histogram));
         w.varint_u64(index as u64 * 2 + u64::from(is_repeated));
         if !is_repeated {
             let mut encoded = Writer::new();
@@ -141,7 +154,7 @@ fn write_natives(natives: &NativeColumn) -> Vec<u8> {
     w.into_bytes()
 }
 
-fn read_natives(bytes: &[u8], samples: usize) -> Result<NativeColumn> {
+fn read_natives(bytes: &[u8], samples: usize, memory: &MemoryCheck) -> Result<NativeColumn> {
     let mut r = Reader::new(bytes);
     let mut natives = NativeColumn::default();
     let mut last = None;
@@ -149,7 +162,7 @@ fn read_natives(bytes: &[u8], samples: usize) -> Result<NativeColumn> {
         let head = r.varint()? as usize;
         check(head / 2 < samples, "index of a histogram")?;
         if head.is_multiple_of(2) {
-            last = Some(Arc::new(NativeHistogram::decode(r.bytes()?)?));
+            last = Some(SharedHistogram::new(NativeHistogram::decode(r.bytes()?)?, memory)?);
         }
         natives.set(head / 2, last.clone());
     }
@@ -161,9 +174,9 @@ pub(super) fn write_labels(part: &PartOfSeries) -> Kind {
     Kind::Labels(proto::LabelsResponse { labels, has_span_metrics: part.has_span_metrics })
 }
 
-pub(super) fn read_labels(answer: Kind) -> Result<PartOfSeries> {
+pub(super) fn read_labels(answer: Kind, memory: &MemoryCheck) -> Result<PartOfSeries> {
     let Kind::Labels(answer) = answer else { return Err(WRONG_KIND) };
-    let labels = read_label_sets(answer.labels)?;
+    let labels = read_label_sets(answer.labels, memory)?;
     Ok(PartOfSeries { series: Vec::new(), labels, has_span_metrics: answer.has_span_metrics })
 }
 
@@ -194,9 +207,9 @@ pub(super) fn write_exemplars(set: &ExemplarSet) -> Kind {
     })
 }
 
-pub(super) fn read_exemplars(answer: Kind) -> Result<ExemplarSet> {
+pub(super) fn read_exemplars(answer: Kind, memory: &MemoryCheck) -> Result<ExemplarSet> {
     let Kind::Exemplars(answer) = answer else { return Err(WRONG_KIND) };
-    let labels = read_label_sets(answer.labels)?;
+    let labels = read_label_sets(answer.labels, memory)?;
     check(labels.len() == answer.series.len(), "number of label sets")?;
     let exemplar = |proto::Exemplar { duration_ns, end_ms, trace_id, span_id }| {
         let trace = trace_id[..].try_into().map_err(|_| Bad("trace id"))?;
@@ -238,6 +251,7 @@ pub(super) fn read_aggregate(
     answer: Kind,
     buckets: usize,
     steps: usize,
+    memory: &MemoryCheck,
 ) -> Result<Option<Outputs>> {
     let answer = match answer {
         Kind::Aggregate(answer) => answer,
@@ -247,17 +261,18 @@ pub(super) fn read_aggregate(
     let mut outputs = Outputs::default();
     outputs.have_samples = answer.have_samples;
     outputs.first_sample = answer.first_sample_ms;
-    for (index, labels) in read_label_sets(answer.labels)?.into_iter().enumerate() {
+    for (index, labels) in read_label_sets(answer.labels, memory)?.into_iter().enumerate() {
         check(outputs.index(labels) == index, "outputs: two have the same labels")?;
     }
     for of_width in answer.widths {
         check(of_width.outputs.len() <= outputs.labels.len(), "number of label sets")?;
-        outputs.by_width.push(read_width(of_width, buckets, steps)?);
+        outputs.by_width.push(read_width(of_width, buckets, steps, memory)?);
     }
     outputs.has_other_bounds = answer.has_other_bounds;
     let mut fine = Reader::new(&answer.fine_sums);
     while !fine.is_empty() {
         check(outputs.fine.len() < outputs.labels.len(), "number of label sets")?;
+        memory.check()?;
         outputs.fine.push(StepSums::decode(&mut fine, steps)?);
     }
     Ok(Some(outputs))
@@ -286,7 +301,12 @@ fn write_width(of_width: &OfWidth) -> proto::WidthSums {
     }
 }
 
-fn read_width(of_width: proto::WidthSums, buckets: usize, steps: usize) -> Result<OfWidth> {
+fn read_width(
+    of_width: proto::WidthSums,
+    buckets: usize,
+    steps: usize,
+    memory: &MemoryCheck,
+) -> Result<OfWidth> {
     check(of_width.width_ms > 0, "width of windows")?;
     let mut r = Reader::new(&of_width.rows);
     let rows = of_width.outputs.iter().map(|content| {
@@ -295,6 +315,7 @@ fn read_width(of_width: proto::WidthSums, buckets: usize, steps: usize) -> Resul
             Content::Sums => 0,
             Content::SumsAndCumulative => buckets,
         };
+        memory.check()?;
         Ok(Some(Rows {
             groups: read_rows(&mut r, 1, steps)?.iter().map(|groups| *groups as u32).collect(),
             bucket_sums: read_rows(&mut r, buckets, steps)?,
@@ -321,16 +342,17 @@ fn write_label_sets<'a>(all: impl Iterator<Item = &'a Labels>) -> proto::LabelSe
     sets
 }
 
-fn read_label_sets(sets: Option<proto::LabelSets>) -> Result<Vec<Labels>> {
+fn read_label_sets(sets: Option<proto::LabelSets>, memory: &MemoryCheck) -> Result<Vec<Labels>> {
     let proto::LabelSets { texts, sizes, indexes } = sets.ok_or(Bad("labels: missing"))?;
     let labels: usize = sizes.iter().map(|size| *size as usize).sum();
     check(indexes.len() == 2 * labels, "number of labels")?;
     check(indexes.iter().all(|index| (*index as usize) < texts.len()), "index of a text")?;
     let text = |index: u32| &texts[index as usize];
+    memory.check_more(indexes.iter().map(|index| text(*index).len()).sum())?;
     let mut pairs = indexes.as_chunks().0.iter().map(|&[name, value]| (text(name), text(value)));
     Ok(sizes.iter().map(|size| Labels::from_pairs(pairs.by_ref().take(*size as usize))).collect())
 }
 
 fn check(is_valid: bool, what: &'static str) -> Result<()> {
-    if is_valid { Ok(()) } else { Err(Bad(what)) }
+    if is_valid { Ok(()) } else { Err(Bad(what).into()) }
 }

@@ -9,6 +9,7 @@ use tributary_store::{MatchOp, Matcher};
 
 use super::answers::*;
 use super::*;
+use crate::memory::MemoryCheck;
 use crate::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, Series, SeriesExemplars,
 };
@@ -84,6 +85,7 @@ fn requests_survive_a_round_trip() {
 
 #[test]
 fn answers_survive_a_round_trip() {
+    let memory = &MemoryCheck::default();
     let producer = ProducerId { edge: EdgeId([3; 16]), boot: BootId([4; 8]) };
     let live = Arc::from([(producer, TimeMs::MIN)]);
     let states = vec![ShardState {
@@ -107,15 +109,20 @@ fn answers_survive_a_round_trip() {
         Series { labels: labels("b"), complete_to: Some(7), ..of(vec![0.0, 1.0, 2.0]) },
         of(vec![0.5, f64::INFINITY, f64::NAN]),
         Series { times: Arc::from([3]), ..of(vec![-0.0]) },
-        Series::of_points(labels("h"), &[(1, 2.0.into()), (2, histogram.clone()), (3, histogram)]),
+        Series::of_points(
+            labels("h"),
+            &[(1, 2.0.into()), (2, histogram.clone()), (3, histogram)],
+            memory,
+        )
+        .unwrap(),
     ];
     let part = PartOfSeries { series, labels: Vec::new(), has_span_metrics: true };
-    let received = read_series(answered(write_series(&part))).unwrap();
+    let received = read_series(answered(write_series(&part)), memory).unwrap();
     assert_eq!(format!("{received:?}"), format!("{part:?}"));
     assert!(Arc::ptr_eq(&received.series[0].times, &received.series[1].times));
 
     let part = PartOfSeries { series: Vec::new(), labels: vec![labels("c"), labels("x")], ..part };
-    assert_eq!(read_labels(answered(write_labels(&part))), Ok(part));
+    assert_eq!(read_labels(answered(write_labels(&part)), memory), Ok(part));
 
     let ids = SpanIds { trace: [1; 16], span: [2; 8] };
     let exemplars = vec![Exemplar { duration_ns: 7, end_ms: -8, ids }; 2];
@@ -123,11 +130,23 @@ fn answers_survive_a_round_trip() {
     let series =
         vec![SeriesExemplars { labels: labels("a"), exemplars, unit_ns: 1_000, of_samples }];
     let set = ExemplarSet { series, warnings: Vec::new(), infos: vec!["a note".into()] };
-    assert_eq!(read_exemplars(answered(write_exemplars(&set))), Ok(set));
+    assert_eq!(read_exemplars(answered(write_exemplars(&set)), memory), Ok(set));
 
-    assert_eq!(read_aggregate(answered(write_aggregate(&outputs())), 2, 3), Ok(Some(outputs())));
+    assert_eq!(
+        read_aggregate(answered(write_aggregate(&outputs())), 2, 3, memory),
+        Ok(Some(outputs()))
+    );
     let has_stored_series = answer::Kind::HasStoredSeries(proto::HasStoredSeries {});
-    assert_eq!(read_aggregate(answered(has_stored_series), 2, 3), Ok(None));
+    assert_eq!(read_aggregate(answered(has_stored_series), 2, 3, memory), Ok(None));
+}
+
+#[test]
+fn labels_that_share_a_long_text_are_refused_before_they_are_expanded() {
+    let labels = vec![labels(&"x".repeat(1000)); 1000];
+    let part = PartOfSeries { series: Vec::new(), labels, has_span_metrics: false };
+    let memory =
+        MemoryCheck::new(|bytes| if bytes > 500_000 { Err("too much".into()) } else { Ok(()) });
+    assert!(matches!(read_labels(write_labels(&part), &memory), Err(AnswerError::Memory(_))));
 }
 
 #[test]
@@ -149,7 +168,7 @@ fn invalid_answers_are_refused() {
     let is_refused = |damage: fn(&mut proto::AggregateResponse)| {
         let answer::Kind::Aggregate(mut answer) = write_aggregate(&outputs()) else { panic!() };
         damage(&mut answer);
-        read_aggregate(answer::Kind::Aggregate(answer), 2, 3).is_err()
+        read_aggregate(answer::Kind::Aggregate(answer), 2, 3, &MemoryCheck::default()).is_err()
     };
     assert!(is_refused(|answer| answer.widths[0].width_ms = 0));
     assert!(is_refused(|answer| answer.fine_sums.truncate(9)));

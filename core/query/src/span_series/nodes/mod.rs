@@ -22,12 +22,11 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
 use prost::Message;
 use tributary_model::Tenant;
-use tributary_model::codec::DecodeError;
 use tributary_proto::query::{self as proto, answer, request};
 use tributary_proto::{FoundNodes, NodeResponse, OtherNodes, ShardId};
 use tributary_store::{Completeness, RetentionCutoffs, View};
 
-use self::answers::ShardState;
+use self::answers::{AnswerError, ShardState};
 use super::aggregate::Outputs;
 use super::reading::{NodeRequest, ReadRequest, Reading, present_bounds, recent_bounds};
 use super::{PartOfSeries, SpanSeries, missing};
@@ -136,10 +135,13 @@ impl SpanSeries {
         labels_only: bool,
     ) -> Result<Vec<PartOfSeries>, SourceError> {
         let request = request.into();
+        let memory = &self.options.memory;
         if labels_only {
-            self.ask_parts(parts, request::Kind::Labels(request), answers::read_labels).await
+            let read = |answer| answers::read_labels(answer, memory);
+            self.ask_parts(parts, request::Kind::Labels(request), read).await
         } else {
-            self.ask_parts(parts, request::Kind::Series(request), answers::read_series).await
+            let read = |answer| answers::read_series(answer, memory);
+            self.ask_parts(parts, request::Kind::Series(request), read).await
         }
     }
 
@@ -149,7 +151,8 @@ impl SpanSeries {
         request: ReadRequest,
     ) -> Result<Vec<ExemplarSet>, SourceError> {
         let request = request::Kind::Exemplars(request.into());
-        self.ask_parts(parts, request, answers::read_exemplars).await
+        let read = |answer| answers::read_exemplars(answer, &self.options.memory);
+        self.ask_parts(parts, request, read).await
     }
 
     /// Returns `None` if the request also selects stored series.
@@ -160,7 +163,7 @@ impl SpanSeries {
         buckets: usize,
     ) -> Result<Option<Vec<Outputs>>, SourceError> {
         let steps = request.aggregate.steps.count();
-        let read = |answer| answers::read_aggregate(answer, buckets, steps);
+        let read = |answer| answers::read_aggregate(answer, buckets, steps, &self.options.memory);
         let outputs = self.ask_parts(parts, request::Kind::Aggregate(request.into()), read).await?;
         Ok(outputs.into_iter().collect())
     }
@@ -197,7 +200,7 @@ impl SpanSeries {
         &self,
         parts: &[NodePart],
         request: request::Kind,
-        read: impl Fn(answer::Kind) -> Result<T, DecodeError> + Copy,
+        read: impl Fn(answer::Kind) -> Result<T, AnswerError> + Copy,
     ) -> Result<Vec<T>, SourceError> {
         let Some(others) = self.others.as_deref() else { return Ok(Vec::new()) };
         let request = encode(request);
@@ -217,7 +220,7 @@ impl NodePart {
         &self,
         others: &dyn OtherNodes,
         request: Bytes,
-        read: impl FnOnce(answer::Kind) -> Result<T, DecodeError>,
+        read: impl FnOnce(answer::Kind) -> Result<T, AnswerError>,
     ) -> Result<T, SourceError> {
         let answer = others.ask(self.node, &self.shards, request).await;
         decode(others, self.node, answer.map_err(SourceError::Lost)?, read)
@@ -252,12 +255,15 @@ fn decode<T>(
     others: &dyn OtherNodes,
     node: u64,
     answer: Bytes,
-    read: impl FnOnce(answer::Kind) -> Result<T, DecodeError>,
+    read: impl FnOnce(answer::Kind) -> Result<T, AnswerError>,
 ) -> Result<T, SourceError> {
     let converted = match proto::Answer::decode(answer).map(|answer| answer.kind) {
         Ok(Some(answer::Kind::TooMuch(reason))) => return Err(SourceError::TooMuch(reason)),
         Ok(Some(answer::Kind::Failed(reason))) => return Err(SourceError::Store(reason)),
-        Ok(Some(kind)) => read(kind).map_err(|error| error.to_string()),
+        Ok(Some(kind)) => match read(kind) {
+            Err(AnswerError::Memory(denied)) => return Err(denied.into()),
+            converted => converted.map_err(|error| error.to_string()),
+        },
         Ok(None) => Err("it is of no known kind".to_owned()),
         Err(error) => Err(error.to_string()),
     };

@@ -31,19 +31,26 @@ impl SpanSeries {
         let request = proto::Request::decode(request).map_err(|error| error.to_string())?;
         let request = request.kind.ok_or("the request is of no known kind")?;
         let answer = task::spawn(&self.options, self.clone().answer(views, request)).await;
-        let encode = |kind| proto::Answer { kind: Some(kind) }.encode_to_vec();
-        let encoded = encode(match answer.map_err(|error| error.to_string())? {
-            Ok(answer) => answer,
-            Err(SourceError::TooMuch(text)) => answer::Kind::TooMuch(text),
-            Err(SourceError::Store(text) | SourceError::Lost(text)) => answer::Kind::Failed(text),
-        });
+        let kind = match answer {
+            Ok(Ok(kind)) => kind,
+            Ok(Err(SourceError::TooMuch(text))) | Err(SourceError::TooMuch(text)) => {
+                answer::Kind::TooMuch(text)
+            }
+            Ok(Err(SourceError::Store(text) | SourceError::Lost(text))) => {
+                answer::Kind::Failed(text)
+            }
+            Err(error) => return Err(error.to_string()),
+        };
+        let mut answer = proto::Answer { kind: Some(kind) };
+        let bytes = answer.encoded_len();
         // Some bytes are left for the envelope.
-        if encoded.len() > MAX_RESPONSE_BYTES - 1024 {
-            let bytes = encoded.len();
+        if bytes > MAX_RESPONSE_BYTES - 1024 {
             let reason = format!("a core would have to send {bytes} bytes of series for it");
-            return Ok(encode(answer::Kind::TooMuch(reason)));
+            answer.kind = Some(answer::Kind::TooMuch(reason));
+        } else if let Err(denied) = self.options.memory.check_more(bytes) {
+            answer.kind = Some(answer::Kind::TooMuch(denied.0));
         }
-        Ok(encoded)
+        Ok(answer.encode_to_vec())
     }
 
     async fn answer(

@@ -8,7 +8,7 @@ use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 use tributary_prometheus::{SeriesPoints, divide_into_requests};
 use tributary_proto::{DAY_MS, EdgeId};
-use tributary_query::source::{Selection, SeriesSource, SourceError};
+use tributary_query::source::{Selection, Series, SeriesSource, SourceError};
 
 use super::metrics::TargetMetrics;
 use super::sender::Sender;
@@ -170,6 +170,17 @@ impl TargetTask {
         end: i64,
         late_edges: &BTreeSet<EdgeId>,
     ) -> Result<Vec<SeriesPoints>, SourceError> {
+        self.context.memory.run(Box::pin(self.read_selectors(start, end, late_edges))).await
+    }
+
+    async fn read_selectors(
+        &self,
+        start: i64,
+        end: i64,
+        late_edges: &BTreeSet<EdgeId>,
+    ) -> Result<Vec<SeriesPoints>, SourceError> {
+        let limit = self.context.max_points;
+        let mut points = 0;
         let source = self.context.source.clone().not_awaiting(late_edges.clone());
         let mut all = BTreeMap::new();
         for matchers in &self.sender.target.selectors {
@@ -182,6 +193,13 @@ impl TargetTask {
             let mut found = source.select(&selection).await?;
             if let Some(warning) = found.warnings.pop() {
                 return Err(SourceError::Store(warning));
+            }
+            // A request has the buckets of each repetition of a histogram.
+            points += found.series.iter().map(Series::written_size).sum::<usize>();
+            if points > limit {
+                return Err(SourceError::TooMuch(format!(
+                    "it has {points} points, and may have {limit}, which depend on query.memory"
+                )));
             }
             // As in queries, a span metric hides stored samples with the same labels.
             found.series.sort_by_key(|series| series.complete_to.is_some());

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use engine::Engine;
 use options::Reads;
-pub use options::{BlockingRead, Options};
+pub use options::{BlockingRead, CheckRead, Options};
 
 use super::{ColumnFamilies, Disk, DiskError, ErrorKind, Result};
 

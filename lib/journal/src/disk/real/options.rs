@@ -21,6 +21,9 @@ pub struct Options {
     /// Wraps what a read does on another thread, for example to count its memory for the query that
     /// reads.
     pub wrap_read: fn(BlockingRead) -> BlockingRead,
+    /// Called inside a read before it allocates this many more bytes for rows. An error ends the
+    /// read.
+    pub check_read: CheckRead,
 }
 
 impl Default for Options {
@@ -33,16 +36,19 @@ impl Default for Options {
             flush_threads: 1,
             compaction_threads: 1,
             wrap_read: |read| read,
+            check_read: |_| Ok(()),
         }
     }
 }
 
 pub type BlockingRead = Box<dyn FnOnce() + Send>;
+pub type CheckRead = fn(usize) -> Result<(), String>;
 
 /// The resources that all reads of rows on one disk share.
 #[derive(Clone)]
 pub(super) struct Reads {
     pub(super) wrap: fn(BlockingRead) -> BlockingRead,
+    pub(super) check: CheckRead,
     /// One permit for each read that may run. A query of many shards would otherwise take all
     /// blocking threads, and hold up the syncs of the log.
     pub(super) running: Arc<Semaphore>,
@@ -53,6 +59,7 @@ impl Reads {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Reads {
             wrap: options.wrap_read,
+            check: options.check_read,
             running: Arc::new(Semaphore::new(READS_PER_PROCESSOR * processors)),
         }
     }

@@ -105,31 +105,34 @@ impl Version {
             options.set_iterate_upper_bound(most.clone());
         }
         let mut iterator = self.snapshot.get().raw_iterator_cf_opt(family, options);
-        let scanned = ranges.iter().map(|range| rows(&mut iterator, range, limit));
-        scanned
-            .collect::<std::result::Result<_, _>>()
-            .map_err(|error| self.info.error("scan", &error))
+        ranges.iter().map(|range| self.rows(&mut iterator, range, limit)).collect()
     }
-}
 
-fn rows(
-    iterator: &mut DBRawIterator<'_>,
-    (from, to): &KeyRange,
-    limit: usize,
-) -> std::result::Result<Vec<KeyValue>, rocksdb::Error> {
-    let mut buffer = RowBuffer::default();
-    if from < to && limit > 0 {
-        iterator.seek(from);
-        while let Some((key, value)) = iterator.item().filter(|(key, _)| *key < to.as_slice()) {
-            buffer.push(key, value);
-            if buffer.ends.len() == limit {
-                break;
+    fn rows(
+        &self,
+        iterator: &mut DBRawIterator<'_>,
+        (from, to): &KeyRange,
+        limit: usize,
+    ) -> Result<Vec<KeyValue>> {
+        let info = &self.info;
+        let refused = |reason| DiskError::new(ErrorKind::OverBudget, &info.dir, "scan", reason);
+        let mut buffer = RowBuffer::default();
+        if from < to && limit > 0 {
+            iterator.seek(from);
+            while let Some((key, value)) = iterator.item().filter(|(key, _)| *key < to.as_slice()) {
+                if let Some(bytes) = buffer.growth_for(key.len() + value.len()) {
+                    (info.reads.check)(bytes).map_err(refused)?;
+                }
+                buffer.push(key, value);
+                if buffer.ends.len() == limit {
+                    break;
+                }
+                iterator.next();
             }
-            iterator.next();
+            iterator.status().map_err(|error| info.error("scan", &error))?;
         }
-        iterator.status()?;
+        Ok(buffer.rows())
     }
-    Ok(buffer.rows())
 }
 
 /// The rows of one range in a single buffer. This takes two allocations in all, not two for each
@@ -141,6 +144,12 @@ struct RowBuffer {
 }
 
 impl RowBuffer {
+    /// The bytes that the buffer allocates for a row of this size. `None` if it has room.
+    fn growth_for(&self, row_bytes: usize) -> Option<usize> {
+        let capacity = self.bytes.capacity();
+        (self.bytes.len() + row_bytes > capacity).then_some(capacity.max(row_bytes))
+    }
+
     fn push(&mut self, key: &[u8], value: &[u8]) {
         self.bytes.extend_from_slice(key);
         let key_end = self.bytes.len();
