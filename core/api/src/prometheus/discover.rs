@@ -18,7 +18,7 @@ use tributary_query::source::{LabelVisitor, Selection};
 use tributary_store::Matcher;
 
 use super::label_name::label_name;
-use crate::request::envelope::{success, truncate};
+use crate::request::envelope::{success_list, truncate, write_json};
 use crate::request::error::{ApiError, ApiErrorKind};
 use crate::request::params::Parameters;
 use crate::request::tenant_api::TenantApi;
@@ -30,7 +30,7 @@ pub(crate) async fn names(api: TenantApi, parameters: Parameters) -> Result<Resp
     let found = DistinctValues::default();
     let visit = |labels: &Labels| labels.iter().for_each(|(name, _)| found.add(name));
     let warnings = find(&api, &parameters, &visit).await?;
-    respond(found.into_items(), warnings, &parameters)
+    respond(found.into_items(), write_json, warnings, &parameters)
 }
 
 pub(crate) async fn values(
@@ -44,7 +44,7 @@ pub(crate) async fn values(
     let found = DistinctValues::default();
     let visit = |labels: &Labels| labels.get(&name).into_iter().for_each(|value| found.add(value));
     let warnings = find(&api, &parameters, &visit).await?;
-    respond(found.into_items(), warnings, &parameters)
+    respond(found.into_items(), write_json, warnings, &parameters)
 }
 
 pub(crate) async fn series(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
@@ -55,7 +55,7 @@ pub(crate) async fn series(api: TenantApi, parameters: Parameters) -> Result<Res
     let visit = |labels: &Labels| found.add(labels);
     let warnings = find(&api, &parameters, &visit).await?;
     let found: Vec<Labels> = found.into_items();
-    respond(found.iter().map(Metric).collect(), warnings, &parameters)
+    respond(found, |labels, out| write_json(&Metric(labels), out), warnings, &parameters)
 }
 
 /// Collects values, without duplicates.
@@ -83,13 +83,14 @@ impl<T: Ord> DistinctValues<T> {
     }
 }
 
-fn respond<T: serde::Serialize>(
+fn respond<T: Send + 'static>(
     mut items: Vec<T>,
+    write: fn(&T, &mut Vec<u8>),
     mut warnings: Vec<String>,
     parameters: &Parameters,
 ) -> Result<Response, ApiError> {
     truncate(&mut items, parameters.limit()?, &mut warnings);
-    success(items, &warnings, &[])
+    Ok(success_list(items, write, &warnings, &[]))
 }
 
 /// Calls `visit` with the labels of each series that matches any `match[]`, or of all series if

@@ -5,7 +5,7 @@ use tributary_query::json::ExemplarsOf;
 use tributary_query::selectors;
 use tributary_query::source::{ExemplarSet, Selection};
 
-use crate::request::envelope::success;
+use crate::request::envelope::{success_list, write_json};
 use crate::request::error::ApiError;
 use crate::request::params::Parameters;
 use crate::request::tenant_api::TenantApi;
@@ -34,6 +34,5 @@ pub(crate) async fn query(api: TenantApi, parameters: Parameters) -> Result<Resp
     // Several selectors may match the same series.
     series.sort_by(|a, b| a.labels.cmp(&b.labels));
     series.dedup_by(|a, b| a.labels == b.labels);
-    let series: Vec<_> = series.iter().map(ExemplarsOf).collect();
-    success(series, &warnings, &infos)
+    Ok(success_list(series, |series, out| write_json(&ExemplarsOf(series), out), &warnings, &infos))
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use tributary_model::{Labels, escape_value};
@@ -12,6 +13,7 @@ use tributary_query::json::Float;
 use super::discover::selectors;
 use crate::request::error::{ApiError, ApiErrorKind};
 use crate::request::params::Parameters;
+use crate::request::pieces::in_pieces;
 use crate::request::tenant_api::TenantApi;
 
 pub(crate) async fn federate(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
@@ -29,37 +31,40 @@ pub(crate) async fn federate(api: TenantApi, parameters: Parameters) -> Result<R
         found.extend(floats.map(|Sample { labels, time, value, .. }| (labels, (time, value))));
     }
     let content_type = [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")];
-    Ok((content_type, text(&found)).into_response())
+    Ok((content_type, text(found)).into_response())
 }
 
 /// Writes all series of a metric together, as the format requires.
-fn text(found: &BTreeMap<Labels, (i64, f64)>) -> String {
-    let mut by_name: BTreeMap<String, Vec<(&Labels, i64, f64)>> = BTreeMap::new();
+fn text(found: BTreeMap<Labels, (i64, f64)>) -> Body {
+    let mut by_name: BTreeMap<String, Vec<Sample>> = BTreeMap::new();
     for (labels, (time_ms, value)) in found {
-        if let Some(name) = labels.get("__name__") {
-            by_name.entry(valid_name(name)).or_default().push((labels, *time_ms, *value));
+        if let Some(name) = labels.get("__name__").map(valid_name) {
+            by_name.entry(name).or_default().push(Sample::float(labels, time_ms, value));
         }
     }
-    let mut text = String::new();
-    for (name, series) in by_name {
-        let _ = writeln!(text, "# TYPE {name} untyped");
-        for (labels, time_ms, value) in series {
-            text.push_str(&name);
-            text.push('{');
-            for (label, value) in labels.iter().filter(|(label, _)| *label != "__name__") {
-                let _ = write!(text, "{}=\"", valid_name(label));
-                escape_value(&mut text, value);
-                text.push_str("\",");
-            }
-            // Without it, the Prometheus that scrapes sets `instance` to this server's address,
-            // even with `honor_labels`.
-            if labels.get("instance").is_none() {
-                text.push_str("instance=\"\"");
-            }
-            let _ = writeln!(text, "}} {} {time_ms}", Float(value));
-        }
+    let samples = by_name.into_values().flat_map(|samples| samples.into_iter().enumerate());
+    in_pieces(Vec::new(), samples, write_line, Vec::new())
+}
+
+/// `index` is that of the sample among those of its metric.
+fn write_line((index, sample): (usize, Sample), out: &mut Vec<u8>) {
+    let Sample { labels, time, value, .. } = sample;
+    let name = valid_name(labels.get("__name__").unwrap_or_default());
+    let mut text = if index == 0 { format!("# TYPE {name} untyped\n") } else { String::new() };
+    text.push_str(&name);
+    text.push('{');
+    for (label, value) in labels.iter().filter(|(label, _)| *label != "__name__") {
+        let _ = write!(text, "{}=\"", valid_name(label));
+        escape_value(&mut text, value);
+        text.push_str("\",");
     }
-    text
+    // Without it, the Prometheus that scrapes sets `instance` to this server's address, even with
+    // `honor_labels`.
+    if labels.get("instance").is_none() {
+        text.push_str("instance=\"\"");
+    }
+    let _ = writeln!(text, "}} {} {time}", Float(value));
+    out.extend_from_slice(text.as_bytes());
 }
 
 /// The format has no other characters in names. Prometheus replaces them in the same way.

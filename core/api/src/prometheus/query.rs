@@ -13,7 +13,7 @@ use tributary_query::{
 };
 
 use crate::request::admission::Admitted;
-use crate::request::envelope::{success, truncate};
+use crate::request::envelope::{success_in_pieces, truncate};
 use crate::request::error::ApiError;
 use crate::request::params::Parameters;
 use crate::request::tenant_api::TenantApi;
@@ -68,14 +68,6 @@ struct QueryRequest {
     /// Zero: no limit.
     max_series: usize,
     has_stats: bool,
-}
-
-#[derive(Serialize)]
-struct Data<'a> {
-    #[serde(flatten)]
-    value: json::Data<'a>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    stats: Option<Stats>,
 }
 
 /// The statistics that the parameter `stats` adds to a response.
@@ -187,6 +179,11 @@ impl QueryRequest {
             samples: Samples { total_queryable_samples: samples.read, peak_samples: samples.all },
         });
         let _span = debug_span!(target: "tributary::query", "encode").entered();
-        success(Data { value: json::Data(&value), stats }, &warnings, &infos)
+        let close = match stats {
+            Some(stats) => format!(r#","stats":{}}}"#, serde_json::json!(stats)),
+            None => "}".into(),
+        };
+        let fragments = json::result_fragments(value);
+        Ok(success_in_pieces(("{", &close), fragments, json::Fragment::write, &warnings, &infos))
     }
 }

@@ -13,10 +13,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Bytes, HttpBody, to_bytes};
-use axum::http::header;
-use axum::response::Response;
-use futures::stream;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tributary_access::Access;
@@ -24,7 +20,6 @@ use tributary_access::Account;
 use tributary_access::FairSlots;
 use tributary_access::Share;
 use tributary_access::Slot;
-use tributary_http::{CHUNK_BYTES, timed_body};
 use tributary_memory::{CountedQuery, QueryBudget};
 use tributary_model::Tenant;
 
@@ -45,7 +40,7 @@ pub(crate) struct Admission {
 
 /// The resources that a request holds until its response is sent.
 pub(crate) struct QueueSlot {
-    tenant: Tenant,
+    pub(super) tenant: Tenant,
     pub(super) memory: CountedQuery<()>,
     _held: Slot,
 }
@@ -130,27 +125,6 @@ impl Admission {
     }
 }
 
-/// The server takes a whole body at once, and keeps it for as long as the client does not read. So
-/// a large one is given to it in copies of its parts.
-pub(super) async fn send_holding(
-    slot: QueueSlot,
-    response: Response,
-    limit: Duration,
-) -> Result<Response, ApiError> {
-    if response.body().size_hint().lower() <= 4 * CHUNK_BYTES as u64 {
-        return Ok(response);
-    }
-    let (mut head, body) = response.into_parts();
-    let whole = to_bytes(body, usize::MAX).await;
-    let whole = whole.map_err(|error| ApiError::new(ApiErrorKind::Internal, error.to_string()))?;
-    head.headers.insert(header::CONTENT_LENGTH, whole.len().into());
-    let chunks = (0..whole.len()).step_by(CHUNK_BYTES).map(move |at| {
-        let _held = &slot;
-        Ok(Bytes::copy_from_slice(&whole[at..whole.len().min(at + CHUNK_BYTES)]))
-    });
-    Ok(Response::from_parts(head, timed_body(stream::iter(chunks), limit)))
-}
-
 #[cfg(test)]
 mod tests {
     use futures::poll;
@@ -199,17 +173,5 @@ mod tests {
         assert!(poll!(Box::pin(start(&admission, "default"))).is_pending());
         large.admitted.release_slot();
         assert!(start(&admission, "default").await.is_ok());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn an_unread_answer_keeps_its_queue_slot_until_the_deadline() {
-        let admission = admission(1, 0);
-        let tenant = Tenant::default();
-        let slot = admission.take_queue_slot(&tenant).unwrap();
-        let limit = Duration::from_secs(5);
-        let _unread = send_holding(slot, Response::new(vec![0; 1 << 20].into()), limit).await;
-        assert!(admission.take_queue_slot(&tenant).is_err());
-        tokio::time::sleep(2 * limit).await;
-        assert!(admission.take_queue_slot(&tenant).is_ok());
     }
 }

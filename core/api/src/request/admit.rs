@@ -12,7 +12,8 @@ use tributary_query::Error as QueryError;
 
 use super::error::{ApiError, ApiErrorKind};
 use super::params::{asked_timeout, read_form};
-use crate::request::admission::{Admitted, QueueSlot, send_holding};
+use crate::request::admission::{Admitted, QueueSlot};
+use crate::request::sending::send_holding;
 use crate::state::Api;
 
 impl Api {
@@ -89,5 +90,5 @@ pub(crate) async fn admit(
         next.clone().run(request)
     };
     let response = api.run_admitted(&slot, limit, handle).instrument(span).await?;
-    send_holding(slot, response, longest).await
+    Ok(send_holding(slot, response, &api.options().workers, longest).await)
 }

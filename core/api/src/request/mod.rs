@@ -7,6 +7,8 @@ pub(crate) mod envelope;
 pub(crate) mod error;
 pub(crate) mod origin;
 pub(crate) mod params;
+pub(crate) mod pieces;
+pub(crate) mod sending;
 pub(crate) mod shared_answers;
 pub(crate) mod tenant_api;
 pub(crate) mod units;

@@ -107,11 +107,11 @@ impl SharedAnswers {
         }
         all.retain(|question, place| is_current(question, place));
         let bytes = |(question, place): (&Question, &Arc<OnceCell<Answer>>)| {
-            let body = place.get().and_then(|answer| answer.response.as_ref());
-            PLACE_BYTES
-                + question.uri.len()
-                + question.encodings.len()
-                + body.map_or(0, |(_, body)| body.len())
+            // A response that is being computed may still become as large as any.
+            let body_bytes = place.get().map_or(MAX_RESPONSE_BYTES, |answer| {
+                answer.response.as_ref().map_or(0, |(_, body)| body.len())
+            });
+            PLACE_BYTES + question.uri.len() + question.encodings.len() + body_bytes
         };
         let of_tenant = all.iter().filter(|(other, _)| other.tenant == question.tenant);
         let has_room = of_tenant.map(bytes).sum::<usize>() < MAX_BYTES / 4
@@ -136,7 +136,7 @@ async fn copy_if_small(response: Response) -> (Response, Option<(response::Parts
             }
         }
     }
-    let body = Bytes::from(start);
+    let body = Bytes::from(start.into_boxed_slice());
     (Response::from_parts(head.clone(), body.clone().into()), Some((head, body)))
 }
 

@@ -3,19 +3,17 @@
 //! Values are strings, so that NaN and infinities can be represented; times are numbers, in seconds
 //! with up to three decimals.
 
+mod fragments;
+
 use std::fmt::{self, Write};
 
-use serde::ser::{SerializeMap, SerializeSeq, SerializeStruct};
+use serde::ser::{SerializeMap, SerializeStruct};
 use serde::{Serialize, Serializer};
 use tributary_model::codec::hex;
-use tributary_model::{Exemplar, Labels, NativeHistogram};
+use tributary_model::{Exemplar, Labels};
 
-use crate::answer::{RangeSeries, Sample, Value};
+pub use self::fragments::{Fragment, result_fragments};
 use crate::source::{SeriesExemplars, TimeMs};
-
-/// Serialises a value as `{"resultType": …, "result": …}`.
-#[derive(Clone, Copy, Debug)]
-pub struct Data<'a>(pub &'a Value);
 
 /// Writes a float like Prometheus: with the fewest digits that read back as the same value, and
 /// without an exponent.
@@ -33,32 +31,6 @@ pub struct ExemplarsOf<'a>(pub &'a SeriesExemplars);
 /// Milliseconds that are written as seconds. Whole seconds have no fraction.
 #[derive(Clone, Copy, Debug)]
 pub struct Seconds(pub TimeMs);
-
-struct Point(TimeMs, f64);
-
-/// A native histogram, which is written as its count, its sum and a list of its buckets with their
-/// bounds.
-struct Histogram<'a>(&'a NativeHistogram);
-
-impl Serialize for Data<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut data = serializer.serialize_struct("Data", 2)?;
-        let result_type = match self.0 {
-            Value::Scalar(..) => "scalar",
-            Value::String(..) => "string",
-            Value::Vector(_) => "vector",
-            Value::Matrix(_) => "matrix",
-        };
-        data.serialize_field("resultType", result_type)?;
-        match self.0 {
-            Value::Scalar(time, value) => data.serialize_field("result", &Point(*time, *value))?,
-            Value::String(time, text) => data.serialize_field("result", &(Seconds(*time), text))?,
-            Value::Vector(samples) => data.serialize_field("result", samples)?,
-            Value::Matrix(series) => data.serialize_field("result", series)?,
-        }
-        data.end()
-    }
-}
 
 impl Serialize for ExemplarsOf<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -89,65 +61,6 @@ impl Serialize for ExemplarsOf<'_> {
     }
 }
 
-impl Serialize for Sample {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut sample = serializer.serialize_struct("Sample", 2)?;
-        sample.serialize_field("metric", &Metric(&self.labels))?;
-        match &self.histogram {
-            Some(histogram) => {
-                sample.serialize_field("histogram", &(Seconds(self.time), Histogram(histogram)))?;
-            }
-            None => sample.serialize_field("value", &Point(self.time, self.value))?,
-        }
-        sample.end()
-    }
-}
-
-impl Serialize for RangeSeries {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        struct Points<'a>(&'a [(TimeMs, f64)]);
-        impl Serialize for Points<'_> {
-            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                serializer.collect_seq(self.0.iter().map(|&(time, value)| Point(time, value)))
-            }
-        }
-        let mut series = serializer.serialize_struct("RangeSeries", 2)?;
-        series.serialize_field("metric", &Metric(&self.labels))?;
-        if !self.points.is_empty() {
-            series.serialize_field("values", &Points(&self.points))?;
-        }
-        if !self.histograms.is_empty() {
-            let histograms = self
-                .histograms
-                .iter()
-                .map(|(time, histogram)| (Seconds(*time), Histogram(histogram)));
-            series.serialize_field("histograms", &Vec::from_iter(histograms))?;
-        }
-        series.end()
-    }
-}
-
-impl Serialize for Histogram<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let buckets = Vec::from_iter(self.0.buckets().map(|bucket| {
-            let boundary_rule = match self.0.includes_bounds(&bucket) {
-                (false, true) => 0,
-                (true, false) => 1,
-                (false, false) => 2,
-                (true, true) => 3,
-            };
-            (boundary_rule, Float(bucket.lower), Float(bucket.upper), Float(bucket.count))
-        }));
-        let mut histogram = serializer.serialize_struct("Histogram", 3)?;
-        histogram.serialize_field("count", &Float(self.0.count))?;
-        histogram.serialize_field("sum", &Float(self.0.sum))?;
-        if !buckets.is_empty() {
-            histogram.serialize_field("buckets", &buckets)?;
-        }
-        histogram.end()
-    }
-}
-
 impl Serialize for Metric<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut metric = serializer.serialize_map(Some(self.0.len()))?;
@@ -155,15 +68,6 @@ impl Serialize for Metric<'_> {
             metric.serialize_entry(name, value)?;
         }
         metric.end()
-    }
-}
-
-impl Serialize for Point {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut pair = serializer.serialize_seq(Some(2))?;
-        pair.serialize_element(&Seconds(self.0))?;
-        pair.serialize_element(&Float(self.1))?;
-        pair.end()
     }
 }
 
@@ -198,10 +102,16 @@ impl fmt::Display for Float {
 
 #[cfg(test)]
 mod tests {
+    use tributary_model::NativeHistogram;
+
     use super::*;
+    use crate::answer::{RangeSeries, Sample, Value};
+    use crate::{MemoryCheck, SharedHistogram};
 
     fn json(value: &Value) -> String {
-        serde_json::to_string(&Data(value)).expect("serialises")
+        let mut text = Vec::new();
+        result_fragments(value.clone()).for_each(|fragment| fragment.write(&mut text));
+        format!("{{{}}}", String::from_utf8(text).expect("it is JSON"))
     }
 
     #[test]
@@ -234,11 +144,21 @@ mod tests {
             "{{count:6 sum:1.5 z_bucket:1 z_bucket_w:0.75 buckets:[2] n_offset:1 n_buckets:[3]}}"
                 .parse()
                 .unwrap();
-        let series =
-            RangeSeries { histograms: vec![(1_000, histogram.into())], ..RangeSeries::default() };
+        let [full, empty] = [histogram, NativeHistogram::default()]
+            .map(|histogram| SharedHistogram::new(histogram, &MemoryCheck::default()).unwrap());
+        let series = RangeSeries {
+            labels: Labels::default(),
+            points: vec![(0, 1.0)],
+            histograms: vec![(1_000, full), (2_000, empty.clone())],
+        };
         assert_eq!(
-            serde_json::to_string(&series).unwrap(),
-            r#"{"metric":{},"histograms":[[1,{"count":"6","sum":"1.5","buckets":[[1,"-2","-1","3"],[3,"-0.75","0.75","1"],[0,"0.75","1","2"]]}]]}"#
+            json(&Value::Matrix(vec![series])),
+            r#"{"resultType":"matrix","result":[{"metric":{},"values":[[0,"1"]],"histograms":[[1,{"count":"6","sum":"1.5","buckets":[[1,"-2","-1","3"],[3,"-0.75","0.75","1"],[0,"0.75","1","2"]]}],[2,{"count":"0","sum":"0"}]]}]}"#
+        );
+        let float = Sample::float(Labels::default(), 1_000, 2.0);
+        assert_eq!(
+            json(&Value::Vector(vec![Sample { histogram: Some(empty), ..float.clone() }, float])),
+            r#"{"resultType":"vector","result":[{"metric":{},"histogram":[1,{"count":"0","sum":"0"}]},{"metric":{},"value":[1,"2"]}]}"#
         );
     }
 

@@ -1,0 +1,137 @@
+//! Sends a large response, and keeps its memory charged to its query until the client has read it.
+//!
+//! The server takes a whole body at once, and keeps it for as long as the client does not read. So
+//! it gets copies of one chunk at a time. The request keeps its queue slot meanwhile, but no
+//! running slot.
+
+use std::future::poll_fn;
+use std::io;
+use std::time::Duration;
+
+use axum::body::{BodyDataStream, Bytes, HttpBody};
+use axum::http::header;
+use axum::response::Response;
+use bytes::Buf;
+use futures::{StreamExt, stream};
+use tokio::time::Instant;
+use tracing::warn;
+use tributary_http::{CHUNK_BYTES, timed_body};
+
+use super::admission::QueueSlot;
+use super::pieces::WHOLE_BYTES;
+use crate::workers::Workers;
+
+/// How long a response with the memory lock may wait for its client in total. After that it is
+/// aborted as soon as another tenant needs the lock.
+const SLOW_CLIENT: Duration = Duration::from_secs(10);
+
+/// The pieces of the body are written on the `workers`. `limit` is the time for all of them.
+pub(super) async fn send_holding(
+    slot: QueueSlot,
+    response: Response,
+    workers: &Workers,
+    limit: Duration,
+) -> Response {
+    let length = response.body().size_hint().exact();
+    if length.is_some_and(|bytes| bytes <= WHOLE_BYTES as u64) {
+        return response;
+    }
+    let (mut head, body) = response.into_parts();
+    if let Some(bytes) = length {
+        head.headers.insert(header::CONTENT_LENGTH, bytes.into());
+    }
+    let sending = Sending {
+        pieces: body.into_data_stream(),
+        unsent: Bytes::new(),
+        last_chunk: Instant::now(),
+        waited: Duration::ZERO,
+        slot,
+    };
+    let chunks = stream::try_unfold(sending, Sending::next_chunk).boxed();
+    Response::from_parts(head, workers.run(async move { timed_body(chunks, limit) }).await)
+}
+
+struct Sending {
+    pieces: BodyDataStream,
+    /// The rest of the current piece.
+    unsent: Bytes,
+    last_chunk: Instant,
+    /// How long the client has taken to make room for chunks.
+    waited: Duration,
+    /// It is dropped last, so the next query finds the memory free.
+    slot: QueueSlot,
+}
+
+impl Sending {
+    async fn next_chunk(mut self) -> io::Result<Option<(Bytes, Self)>> {
+        self.waited += self.last_chunk.elapsed();
+        if self.waited > SLOW_CLIENT && self.slot.memory.delays_other_tenant() {
+            let reason = "its client reads slowly, and another tenant's query needs its memory";
+            warn!(tenant = %self.slot.tenant, "a large response is aborted, because {reason}");
+            return Err(io::Error::new(io::ErrorKind::TimedOut, reason));
+        }
+        while self.unsent.is_empty() {
+            let Sending { pieces, unsent, slot, .. } = &mut self;
+            slot.memory.count(|| *unsent = Bytes::new());
+            let next = poll_fn(|context| slot.memory.count(|| pieces.poll_next_unpin(context)));
+            let Some(piece) = next.await else { return Ok(None) };
+            *unsent = piece.map_err(io::Error::other)?;
+        }
+        // The server frees the chunk outside of the query, so it is allocated outside of it too.
+        let chunk = Bytes::copy_from_slice(&self.unsent[..self.unsent.len().min(CHUNK_BYTES)]);
+        self.unsent.advance(chunk.len());
+        self.last_chunk = Instant::now();
+        Ok(Some((chunk, self)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use tokio::time::sleep;
+    use tributary_model::Tenant;
+
+    use super::*;
+    use crate::options::Options;
+    use crate::request::admission::Admission;
+
+    async fn send(slot: QueueSlot, limit: Duration) -> BodyDataStream {
+        let response = Response::new(vec![0; 100 * CHUNK_BYTES].into());
+        let response = send_holding(slot, response, &Workers::default(), limit).await;
+        response.into_body().into_data_stream()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unread_answer_keeps_its_queue_slot_until_the_deadline() {
+        let options = Options { max_running: 1, max_waiting: 0, ..Options::default() };
+        let admission = Admission::new(&options, Arc::default());
+        let tenant = Tenant::default();
+        let limit = Duration::from_secs(5);
+        let _unread = send(admission.take_queue_slot(&tenant).unwrap(), limit).await;
+        assert!(admission.take_queue_slot(&tenant).is_err());
+        sleep(2 * limit).await;
+        assert!(admission.take_queue_slot(&tenant).is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_client_keeps_the_memory_lock_only_until_another_tenant_needs_it() {
+        let admission = Admission::new(&Options::default(), Arc::default());
+        let slot = |name| admission.take_queue_slot(&Tenant::new(name).unwrap()).unwrap();
+        let slow = slot("slow");
+        slow.memory.wait_for_lock().await;
+        let mut chunks = send(slow, Duration::from_secs(120)).await;
+        let read_slowly = async {
+            while chunks.next().await.expect("it does not get to the end").is_ok() {
+                sleep(Duration::from_secs(1)).await;
+            }
+        };
+        let began = Instant::now();
+        let wait_for_lock = async {
+            sleep(Duration::from_secs(30)).await;
+            slot("other").memory.wait_for_lock().await;
+        };
+        tokio::join!(read_slowly, wait_for_lock);
+        assert!((30..35).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
+    }
+}

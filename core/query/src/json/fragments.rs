@@ -1,0 +1,151 @@
+//! The JSON of a result as a sequence of short fragments.
+//!
+//! The text of a result can be a hundred times as large as the result, if histograms repeat. With
+//! fragments, a server writes only as much of it as its client has room for.
+
+use std::iter::once;
+
+use serde::Serialize;
+use tributary_model::{Labels, NativeHistogram};
+
+use super::{Float, Metric, Seconds};
+use crate::answer::{RangeSeries, Sample, Value};
+use crate::source::TimeMs;
+
+/// A part of a JSON text: at most one label set, point or bucket, and the punctuation before it.
+#[derive(Debug)]
+pub struct Fragment {
+    prefix: &'static str,
+    content: Content,
+}
+
+#[derive(Debug)]
+enum Content {
+    Nothing,
+    Labels(Labels),
+    Point(TimeMs, f64),
+    Text(TimeMs, String),
+    /// The start of a histogram sample, up to its buckets.
+    Totals {
+        time: TimeMs,
+        count: f64,
+        sum: f64,
+    },
+    /// Prometheus's number for the bounds that it includes, its bounds, and its count.
+    Bucket((u8, Float, Float, Float)),
+}
+
+/// The members `resultType` and `result` of a response's `data`. Each series is freed once its
+/// fragments are taken.
+pub fn result_fragments(value: Value) -> Box<dyn Iterator<Item = Fragment> + Send> {
+    match value {
+        Value::Scalar(time, value) => {
+            let prefix = r#""resultType":"scalar","result":"#;
+            Box::new(once(Fragment { prefix, content: Content::Point(time, value) }))
+        }
+        Value::String(time, text) => {
+            let prefix = r#""resultType":"string","result":"#;
+            Box::new(once(Fragment { prefix, content: Content::Text(time, text) }))
+        }
+        Value::Vector(samples) => {
+            let start = once(text(r#""resultType":"vector","result":["#));
+            let samples = samples.into_iter().enumerate().flat_map(of_sample);
+            Box::new(start.chain(samples).chain([text("]")]))
+        }
+        Value::Matrix(series) => {
+            let start = once(text(r#""resultType":"matrix","result":["#));
+            let series = series.into_iter().enumerate().flat_map(of_series);
+            Box::new(start.chain(series).chain([text("]")]))
+        }
+    }
+}
+
+impl Fragment {
+    pub fn write(self, out: &mut Vec<u8>) {
+        out.extend_from_slice(self.prefix.as_bytes());
+        match self.content {
+            Content::Nothing => {}
+            Content::Labels(labels) => write(&Metric(&labels), out),
+            Content::Point(time, value) => write(&(Seconds(time), Float(value)), out),
+            Content::Text(time, text) => write(&(Seconds(time), text), out),
+            Content::Totals { time, count, sum } => {
+                out.push(b'[');
+                write(&Seconds(time), out);
+                out.extend_from_slice(br#",{"count":"#);
+                write(&Float(count), out);
+                out.extend_from_slice(br#","sum":"#);
+                write(&Float(sum), out);
+            }
+            Content::Bucket(bucket) => write(&bucket, out),
+        }
+    }
+}
+
+fn write(value: &impl Serialize, out: &mut Vec<u8>) {
+    serde_json::to_writer(out, value).expect("it has only strings and numbers");
+}
+
+fn text(prefix: &'static str) -> Fragment {
+    Fragment { prefix, content: Content::Nothing }
+}
+
+/// The start of the object of the series at this index in the result.
+fn of_labels(index: usize, labels: Labels) -> Fragment {
+    let prefix = if index == 0 { r#"{"metric":"# } else { r#",{"metric":"# };
+    Fragment { prefix, content: Content::Labels(labels) }
+}
+
+fn of_sample((index, sample): (usize, Sample)) -> Vec<Fragment> {
+    let Sample { labels, time, value, histogram } = sample;
+    let mut fragments = vec![of_labels(index, labels)];
+    match histogram {
+        Some(histogram) => fragments.extend(of_histogram(r#","histogram":"#, time, &histogram)),
+        None => {
+            let content = Content::Point(time, value);
+            fragments.push(Fragment { prefix: r#","value":"#, content });
+        }
+    }
+    fragments.push(text("}"));
+    fragments
+}
+
+fn of_series((index, series): (usize, RangeSeries)) -> impl Iterator<Item = Fragment> {
+    let RangeSeries { labels, points, histograms } = series;
+    let end_of_points = (!points.is_empty()).then(|| text("]"));
+    let end_of_histograms = (!histograms.is_empty()).then(|| text("]"));
+    let points = points.into_iter().enumerate().map(|(index, (time, value))| Fragment {
+        prefix: if index == 0 { r#","values":["# } else { "," },
+        content: Content::Point(time, value),
+    });
+    let histograms = histograms.into_iter().enumerate().flat_map(|(index, (time, histogram))| {
+        of_histogram(if index == 0 { r#","histograms":["# } else { "," }, time, &histogram)
+    });
+    once(of_labels(index, labels))
+        .chain(points)
+        .chain(end_of_points)
+        .chain(histograms)
+        .chain(end_of_histograms)
+        .chain([text("}")])
+}
+
+/// A histogram is written as its count, its sum and a list of its buckets with their bounds.
+fn of_histogram(prefix: &'static str, time: TimeMs, histogram: &NativeHistogram) -> Vec<Fragment> {
+    let content = Content::Totals { time, count: histogram.count, sum: histogram.sum };
+    let mut fragments = vec![Fragment { prefix, content }];
+    fragments.extend(histogram.buckets().enumerate().map(|(index, bucket)| {
+        let boundary_rule = match histogram.includes_bounds(&bucket) {
+            (false, true) => 0,
+            (true, false) => 1,
+            (false, false) => 2,
+            (true, true) => 3,
+        };
+        let [lower, upper, count] = [bucket.lower, bucket.upper, bucket.count].map(Float);
+        Fragment {
+            prefix: if index == 0 { r#","buckets":["# } else { "," },
+            content: Content::Bucket((boundary_rule, lower, upper, count)),
+        }
+    }));
+    let has_buckets = fragments.len() > 1;
+    fragments.push(text(if has_buckets { "]}]" } else { "}]" }));
+    fragments
+}
