@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use thiserror::Error;
-use tributary_model::Labels;
+use tributary_model::{Labels, LimitExceeded};
 
 #[derive(Debug, Error)]
 pub(crate) enum EvaluationError {
@@ -17,4 +17,9 @@ pub(crate) enum EvaluationError {
     TooMany { found: usize, limit: usize, what: &'static str },
     #[error("two results have the same labels once those of the rule are set: {0}")]
     SameLabels(Labels),
+    #[error(
+        "{count} of its results are too large and are not stored, such as {series}: {limit}; \
+         aggregate fewer histograms, or record shorter labels"
+    )]
+    TooLarge { count: usize, series: String, limit: LimitExceeded },
 }

@@ -2,6 +2,7 @@
 
 mod alert;
 mod error;
+mod oversized;
 mod own_memory;
 mod querier;
 mod results;
@@ -15,6 +16,7 @@ use tributary_query::Sample;
 
 pub use self::alert::{Alert, AlertPhase};
 pub(crate) use self::error::EvaluationError;
+pub(crate) use self::oversized::Oversized;
 pub(crate) use self::own_memory::OwnMemory;
 pub use self::own_memory::WrapQuery;
 pub(crate) use self::querier::{Permits, Querier};
@@ -74,7 +76,10 @@ impl GroupEvaluation {
             state.late_edges = missing.late_edges;
             state.seconds = began.elapsed().as_secs_f32();
             state.error = samples.as_ref().err().map(ToString::to_string);
-            let Ok(samples) = samples else { continue };
+            let Ok(mut samples) = samples else { continue };
+            let mut oversized = Oversized::default();
+            samples.retain(|labels, value| oversized.admits(labels, value));
+            state.error = oversized.into_error().map(|error| error.to_string());
             let series = self.series.entry(rule.id).or_default();
             for ended in series.iter().filter(|labels| !samples.contains_key(labels)) {
                 results.end(ended, time_ms);

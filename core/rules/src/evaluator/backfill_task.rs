@@ -26,7 +26,7 @@ use crate::cluster::backfill_key;
 use crate::cluster::catalogue::ScheduledGroup;
 use crate::cluster::document::{Kind, pack, unpack};
 use crate::definition::Rule;
-use crate::evaluation::{EvaluationError, Points, is_close, is_stale};
+use crate::evaluation::{EvaluationError, Oversized, Points, is_close, is_stale};
 
 /// The timestamps of the first chunk, and of the largest. Chunks grow while they are small and
 /// quick.
@@ -173,10 +173,11 @@ impl BackfillTask<'_> {
             .filter(|(known, _)| *known == id)
             .map_or(first_ms, |(_, next_ms)| next_ms);
         let mut steps = FIRST_STEPS;
+        let mut oversized = Oversized::default();
         while start <= last_ms {
             let began = Instant::now();
             let chunk = Steps { start, end: last_ms.min(start + (steps - 1) * step), step };
-            match self.fill_chunk(scheduled, rule, namesakes, chunk).await {
+            match self.fill_chunk(scheduled, rule, namesakes, chunk, &mut oversized).await {
                 Err(Failure::TooLarge(_)) if steps > 1 => steps /= 2,
                 Err(failure) => return Err(failure),
                 Ok(points) => {
@@ -191,6 +192,10 @@ impl BackfillTask<'_> {
                 }
             }
         }
+        self.order
+            .errors
+            .extend(oversized.into_error().map(|error| format!("{}: {error}", rule.name)));
+        self.order.errors.truncate(MAX_ERRORS);
         Ok(())
     }
 
@@ -234,6 +239,7 @@ impl BackfillTask<'_> {
         rule: &Rule,
         namesakes: &[&Rule],
         chunk: Steps,
+        oversized: &mut Oversized,
     ) -> Result<usize, Failure> {
         let context = self.context;
         let tenant = &self.tenant;
@@ -245,6 +251,9 @@ impl BackfillTask<'_> {
             unreachable!("a range query returns a matrix")
         };
         let mut wanted = recorded(rule, computed, chunk)?;
+        for (labels, points) in &mut wanted {
+            points.retain(|_, value| oversized.admits(labels, value));
+        }
         let points = wanted.values().map(Points::len).sum();
 
         let labels = rule

@@ -5,7 +5,9 @@ mod remote_write;
 mod world;
 
 use tributary_metadata::{MetadataCommand, RuleChange};
-use tributary_model::{DeltaSet, Naming, Tenant};
+use tributary_model::{
+    DeltaSet, Labels, Naming, NativeHistogram, RequestSamplesBuilder, SampleValue, Tenant,
+};
 use tributary_proto::{Ack, ShardId};
 use tributary_rules::{RuleFilter, slo};
 use tributary_store::{RuleWrite, ShardCommand};
@@ -112,6 +114,41 @@ async fn failing_rule_says_why_and_the_others_go_on_until_they_are_deleted() {
     world.until(45).await;
     assert_eq!(world.samples("one").await, [(0, Some(1.0)), (10, Some(1.0)), (15, None)]);
     assert!(!world.core.cluster.rule_states().states.keys().any(|key| key.contains("rules.yml")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recorded_histogram_that_is_too_large_costs_only_itself() {
+    let world = World::with(
+        "{ name: g, interval: 10s, rules: [{ record: tenth, expr: h * 0.1 }, { record: one, expr: 1 }] }",
+    )
+    .await;
+    world.until(5).await;
+    // A whole count takes 2 bytes, and a fraction 10.
+    let mut samples = RequestSamplesBuilder::new(&Tenant::default());
+    for (size, buckets) in [("narrow", 10), ("wide", 10_000)] {
+        let positive = (0..buckets).map(|index| (index, 1.0)).collect();
+        let histogram = NativeHistogram { schema: 8, positive, ..NativeHistogram::default() };
+        let labels = Labels::from_pairs([("__name__", "h"), ("size", size)]);
+        samples
+            .add(&mut labels.iter().collect(), &[(START_MS + 1000, SampleValue::from(&histogram))]);
+    }
+    let store = world.core.cluster.store();
+    let epoch = world.core.cluster.rule_states().evaluator.epoch;
+    for (shard, payloads) in samples.finish().batches(store.shards()) {
+        for payload in payloads {
+            let write = RuleWrite::Samples(payload.into());
+            let command = ShardCommand::FromEvaluator { epoch, write };
+            assert_eq!(store.propose(ShardId(shard), command).await, Ok(Ack::Applied));
+        }
+    }
+    world.until(25).await;
+    let group = world.group("g");
+    let error = |index: usize| group.state.of(&group.scheduled.group.rules[index])?.error.clone();
+    let of_tenth = error(0).expect("it says what it has left out");
+    assert!(of_tenth.contains(r#"size="wide""#) && of_tenth.contains("sample_bytes"), "{of_tenth}");
+    assert_eq!(error(1), None);
+    assert_eq!(world.samples("tenth{size='narrow'}").await.len(), 2);
+    assert_eq!(world.samples("tenth{size='wide'}").await, []);
 }
 
 /// Each edge has a service. That of the second one fails all the time, and this edge is partitioned
