@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use opentelemetry_proto::tonic::common::v1::AnyValue;
 use tributary_model::{
-    AttributeSum, Family, Group, INSTANCE, Labels, NESTED, PEER, PEER_KIND, PeerKind, SpanKind,
-    StatusCode, Weight,
+    AttributeSum, Family, Group, INSTANCE, InvalidWeight, Labels, NESTED, PEER, PEER_KIND,
+    PeerKind, SpanKind, StatusCode, Weight,
 };
 
 use super::attribute_keys::AttributeKeys;
@@ -52,8 +52,8 @@ pub(super) struct Grouping {
     sums: Vec<Sum>,
     /// The attribute that has the sampling rate.
     pub(super) rate: Option<Attribute>,
-    /// The greatest weight that a span can state for itself.
-    pub(super) max_weight: Weight,
+    /// The greatest weight that a span or a resource can state.
+    max_weight: Weight,
     service_weights: BTreeMap<String, Weight>,
     external: Labels,
 }
@@ -162,6 +162,22 @@ impl Grouping {
         find(key).filter(|pod| name.is_none_or(|name| name == pod.name))
     }
 
+    /// The weight that the sampling rate of a resource gives its spans. `None` if it has no rate.
+    pub(super) fn stated_weight(
+        &self,
+        resource: &Resource,
+    ) -> Option<Result<Weight, InvalidWeight>> {
+        let (rate, _) = of_resource(self.rate.as_ref()?, resource)?;
+        let weight = Weight::of_rate(rate.parse().unwrap_or(f64::NAN));
+        Some(weight.and_then(|weight| self.limited(weight)))
+    }
+
+    /// Fails if a weight is greater than the tenant lets a span or a resource state.
+    #[inline(always)]
+    pub(super) fn limited(&self, weight: Weight) -> Result<Weight, InvalidWeight> {
+        if weight.0 <= self.max_weight.0 { Ok(weight) } else { Err(InvalidWeight) }
+    }
+
     /// Whether the value of a key is added or is a rate.
     pub(super) fn is_number(&self, key: usize) -> bool {
         self.sums
@@ -242,12 +258,9 @@ impl Grouping {
         derived.extend(
             self.instance_group(resource, &group).map(|group| (group, Contribution::Duration)),
         );
-        let rate = self
-            .rate
-            .as_ref()
-            .and_then(|rate| Weight::of_rate(of_resource(rate, resource)?.0.parse().ok()?).ok());
+        let stated = self.stated_weight(resource).and_then(Result::ok);
         let weight =
-            rate.or_else(|| self.service_weights.get(service).copied()).unwrap_or(Weight::ONE);
+            stated.or_else(|| self.service_weights.get(service).copied()).unwrap_or(Weight::ONE);
         Ok(Some(SpanGroups { group, shortened: limit.any_shortened, weight, derived }))
     }
 

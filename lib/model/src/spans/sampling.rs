@@ -21,8 +21,8 @@ pub struct Sampling {
     /// The rate of each service, for spans without that attribute.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub services: BTreeMap<String, f64>,
-    /// A span that states a lower probability for itself is not believed. A trace state can come
-    /// from any caller of a service.
+    /// A span or a resource that states a lower probability is not believed. A trace state can
+    /// come from any caller of a service.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min_probability: Option<f64>,
 }

@@ -5,7 +5,7 @@ use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1::span::Link;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
 use prost::Message;
-use tributary_model::{SpanKind, StatusCode, WindowEnd};
+use tributary_model::{Sampling, SpanKind, StatusCode, WindowEnd};
 
 use super::oracle::{Folded, NOW, SECOND, TestWalker};
 use crate::group_table::TenantLimits;
@@ -60,6 +60,27 @@ fn span_is_counted_in_the_window_of_its_end() {
     let folded = folded(&Config::default(), vec![span("a", end - 3_000_000, end)]);
     assert_eq!(windows(&folded), [(WindowEnd(1_699_990_010_000), 1024, 3000)]);
     assert_eq!(folded.accepted, 1);
+}
+
+#[test]
+fn rate_of_a_resource_below_the_least_probability_is_ignored_and_counted() {
+    let sampling = Sampling {
+        attribute: Some("rate".into()),
+        services: [("shop".into(), 0.5)].into(),
+        min_probability: Some(0.01),
+    };
+    let config = Config { sampling, ..Config::default() };
+    for (rate, calls, ignored) in [(100, 100, 0), (1_000_000, 2, 1)] {
+        let mut request = request(vec![span("a", NOW, NOW)]);
+        let resource = request.resource_spans[0].resource.as_mut().unwrap();
+        resource.attributes.push(attribute("rate", Value::IntValue(rate)));
+        let bytes = request.encode_to_vec();
+        let mut walker = TestWalker::new(&config);
+        let folded = walker.fold(&bytes, Encoding::Protobuf, &Tenant::default()).unwrap();
+        assert_eq!(windows(&folded)[0].1, calls * 1024);
+        let walked = walker.walker.walk(&bytes, Encoding::Protobuf, &Tenant::default(), NOW);
+        assert_eq!(walked.unwrap().invalid_numbers, ignored);
+    }
 }
 
 #[test]

@@ -190,7 +190,7 @@ fn value() -> impl Strategy<Value = Option<AnyValue>> {
             .prop_map(|text| Value::StringValue(text.into())),
         1 => Just(Value::StringValue("x".repeat(1500))),
         1 => any::<bool>().prop_map(Value::BoolValue),
-        2 => prop_oneof![Just(200), Just(-1), Just(i64::MAX)].prop_map(Value::IntValue),
+        2 => prop_oneof![Just(200), Just(5000), Just(-1), Just(i64::MAX)].prop_map(Value::IntValue),
         1 => prop_oneof![Just(0.5), Just(1e30), Just(f64::NAN)].prop_map(Value::DoubleValue),
         1 => Just(Value::BytesValue(vec![0xff, 0xfe])),
     ];

@@ -165,7 +165,7 @@ fn weight(span: &Span, resource: &[KeyValue], service: &str, config: &Config) ->
         .filter(is_believed);
     threshold
         .or_else(|| Weight::of_rate(number(rate(&span.attributes)?)?).ok().filter(is_believed))
-        .or_else(|| Weight::of_rate(text(rate(resource)?).parse().ok()?).ok())
+        .or_else(|| Weight::of_rate(text(rate(resource)?).parse().ok()?).ok().filter(is_believed))
         .or_else(|| Weight::of_rate(*config.sampling.services.get(service)?).ok())
         .unwrap_or(Weight::ONE)
 }

@@ -40,9 +40,7 @@ impl Walk<'_> {
         &self,
         weight: Option<Result<Weight, InvalidWeight>>,
     ) -> Option<Result<Weight, InvalidWeight>> {
-        Some(weight?.and_then(|weight| {
-            if weight.0 <= self.grouping.max_weight.0 { Ok(weight) } else { Err(InvalidWeight) }
-        }))
+        Some(weight?.and_then(|weight| self.grouping.limited(weight)))
     }
 
     /// Counts a span in a cached group and in those that are derived from it.

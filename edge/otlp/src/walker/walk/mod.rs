@@ -134,6 +134,8 @@ impl Walk<'_> {
             {
                 resource = resources.with_pod(resource, &pod, &self.grouping.names);
             }
+            let stated = self.grouping.stated_weight(resources.get(resource));
+            self.walked.invalid_numbers += u64::from(matches!(stated, Some(Err(_))));
             each_message_range(bytes, range, RESOURCE_SPANS_SCOPE_SPANS, |range| {
                 each_message_range(bytes, range, SCOPE_SPANS_SPANS, |range| {
                     if bytes.len() - range.end < WINDOW_BYTES {
