@@ -14,6 +14,11 @@ pub struct Field<'a> {
 }
 
 impl Field<'_> {
+    #[inline]
+    pub fn key(&self) -> Key {
+        self.key
+    }
+
     /// Whether it has this number, and is a message, a text or bytes.
     #[inline]
     pub fn is(&self, number: u32) -> bool {

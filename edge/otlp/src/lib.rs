@@ -15,6 +15,7 @@
 //!   encoded messages field by field.
 
 mod config;
+pub mod exception;
 pub mod fields;
 mod group_table;
 pub mod items;

@@ -103,6 +103,7 @@ impl TestWalker {
             "http.response.status_code",
             "deployment.environment.name",
             "service.name",
+            "error.type",
         ];
         Config {
             dimensions: dimensions.map(str::to_owned).to_vec(),

@@ -32,6 +32,10 @@ impl<'a> FoundValues<'a> {
         }
     }
 
+    pub(super) fn has(&self, key: usize) -> bool {
+        self.keys[key / 64] & (1 << (key % 64)) != 0
+    }
+
     /// Removes the values of all keys from this one on. No value can be added afterwards.
     #[inline(always)]
     pub(super) fn keep_keys_below(&mut self, keys: usize) {

@@ -20,6 +20,7 @@ use super::resources::{Resource, SERVICE_NAME};
 use super::text_limit::TextLimit;
 use super::{Broken, span};
 use crate::config::Config;
+use crate::exception::ERROR_TYPE;
 use crate::pod::{FindPod, POD_NAME, POD_UID, Pod, PodKey};
 use crate::text::text;
 
@@ -43,6 +44,8 @@ pub(super) struct Grouping {
     /// The attributes on which groups depend. The dimensions are the first ones.
     attributes: Vec<Attribute>,
     dimensions: usize,
+    /// The key of `error.type`, if groups depend on it.
+    error_type: Option<usize>,
     rules: CompiledProcessing,
     service: usize,
     /// The keys of [`INSTANCE_ATTRIBUTES`], or none if instances are not counted.
@@ -104,6 +107,7 @@ impl Grouping {
             }
         }
         let grouping_keys = keys.names.len();
+        let error_type = keys.names.iter().position(|name| name == ERROR_TYPE);
         let sum = |sum: &AttributeSum| {
             Some(Sum {
                 family: Family::sum(&sum.name)?,
@@ -141,6 +145,7 @@ impl Grouping {
                 .filter(|attribute| config.dimensions.contains(&attribute.name))
                 .count(),
             attributes,
+            error_type,
             rules: CompiledProcessing::new(&config.rules),
             sums,
             rate,
@@ -185,6 +190,12 @@ impl Grouping {
             .map(|sum| &sum.value)
             .chain(&self.rate)
             .any(|attribute| attribute.keys.contains(&key))
+    }
+
+    /// The key for whose missing value an exception stands in, in a span with this status.
+    #[inline(always)]
+    pub(super) fn key_for_exception(&self, status: i32) -> Option<usize> {
+        if status == StatusCode::Error as i32 { self.error_type } else { None }
     }
 
     /// The number of keys that are read of a span of this kind.

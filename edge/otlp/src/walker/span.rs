@@ -27,6 +27,7 @@ pub(super) struct RawSpan<'a> {
     pub(super) trace_state: &'a [u8],
     /// Zeros if there is none, or if it has another length.
     pub(super) parent: [u8; 8],
+    pub(super) last_event: Option<&'a [u8]>,
     /// Whether the span ends with its span id and trace id, as the Collector writes them.
     pub(super) ends_with_ids: bool,
 }
@@ -217,7 +218,12 @@ fn field<'a>(
             raw.parent = parent.bytes().try_into().unwrap_or_default();
             Some(rest)
         }
-        EVENT | LINK => Some(split(rest)?.1),
+        EVENT => {
+            let (event, rest) = split(rest)?;
+            raw.last_event = Some(event.bytes());
+            Some(rest)
+        }
+        LINK => Some(split(rest)?.1),
         SPAN_ID if field.len() == behind + IDS_BYTES => {
             raw.ends_with_ids = field[1] == 8 && field[10..12] == [TRACE_ID, 16];
             raw.ends_with_ids.then_some(&field[IDS_BYTES..])
@@ -293,7 +299,7 @@ fn times<'a>(left: &'a [u8], raw: &mut RawSpan<'a>) -> &'a [u8] {
 fn other(field: &[u8]) -> Option<&[u8]> {
     let mut fields = Cursor::new(field);
     let key = fields.key().ok()?;
-    if matches!(key.field(), 3..=9 | 15) {
+    if matches!(key.field(), 3..=9 | 11 | 15) {
         return None;
     }
     fields.skip(key).ok()?;

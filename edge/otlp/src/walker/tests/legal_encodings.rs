@@ -34,8 +34,9 @@ const LEAF: Schema = Schema { messages: &[], scalars: &[] };
 const KEY_VALUE: Schema = Schema { messages: &[(2, &LEAF, false)], scalars: &[(1, LENGTH)] };
 const RESOURCE: Schema = Schema { messages: &[(1, &KEY_VALUE, true)], scalars: &[(2, VARINT)] };
 const STATUS: Schema = Schema { messages: &[], scalars: &[(2, LENGTH), (3, VARINT)] };
+const EVENT: Schema = Schema { messages: &[(3, &KEY_VALUE, true)], scalars: &[(2, LENGTH)] };
 const SPAN: Schema = Schema {
-    messages: &[(9, &KEY_VALUE, true), (11, &LEAF, true), (13, &LEAF, true), (15, &STATUS, false)],
+    messages: &[(9, &KEY_VALUE, true), (11, &EVENT, true), (13, &LEAF, true), (15, &STATUS, false)],
     scalars: &[(1, LENGTH), (3, LENGTH), (5, LENGTH), (6, VARINT), (7, FIXED64), (8, FIXED64)],
 };
 const SCOPE_SPANS: Schema = Schema { messages: &[(2, &SPAN, true)], scalars: &[(3, LENGTH)] };
@@ -227,6 +228,7 @@ fn attributes() -> impl Strategy<Value = Vec<KeyValue>> {
         Just("k8s.pod.name"),
         Just("bytes"),
         Just("sample.rate"),
+        Just("error.type"),
         Just("")
     ];
     let attribute = (key, value()).prop_map(|(key, value)| KeyValue {
@@ -235,6 +237,17 @@ fn attributes() -> impl Strategy<Value = Vec<KeyValue>> {
         ..Default::default()
     });
     vec(attribute, 0..8)
+}
+
+fn events() -> impl Strategy<Value = Vec<Event>> {
+    let key = prop_oneof![3 => Just("exception.type"), 1 => Just("exception.message")];
+    let attribute = (key, value()).prop_map(|(key, value)| KeyValue {
+        key: key.into(),
+        value,
+        ..Default::default()
+    });
+    let event = |attributes| Event { name: "e".into(), attributes, ..Default::default() };
+    vec(vec(attribute, 0..3).prop_map(event), 0..3)
 }
 
 fn spans() -> impl Strategy<Value = Span> {
@@ -257,24 +270,35 @@ fn spans() -> impl Strategy<Value = Span> {
                 all
             },
         );
-    (name, -1..7i32, end, 0..20_000_000_000u64, status, attributes, state, parent).prop_map(
-        |(name, kind, end_ns, duration_ns, status, attributes, state, parent_span_id)| Span {
-            parent_span_id,
-            trace_state: state.into(),
-            trace_id: vec![1; 16],
-            span_id: vec![2; 8],
-            name: name.into(),
-            kind,
-            start_time_unix_nano: end_ns.wrapping_sub(duration_ns).wrapping_add(5 * SECOND),
-            end_time_unix_nano: end_ns,
-            status: status.map(|code| Status { code, message: "why".into() }),
-            attributes,
-            events: vec![Event { name: "e".into(), ..Default::default() }],
-            links: vec![Link { trace_id: vec![3; 16], ..Default::default() }],
-            flags: 1,
-            ..Default::default()
-        },
-    )
+    (name, -1..7i32, end, 0..20_000_000_000u64, status, attributes, state, parent, events())
+        .prop_map(
+            |(
+                name,
+                kind,
+                end_ns,
+                duration_ns,
+                status,
+                attributes,
+                state,
+                parent_span_id,
+                events,
+            )| Span {
+                parent_span_id,
+                trace_state: state.into(),
+                trace_id: vec![1; 16],
+                span_id: vec![2; 8],
+                name: name.into(),
+                kind,
+                start_time_unix_nano: end_ns.wrapping_sub(duration_ns).wrapping_add(5 * SECOND),
+                end_time_unix_nano: end_ns,
+                status: status.map(|code| Status { code, message: "why".into() }),
+                attributes,
+                events,
+                links: vec![Link { trace_id: vec![3; 16], ..Default::default() }],
+                flags: 1,
+                ..Default::default()
+            },
+        )
 }
 
 pub(crate) fn requests() -> impl Strategy<Value = ExportTraceServiceRequest> {
@@ -294,7 +318,8 @@ pub(crate) fn requests() -> impl Strategy<Value = ExportTraceServiceRequest> {
 }
 
 pub(crate) fn config() -> Config {
-    let dimensions = ["http.method", "http.route", "http.status", "zone", "service.name"];
+    let dimensions =
+        ["http.method", "http.route", "http.status", "zone", "service.name", "error.type"];
     Config {
         dimensions: dimensions.map(str::to_owned).to_vec(),
         external: Labels::from_pairs([("region", "eu")]),

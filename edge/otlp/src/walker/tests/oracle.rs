@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
 use opentelemetry_proto::tonic::trace::v1::Span;
 use tributary_model::{
@@ -99,6 +100,7 @@ pub(crate) fn expected(
                 continue;
             }
             folded.accepted += 1;
+            let span = &with_error_type(span);
             let mut shortened = false;
             let mut cut = |text: String| {
                 shortened |= text.len() > 1024;
@@ -155,6 +157,22 @@ pub(crate) fn expected(
         }
     }
     folded
+}
+
+/// Gives a failed span without an `error.type` the type of its last exception.
+fn with_error_type(span: &Span) -> Span {
+    let mut span = span.clone();
+    let is_text = |value: &&Value| matches!(value, Value::StringValue(text) if !text.is_empty());
+    let exception = span.events.iter().rev().find_map(|event| {
+        find(&event.attributes, "exception.type")?.value.as_ref().filter(is_text).cloned()
+    });
+    if let Some(exception) = exception
+        && span.status.as_ref().is_some_and(|status| status.code == 2)
+        && find(&span.attributes, "error.type").is_none()
+    {
+        span.attributes.insert(0, super::counting::attribute("error.type", exception));
+    }
+    span
 }
 
 fn weight(span: &Span, resource: &[KeyValue], service: &str, config: &Config) -> Weight {

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 
 use opentelemetry_proto::tonic::common::v1::AnyValue;
+use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use prost::Message;
 use tributary_model::codec::Writer;
 use tributary_model::{Family, Group, GroupId, SpanKind, StatusCode, Tenant, Weight, WindowEnd};
@@ -15,16 +16,17 @@ use self::counting::CurrentWindow;
 use super::found_values::FoundValues;
 use super::grouping::{Grouping, SpanFields, SpanGroups};
 use super::known::{Derived, KnownGroups, SignatureEntry};
-use super::padded::WINDOW_BYTES;
+use super::padded::{PaddedBytes, WINDOW_BYTES};
 use super::pending::{MAX_PENDING, Measured, PendingSpan, PendingSpans};
 use super::resources::{Resource, Resources};
 use super::signature::{READ_BEHIND, Signature};
-use super::slow_path::SpanView;
+use super::slow_path::{MAX_ATTRIBUTE_BYTES, SpanView};
 use super::slowest::Slowest;
 use super::span::{self, RawSpan};
 use super::timeliness::{AcceptedTimes, Timeliness};
 use super::{Broken, Walked, slow_path};
 use crate::config::Config;
+use crate::exception::{ExceptionType, exception_types};
 use crate::group_table::{Generation, GroupIndex, GroupTable, PastGeneration};
 use crate::pod::FindPod;
 use crate::request_deltas::RequestDeltas;
@@ -342,12 +344,19 @@ impl Walk<'_> {
         if !self.admit(span.end_ns) {
             return Ok(());
         }
-        let values = slow_path::attributes(
+        let mut values = slow_path::attributes(
             bytes,
             slow_path::SPAN_ATTRIBUTES,
             &self.grouping.span_keys,
             self.grouping.keys_of(span.kind),
         )?;
+        if let Some(key) = self.grouping.key_for_exception(span.status)
+            && values[key].is_none()
+            && let Some(exception) = exception_types(bytes).last()
+        {
+            let text = &exception.text[..exception.text.floor_char_boundary(MAX_ATTRIBUTE_BYTES)];
+            values[key] = Some(AnyValue { value: Some(Value::StringValue(text.into())) });
+        }
         let groups =
             self.grouping.groups(self.cache.resources.get(resource), span.fields(), &values)?;
         self.count_in(groups, &span, values)
@@ -479,8 +488,34 @@ fn read<'s>(
 ) -> Option<RawSpan<'s>> {
     let raw =
         span::read(&bytes[range.start..], bytes.len() - range.end, &grouping.span_keys, values)?;
+    if let Some(key) = grouping.key_for_exception(raw.status)
+        && let Some(last_event) = raw.last_event
+        && !values.has(key)
+    {
+        let span = PaddedBytes { from: &bytes[range.start..], len: range.len() };
+        add_exception(span, last_event, key, values);
+    }
     values.keep_keys_below(grouping.keys_of(raw.kind));
     Some(raw)
+}
+
+/// Adds the type of a span's last exception as the value of `key`. Like any other value, it then
+/// becomes part of the span's signature.
+#[cold]
+#[inline(never)]
+fn add_exception<'s>(
+    span: PaddedBytes<'s>,
+    last_event: &'s [u8],
+    key: usize,
+    values: &mut FoundValues<'s>,
+) {
+    // The exception is usually the last event, which saves a second pass over the span.
+    let exception =
+        ExceptionType::of_event(last_event).or_else(|| exception_types(span.bytes()).last());
+    if let Some(exception) = exception {
+        let at = exception.any_value.as_ptr().addr() - span.from.as_ptr().addr();
+        values.add(key, PaddedBytes { from: &span.from[at..], len: exception.any_value.len() });
+    }
 }
 
 /// Writes the signature of a span. Returns false if the span cannot have one, for example because a
