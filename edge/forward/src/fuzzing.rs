@@ -46,7 +46,7 @@ pub fn check(input: &[u8]) {
 /// accepts can be released in full.
 fn check_sampling(input: &[u8]) {
     Record::decode(Bytes::copy_from_slice(input));
-    let policies = r#"{"policies": [{"errors": true, "keep": "100%"}, {"slower_than": "1s", "service": "a.*", "keep": "50%"}, {"keep": "9%"}]}"#;
+    let policies = r#"{"policies": [{"errors": true, "keep": "100%"}, {"slower_than": "1s", "service": "a.*", "keep": "50%"}, {"attributes": {"exception.type": "T.*", "error.type": ".+"}, "keep": "20%"}, {"keep": "9%"}]}"#;
     let policies = Policies::new(serde_json::from_str(policies).expect("they are valid"));
     let (Ok(spans), Ok(summary)) =
         (count_items(Signal::Traces, input), policies.apply(input, 1.0, 0))

@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use regex::bytes::Regex;
 use serde::{Deserialize, Serialize};
 use tributary_model::{SamplingPolicy, Signal};
+use tributary_otlp::exception::{ERROR_TYPE, EXCEPTION_TYPE, ExceptionType, exception_types};
 use tributary_otlp::fields::{fields, value, values};
+
+use super::span::Span;
 
 /// An item matches if it meets all conditions.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -18,6 +21,7 @@ pub struct Filter {
     /// A log record matches if it has a severity, and that is lower.
     severity_below: Option<Severity>,
     /// Attributes of the item, or else of its resource. Metrics have only those of their resource.
+    /// A span also has the `exception.type` of each of its events.
     attributes: BTreeMap<String, Pattern>,
 }
 
@@ -85,10 +89,10 @@ impl Filter {
 impl ResourceFilter<'_> {
     pub(crate) fn matches(&self, signal: Signal, item: &[u8]) -> bool {
         let Filter { name, body, severity_below, attributes } = self.filter;
-        let (name_field, attributes_field) = match signal {
-            Signal::Traces => (Some(5), Some(9)),
-            Signal::Logs => (None, Some(6)),
-            Signal::Metrics | Signal::Profiles => (Some(1), None),
+        let name_field = match signal {
+            Signal::Traces => Some(5),
+            Signal::Logs => None,
+            Signal::Metrics | Signal::Profiles => Some(1),
         };
         let is_log = signal == Signal::Logs;
         let severity =
@@ -98,14 +102,31 @@ impl ResourceFilter<'_> {
         }) && body.as_ref().is_none_or(|body| is_log && body.matches_value(value(item, 5)))
             && severity_below.is_none_or(|below| is_log && (1..below as u64).contains(&severity()))
             && attributes.iter().zip(&self.in_resource).all(|((key, pattern), in_resource)| {
-                attributes_field
-                    .and_then(|field| pattern.matches_attribute(item, field, key))
-                    .unwrap_or(*in_resource)
+                let in_item = match signal {
+                    Signal::Traces => pattern.matches_span_attribute(item, key),
+                    Signal::Logs => pattern.matches_attribute(item, 6, key),
+                    Signal::Metrics | Signal::Profiles => None,
+                };
+                in_item.unwrap_or(*in_resource)
             })
     }
 }
 
 impl Pattern {
+    /// Returns `None` if the span has no such attribute. Its `error.type` is the one that it has in
+    /// the span metrics.
+    fn matches_span_attribute(&self, span: &[u8], key: &str) -> Option<bool> {
+        let own = self.matches_attribute(span, 9, key);
+        let matches = |exception: ExceptionType| self.regex.is_match(exception.text.as_bytes());
+        match key {
+            EXCEPTION_TYPE => exception_types(span).map(matches).chain(own).max(),
+            ERROR_TYPE if own.is_none() && Span::read(span).ok()?.has_failed() => {
+                exception_types(span).last().map(matches)
+            }
+            _ => own,
+        }
+    }
+
     /// Returns `None` if the message has no such attribute.
     fn matches_attribute(&self, message: &[u8], field: u32, key: &str) -> Option<bool> {
         let attribute =

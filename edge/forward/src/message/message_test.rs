@@ -191,6 +191,36 @@ fn filters_read_the_item_before_its_resource_and_leave_no_empty_block() {
 }
 
 #[test]
+fn filters_see_each_exception_and_the_last_one_of_a_failed_span_as_its_error_type() {
+    let span = |name: &str, code: u8, attributes: &[Value]| {
+        let events = ["Timeout", "Refused"]
+            .map(|name| json!({"attributes": [text("exception.type", name)]}));
+        json!({"name": name, "status": {"code": code}, "attributes": attributes, "events": events})
+    };
+    let sent = traces(&[(
+        &[],
+        vec![
+            span("failed", 2, &[]),
+            span("handled", 0, &[]),
+            span("typed", 2, &[text("error.type", "503")]),
+            json!({"name": "own", "attributes": [text("exception.type", "Timeout")]}),
+            json!({"name": "plain"}),
+        ],
+    )]);
+    for (attributes, expected) in [
+        (json!({"exception.type": "Time.*"}), "failed handled typed own"),
+        (json!({"exception.type": "Refused"}), "failed handled typed"),
+        (json!({"error.type": "Refused"}), "failed"),
+        (json!({"error.type": "Timeout|503"}), "typed"),
+    ] {
+        let edited = edit(Signal::Traces, json!({"only": [{"attributes": attributes}]}), &sent);
+        let request = ExportTraceServiceRequest::decode(&*edited).unwrap();
+        let spans = &request.resource_spans[0].scope_spans[0].spans;
+        assert_eq!(Vec::from_iter(spans.iter().map(|span| &*span.name)).join(" "), expected);
+    }
+}
+
+#[test]
 fn a_log_record_without_a_severity_is_not_below_any() {
     let record = |severity: u8, body: &str| json!({"severityNumber": severity, "body": {"stringValue": body}});
     let sent = logs(vec![record(5, "a"), record(0, "b"), record(9, "c"), record(17, "ping\npong")]);

@@ -27,7 +27,7 @@ pub(crate) struct Span<'a> {
 
 impl<'a> Span<'a> {
     #[inline]
-    fn read(encoded: &'a [u8]) -> Result<Self, BrokenWire> {
+    pub(super) fn read(encoded: &'a [u8]) -> Result<Self, BrokenWire> {
         let mut span = Span { encoded, ..Span::default() };
         let mut cursor = Cursor::new(encoded);
         while !cursor.is_empty() {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::tonic::trace::v1::span::Event;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status};
 use parking_lot::Mutex;
 use prost::Message;
@@ -208,6 +209,20 @@ fn usual_world() -> Arc<World> {
     World::new(json!([
         {"span_name": "gold.*", "keep": "50%"}, {"errors": true, "keep": "100%"}, {"slower_than": "1s", "keep": "75%"}, {"keep": "10%"}
     ]))
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_policy_keeps_the_traces_with_an_exception_of_its_type() {
+    let world = World::new(json!([{"attributes": {"exception.type": "Time.*"}, "keep": "100%"}]));
+    let edge = world.start().await;
+    let mut sent = spans(1..4);
+    for (span, name) in sent.iter_mut().zip(["Refused", "Timeout"]) {
+        let attribute = json!({"key": "exception.type", "value": {"stringValue": name}});
+        let attributes = vec![serde_json::from_str(&attribute.to_string()).unwrap()];
+        span.events.push(Event { attributes, ..Event::default() });
+    }
+    edge.send("a", sent).await.unwrap();
+    assert_eq!(world.arrived_after(3).await, with_state([2], "ot=th:0"));
 }
 
 #[tokio::test(start_paused = true)]
