@@ -202,6 +202,21 @@ async fn requests_of_one_tenant_are_joined_and_a_rejected_one_is_dropped_alone()
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_item_that_cannot_be_masked_is_dropped_and_counted_once() {
+    let server = Arc::<Server>::default();
+    let mut destination = server.named("a");
+    destination.edits.masks =
+        serde_json::from_str(r#"[{"pattern": "poison"}, {"pattern": "x(.*y)?"}]"#).unwrap();
+    let running = Running::start(&MemoryDisk::new(), false, vec![destination]).await;
+    for text in ["poison", &"x".repeat(1000), "hello"] {
+        running.send("default", text).await.unwrap();
+    }
+    settle().await;
+    let dropped = ["edit_failed", "filtered", "rejected"].map(|reason| running.dropped(reason));
+    assert_eq!((server.items(), dropped), (2, [1, 0, 0]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn gzip_goes_on_byte_for_byte_and_is_never_joined() {
     let server = Arc::<Server>::default();
     let running = Running::start(&MemoryDisk::new(), false, vec![server.named("a")]).await;

@@ -1,6 +1,12 @@
 //! The entry point of the fuzz target for forwarded requests.
 
 use bytes::Bytes;
+use opentelemetry_proto::tonic::collector::logs::v1::ExportLogsServiceRequest;
+use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceRequest;
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use prost::Message;
+use serde::Serialize;
+use serde_json::Value;
 use tributary_model::{Signal, Threshold};
 use tributary_otlp::json_to_protobuf;
 
@@ -10,8 +16,8 @@ use crate::sampling::policies::Policies;
 use crate::sampling::record::Record;
 use crate::{AttributeEdits, Edits};
 
-/// Converts, edits and splits a request as each signal, and checks that no part is too large and no
-/// item is invented.
+/// Converts, edits and splits a request as each signal, and checks that no part is too large, no
+/// item is invented, and no match of a mask is left.
 pub fn check(input: &[u8]) {
     check_sampling(input);
     let attributes =
@@ -22,23 +28,53 @@ pub fn check(input: &[u8]) {
     let edits = Edits {
         attributes,
         leave_out: serde_json::from_str(leave_out).expect("they are valid"),
-        only: Vec::new(),
+        truncate: [("*".into(), 20), ("body".into(), 5)].into(),
+        ..Edits::default()
     };
+    let masks = r#"[{"pattern": "\S*@"}, {"pattern": "\d(.*x)?", "replacement": "a long replacement", "keys": ["h*", "body"]}]"#;
+    let masking =
+        Edits { masks: serde_json::from_str(masks).expect("they are valid"), ..edits.clone() };
     for signal in Signal::ALL {
         let request = json_to_protobuf(signal, input).unwrap_or_else(|_| input.into());
-        let (Ok(items), Ok(edited)) =
-            (count_items(signal, &request), edits.apply(signal, &request))
-        else {
-            continue;
-        };
-        let kept = count_items(signal, &edited).expect("edits keep a request valid");
-        let parts = split(edited.into(), 200).expect("edits keep a request valid");
-        let in_parts = parts.iter().map(|part| count_items(signal, part).expect("a part is valid"));
-        assert!(
-            in_parts.sum::<u64>() <= kept
-                && kept <= items
-                && parts.iter().all(|part| part.len() <= 200)
-        );
+        check_edits(&edits, signal, &request);
+        let masked = check_edits(&masking, signal, &request).unwrap_or_default();
+        match signal {
+            Signal::Traces => check_masked::<ExportTraceServiceRequest>(&masked),
+            Signal::Metrics => check_masked::<ExportMetricsServiceRequest>(&masked),
+            Signal::Logs => check_masked::<ExportLogsServiceRequest>(&masked),
+            Signal::Profiles => assert!(masked.is_empty()),
+        }
+    }
+}
+
+/// Returns the edited request, if the request is valid.
+fn check_edits(edits: &Edits, signal: Signal, request: &[u8]) -> Option<Bytes> {
+    let items = count_items(signal, request).ok()?;
+    let edited = edits.apply(signal, request).ok()?;
+    let request = Bytes::from(edited.request);
+    let kept = count_items(signal, &request).expect("edits keep a request valid");
+    let parts = split(request.clone(), 200).expect("edits keep a request valid");
+    let in_parts = parts.iter().map(|part| count_items(signal, part).expect("a part is valid"));
+    assert!(in_parts.sum::<u64>() <= kept && kept + edited.failed <= items);
+    assert!(parts.iter().all(|part| part.len() <= 200));
+    Some(request)
+}
+
+/// Checks that a destination that decodes the request finds `@` in no text but a key.
+fn check_masked<M: Message + Default + Serialize>(request: &[u8]) {
+    if let Ok(decoded) = M::decode(request) {
+        assert!(!has_at_sign(&serde_json::to_value(decoded).expect("a message has JSON")));
+    }
+}
+
+fn has_at_sign(value: &Value) -> bool {
+    match value {
+        Value::String(text) => text.contains('@'),
+        Value::Array(values) => values.iter().any(has_at_sign),
+        Value::Object(fields) => {
+            fields.iter().any(|(name, value)| name != "key" && has_at_sign(value))
+        }
+        _ => false,
     }
 }
 

@@ -40,6 +40,7 @@ pub use forwarding_service::{
 };
 pub use message::edits::{AttributeEdits, Edits};
 pub use message::filter::Filter;
+pub use message::mask::Masks;
 pub use sampling::{Sampler, SamplerHandle, SamplerOptions};
 pub use tributary_proto::{Cause, Outcome};
 

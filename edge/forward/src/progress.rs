@@ -25,10 +25,13 @@ pub(crate) enum DropReason {
     TooLarge,
     Malformed,
     QueueFull,
+    /// An edit, such as a mask, could not be applied to them.
+    EditFailed,
 }
 
 const CAUSES: [&str; 4] = ["connection", "busy", "credential", "address"];
-const REASONS: [&str; 5] = ["filtered", "rejected", "too_large", "malformed", "queue_full"];
+const REASONS: [&str; 6] =
+    ["filtered", "rejected", "too_large", "malformed", "queue_full", "edit_failed"];
 
 metric_specs! {
     /// Items that a destination has accepted.
@@ -36,7 +39,8 @@ metric_specs! {
     Counter "tributary_forward_sent_items_total" ["destination"]
         by "signal" in Signal::ALL.map(Signal::name) => SENT;
     /// Items that did not reach a destination: its filters left them out, it rejected them, one did
-    /// not fit into `max_message`, their request could not be edited, or the queue was full.
+    /// not fit into `max_message`, their request could not be edited, the queue was full, or they
+    /// could not be masked or otherwise edited.
     /// In the Collector: `otelcol_exporter_send_failed_spans`,
     /// `otelcol_exporter_enqueue_failed_spans`.
     Counter "tributary_forward_dropped_items_total" ["destination"]

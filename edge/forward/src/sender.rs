@@ -130,7 +130,8 @@ impl Sender {
         let joined = Entry { items, plain_bytes: body.len() as u32, body, ..first.clone() };
         // Unless it goes through as one message, each entry is tried alone, so that only those at
         // fault are dropped.
-        if let Ok(Prepared { messages, filtered, too_large: 0 }) = self.prepare(&joined)
+        if let Ok(Prepared { messages, filtered, too_large: 0, failed: 0, .. }) =
+            self.prepare(&joined)
             && messages.len() <= 1
         {
             let sent = match messages.first() {
@@ -149,11 +150,12 @@ impl Sender {
     async fn deliver_entry(&self, entry: &Entry) {
         let drop = |reason, items, detail: &str| self.progress.count_dropped(reason, items, detail);
         let prepared = off_runtime_if_large(entry.plain_bytes as usize, || self.prepare(entry));
-        let Prepared { messages, filtered, too_large } = match prepared {
+        let Prepared { messages, filtered, too_large, failed, failure } = match prepared {
             Ok(prepared) => prepared,
             Err(reason) => return drop(DropReason::Malformed, entry.items.into(), &reason),
         };
         drop(DropReason::Filtered, filtered, "");
+        drop(DropReason::EditFailed, failed, &failure);
         drop(
             DropReason::TooLarge,
             too_large,
@@ -180,28 +182,28 @@ impl Sender {
         let unchanged = || {
             Ok(Prepared {
                 messages: vec![(export(entry.body.clone()), items)],
-                filtered: 0,
-                too_large: 0,
+                ..Prepared::default()
             })
         };
         if goes_as_it_is && edits.is_empty() {
             return unchanged();
         }
         let plain = entry.plain().map_err(|error| error.to_string())?;
+        let mut prepared = Prepared::default();
         let edited = if edits.is_empty() {
             plain.clone()
         } else {
-            edits.apply(signal, &plain).map_err(|error| error.to_string())?.into()
+            let edited = edits.apply(signal, &plain).map_err(|error| error.to_string())?;
+            prepared.failed = edited.failed;
+            prepared.failure = edited.failure.map(|error| error.to_string()).unwrap_or_default();
+            edited.request.into()
         };
         if goes_as_it_is && edited == plain {
             return unchanged();
         }
         let kept = count_items(signal, &edited)?;
-        let mut prepared = Prepared {
-            messages: Vec::new(),
-            filtered: items.saturating_sub(kept),
-            too_large: kept,
-        };
+        prepared.filtered = items.saturating_sub(kept + prepared.failed);
+        prepared.too_large = kept;
         // gzip makes random bytes a little longer.
         let limit_bytes = if is_gzip { message_bytes - message_bytes / 8 } else { *message_bytes };
         for part in split(edited, limit_bytes).map_err(|error| error.to_string())? {
@@ -243,10 +245,14 @@ impl Sender {
 
 /// The messages of an entry, each with its number of items, and the numbers of items that are in
 /// none of them.
+#[derive(Default)]
 struct Prepared {
     messages: Vec<(Export, u64)>,
     filtered: u64,
     too_large: u64,
+    /// The items that could not be edited, and the reason for the last of them.
+    failed: u64,
+    failure: String,
 }
 
 /// Two protobuf messages in a row are one message. That holds neither for gzip members, of which

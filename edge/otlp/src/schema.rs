@@ -3,6 +3,8 @@
 use Kind::{Attribute, Base64, Double, Fixed32, Fixed64, Id, Message, Text, Value, Varint, ZigZag};
 use tributary_model::Signal;
 
+use crate::wire::{FIXED32, FIXED64, Key, LENGTH, VARINT};
+
 pub type Schema = &'static [Field];
 
 pub struct Field {
@@ -16,7 +18,7 @@ pub enum Kind {
     Message(Schema),
     /// A `KeyValue` that edits apply to.
     Attribute,
-    /// An `AnyValue`. It can contain others to any depth, so edits do not look into it.
+    /// An `AnyValue`, which can contain others to any depth.
     Value,
     Text,
     /// Bytes that JSON has as hexadecimal digits.
@@ -28,6 +30,24 @@ pub enum Kind {
     Fixed32,
     Fixed64,
     Double,
+}
+
+impl Field {
+    /// Whether an encoded field is this one, with a wire type that it can have.
+    pub fn accepts(&self, key: Key) -> bool {
+        if key.field() != self.number {
+            return false;
+        }
+        let wire_type = match self.kind {
+            Message(_) | Attribute | Value | Text | Id | Base64 => LENGTH,
+            Varint | ZigZag => VARINT,
+            Fixed32 => FIXED32,
+            Fixed64 | Double => FIXED64,
+        };
+        // A list of numbers can be packed.
+        let is_list = matches!(self.name, "bucketCounts" | "explicitBounds");
+        key == Key::of(self.number, wire_type) || (is_list && key == Key::of(self.number, LENGTH))
+    }
 }
 
 /// The schema of a request. Profiles have none, because their messages still change.

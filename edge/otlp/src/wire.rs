@@ -37,7 +37,7 @@ pub const FIXED64: u32 = 1;
 pub const LENGTH: u32 = 2;
 const GROUP: u32 = 3;
 const GROUP_END: u32 = 4;
-const FIXED32: u32 = 5;
+pub const FIXED32: u32 = 5;
 
 impl Key {
     pub const fn of(field: u32, wire_type: u32) -> Key {

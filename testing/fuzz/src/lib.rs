@@ -18,7 +18,7 @@
 //! - [`rule_files`]: a rule file, whose templates are expanded.
 //! - [`link_frames`]: a request of an edge on the link.
 //! - [`tributary_backup::fuzzing`]: the name and the content of an object in a bucket.
-//! - [`tributary_forward::fuzzing`]: a request that is converted, edited and split for a
+//! - [`tributary_forward::fuzzing`]: a request that is converted, edited, masked and split for a
 //!   destination.
 //! - [`seeds`]: where the corpora begin.
 //!

@@ -39,8 +39,9 @@ fn edit(signal: Signal, settings: Value, request: &Value) -> Vec<u8> {
         only,
         leave_out,
         attributes: serde_json::from_value(field("attributes", json!({}))).unwrap(),
+        ..Edits::default()
     };
-    edits.apply(signal, &encode(signal, request)).unwrap()
+    edits.apply(signal, &encode(signal, request)).unwrap().request
 }
 
 #[track_caller]

@@ -14,9 +14,13 @@ use tributary_otlp::fields::{fields, put_message};
 use tributary_otlp::items;
 use tributary_otlp::wire::BrokenWire;
 
+pub(crate) mod editor;
 pub(crate) mod edits;
 pub(crate) mod filter;
+mod keys;
+pub(crate) mod mask;
 pub(crate) mod span;
+mod value;
 
 /// The fields that lead from a request to its items.
 const PATH: [u32; 3] = [1, 2, 2];

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use http::{HeaderName, Uri};
 use serde::{Deserialize, Serialize};
-use tributary_forward::{AttributeEdits, Compression, Edits, Filter};
+use tributary_forward::{AttributeEdits, Compression, Edits, Filter, Masks};
 use tributary_link::ClientTls;
 use tributary_model::{Signal, Tenant};
 
@@ -58,6 +58,8 @@ pub struct Destination {
     pub only: Option<Vec<Filter>>,
     pub leave_out: Vec<Filter>,
     pub attributes: AttributeEdits,
+    pub mask: Masks,
+    pub truncate: BTreeMap<String, Size>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -89,6 +91,8 @@ impl Default for Destination {
             only: Default::default(),
             leave_out: Default::default(),
             attributes: Default::default(),
+            mask: Default::default(),
+            truncate: Default::default(),
         }
     }
 }
@@ -118,6 +122,12 @@ impl Destination {
             only: self.only.clone().unwrap_or_default(),
             leave_out: self.leave_out.clone(),
             attributes: self.attributes.clone(),
+            masks: self.mask.clone(),
+            truncate: self
+                .truncate
+                .iter()
+                .map(|(key, size)| (key.clone(), size.in_memory()))
+                .collect(),
         }
     }
 
@@ -224,8 +234,8 @@ impl Destination {
                 "false for a destination without traces, since only those are sampled",
             );
         }
-        let Edits { only, leave_out, attributes } = self.edits();
-        for (field, filters) in [("only", only), ("leave_out", leave_out)] {
+        let edits = self.edits();
+        for (field, filters) in [("only", &edits.only), ("leave_out", &edits.leave_out)] {
             if filters.iter().any(|filter| {
                 filter.is_empty() || !self.signals.iter().any(|signal| filter.applies_to(*signal))
             }) {
@@ -237,18 +247,24 @@ impl Destination {
                 );
             }
         }
-        for key in attributes.invalid_keys() {
+        for key in edits.attributes.invalid_keys() {
             checks.invalid(
                 "attributes",
                 key,
                 "plain keys, not regular expressions. In remove and hash, a key can end with *",
             );
         }
-        if self.signals.contains(&Signal::Profiles) && !self.edits().is_empty() {
+        for key in edits.invalid_truncated_keys() {
+            checks.invalid("truncate", key, "plain keys, which can end with *");
+        }
+        for (key, size) in &self.truncate {
+            checks.within(&format!("truncate.{key}"), *size, Size::bytes(1)..=Size::mib(64));
+        }
+        if self.signals.contains(&Signal::Profiles) && !edits.is_empty() {
             checks.invalid(
                 "signals",
                 "profiles",
-                "no profiles with only, leave_out or attributes, since they cannot be edited",
+                "no profiles with only, leave_out, attributes, mask or truncate, since they cannot be edited",
             );
         }
     }
@@ -289,6 +305,36 @@ mod tests {
                 parse(fields).is_err_and(|error| !error.to_string().contains("secret")),
                 "{fields}"
             );
+        }
+    }
+
+    #[test]
+    fn masks_and_truncation_are_checked_with_errors_that_say_what_to_do() {
+        let parse = |fields: &str| {
+            let text = format!("destinations: {{a: {{endpoint: 'http://a:4317', {fields}}}}}");
+            Config::parse("test.yaml".as_ref(), &text)
+        };
+        let valid = parse(
+            r"mask: [{pattern: '\w+@\w+'}, {pattern: '.+', replacement: x, keys: [a], except: ['b*']}], truncate: {'*': 4KiB, body: 100}",
+        )
+        .unwrap();
+        assert_eq!(Config::parse("printed.yaml".as_ref(), &valid.to_yaml()).unwrap(), valid);
+        let too_many = format!("mask: [{}]", ["{pattern: a}"; 33].join(", "));
+        for (fields, expected) in [
+            ("mask: [{pattern: '('}]", "unclosed group"),
+            ("mask: [{pattern: 'a*'}]", "at least one character"),
+            (r"mask: [{pattern: '\w{1000}'}]", "too large"),
+            (r"mask: [{pattern: '\bÉmile'}]", "ASCII"),
+            ("mask: [{pattern: '(a)b', replacement: '$1'}]", "plain text"),
+            ("mask: [{pattern: a, keys: []}]", "keys is empty"),
+            ("mask: [{pattern: a, keys: ['*.b']}]", "can end with *"),
+            (too_many.as_str(), "at most 32"),
+            ("mask: [{pattern: a}], signals: [logs, profiles]", "no profiles"),
+            ("truncate: {'*.b': 5}", "can end with *"),
+            ("truncate: {b: 0}", "from 1 to"),
+        ] {
+            let error = parse(fields).unwrap_err().to_string();
+            assert!(error.contains(expected) && error.contains("destinations.a."), "{error}");
         }
     }
 }
