@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 use tributary_link::pki::CertificateAuthority;
 use tributary_metadata::{BackupChange, BackupGap};
-use tributary_proto::{Counter, Metric, metric_specs};
+use tributary_proto::{Backoff, Counter, Metric, metric_specs};
 use tributary_raft::Cluster;
 
 use crate::error::{BackupError, Result};
@@ -163,13 +163,12 @@ impl Backups {
         }
     }
 
-    fn task(&self, name: &'static str, longest_pause: Duration) -> Task<'_> {
+    fn task(&self, name: &'static str, max_backoff: Duration) -> Task<'_> {
         let now = Instant::now();
         Task {
             backups: self,
             name,
-            backoff: INITIAL_BACKOFF,
-            longest_pause,
+            backoff: Backoff::new(INITIAL_BACKOFF, max_backoff),
             began: now,
             log_at: now,
         }
@@ -269,8 +268,7 @@ struct Task<'a> {
     backups: &'a Backups,
     /// The task's name in errors. It continues the sentence "This core cannot …".
     name: &'static str,
-    backoff: Duration,
-    longest_pause: Duration,
+    backoff: Backoff,
     began: Instant,
     log_at: Instant,
 }
@@ -285,7 +283,7 @@ impl Task<'_> {
                 if backups.problems.lock().remove(name).is_some() {
                     info!("this core can {name} again");
                 }
-                self.backoff = INITIAL_BACKOFF;
+                self.backoff.reset();
                 sleep_until(self.began + interval).await;
             }
             Err(error) => {
@@ -298,8 +296,7 @@ impl Task<'_> {
                     warn!("this core cannot {name}, and keeps trying: {problem}");
                     self.log_at = Instant::now() + LOG_EVERY;
                 }
-                sleep(self.backoff).await;
-                self.backoff = (2 * self.backoff).min(self.longest_pause);
+                sleep(self.backoff.next_delay()).await;
             }
         }
         self.began = Instant::now();

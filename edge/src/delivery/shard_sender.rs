@@ -18,14 +18,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tracing::{Instrument, debug_span, error, info, warn};
 use tributary_journal::decode_message;
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::StreamError;
 use tributary_proto::{
-    Ack, Clock, DeltaBatch, ProducerId, ProducerMessage, ProposeError, Seq, ShardId, Shards,
-    Shutdown, Timeline,
+    Ack, Backoff, Clock, DeltaBatch, ProducerId, ProducerMessage, ProposeError, Seq, ShardId,
+    Shards, Shutdown, Timeline,
 };
 
 use crate::delivery::backup_marks::BackupMarks;
@@ -86,9 +86,8 @@ enum Delivery {
     Repeated,
 }
 
-/// The backoff before a message is resent. It doubles with each attempt, up to `MAX_BACKOFF`.
-const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
-const MAX_BACKOFF: Duration = Duration::from_secs(2);
+/// The backoff before a message is resent, or the outbox is tried again.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(2));
 /// How long a shard may be unavailable before it is logged. A new leader is elected within this
 /// time.
 const UNLOGGED: Duration = Duration::from_secs(5);
@@ -124,7 +123,7 @@ impl ShardSender {
             }
             self.purge_backed_up().await;
             if !self.outbox.kept(self.shard).is_empty() {
-                tokio::time::sleep(ASK_FOR_BACKUP_EVERY).await;
+                sleep(ASK_FOR_BACKUP_EVERY).await;
             }
         }
     }
@@ -262,7 +261,7 @@ impl ShardSender {
     /// Reads at least one record from `next` on. A record is `None` if it is damaged, or was
     /// evicted.
     async fn read(&mut self, next: Index) -> Vec<(Index, Option<Bytes>)> {
-        let mut backoff = INITIAL_BACKOFF;
+        let mut backoff = BACKOFF;
         loop {
             match self.outbox.read(self.shard, next).await {
                 Ok(records) => {
@@ -282,7 +281,7 @@ impl ShardSender {
                     warn!(shard = self.shard.0, %error, "the outbox cannot be read; will retry");
                 }
             }
-            back_off(&mut backoff).await;
+            sleep(backoff.next_delay()).await;
         }
     }
 
@@ -306,10 +305,10 @@ impl ShardSender {
     }
 
     async fn save_cursor(&self) {
-        let mut backoff = INITIAL_BACKOFF;
+        let mut backoff = BACKOFF;
         while let Err(error) = self.outbox.save_cursor(self.shard, self.timeline).await {
             warn!(shard = self.shard.0, %error, "the outbox could not be written; will retry");
-            back_off(&mut backoff).await;
+            sleep(backoff.next_delay()).await;
         }
     }
 
@@ -340,7 +339,7 @@ impl ShardSender {
         let is_batch = matches!(message, ProducerMessage::Batch(_));
         let shard = self.shard.0;
         let producer = message.producer();
-        let mut backoff = INITIAL_BACKOFF;
+        let mut backoff = BACKOFF;
         let mut log_next = Instant::now() + UNLOGGED;
         let began = Instant::now();
         let mut is_rejected = false;
@@ -423,7 +422,7 @@ impl ShardSender {
                 None => {}
             }
             self.metrics.proposals_retried.add(1);
-            back_off(&mut backoff).await;
+            sleep(backoff.next_delay()).await;
         }
     }
 
@@ -447,11 +446,6 @@ impl ShardSender {
         }
         matches!(answer, Ok(Ack::Applied | Ack::Duplicate))
     }
-}
-
-async fn back_off(backoff: &mut Duration) {
-    tokio::time::sleep(*backoff).await;
-    *backoff = (*backoff * 2).min(MAX_BACKOFF);
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 use tributary_proto::link::ReplicaSize;
-use tributary_proto::{Shutdown, Timeline};
+use tributary_proto::{Backoff, Shutdown, Timeline};
 use tributary_store::{LogPosition, Replica, ReplicaState};
 
 use crate::adapter::instance::Instance;
@@ -35,14 +35,12 @@ use crate::replication::raft_groups::{COPY_BUDGET_MIB, RaftGroups};
 
 /// How long a stopping core waits for openraft, which waits for the disk.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// The backoff before openraft is started again after an error. It doubles with each attempt, up to
-/// `MAX_BACKOFF`.
-const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
+/// The backoff before openraft is started again after an error. It is reset once openraft has run
+/// for `MAX_BACKOFF`.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), MAX_BACKOFF);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
-/// The backoff before a copy that has failed is tried again. It doubles with each attempt, up to
-/// `MAX_COPY_BACKOFF`.
-const INITIAL_COPY_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_COPY_BACKOFF: Duration = Duration::from_secs(60);
+/// The backoff before a copy that has failed is tried again.
+const COPY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 /// How long to wait for openraft to take a snapshot. If it takes longer, the purge may be put off
 /// until the next checkpoint.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -69,8 +67,8 @@ enum Job<'a> {
 
 impl Runner {
     pub(super) async fn run(self) {
-        let mut backoff = INITIAL_BACKOFF;
-        let mut copy_backoff = INITIAL_COPY_BACKOFF;
+        let mut backoff = BACKOFF;
+        let mut copy_backoff = COPY_BACKOFF;
         let mut copy_at = Instant::now();
         let id = self.replica.id();
         let mut lock = self.group().replica_lock.lock().await;
@@ -98,7 +96,7 @@ impl Runner {
                         let began = Instant::now();
                         let job = Box::pin(self.serve(&instance, opened, copy_at, timeline)).await;
                         if began.elapsed() > MAX_BACKOFF {
-                            backoff = INITIAL_BACKOFF;
+                            backoff.reset();
                         }
                         (self.stop(&instance, job).await, Some(instance.log.clone()))
                     }
@@ -114,11 +112,10 @@ impl Runner {
             };
             match job {
                 Some(Job::Copy { .. }) => match self.copy(log).await {
-                    Ok(()) => copy_backoff = INITIAL_COPY_BACKOFF,
+                    Ok(()) => copy_backoff.reset(),
                     Err(reason) => {
                         warn!(%reason, "{id} cannot be copied from its leader; will retry");
-                        copy_at = Instant::now() + copy_backoff;
-                        copy_backoff = (2 * copy_backoff).min(MAX_COPY_BACKOFF);
+                        copy_at = Instant::now() + copy_backoff.next_delay();
                     }
                 },
                 Some(Job::Discard(shard)) => {
@@ -135,7 +132,7 @@ impl Runner {
                         now.map(|now| now.stream) != opened.map(|then| then.stream)
                     });
                     tokio::select! {
-                        _ = timeout(backoff, changed) => backoff = (2 * backoff).min(MAX_BACKOFF),
+                        _ = timeout(backoff.next_delay(), changed) => {}
                         () = self.shutdown.requested() => {}
                     }
                 }

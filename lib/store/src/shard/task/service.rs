@@ -16,7 +16,7 @@ use tracing::{Instrument, debug_span, error};
 use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{StreamError, StreamId};
-use tributary_proto::{ProposeError, Shutdown, off_runtime_if_large};
+use tributary_proto::{Backoff, ProposeError, Shutdown, off_runtime_if_large};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::family::Damaged;
@@ -37,7 +37,7 @@ use crate::shard::task::replica::ReplicaState;
 use crate::shard::task::request::{ApplyRequest, MAX_REQUESTS, ScrubReply, ShardRequest};
 use crate::shard::task::shard_storage::{OpenShard, ShardStorage};
 use crate::shard::task::writer_permits::WriterPermits;
-use crate::shard::task::writer_slot::{CheckpointWaiter, RETRY_BACKOFF, WriterSlot};
+use crate::shard::task::writer_slot::{CheckpointWaiter, MAX_BACKOFF, RETRY_BACKOFF, WriterSlot};
 use crate::shard::writer::job::CompactionEffort;
 
 /// A head may grow to this many times `head_bytes` before entries have to wait.
@@ -65,7 +65,7 @@ pub(crate) struct ShardService {
     /// When to try a checkpoint again after an error. Until then the writer gets no work.
     pub(crate) retry: Option<Instant>,
     /// The backoff after the next failed checkpoint.
-    pub(crate) pause: Duration,
+    pub(crate) backoff: Backoff,
     /// When the shard counts as idle, unless a command comes before.
     pub(crate) idle_from: Instant,
     /// Callers that wait for the checkpoint in progress, and callers that need one that begins
@@ -101,7 +101,7 @@ impl ShardService {
             checkpoint,
             commits: 0,
             retry: None,
-            pause: RETRY_BACKOFF,
+            backoff: Backoff::new(RETRY_BACKOFF, MAX_BACKOFF),
             idle_from: Instant::now() + IDLE_AFTER,
             waiting: Vec::new(),
             next_waiting: Vec::new(),

@@ -37,6 +37,9 @@ pub(crate) enum CheckpointWaiter {
 
 /// The backoff after the first failed checkpoint.
 pub(crate) const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+/// The maximum backoff, after repeated failures. Each attempt encodes the whole head before it
+/// fails.
+pub(crate) const MAX_BACKOFF: Duration = Duration::from_secs(16);
 
 impl WriterSlot {
     /// Whether the writer has compaction work to do. False while it is busy.

@@ -5,7 +5,6 @@
 //! after a backoff.
 
 use std::panic::AssertUnwindSafe;
-use std::time::Duration;
 
 use futures::FutureExt;
 use tokio::time::Instant;
@@ -27,9 +26,6 @@ use crate::shard::writer::job::CompactionEffort;
 /// Number of commits after which a checkpoint is due, however small the head is: four hours of
 /// windows. Fewer and longer rows take less space and less compaction.
 const MAX_HEAD_COMMITS: u32 = 1440;
-/// The maximum backoff, after repeated failures. Each attempt encodes the whole head before it
-/// fails.
-const MAX_BACKOFF: Duration = Duration::from_secs(16);
 
 impl ShardService {
     fn is_checkpoint_due(&self) -> bool {
@@ -141,7 +137,7 @@ impl ShardService {
                 self.state.checkpoint_written(written, snapshot, catalogue);
                 self.publish();
                 self.metrics.checkpoints.add(1);
-                self.pause = RETRY_BACKOFF;
+                self.backoff.reset();
                 self.answer_waiting(&Ok(()));
             }
             WriterResult::Checkpoint(Err(error)) => self.checkpoint_failed(&error),
@@ -188,9 +184,8 @@ impl ShardService {
         let shard = self.options.shard.0;
         warn!(shard, %error, "a checkpoint failed and is tried again; the log still has its data");
         self.metrics.checkpoints_failed.add(1);
-        self.retry = Some(Instant::now() + self.pause);
+        self.retry = Some(Instant::now() + self.backoff.next_delay());
         self.note_damage(error);
-        self.pause = (2 * self.pause).min(MAX_BACKOFF);
         self.answer_waiting(&Err(self.unavailable(error)));
     }
 
