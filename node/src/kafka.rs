@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
-use tributary_client::placeholders::fill_in;
 use tributary_config::{Config, Destination, InitialOffset, Kafka, MessageEncoding, Source};
 use tributary_edge::EdgeHandle;
 use tributary_forward::{Exporter, ForwardingConsumer};
+use tributary_http_client::fill_in;
 use tributary_kafka::{
     Brokers, ExporterOptions, KafkaError, Sasl, SourceOptions, SourceReader, SourceSink, librdkafka,
 };

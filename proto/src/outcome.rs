@@ -40,4 +40,17 @@ impl Outcome {
         let reason = reason.into();
         Outcome::Unavailable { cause, reason, detail: String::new(), retry_after: None }
     }
+
+    /// The reason together with the server's own text.
+    pub fn log_text(&self) -> String {
+        match self {
+            Outcome::Unavailable { reason, detail, .. } if !detail.is_empty() => {
+                format!("{reason}: {detail}")
+            }
+            Outcome::Accepted { reason, .. }
+            | Outcome::Rejected { reason }
+            | Outcome::TooLarge { reason }
+            | Outcome::Unavailable { reason, .. } => reason.clone(),
+        }
+    }
 }

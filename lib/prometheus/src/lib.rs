@@ -9,7 +9,9 @@ pub mod remote_read;
 mod write_request;
 
 pub use histogram::Histogram;
-pub use write_request::{SeriesPoints, Version, divide_into_requests, encode_write_request};
+pub use write_request::{
+    SeriesPoints, Version, divide_into_requests, encode_write_request, written_samples,
+};
 
 /// The header with which `tributary ctl import` marks its requests. They take no part in the
 /// elections of HA pairs.

@@ -38,6 +38,16 @@ impl Version {
     }
 }
 
+/// The number of floats and histograms that a receiver has written, by the headers that version
+/// 2.0 has added to its response. `header` returns the value of one. Without any, it is `None`.
+pub fn written_samples<'a>(header: impl Fn(&str) -> &'a str) -> Option<u64> {
+    let [floats, histograms, exemplars] = ["samples", "histograms", "exemplars"].map(|kind| {
+        header(&format!("x-prometheus-remote-write-{kind}-written")).parse::<u64>().ok()
+    });
+    floats.or(histograms).or(exemplars)?;
+    Some(floats.unwrap_or(0).saturating_add(histograms.unwrap_or(0)))
+}
+
 /// Version 2.0, whose labels are indexes of symbols.
 #[derive(Message)]
 struct SymbolRequest {

@@ -2,7 +2,6 @@
 //! and the secrets that both read.
 
 mod connect;
-pub mod placeholders;
 mod registration;
 mod secret;
 

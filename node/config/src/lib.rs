@@ -16,6 +16,7 @@
 //! on standard input.
 
 mod checks;
+mod endpoint;
 mod error;
 mod lines;
 mod machine;
@@ -32,6 +33,7 @@ use std::path::Path;
 
 use checks::Checks;
 pub use checks::InvalidValue;
+pub use endpoint::ImportSource;
 pub use error::Error;
 pub use machine::Machine;
 pub use sections::backup::Backup;

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use tracing::{info, warn};
-use tributary_client::placeholders::fill_in;
-use tributary_config::{Config, Destination, Kafka, Protocol};
+use tributary_config::{Config, Destination, Protocol};
 use tributary_exporter::{self as otlp, OtlpExporter};
 use tributary_forward::{Compression, Exporter, ForwardingHandle};
+use tributary_http_client::fill_in;
 use tributary_link::ClientTls;
 use tributary_model::Tenant;
 
@@ -20,7 +20,8 @@ use crate::kafka;
 
 const READ_EVERY: Duration = Duration::from_secs(1);
 
-/// Each destination with its placeholders filled in, and the contents of its files for TLS.
+/// The destinations. Those for Kafka have their placeholders filled in, and the contents of their
+/// files for TLS. The others follow their files themselves.
 #[derive(Clone, PartialEq)]
 pub(super) struct Settings(BTreeMap<String, (Destination, [Vec<u8>; 3])>);
 
@@ -28,15 +29,14 @@ impl Settings {
     pub(super) fn read(destinations: &BTreeMap<String, Destination>) -> Result<Self> {
         let read = |(name, destination): (&String, &Destination)| {
             let mut destination = destination.clone();
-            let of_kafka = destination.kafka.iter_mut().flat_map(Kafka::secrets);
-            for text in
-                destination.headers.values_mut().chain([&mut destination.proxy]).chain(of_kafka)
-            {
+            let Some(kafka) = &mut destination.kafka else {
+                return Ok((name.clone(), (destination, Default::default())));
+            };
+            for text in destination.headers.values_mut().chain(kafka.secrets()) {
                 *text = fill_in(text).with_context(|| format!("the destination {name}"))?;
             }
-            let of_kafka = destination.kafka.as_ref().and_then(|kafka| kafka.tls.as_ref());
             let ClientTls { ca_file, certificate_file, key_file } =
-                of_kafka.unwrap_or(&destination.tls);
+                kafka.tls.clone().unwrap_or_default();
             let files = [ca_file, certificate_file, key_file]
                 .map(|file| std::fs::read(file).unwrap_or_default());
             Ok((name.clone(), (destination, files)))
@@ -117,15 +117,9 @@ fn exporter(config: &Destination) -> Result<Arc<dyn Exporter>> {
     if let Some(cluster) = &config.kafka {
         return kafka::exporter(config, cluster);
     }
-    let options = otlp::Options {
-        endpoint: config.endpoint.clone(),
-        protocol: match config.protocol {
-            Protocol::Grpc => otlp::Protocol::Grpc,
-            Protocol::Http => otlp::Protocol::Http,
-        },
-        headers: config.headers.clone(),
-        tls: config.tls.clone(),
-        proxy: config.proxy.clone(),
+    let protocol = match config.protocol {
+        Protocol::Grpc => otlp::Protocol::Grpc,
+        Protocol::Http => otlp::Protocol::Http,
     };
-    Ok(Arc::new(OtlpExporter::new(options)?))
+    Ok(Arc::new(OtlpExporter::new(&config.endpoint, protocol, config.endpoint_settings())?))
 }

@@ -8,7 +8,7 @@ use http::Method;
 use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST};
 use reqwest::RequestBuilder;
 use tributary_access::Fingerprint;
-use tributary_http_client::{self as http_client, root_cause};
+use tributary_http_client::{self as http_client, Response, root_cause};
 use tributary_link::ClientTls;
 use tributary_link::pki::NODE_DNS_NAME;
 use tributary_link::tcp::{Alpn, client_config};
@@ -83,7 +83,7 @@ impl Target {
         };
         let response = self.request()?.send().await.map_err(explain)?;
         // An unread body would reset the connection, which the server may log as an error.
-        let (status, ..) = http_client::read(response).await.map_err(explain)?;
+        let status = Response::read(response, 0).await.map_err(explain)?.status;
         ensure!(status.is_success(), "server returned HTTP status {}", status.as_u16());
         Ok(())
     }

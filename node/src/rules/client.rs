@@ -3,32 +3,32 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
-use http::{StatusCode, Uri};
+use http::Uri;
 use parking_lot::Mutex;
-use reqwest::{Body, RequestBuilder};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 use tributary_config::Alertmanager;
-use tributary_http_client::{self as http_client, describe};
-use tributary_link::ClientTls;
-use tributary_rules::{AlertmanagerClient, AlertmanagerTarget, Delivery};
+use tributary_http_client::{Endpoint, Request, SettingsError, is_https};
+use tributary_proto::{Cause, Outcome};
+use tributary_rules::{AlertmanagerClient, AlertmanagerTarget};
 
-const TIMEOUT: Duration = Duration::from_secs(10);
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The one address of an Alertmanager behind a proxy, which resolves the name itself.
+const BEHIND_PROXY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 struct Client {
     config: Alertmanager,
     url: Uri,
-    /// The client of each address. `addresses` removes those that are gone.
-    clients: Mutex<BTreeMap<SocketAddr, reqwest::Client>>,
+    /// The endpoint of each address. `addresses` removes those that are gone.
+    endpoints: Mutex<BTreeMap<SocketAddr, Arc<Endpoint>>>,
 }
 
 pub(crate) fn alerts_url(config: &Alertmanager) -> String {
@@ -37,9 +37,9 @@ pub(crate) fn alerts_url(config: &Alertmanager) -> String {
 
 pub(crate) fn alertmanager_target(config: &Alertmanager) -> Result<AlertmanagerTarget> {
     let url = alerts_url(config).parse()?;
-    let client = Client { url, config: config.clone(), clients: Mutex::default() };
+    let client = Client { url, config: config.clone(), endpoints: Mutex::default() };
     // A file that cannot be read is reported at the start.
-    drop(client.request(SocketAddr::from(([0; 4], 0)))?);
+    client.endpoint(BEHIND_PROXY)?;
     Ok(AlertmanagerTarget {
         url: config.url.clone(),
         tenants: config.tenants.clone(),
@@ -52,12 +52,11 @@ impl AlertmanagerClient for Client {
     /// The addresses of the name: those of IPv4, if it has any, since a machine with both kinds
     /// would get each alert twice.
     async fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
-        let port = self.url.port_u16().unwrap_or(if self.url.scheme_str() == Some("https") {
-            443
-        } else {
-            80
-        });
-        let found = timeout(TIMEOUT, lookup_host((self.host(), port)))
+        if !self.config.proxy.is_empty() {
+            return Ok(vec![BEHIND_PROXY]);
+        }
+        let port = self.url.port_u16().unwrap_or(if is_https(&self.config.url) { 443 } else { 80 });
+        let found = timeout(RESOLVE_TIMEOUT, lookup_host((self.host(), port)))
             .await
             .unwrap_or_else(|late| Err(late.into()));
         let mut addresses = Vec::from_iter(found.map_err(|error| {
@@ -66,7 +65,7 @@ impl AlertmanagerClient for Client {
         if addresses.iter().any(SocketAddr::is_ipv4) {
             addresses.retain(SocketAddr::is_ipv4);
         }
-        self.clients.lock().retain(|address, _| addresses.contains(address));
+        self.endpoints.lock().retain(|address, _| addresses.contains(address));
         Ok(addresses)
     }
 
@@ -75,58 +74,43 @@ impl AlertmanagerClient for Client {
         address: SocketAddr,
         body: Bytes,
         may_send: BoxFuture<'static, bool>,
-    ) -> Delivery {
-        let request = match self.request(address) {
-            Ok(request) => request,
-            Err(error) => return Delivery::Failed(format!("{error:#}")),
+    ) -> Outcome {
+        let endpoint = match self.endpoint(address) {
+            Ok(endpoint) => endpoint,
+            Err(error) => return Outcome::unavailable(Cause::Credential, error.to_string()),
         };
-        let request =
-            request.header(CONTENT_TYPE, "application/json").header(CONTENT_LENGTH, body.len());
-        let body = futures::stream::once(async {
-            may_send.await.then_some(body).ok_or("this core no longer evaluates the rules")
-        });
-        let exchange =
-            async { http_client::read(request.body(Body::wrap_stream(body)).send().await?).await };
-        let (status, _, text) = match Box::pin(exchange).await {
-            Ok(response) => response,
-            Err(error) => return Delivery::Failed(describe(error)),
+        let length = body.len().to_string();
+        let headers = [("content-type", "application/json"), ("content-length", length.as_str())];
+        let request = Request {
+            headers: &headers,
+            tenant: self.config.tenants.first().map_or("", String::as_str),
+            body: vec![body],
+            may_send: Some(may_send),
+            ..Request::default()
         };
-        let text = String::from_utf8_lossy(&text).trim().to_owned();
-        match status {
-            status if status.is_success() => Delivery::Accepted,
-            StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY => Delivery::Rejected(text),
-            StatusCode::PAYLOAD_TOO_LARGE => Delivery::TooLarge(text),
-            status => Delivery::Failed(format!("it answers {status}: {text}")),
-        }
+        endpoint.send(request).await.map_or_else(|failure| failure, |response| response.outcome())
     }
 }
 
 impl Client {
-    /// Reads the secret each time, so that it can be changed.
-    fn request(&self, address: SocketAddr) -> Result<RequestBuilder> {
-        let read = |file: &str| {
-            std::fs::read_to_string(file).with_context(|| format!("cannot read {file}"))
-        };
-        let Alertmanager { url, username, password_file, token_file, ca_file, .. } = &self.config;
-        let client = match self.clients.lock().entry(address) {
-            Entry::Occupied(known) => known.get().clone(),
+    /// A proxy from the environment is not used, because it would choose one of the addresses.
+    fn endpoint(&self, address: SocketAddr) -> Result<Arc<Endpoint>, SettingsError> {
+        match self.endpoints.lock().entry(address) {
+            Entry::Occupied(known) => Ok(known.get().clone()),
             Entry::Vacant(new) => {
-                let builder = http_client::builder(
-                    url,
-                    &ClientTls { ca_file: ca_file.clone(), ..ClientTls::default() },
-                )?;
-                new.insert(
-                    builder.no_proxy().resolve(self.host(), address).timeout(TIMEOUT).build()?,
-                )
-                .clone()
+                let host = self.host().to_owned();
+                let settings = self.config.endpoint_settings();
+                let endpoint =
+                    Endpoint::with_client(&self.url.to_string(), settings, move |client| {
+                        if address == BEHIND_PROXY {
+                            client
+                        } else {
+                            client.no_proxy().resolve(&host, address)
+                        }
+                    })?;
+                Ok(new.insert(Arc::new(endpoint)).clone())
             }
-        };
-        let request = client.post(self.url.to_string());
-        Ok(match (password_file.as_str(), token_file.as_str()) {
-            ("", "") => request,
-            ("", file) => request.bearer_auth(read(file)?.trim()),
-            (file, _) => request.basic_auth(username, Some(read(file)?.trim())),
-        })
+        }
     }
 
     fn host(&self) -> &str {

@@ -1,38 +1,30 @@
 //! The HTTP client for a target of remote write.
-//!
-//! Responses that show a wrong address or credential are retried, although the protocol forbids
-//! that: they would drop all samples, and an operator can correct them.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::Result;
 use async_trait::async_trait;
 use bytes::Bytes;
-use reqwest::{Client, RequestBuilder};
-use tributary_client::placeholders::fill_in;
 use tributary_config::RemoteWrite;
-use tributary_http_client::{self as http_client, describe};
+use tributary_http_client::{Endpoint, Request, Response};
 use tributary_model::Tenant;
-use tributary_prometheus::Version;
+use tributary_prometheus::{Version, written_samples};
+use tributary_proto::{Cause, Outcome};
 use tributary_query::parse_selector;
-use tributary_rules::{Delivery, RemoteWriteClient, RemoteWriteTarget};
-
-const TIMEOUT: Duration = Duration::from_secs(30);
-const MAX_REASON_CHARS: usize = 300;
+use tributary_rules::{RemoteWriteClient, RemoteWriteTarget};
 
 struct HttpTarget {
-    client: Client,
-    config: RemoteWrite,
+    endpoint: Endpoint,
+    tenant: String,
+    version: Version,
 }
 
 pub(crate) fn remote_write_target(name: &str, config: &RemoteWrite) -> Result<RemoteWriteTarget> {
     let target = HttpTarget {
-        client: http_client::builder(&config.url, &config.tls)?.timeout(TIMEOUT).build()?,
-        config: config.clone(),
+        endpoint: Endpoint::new(&config.url, config.endpoint_settings())?,
+        tenant: config.tenant.clone(),
+        version: config.version,
     };
-    // A secret that cannot be read is reported at the start.
-    drop(target.request()?);
     Ok(RemoteWriteTarget {
         name: name.into(),
         tenant: Tenant::new(&config.tenant)?,
@@ -49,57 +41,82 @@ pub(crate) fn remote_write_target(name: &str, config: &RemoteWrite) -> Result<Re
     })
 }
 
-impl HttpTarget {
-    /// Secrets are read for each request, since tokens in files are replaced often.
-    fn request(&self) -> Result<RequestBuilder> {
-        let RemoteWrite { url, version, headers, tenant, .. } = &self.config;
-        let request = version
-            .headers()
-            .into_iter()
-            .fold(self.client.post(url), |request, (name, value)| request.header(name, value));
-        headers.iter().try_fold(request, |request, (name, value)| {
-            Ok(request.header(name, fill_in(value)?.replace(Tenant::PLACEHOLDER, tenant)))
-        })
+#[async_trait]
+impl RemoteWriteClient for HttpTarget {
+    async fn send(&self, body: Bytes, samples: u64) -> Outcome {
+        let headers = self.version.headers();
+        let request = Request {
+            headers: &headers,
+            tenant: &self.tenant,
+            body: vec![body],
+            ..Request::default()
+        };
+        match self.endpoint.send(request).await {
+            Ok(response) => outcome_of(&response, self.version, samples),
+            Err(failure) => failure,
+        }
     }
 }
 
-#[async_trait]
-impl RemoteWriteClient for HttpTarget {
-    async fn send(&self, body: Bytes) -> Delivery {
-        let request = match self.request() {
-            Ok(request) => request.body(body),
-            Err(error) => return Delivery::Failed(format!("{error:#}")),
-        };
-        let (status, headers, body) =
-            match async { http_client::read(request.send().await?).await }.await {
-                Ok(answer) => answer,
-                Err(error) => return Delivery::Failed(describe(error)),
-            };
-        let text =
-            String::from_iter(String::from_utf8_lossy(&body).trim().chars().take(MAX_REASON_CHARS));
-        let is_web_page = headers
-            .get("content-type")
-            .is_some_and(|kind| kind.as_bytes().starts_with(b"text/html"));
-        let confirms = headers.keys().any(|name| {
-            name.as_str().starts_with("x-prometheus-remote-write-")
-                && name.as_str().ends_with("-written")
-        });
-        let failed =
-            |advice: &str| Delivery::Failed(format!("it answers {status}{advice}: {text}"));
-        match status.as_u16() {
-            ..500 if is_web_page => failed(", so check the url"),
-            400 if http_client::is_wrong_address(&text) => failed(", so check the url"),
-            200..300 | 400 | 415 if self.config.version == Version::Two && !confirms => {
-                failed(r#" without the headers of remote write 2.0, so set version: "1.0""#)
+fn outcome_of(response: &Response, version: Version, samples: u64) -> Outcome {
+    let written = written_samples(|name| response.header(name));
+    match (response.outcome(), response.status.as_u16()) {
+        (outcome @ Outcome::Unavailable { .. }, 200..=400) => outcome,
+        (_, 200..300 | 400 | 415) if version == Version::Two && written.is_none() => {
+            let reason = format!(
+                r#"it answers {} without the headers of remote write 2.0, so set version: "1.0""#,
+                response.status
+            );
+            Outcome::Unavailable {
+                cause: Cause::Address,
+                reason,
+                detail: response.text(),
+                retry_after: None,
             }
-            200..300 => Delivery::Accepted,
-            413 => Delivery::TooLarge(format!("it answers {status}: {text}")),
-            400 | 409 | 422 => Delivery::Rejected(format!("it answers {status}: {text}")),
-            401 | 403 => failed(", so check the headers"),
-            300..400 | 404 | 405 => {
-                failed(", so check the url, and that the server accepts remote write")
-            }
-            _ => failed(""),
         }
+        // Thanos responds with 409 to samples that are out of order.
+        (Outcome::Rejected { .. }, _) | (_, 409) => match written {
+            // The target has stored the valid part, and says how large that is.
+            Some(written) if (1..samples).contains(&written) => {
+                Outcome::Accepted { rejected: samples - written, reason: response.problem() }
+            }
+            _ => Outcome::Rejected { reason: response.problem() },
+        },
+        (outcome, _) => outcome,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use http::HeaderMap;
+
+    use super::*;
+
+    /// The outcome of a request with 10 samples.
+    fn outcome(version: Version, status: u16, written: Option<u64>) -> Outcome {
+        let mut headers = HeaderMap::new();
+        if let Some(written) = written {
+            headers.insert("x-prometheus-remote-write-samples-written", written.into());
+        }
+        let response = Response::new(status.try_into().unwrap(), headers, Bytes::new());
+        outcome_of(&response, version, 10)
+    }
+
+    #[test]
+    fn partial_write_counts_only_the_samples_that_the_target_has_not_written() {
+        assert!(matches!(
+            outcome(Version::Two, 400, Some(7)),
+            Outcome::Accepted { rejected: 3, .. }
+        ));
+        assert!(matches!(outcome(Version::Two, 400, Some(0)), Outcome::Rejected { .. }));
+        assert!(matches!(outcome(Version::One, 400, None), Outcome::Rejected { .. }));
+        assert!(matches!(outcome(Version::One, 409, None), Outcome::Rejected { .. }));
+    }
+
+    #[test]
+    fn samples_wait_for_a_failing_target_and_for_one_that_lacks_their_version() {
+        assert!(matches!(outcome(Version::One, 500, None), Outcome::Unavailable { .. }));
+        assert!(matches!(outcome(Version::Two, 204, None), Outcome::Unavailable { .. }));
+        assert_eq!(outcome(Version::Two, 204, Some(10)), Outcome::accepted());
     }
 }

@@ -13,9 +13,10 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tributary_core::CoreHandle;
 use tributary_model::{Tenant, rfc3339};
+use tributary_proto::{Cause, Outcome};
 use tributary_query::parse_selector;
 use tributary_query::source::{Selection, SeriesSource};
-use tributary_rules::{AlertmanagerClient, AlertmanagerTarget, Delivery};
+use tributary_rules::{AlertmanagerClient, AlertmanagerTarget};
 
 use super::{Violation, violated};
 use crate::clock::now_ms;
@@ -64,9 +65,9 @@ impl AlertmanagerClient for Delivered {
         _: SocketAddr,
         body: Bytes,
         may_send: BoxFuture<'static, bool>,
-    ) -> Delivery {
+    ) -> Outcome {
         if !may_send.await {
-            return Delivery::Failed("the body was not sent".into());
+            return Outcome::unavailable(Cause::Connection, "the body was not sent");
         }
         let mut received = self.0.lock();
         for alert in serde_json::from_slice::<Vec<Value>>(&body).expect("a list of alerts") {
@@ -77,9 +78,9 @@ impl AlertmanagerClient for Delivered {
             received.push(ReceivedAlert { starts_ms, ends_ms, is_resolved: ends_ms <= now_ms() });
         }
         if received.len().is_multiple_of(LOSES_RESPONSE_EVERY) {
-            Delivery::Failed("the response is lost".into())
+            Outcome::unavailable(Cause::Connection, "the response is lost")
         } else {
-            Delivery::Accepted
+            Outcome::accepted()
         }
     }
 }

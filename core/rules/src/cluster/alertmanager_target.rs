@@ -7,8 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-
-use super::remote_write_target::Delivery;
+use tributary_proto::Outcome;
 
 /// One entry of `rules.alertmanagers`. Each address of its name gets all of its alerts.
 #[derive(Clone)]
@@ -33,5 +32,5 @@ pub trait AlertmanagerClient: Send + Sync {
         address: SocketAddr,
         body: Bytes,
         may_send: BoxFuture<'static, bool>,
-    ) -> Delivery;
+    ) -> Outcome;
 }

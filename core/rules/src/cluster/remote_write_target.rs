@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tributary_model::{Labels, Tenant};
 use tributary_prometheus::Version;
+use tributary_proto::Outcome;
 use tributary_store::Matcher;
 
 /// A server that gets some of a tenant's series.
@@ -44,18 +45,6 @@ pub(crate) struct TargetPosition {
 
 #[async_trait]
 pub trait RemoteWriteClient: Send + Sync {
-    /// Sends one request, whose body is compressed.
-    async fn send(&self, body: Bytes) -> Delivery;
-}
-
-/// The outcome of a request to a target of remote write, or to an Alertmanager.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Delivery {
-    Accepted,
-    /// The server has refused some or all of the content, and would do so again.
-    Rejected(String),
-    /// The server takes only smaller requests.
-    TooLarge(String),
-    /// The request has to be repeated. The server may have stored it nevertheless.
-    Failed(String),
+    /// Sends one request. The body is compressed, and has that many samples.
+    async fn send(&self, body: Bytes, samples: u64) -> Outcome;
 }

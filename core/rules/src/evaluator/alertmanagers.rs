@@ -20,13 +20,12 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 use tracing::{info, warn};
 use tributary_model::{Labels, Tenant, rfc3339};
-use tributary_proto::{Metric, metrics};
+use tributary_proto::{Backoff, Metric, Outcome, metrics};
 
 use super::notification::Notification;
 use super::role::RoleCheck;
 use crate::cluster::Options;
 use crate::cluster::alertmanager_target::AlertmanagerTarget;
-use crate::cluster::remote_write_target::Delivery;
 use crate::template::{External, query_link};
 
 /// The size of a queue, in bytes. While it is full, notifications of further alerts are dropped;
@@ -36,7 +35,8 @@ const MAX_QUEUE_BYTES: usize = 32 << 20;
 /// more than 1 MiB.
 const REQUEST_BYTES: usize = 512 << 10;
 const RESOLVE_EVERY: Duration = Duration::from_secs(30);
-const RETRY_BACKOFF: Duration = Duration::from_secs(2);
+/// How often a name is resolved while it has no address.
+const RESOLVE_BACKOFF: Duration = Duration::from_secs(2);
 
 /// The queues of all Alertmanagers. The evaluator fills them, and [`run`](Self::run) empties them.
 pub struct Alertmanagers {
@@ -167,7 +167,7 @@ impl Target {
                 }
             }
             self.report(found.err().map(|error| error.to_string()), &mut is_failing, None);
-            let delay = if running.is_empty() { RETRY_BACKOFF } else { RESOLVE_EVERY };
+            let delay = if running.is_empty() { RESOLVE_BACKOFF } else { RESOLVE_EVERY };
             resolving.set(self.resolve_after(Some(delay)));
         }
     }
@@ -181,6 +181,7 @@ impl Target {
 
     async fn deliver(&self, address: SocketAddr, queue: Arc<Queue>) {
         let mut is_failing = false;
+        let mut backoff = Backoff::outgoing();
         loop {
             let Some((role, alerts)) = queue.peek() else {
                 queue.filled.notified().await;
@@ -190,29 +191,28 @@ impl Target {
                 format!("[{}]", Vec::from_iter(alerts.iter().map(|(_, alert)| &**alert)).join(","));
             let held = role.clone();
             let may_send = Box::pin(async move { held.is_held().await });
-            let delivery = self.config.client.post(address, body.into(), may_send).await;
-            // The counter is `None` if the request has to be repeated.
-            let (counter, failure) = match delivery {
-                // The next evaluator sends these alerts.
-                _ if role.has_ended() => {
-                    queue.remove(&alerts);
+            let outcome = self.config.client.post(address, body.into(), may_send).await;
+            // The next evaluator sends these alerts.
+            if role.has_ended() {
+                queue.remove(&alerts);
+                continue;
+            }
+            let (counter, failure) = match &outcome {
+                Outcome::Accepted { .. } => (&self.metrics.sent, None),
+                Outcome::Rejected { reason } | Outcome::TooLarge { reason } => {
+                    let failure = format!("the Alertmanager refuses some alerts: {reason}");
+                    (&self.metrics.dropped, Some(failure))
+                }
+                Outcome::Unavailable { retry_after, .. } => {
+                    self.report(Some(outcome.log_text()), &mut is_failing, Some(address));
+                    sleep(backoff.next_delay_after(*retry_after)).await;
                     continue;
                 }
-                Delivery::Accepted => (Some(&self.metrics.sent), None),
-                Delivery::Rejected(reason) | Delivery::TooLarge(reason) => {
-                    let failure = format!("the Alertmanager refuses some alerts: {reason}");
-                    (Some(&self.metrics.dropped), Some(failure))
-                }
-                Delivery::Failed(reason) => (None, Some(reason)),
             };
             self.report(failure, &mut is_failing, Some(address));
-            match counter {
-                Some(counter) => {
-                    counter.add(alerts.len() as u64);
-                    queue.remove(&alerts);
-                }
-                None => sleep(RETRY_BACKOFF).await,
-            }
+            counter.add(alerts.len() as u64);
+            queue.remove(&alerts);
+            backoff.reset();
         }
     }
 

@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use serde_json::Value;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
+use tributary_proto::Cause;
 
 use super::*;
 use crate::AlertmanagerClient;
@@ -24,7 +25,7 @@ struct Server {
     /// `None` while the name cannot be resolved.
     ports: Mutex<Option<Vec<u16>>>,
     /// The response of each port that does not accept alerts. With `None`, it never responds.
-    faults: Mutex<BTreeMap<u16, Option<Delivery>>>,
+    faults: Mutex<BTreeMap<u16, Option<Outcome>>>,
     requests: Mutex<Vec<Request>>,
 }
 
@@ -47,17 +48,17 @@ impl AlertmanagerClient for Server {
         address: SocketAddr,
         body: Bytes,
         may_send: BoxFuture<'static, bool>,
-    ) -> Delivery {
+    ) -> Outcome {
         sleep(CONNECT_TIME).await;
         if !may_send.await {
-            return Delivery::Failed("the body was not sent".into());
+            return Outcome::unavailable(Cause::Connection, "the body was not sent");
         }
         let port = address.port();
         let alerts = serde_json::from_slice(&body).unwrap();
         self.requests.lock().push(Request { port, at: Instant::now(), bytes: body.len(), alerts });
         let fault = self.faults.lock().get(&port).cloned();
         match fault {
-            None => Delivery::Accepted,
+            None => Outcome::accepted(),
             Some(Some(response)) => response,
             Some(None) => std::future::pending().await,
         }
@@ -74,7 +75,9 @@ impl Server {
     }
 
     fn fail(&self, port: u16) {
-        self.faults.lock().insert(port, Some(Delivery::Failed("it is down".into())));
+        self.faults
+            .lock()
+            .insert(port, Some(Outcome::unavailable(Cause::Connection, "it is down")));
     }
 
     fn hang(&self, port: u16) {
@@ -199,15 +202,22 @@ async fn alert_that_changes_during_its_request_is_sent_again_afterwards() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn failed_request_is_repeated_after_the_backoff_with_the_present_state() {
+async fn failed_request_is_repeated_when_the_server_asks_for_it_with_the_present_state() {
     let server = Server::on(&[1]);
     let sender = Sender::start(&server).await;
-    server.fail(1);
+    let asked = Duration::from_secs(20);
+    let busy = Outcome::Unavailable {
+        cause: Cause::Busy,
+        reason: "it is busy".into(),
+        detail: String::new(),
+        retry_after: Some(asked),
+    };
+    server.faults.lock().insert(1, Some(busy));
     sender.notify(&[alert("a", "firing")]);
-    sleep(RETRY_BACKOFF + MOMENT).await;
+    sleep(asked + Duration::from_secs(1)).await;
     let attempts = server.take_requests(1);
     assert_eq!(attempts.len(), 2);
-    assert_eq!(attempts[1].at - attempts[0].at, RETRY_BACKOFF + CONNECT_TIME);
+    assert!(attempts[1].at - attempts[0].at > asked);
 
     server.heal();
     sender.notify(&[alert("a", "resolved")]);
@@ -218,7 +228,10 @@ async fn failed_request_is_repeated_after_the_backoff_with_the_present_state() {
 
 #[tokio::test(start_paused = true)]
 async fn rejected_alerts_are_dropped_and_do_not_hold_up_later_ones() {
-    for response in [Delivery::Rejected("invalid".into()), Delivery::TooLarge("too large".into())] {
+    for response in [
+        Outcome::Rejected { reason: "invalid".into() },
+        Outcome::TooLarge { reason: "too large".into() },
+    ] {
         let server = Server::on(&[1]);
         let sender = Sender::start(&server).await;
         server.faults.lock().insert(1, Some(response));
@@ -301,7 +314,7 @@ async fn alerts_are_dropped_until_the_name_has_an_address() {
     let sender = Sender::start(&server).await;
     sender.notify(&[alert("a", "1")]);
     *server.ports.lock() = Some(vec![1]);
-    sleep(RETRY_BACKOFF).await;
+    sleep(RESOLVE_BACKOFF).await;
     sender.notify(&[alert("b", "1")]);
     sleep(MOMENT).await;
     assert_eq!(server.take(1), ["b=1"]);

@@ -12,9 +12,10 @@ use tributary_access::{Access, Limits};
 use tributary_edge::remote_write::{Format, SeriesChecks, decode};
 use tributary_model::{HaLabels, Point, SeriesId, Tenant};
 use tributary_prometheus::Version;
+use tributary_proto::{Cause, Outcome};
 use tributary_query::parse_selector;
 use tributary_query::source::{Selection, SeriesSource};
-use tributary_rules::{Delivery, Options, RemoteWriteClient, RemoteWriteTarget};
+use tributary_rules::{Options, RemoteWriteClient, RemoteWriteTarget};
 
 use crate::world::{START_MS, Spans, World};
 
@@ -36,10 +37,10 @@ struct Server {
 
 #[async_trait]
 impl RemoteWriteClient for Server {
-    async fn send(&self, body: Bytes) -> Delivery {
+    async fn send(&self, body: Bytes, _samples: u64) -> Outcome {
         tokio::time::sleep(Duration::from_millis(5)).await;
         if *self.is_down.lock() {
-            return Delivery::Failed("it is down".into());
+            return Outcome::unavailable(Cause::Connection, "it is down");
         }
         let account = Access::default().account(&Tenant::default());
         let checks =
@@ -56,7 +57,7 @@ impl RemoteWriteClient for Server {
         let mut requests = self.requests.lock();
         let last_ms = |id| samples.get(&id).and_then(|points| points.last()).map(|point| point.0);
         if !self.is_lenient && request.rows().any(|row| last_ms(row.id) >= Some(row.points[0].0)) {
-            return Delivery::Rejected("out of order sample".into());
+            return Outcome::Rejected { reason: "out of order sample".into() };
         }
         for row in request.rows() {
             let points = samples.entry(row.id).or_default();
@@ -65,9 +66,9 @@ impl RemoteWriteClient for Server {
         }
         *requests += 1;
         if !self.is_lenient && requests.is_multiple_of(7) {
-            Delivery::Failed("the answer is lost".into())
+            Outcome::unavailable(Cause::Connection, "the answer is lost")
         } else {
-            Delivery::Accepted
+            Outcome::accepted()
         }
     }
 }

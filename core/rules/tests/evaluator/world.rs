@@ -22,14 +22,12 @@ use tributary_model::{
 };
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{
-    Ack, BootId, Clock, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
-    Shutdown,
+    Ack, BootId, Cause, Clock, DeltaBatch, Digest, EdgeId, Outcome, ProducerId, ProducerMessage,
+    Seq, ShardId, Shutdown,
 };
 use tributary_query::parse_selector;
 use tributary_query::source::{Selection, SeriesSource};
-use tributary_rules::{
-    AlertmanagerClient, AlertmanagerTarget, Delivery, FileChange, GroupStatus, Options,
-};
+use tributary_rules::{AlertmanagerClient, AlertmanagerTarget, FileChange, GroupStatus, Options};
 
 /// A midnight. Times in the tests are seconds after it.
 pub(crate) const START_MS: i64 = 20_000 * 86_400_000;
@@ -63,9 +61,9 @@ impl AlertmanagerClient for Sent {
         _: SocketAddr,
         body: Bytes,
         may_send: BoxFuture<'static, bool>,
-    ) -> Delivery {
+    ) -> Outcome {
         if !may_send.await {
-            return Delivery::Failed("the body was not sent".into());
+            return Outcome::unavailable(Cause::Connection, "the body was not sent");
         }
         for alert in serde_json::from_slice::<Vec<PostedAlert>>(&body).expect("a list of alerts") {
             let starts_ms = rfc3339::parse(&alert.starts_at).expect("a time");
@@ -74,7 +72,7 @@ impl AlertmanagerClient for Sent {
             let notified = (seconds(starts_ms), ended, alert.annotations.to_string());
             self.0.lock().push(notified);
         }
-        Delivery::Accepted
+        Outcome::accepted()
     }
 }
 

@@ -2,49 +2,24 @@
 
 use std::collections::BTreeMap;
 
-use http::HeaderName;
-use serde::{Deserialize, Serialize};
-use tributary_link::ClientTls;
 use tributary_model::{Duration, Tenant};
 use tributary_prometheus::Version;
 
-use super::forwarding::has_only_known_placeholders;
-use super::rules::{URL, is_url};
 use crate::checks::Checks;
+use crate::endpoint::{check_settings, check_url, server_section};
 use crate::yaml::{ToYaml, YamlWriter, quoted};
 
-/// `docs/guides/remote-write.md` describes the fields.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct RemoteWrite {
-    pub url: String,
-    pub tenant: String,
-    #[serde(rename = "match")]
-    pub selectors: Vec<String>,
-    pub version: Version,
-    pub headers: BTreeMap<String, String>,
-    pub tls: ClientTls,
-    pub delay: Duration,
-    pub max_wait: Duration,
-    pub resend: Duration,
-}
-
-impl Default for RemoteWrite {
-    fn default() -> Self {
-        let delay = Duration::seconds(20);
-        let max_wait = Duration::minutes(5);
-        let resend = Duration::seconds(0);
-        RemoteWrite {
-            url: Default::default(),
-            tenant: Tenant::default().to_string(),
-            selectors: Default::default(),
-            version: Default::default(),
-            headers: Default::default(),
-            tls: Default::default(),
-            delay,
-            max_wait,
-            resend,
-        }
+server_section! {
+    /// `docs/guides/remote-write.md` describes the fields.
+    pub struct RemoteWrite with timeout Duration::seconds(30) => {
+        pub url: String = String::new(),
+        pub tenant: String = Tenant::default().to_string(),
+        #[serde(rename = "match")]
+        pub selectors: Vec<String> = Vec::new(),
+        pub version: Version = Version::default(),
+        pub delay: Duration = Duration::seconds(20),
+        pub max_wait: Duration = Duration::minutes(5),
+        pub resend: Duration = Duration::seconds(0),
     }
 }
 
@@ -56,15 +31,8 @@ impl ToYaml for BTreeMap<String, RemoteWrite> {
 
 impl RemoteWrite {
     pub(crate) fn check(&self, checks: &mut Checks) {
-        // The text may have a password.
-        let shown = quoted(self.url.rsplit('@').next().unwrap_or_default());
-        if !is_url(&self.url) {
-            checks.invalid("url", shown, URL);
-        } else if self.tls != ClientTls::default()
-            && !self.url.to_ascii_lowercase().starts_with("https:")
-        {
-            checks.invalid("url", shown, "a URL with https://, since tls is set");
-        }
+        check_url("url", &self.url, &self.tls, checks);
+        check_settings(&self.endpoint_settings(), checks);
         if Tenant::new(&self.tenant).is_err() {
             checks.invalid("tenant", quoted(&self.tenant), "the name of a tenant");
         }
@@ -78,12 +46,6 @@ impl RemoteWrite {
                 );
             }
         }
-        for (name, value) in &self.headers {
-            if HeaderName::try_from(name).is_err() || !has_only_known_placeholders(value) {
-                checks.invalid("headers", name, "names of HTTP headers, with no other placeholders than ${env:NAME}, ${file:PATH} and ${tenant}");
-            }
-        }
-        checks.client_tls(&self.tls);
         checks.within("delay", self.delay, Duration::seconds(0)..=Duration::minutes(24 * 60));
         checks.within("max_wait", self.max_wait, Duration::seconds(0)..=Duration::minutes(24 * 60));
         checks.within("resend", self.resend, Duration::seconds(0)..=Duration::minutes(60));

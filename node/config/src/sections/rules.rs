@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use http::Uri;
-use serde::{Deserialize, Serialize};
+use tributary_model::{Duration, Tenant};
 
 use crate::checks::Checks;
+use crate::endpoint::{URL, check_settings, check_url, is_url, server_section};
 use crate::yaml::{ToYaml, YamlWriter, section};
 
 section! {
@@ -16,8 +16,8 @@ section! {
         /// and on a POST to `/-/reload`. A cluster gets its files from `tributary ctl rule apply`.
         pub files: Vec<String> = Vec::new(),
         /// The Alertmanagers, each of which gets all alerts: `[{url: "http://localhost:9093"}]`. A
-        /// name stands for all its addresses. Further fields: `username` with `password_file`, or
-        /// `token_file`; `ca_file`; `tenants`, if not all.
+        /// name stands for all its addresses. Further fields: `tenants`, if not all, and the
+        /// credentials, TLS, proxy and timeout of docs/guides/outgoing-http.md.
         pub alertmanagers: Vec<Alertmanager> = Vec::new(),
         /// The URL at which users reach the web UI, for the links in alerts. If empty, the core's
         /// own address is used.
@@ -29,17 +29,13 @@ section! {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Alertmanager {
-    pub url: String,
-    pub username: String,
-    pub password_file: String,
-    pub token_file: String,
-    /// A file with the CA certificates to trust, instead of those of the system.
-    pub ca_file: String,
-    /// The tenants whose alerts it gets. Empty: all.
-    pub tenants: Vec<String>,
+server_section! {
+    /// `docs/guides/rules.md` describes the fields.
+    pub struct Alertmanager with timeout Duration::seconds(10) => {
+        pub url: String = String::new(),
+        /// The tenants whose alerts it gets. Empty: all.
+        pub tenants: Vec<String> = Vec::new(),
+    }
 }
 
 impl ToYaml for Vec<Alertmanager> {
@@ -54,37 +50,21 @@ impl Rules {
             checks.invalid("external_url", &self.external_url, URL);
         }
         for (index, alertmanager) in self.alertmanagers.iter().enumerate() {
-            let Alertmanager { url, username, password_file, token_file, .. } = alertmanager;
-            let field = format!("alertmanagers[{index}]");
-            if !is_url(url) {
-                // The text may have a password.
-                checks.invalid(
-                    &format!("{field}.url"),
-                    url.rsplit('@').next().unwrap_or_default(),
-                    URL,
-                );
-            }
-            if username.is_empty() != password_file.is_empty()
-                || !(username.is_empty() || token_file.is_empty())
-            {
-                checks.invalid(
-                    &field,
-                    "this mix of credentials",
-                    "a username with a password_file, a token_file, or neither",
-                );
-            }
+            checks.section(&format!("alertmanagers[{index}]"), |checks| alertmanager.check(checks));
         }
     }
 }
 
-pub(super) const URL: &str =
-    "a URL that begins with http:// or https://, without a user, a password or parameters";
-
-pub(super) fn is_url(text: &str) -> bool {
-    let is_plain = |url: Uri| {
-        matches!(url.scheme_str(), Some("http" | "https"))
-            && url.host().is_some()
-            && url.query().is_none()
-    };
-    !text.contains('@') && text.parse().is_ok_and(is_plain)
+impl Alertmanager {
+    fn check(&self, checks: &mut Checks) {
+        check_url("url", &self.url, &self.tls, checks);
+        check_settings(&self.endpoint_settings(), checks);
+        let mut texts =
+            self.headers.values().chain(self.basic_auth.iter().map(|basic| &basic.username));
+        if self.tenants.len() != 1 && texts.any(|text| text.contains(Tenant::PLACEHOLDER)) {
+            let accepted =
+                "exactly one tenant with ${tenant}, since a request has the alerts of all";
+            checks.invalid("tenants", format_args!("{} entries", self.tenants.len()), accepted);
+        }
+    }
 }

@@ -52,9 +52,9 @@ pub struct ImportArgs {
     /// A header for the source, such as 'Authorization: Bearer ${env:TOKEN}'. It can be repeated
     #[arg(long = "source-header", value_name = "HEADER")]
     source_headers: Vec<String>,
-    /// File with the CA certificate of the source, instead of those of the system
+    /// YAML file with the source's headers, basic_auth, sigv4, tls, proxy and timeout
     #[arg(long, value_name = "FILE")]
-    source_ca: Option<String>,
+    source_config: Option<PathBuf>,
     /// URL of a core's HTTP API
     #[arg(long, default_value = "http://localhost:9090")]
     url: String,

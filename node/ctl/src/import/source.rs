@@ -1,18 +1,20 @@
 //! Reads the raw samples of another server: by remote read if it has that, and otherwise by queries
 //! such as `up[2h]`.
 
-use anyhow::{Context, Result, bail, ensure};
-use reqwest::Method;
+use anyhow::{Context, Result, ensure};
+use bytes::Bytes;
+use http::Method;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
-use tributary_client::placeholders::fill_in;
+use tributary_config::ImportSource;
+use tributary_http_client::{Request, Response};
 use tributary_model::{Labels, METRIC_NAME, keep_first_values, rfc3339};
 use tributary_prometheus::{SeriesPoints, remote_read};
 use tributary_query::parse_selector;
 use tributary_store::MatchOp;
 
 use super::ImportArgs;
-use super::server::{Answer, MAX_RESPONSE_BYTES, Server};
+use super::server::{MAX_RESPONSE_BYTES, Server};
 
 const OPERATORS: [(MatchOp, &str); 4] = [
     (MatchOp::Equal, "="),
@@ -61,14 +63,20 @@ struct RawSeries {
 
 impl Source {
     pub(super) fn new(args: &ImportArgs) -> Result<Self> {
-        let header = |header: &String| {
+        let mut settings = match &args.source_config {
+            Some(file) => {
+                let text = std::fs::read_to_string(file)
+                    .with_context(|| format!("cannot read {}", file.display()))?;
+                ImportSource::parse(file, &text)?.endpoint_settings()
+            }
+            None => ImportSource::default().endpoint_settings(),
+        };
+        for header in &args.source_headers {
             let (name, value) =
                 header.split_once(':').context("--source-header takes 'Name: value'")?;
-            Ok((name.trim().to_owned(), fill_in(value.trim())?))
-        };
-        let headers = args.source_headers.iter().map(header).collect::<Result<_>>()?;
-        let server =
-            Server::new(&args.source, args.source_ca.clone().unwrap_or_default(), headers)?;
+            settings.headers.insert(name.trim().into(), value.trim().into());
+        }
+        let server = Server::new(&args.source, settings, args)?;
         let matchers = args
             .selector
             .as_deref()
@@ -95,12 +103,9 @@ impl Source {
         let parameters = Vec::from_iter(
             range.into_iter().chain(self.selector.clone().map(|selector| ("match[]", selector))),
         );
-        let answer = self
-            .server
-            .ask(Method::GET, "label/__name__/values", |request| request.query(&parameters))
-            .await?;
-        let mut names: Vec<String> = data_of(&answer)
-            .context("cannot list the metrics of the source: check its URL and --source-header")?;
+        let response = self.get("/label/__name__/values", &parameters).await?;
+        let mut names: Vec<String> = data_of(&response)
+            .context("cannot list the metrics of the source: check its URL and its credentials")?;
         names.sort();
         Ok(names)
     }
@@ -150,20 +155,17 @@ impl Source {
         after_ms: i64,
         until_ms: i64,
     ) -> Result<Slice> {
-        let body = remote_read::encode_request(matchers.to_vec(), after_ms, until_ms);
-        let with_body = |request: reqwest::RequestBuilder| {
-            remote_read::HEADERS
-                .into_iter()
-                .fold(request, |request, (name, value)| request.header(name, value))
-                .body(body.clone())
+        let body = Bytes::from(remote_read::encode_request(matchers.to_vec(), after_ms, until_ms));
+        let request = || Request {
+            path: "/read",
+            headers: &remote_read::HEADERS,
+            body: vec![body.clone()],
+            ..Request::default()
         };
-        let answer = self.server.ask(Method::POST, "read", with_body).await?;
-        let body = match &answer.body {
-            Some(body) if answer.status.is_success() => body,
-            _ => return Ok(Slice::Refused(answer.problem())),
-        };
-        Ok(remote_read::decode_response(body, MAX_RESPONSE_BYTES)
-            .map_or_else(Slice::Refused, Slice::Series))
+        let response = self.server.ask(request).await?;
+        let series = body_of(&response)
+            .and_then(|body| remote_read::decode_response(body, MAX_RESPONSE_BYTES));
+        Ok(series.map_or_else(Slice::Refused, Slice::Series))
     }
 
     async fn query(
@@ -189,8 +191,7 @@ impl Source {
             ("query", format!("{{{}}}[{length}s]", Vec::from_iter(matchers).join(","))),
             ("time", end.to_string()),
         ];
-        let answer =
-            self.server.ask(Method::GET, "query", |request| request.query(&parameters)).await?;
+        let response = self.get("/query", &parameters).await?;
         let series = |RawSeries { metric, values, histograms }| {
             ensure!(
                 histograms.is_none(),
@@ -203,20 +204,31 @@ impl Source {
             keep_first_values(&mut points);
             Ok((metric, points))
         };
-        match data_of::<Matrix>(&answer) {
+        match data_of::<Matrix>(&response) {
             Ok(matrix) => {
                 matrix.result.into_iter().map(series).collect::<Result<_>>().map(Slice::Series)
             }
             Err(error) => Ok(Slice::Refused(format!("{error:#}"))),
         }
     }
+
+    async fn get(&self, path: &str, query: &[(&str, String)]) -> Result<Response> {
+        self.server.ask(|| Request { method: Method::GET, path, query, ..Request::default() }).await
+    }
 }
 
-fn data_of<T: DeserializeOwned>(answer: &Answer) -> Result<T> {
-    let body = match &answer.body {
-        Some(body) if answer.status.is_success() => body,
-        _ => bail!(answer.problem()),
-    };
+fn body_of(response: &Response) -> Result<&[u8], String> {
+    if response.is_truncated {
+        Err(format!("the answer has more than {MAX_RESPONSE_BYTES} bytes"))
+    } else if response.status.is_success() {
+        Ok(&response.body)
+    } else {
+        Err(response.problem())
+    }
+}
+
+fn data_of<T: DeserializeOwned>(response: &Response) -> Result<T> {
+    let body = body_of(response).map_err(anyhow::Error::msg)?;
     let Envelope { data, warnings, is_partial } =
         serde_json::from_slice(body).context("the answer is not one of Prometheus's API")?;
     ensure!(

@@ -1,18 +1,25 @@
 //! Writes imported samples to a core, by remote write.
 
+use std::time::Duration;
+
 use anyhow::{Result, bail};
-use reqwest::{Method, StatusCode};
+use bytes::Bytes;
+use http::StatusCode;
 use tributary_client::read_secret;
+use tributary_http_client::{EndpointSettings, Request};
 use tributary_identity::CA_FILE;
+use tributary_link::ClientTls;
 use tributary_model::Point;
 use tributary_prometheus::{
     IMPORT_HEADER, SeriesPoints, Version, divide_into_requests, encode_write_request,
+    written_samples,
 };
 
 use super::ImportArgs;
 use super::server::Server;
 use crate::client::KEY_VARIABLE;
 
+const TIMEOUT: Duration = Duration::from_secs(300);
 const REQUEST_SAMPLES: usize = 40_000;
 /// The most samples of one series in a message, so that it stays within the core's limit on its
 /// size.
@@ -29,19 +36,16 @@ impl Target {
         let key = read_secret(args.key_file.as_deref(), KEY_VARIABLE)?
             .map(|key| ("authorization", format!("Bearer {key}")));
         let tenant = args.tenant.clone().map(|tenant| ("x-scope-orgid", tenant));
-        let fixed = Version::One
-            .headers()
-            .into_iter()
-            .chain([(IMPORT_HEADER, "1")])
-            .map(|(name, value)| (name, value.into()));
-        let headers =
-            fixed.chain(key).chain(tenant).map(|(name, value)| (name.into(), value)).collect();
+        let headers = key.into_iter().chain(tenant).chain([(IMPORT_HEADER, "1".into())]);
         let ca = args.ca.clone().or(Some(args.data.join(CA_FILE)).filter(|file| file.exists()));
-        let server = Server::new(
-            &args.url,
-            ca.map(|file| file.display().to_string()).unwrap_or_default(),
-            headers,
-        )?;
+        let ca_file = ca.map(|file| file.display().to_string()).unwrap_or_default();
+        let settings = EndpointSettings {
+            headers: headers.map(|(name, value)| (name.into(), value)).collect(),
+            tls: ClientTls { ca_file, ..ClientTls::default() },
+            timeout: TIMEOUT,
+            ..EndpointSettings::default()
+        };
+        let server = Server::new(&args.url, settings, args)?;
         Ok(Target { server, skips_rejected: args.skip_rejected })
     }
 
@@ -62,27 +66,24 @@ impl Target {
         let series = Vec::from_iter(series.into_iter().flat_map(parts));
         let mut rejected = 0;
         for request in divide_into_requests(&series, REQUEST_SAMPLES) {
-            let body = encode_write_request(request, Version::One);
-            let answer =
-                self.server.ask(Method::POST, "write", |post| post.body(body.clone())).await?;
-            let written = |kind| {
-                answer
-                    .headers
-                    .get(format!("x-prometheus-remote-write-{kind}-written"))?
-                    .to_str()
-                    .ok()?
-                    .parse::<u64>()
-                    .ok()
+            let body = Bytes::from(encode_write_request(request, Version::One));
+            let headers = Version::One.headers();
+            let post = || Request {
+                path: "/write",
+                headers: &headers,
+                body: vec![body.clone()],
+                ..Request::default()
             };
-            match (answer.status, written("samples").zip(written("histograms"))) {
+            let answer = self.server.ask(post).await?;
+            match (answer.status, written_samples(|name| answer.header(name))) {
                 (StatusCode::NO_CONTENT, Some(_)) => {}
-                (StatusCode::BAD_REQUEST, Some((floats, histograms))) if self.skips_rejected => {
+                (StatusCode::BAD_REQUEST, Some(written)) if self.skips_rejected => {
                     eprintln!("Warning: {}", answer.problem());
                     rejected += request
                         .iter()
                         .map(|(_, points)| points.len() as u64)
                         .sum::<u64>()
-                        .saturating_sub(floats + histograms);
+                        .saturating_sub(written);
                 }
                 (StatusCode::BAD_REQUEST, Some(_)) => bail!(
                     "{}. Change the tenant's limits or retention, or add --skip-rejected",

@@ -41,11 +41,16 @@ def config(directory, recorders):
     files = {"main.yml": MAIN, "past.yml": PAST, "broken.yml": BROKEN, "password": "secret\n", "token": "token\n"}
     for name, content in files.items():
         write_file(directory, name, content)
+    password = f"${{file:{directory}/password}}"
     with socket.create_server(("127.0.0.1", 0)) as silent:
         alertmanagers = [
             {"url": f"http://127.0.0.1:{silent.getsockname()[1]}"},
-            {"url": recorders[0].url, "username": "user", "password_file": directory / "password"},
-            {"url": recorders[1].url, "token_file": directory / "token", "ca_file": directory / "certificate.pem"},
+            {"url": recorders[0].url, "basic_auth": {"username": "user", "password": password}},
+            {
+                "url": recorders[1].url,
+                "headers": {"Authorization": f"Bearer ${{file:{directory}/token}}"},
+                "tls": {"ca_file": directory / "certificate.pem"},
+            },
         ]
         # With windows of 1 s, the 30 days of an error budget exceed the memory that one query may use.
         yield quick(edge={"window": "5s"}, rules={"files": [directory / "main*.yml"], "alertmanagers": alertmanagers})

@@ -7,12 +7,11 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 use tributary_prometheus::{SeriesPoints, encode_write_request};
+use tributary_proto::{Backoff, Outcome};
 
 use super::metrics::TargetMetrics;
-use crate::cluster::remote_write_target::{Delivery, RemoteWriteTarget};
+use crate::cluster::remote_write_target::RemoteWriteTarget;
 
-const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
-const MAX_BACKOFF: Duration = Duration::from_secs(10);
 const LOG_EVERY: Duration = Duration::from_secs(60);
 
 pub(super) struct Sender {
@@ -34,36 +33,35 @@ impl Sender {
     /// ones.
     pub(super) async fn send(&self, series: &[SeriesPoints], mut may_be_known: bool) {
         let mut waiting = vec![series];
-        let mut backoff = INITIAL_BACKOFF;
+        let mut backoff = Backoff::outgoing();
         while let Some(series) = waiting.pop() {
             let samples = series.iter().map(|(_, points)| points.len() as u64).sum();
             match self
                 .target
                 .client
-                .send(encode_write_request(series, self.target.version).into())
+                .send(encode_write_request(series, self.target.version).into(), samples)
                 .await
             {
-                Delivery::Accepted => self.metrics.sent.add(samples),
-                Delivery::TooLarge(_) if series.len() > 1 => waiting.extend(halves(series)),
-                Delivery::Rejected(_) if may_be_known && series.len() > 1 => {
+                Outcome::Accepted { .. } => self.metrics.sent.add(samples),
+                Outcome::TooLarge { .. } if series.len() > 1 => waiting.extend(halves(series)),
+                Outcome::Rejected { .. } if may_be_known && series.len() > 1 => {
                     waiting.extend(halves(series));
                 }
-                Delivery::Rejected(reason) if may_be_known => {
+                Outcome::Rejected { reason } if may_be_known => {
                     self.metrics.repeated.add(samples);
                     self.log(&format!(
                         "it rejects samples that it may have got before a failure: {reason}"
                     ));
                 }
-                Delivery::Rejected(reason) | Delivery::TooLarge(reason) => {
+                Outcome::Rejected { reason } | Outcome::TooLarge { reason } => {
                     self.metrics.rejected.add(samples);
                     self.log(&format!("samples are dropped, because {reason}"));
                 }
-                Delivery::Failed(reason) => {
-                    self.report_failure(&reason);
+                ref failure @ Outcome::Unavailable { retry_after, .. } => {
+                    self.report_failure(&failure.log_text());
                     waiting.push(series);
-                    sleep(backoff).await;
+                    sleep(backoff.next_delay_after(retry_after)).await;
                     may_be_known = true;
-                    backoff = MAX_BACKOFF.min(2 * backoff);
                 }
             }
         }

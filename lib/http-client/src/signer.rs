@@ -1,0 +1,74 @@
+//! Signs requests for AWS with Signature Version 4.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::HeaderValue;
+use object_store::RetryConfig;
+use object_store::aws::{AmazonS3Builder, AwsAuthorizer, AwsCredentialProvider};
+use object_store::client::HttpRequest;
+use tokio::time::timeout;
+
+use crate::error::SettingsError;
+use crate::settings::SigV4;
+
+/// How long a request waits for credentials.
+const CREDENTIALS_TIMEOUT: Duration = Duration::from_secs(15);
+
+pub(crate) struct Signer {
+    settings: SigV4,
+    /// It keeps temporary credentials, and renews them five minutes before they expire.
+    credentials: AwsCredentialProvider,
+}
+
+impl Signer {
+    /// The credentials come from the first of these that the environment has: access keys, a web
+    /// identity token, the role of the container, and the role of the instance.
+    pub(crate) fn new(settings: &SigV4) -> Result<Self, SettingsError> {
+        // object_store uses the provider of the process. The call fails only if there is one
+        // already.
+        let _ = tributary_link::provider().as_ref().clone().install_default();
+        // object_store offers its chain of credentials only as a part of a client for S3. That
+        // client sends no request.
+        let s3 = AmazonS3Builder::from_env()
+            .with_bucket_name("unused")
+            .with_region(&settings.region)
+            .with_retry(RetryConfig { max_retries: 1, ..RetryConfig::default() })
+            .build()
+            .map_err(|error| SettingsError::Aws(without_s3(error)))?;
+        Ok(Signer { settings: settings.clone(), credentials: s3.credentials().clone() })
+    }
+
+    /// Adds the headers of the signature. `body` is passed apart, because the request may have it
+    /// as a stream.
+    pub(crate) async fn sign(
+        &self,
+        request: &mut reqwest::Request,
+        body: &[Bytes],
+    ) -> Result<(), String> {
+        let credential = timeout(CREDENTIALS_TIMEOUT, self.credentials.get_credential())
+            .await
+            .map_err(|_| "the server for credentials does not answer".to_owned())?
+            .map_err(without_s3)?;
+        // The authorizer would panic.
+        let mut in_headers = credential.token.iter().chain([&credential.key_id]);
+        if in_headers.any(|text| HeaderValue::from_str(text).is_err()) {
+            return Err("the access key's id or the session token has a line break".into());
+        }
+        let body: Vec<u8> = body.concat();
+        let mut signed = HttpRequest::new(body.into());
+        *signed.method_mut() = request.method().clone();
+        *signed.uri_mut() =
+            request.url().as_str().parse().map_err(|_| "the URL is too long".to_owned())?;
+        *signed.headers_mut() = std::mem::take(request.headers_mut());
+        AwsAuthorizer::new(&credential, &self.settings.service, &self.settings.region)
+            .try_authorize(&mut signed, None)
+            .map_err(without_s3)?;
+        *request.headers_mut() = std::mem::take(signed.headers_mut());
+        Ok(())
+    }
+}
+
+fn without_s3(error: object_store::Error) -> String {
+    error.to_string().trim_start_matches("Generic S3 error: ").into()
+}
