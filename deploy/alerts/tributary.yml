@@ -497,7 +497,9 @@ groups:
           runbook: docs/guides/operations.md#tributaryremotewritebehind
 
       - alert: TributaryRemoteWriteRejected
-        expr: sum by (target) (increase(tributary_remote_write_out_rejected_samples_total[5m])) > 0
+        expr: |
+          sum by (target) (increase(tributary_remote_write_out_rejected_samples_total[5m])) > 0
+            or sum by (target) (increase(tributary_remote_write_out_unconfirmed_samples_total[5m])) > 0
         labels:
           severity: warning
         annotations:

@@ -288,6 +288,8 @@ tests:
         values: 0x80
       - series: 'tributary_remote_write_out_rejected_samples_total{instance="core-1:8888", target="victoria"}'
         values: 0x60 2000x20
+      - series: 'tributary_remote_write_out_unconfirmed_samples_total{instance="core-1:8888", target="amazon"}'
+        values: 0x60 2000x20
     promql_expr_test:
       - expr: sum by (alertname, target) (ALERTS{target!="", alertstate="firing"})
         eval_time: 14m
@@ -297,3 +299,4 @@ tests:
         exp_samples:
           - { labels: '{alertname="TributaryRemoteWriteBehind", target="mimir"}', value: 1 }
           - { labels: '{alertname="TributaryRemoteWriteRejected", target="victoria"}', value: 1 }
+          - { labels: '{alertname="TributaryRemoteWriteRejected", target="amazon"}', value: 1 }

@@ -8,10 +8,12 @@ metrics! {
         /// Samples that the target has accepted.
         /// In the Collector: `otelcol_exporter_sent_metric_points`.
         Counter "tributary_remote_write_out_samples_total" => pub(super) sent;
-        /// Samples in requests that the target has rejected permanently. It may have stored some of
-        /// them.
+        /// Samples that the target has rejected permanently.
         /// In the Collector: `otelcol_exporter_send_failed_metric_points`.
         Counter "tributary_remote_write_out_rejected_samples_total" => pub(super) rejected;
+        /// Samples in rejected requests whose bad series were not singled out. The target may have
+        /// stored the others.
+        Counter "tributary_remote_write_out_unconfirmed_samples_total" => pub(super) unconfirmed;
         /// Samples that the target has rejected when they were sent again after a failure, usually
         /// because it already has them.
         Counter "tributary_remote_write_out_repeated_samples_total" => pub(super) repeated;

@@ -11,7 +11,7 @@ use tributary_proto::{DAY_MS, EdgeId};
 use tributary_query::source::{Selection, Series, SeriesSource, SourceError};
 
 use super::metrics::TargetMetrics;
-use super::sender::Sender;
+use super::sender::{Known, Sender};
 use crate::cluster::document::{Key, Kind, pack, unpack};
 use crate::cluster::remote_write_target::{RemoteWriteTarget, TargetPosition};
 use crate::definition::Rule;
@@ -125,7 +125,7 @@ impl TargetTask {
         // A request must not have new samples of a series together with known ones, for which the
         // target may reject it.
         let until_ms = if sent_ms < abandoned_ms { until_ms.min(abandoned_ms) } else { until_ms };
-        let mut may_be_known = self.position.chunk.is_some();
+        let mut was_begun = self.position.chunk.is_some();
         let (end_ms, done) =
             self.position.chunk.clone().unwrap_or((until_ms.min(sent_ms + self.chunk_ms), None));
         let mut series = match self.read(sent_ms, end_ms, late_edges).await {
@@ -147,16 +147,18 @@ impl TargetTask {
         }
         series.retain(|(labels, _)| Some(labels) > done.as_ref());
         let mut done = done;
+        self.sender.begin_chunk();
         for round in
             Vec::from_iter(divide_into_requests(&series, REQUEST_SAMPLES)).chunks(ROUND_REQUESTS)
         {
-            may_be_known |= sent_ms < abandoned_ms;
+            let known =
+                if was_begun || sent_ms < abandoned_ms { Known::Part } else { Known::Nothing };
             self.position.chunk = Some((end_ms, done));
             self.save().await?;
-            self.send_round(round, may_be_known).await;
+            self.send_round(round, known).await;
             done =
                 round.last().and_then(|request| request.last()).map(|(labels, _)| labels.clone());
-            may_be_known = false;
+            was_begun = false;
         }
         self.advance_to(end_ms);
         self.settle(late_edges).await;
@@ -238,7 +240,7 @@ impl TargetTask {
                 Ok(series) => {
                     let requests = Vec::from_iter(divide_into_requests(&series, REQUEST_SAMPLES));
                     for round in requests.chunks(ROUND_REQUESTS) {
-                        self.send_round(round, true).await;
+                        self.send_round(round, Known::All).await;
                     }
                 }
                 // Late samples have made the chunk too large, and it will stay so.
@@ -250,11 +252,9 @@ impl TargetTask {
         }
     }
 
-    async fn send_round(&self, requests: &[&[SeriesPoints]], may_be_known: bool) {
-        join_all(Vec::from_iter(
-            requests.iter().map(|request| self.sender.send(request, may_be_known)),
-        ))
-        .await;
+    async fn send_round(&self, requests: &[&[SeriesPoints]], known: Known) {
+        join_all(Vec::from_iter(requests.iter().map(|request| self.sender.send(request, known))))
+            .await;
     }
 
     async fn save(&self) -> Result<(), Deposed> {

@@ -1,0 +1,156 @@
+//! Requests with bad series, to the kinds of receivers that exist.
+
+use std::collections::BTreeMap;
+
+use async_trait::async_trait;
+use tributary_access::{Access, Limits};
+use tributary_edge::remote_write::{Format, SeriesChecks, decode};
+use tributary_model::{HaLabels, Labels, Tenant};
+use tributary_prometheus::Version;
+
+use super::*;
+use crate::RemoteWriteClient;
+
+const SERIES: usize = 1000;
+const NOW_MS: i64 = 20_000 * 86_400_000;
+
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Kind {
+    /// It stores nothing of a request that it rejects, as Prometheus does with version 1.0.
+    #[default]
+    Atomic,
+    /// It stores the good series, and rejects older samples than their latest, as Mimir does.
+    Partial,
+    /// It stores the good series, and reports how many samples it has not stored.
+    Reporting,
+}
+
+#[derive(Default)]
+struct Receiver {
+    kind: Kind,
+    bad: Mutex<BTreeSet<SeriesId>>,
+    stored: Mutex<BTreeMap<SeriesId, Vec<i64>>>,
+    requests: Mutex<usize>,
+}
+
+#[async_trait]
+impl RemoteWriteClient for Receiver {
+    async fn send(&self, body: Bytes, _samples: u64) -> Outcome {
+        *self.requests.lock() += 1;
+        let account = Access::default().account(&Tenant::default());
+        let checks = SeriesChecks::new(&account, &Limits::default(), NOW_MS, Duration::MAX);
+        let format = Format { is_version_2: false, is_zstd: false };
+        let request = decode(checks, format, &HaLabels::default(), &body).unwrap().samples;
+        let mut stored = self.stored.lock();
+        let mut good = Vec::new();
+        let mut rejected = 0;
+        let mut reason = None;
+        for row in request.rows() {
+            let is_old =
+                stored.get(&row.id).and_then(|times| times.last()) >= Some(&row.points[0].0);
+            let is_bad = self.bad.lock().contains(&row.id);
+            if is_bad || is_old {
+                rejected += row.points.len() as u64;
+                reason.get_or_insert(if is_bad { "invalid" } else { "out of order" });
+            } else {
+                good.push((row.id, Vec::from_iter(row.points.iter().map(|point| point.0))));
+            }
+        }
+        if reason.is_none() || self.kind != Kind::Atomic {
+            good.into_iter().for_each(|(id, times)| stored.entry(id).or_default().extend(times));
+        }
+        match reason.map(String::from) {
+            None => Outcome::accepted(),
+            Some(reason) if self.kind == Kind::Reporting => Outcome::Accepted { rejected, reason },
+            Some(reason) => Outcome::Rejected { reason },
+        }
+    }
+}
+
+impl Receiver {
+    fn samples(&self) -> usize {
+        self.stored.lock().values().map(Vec::len).sum()
+    }
+}
+
+fn labels(index: usize) -> Labels {
+    Labels::from_pairs([("__name__", "level"), ("tank", format!("{index:04}").as_str())])
+}
+
+fn start(kind: Kind, bad: impl IntoIterator<Item = usize>) -> (Sender, Arc<Receiver>) {
+    let bad = bad.into_iter().map(|index| SeriesId::of(&Tenant::default(), &labels(index)));
+    let receiver =
+        Arc::new(Receiver { kind, bad: Mutex::new(bad.collect()), ..Receiver::default() });
+    let target = RemoteWriteTarget {
+        name: "other".into(),
+        tenant: Tenant::default(),
+        selectors: Vec::new(),
+        version: Version::One,
+        delay: Duration::ZERO,
+        max_wait: Duration::ZERO,
+        resend: Duration::ZERO,
+        client: receiver.clone(),
+    };
+    (Sender::new(target, Arc::default()), receiver)
+}
+
+/// Sends two samples of each series, and returns the number of requests that this took.
+async fn send_chunk(sender: &Sender, receiver: &Receiver, chunk: i64) -> usize {
+    let points = [0, 1].map(|index| (NOW_MS - 100 + 2 * chunk + index, 1.0_f64.into()));
+    let series = Vec::from_iter((0..SERIES).map(|index| (labels(index), points.to_vec())));
+    sender.begin_chunk();
+    sender.send(&series, Known::Nothing).await;
+    std::mem::take(&mut *receiver.requests.lock())
+}
+
+/// Returns the counters `sent`, `rejected` and `unconfirmed`.
+fn counters(sender: &Sender) -> [u64; 3] {
+    let TargetMetrics { sent, rejected, unconfirmed, .. } = &*sender.metrics;
+    [sent, rejected, unconfirmed].map(Counter::get)
+}
+
+#[tokio::test]
+async fn bad_series_costs_only_itself_and_is_searched_for_only_once() {
+    let (sender, receiver) = start(Kind::Atomic, [617]);
+    assert!(send_chunk(&sender, &receiver, 0).await <= 21);
+    assert_eq!(send_chunk(&sender, &receiver, 1).await, 2);
+    assert_eq!(receiver.samples(), 4 * 999);
+    assert_eq!(counters(&sender), [4 * 999, 4, 0]);
+
+    receiver.bad.lock().clear();
+    assert_eq!(send_chunk(&sender, &receiver, 2).await, 2);
+    assert_eq!(send_chunk(&sender, &receiver, 3).await, 1);
+    assert_eq!(receiver.samples(), 4 * 999 + 4 * 1000);
+}
+
+#[tokio::test]
+async fn buckets_of_a_bad_histogram_cost_only_themselves_although_they_are_far_apart() {
+    let (sender, receiver) = start(Kind::Atomic, (0..SERIES).step_by(25));
+    send_chunk(&sender, &receiver, 0).await;
+    assert_eq!(receiver.samples(), 2 * 960);
+    assert_eq!(counters(&sender), [2 * 960, 2 * 40, 0]);
+}
+
+#[tokio::test]
+async fn target_that_rejects_everything_gets_a_bounded_number_of_requests() {
+    let (sender, receiver) = start(Kind::Atomic, 0..SERIES);
+    assert_eq!(send_chunk(&sender, &receiver, 0).await, 1 + EXTRA_REQUESTS);
+    assert_eq!(send_chunk(&sender, &receiver, 1).await, 1 + EXTRA_REQUESTS / 2);
+    let [sent, rejected, unconfirmed] = counters(&sender);
+    assert_eq!([sent, rejected + unconfirmed], [0, 4 * 1000]);
+}
+
+#[tokio::test]
+async fn samples_that_a_rejected_request_has_stored_are_not_counted_as_rejected() {
+    let (sender, receiver) = start(Kind::Partial, [617]);
+    assert!(send_chunk(&sender, &receiver, 0).await < 3 * MAX_NEW_REASONS);
+    assert_eq!(receiver.samples(), 2 * 999);
+    assert_eq!(counters(&sender), [0, 0, 2 * 1000]);
+}
+
+#[tokio::test]
+async fn request_is_not_repeated_if_the_target_says_how_much_it_has_stored() {
+    let (sender, receiver) = start(Kind::Reporting, [617]);
+    assert_eq!(send_chunk(&sender, &receiver, 0).await, 1);
+    assert_eq!(counters(&sender), [2 * 999, 2, 0]);
+}
