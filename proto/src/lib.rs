@@ -16,8 +16,8 @@
 //! its encoding.
 //!
 //! The crate also holds the interfaces that every component shares: [`Clock`], [`Shutdown`],
-//! [`Metric`], [`Shards`], [`DecisionRelay`] and [`OtherNodes`]. Retries use [`Backoff`], and a
-//! request to a server outside the cluster ends with an [`Outcome`].
+//! [`Metric`], [`Shards`], [`DecisionRelay`], [`ReplicaElector`] and [`OtherNodes`]. Retries use
+//! [`Backoff`], and a request to a server outside the cluster ends with an [`Outcome`].
 
 mod backoff;
 mod clock;
@@ -33,6 +33,7 @@ mod off_runtime;
 mod other_nodes;
 mod outcome;
 pub mod query;
+mod replica_elector;
 mod shards;
 mod shutdown;
 #[cfg(feature = "testing")]
@@ -52,6 +53,7 @@ pub use metric_spec::{Breakdown, MetricKind, MetricSpec};
 pub use off_runtime::{off_runtime, off_runtime_if_large, poll_off_runtime};
 pub use other_nodes::{FoundNodes, NodeResponse, OtherNodes};
 pub use outcome::{Cause, Outcome};
+pub use replica_elector::ReplicaElector;
 pub use shards::Shards;
 pub use shutdown::Shutdown;
 pub use timeline::Timeline;

@@ -19,11 +19,13 @@ use tributary_journal::disk::{self, Files};
 use tributary_journal::encode_message;
 use tributary_link::{Link, LinkError};
 use tributary_proto::link::{
-    CommandResponse, Hello, LINK_VERSION, Levels, Propose, ShardProgress, ShareDecisions,
-    SharedDecisions, Watch, Welcome,
+    CommandResponse, ElectReplicas, ElectedReplicas, Hello, LINK_VERSION, Levels, Propose,
+    ShardProgress, ShareDecisions, SharedDecisions, Watch, Welcome,
 };
 use tributary_proto::node::CoreAddress;
-use tributary_proto::{Ack, DecisionRelay, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
+use tributary_proto::{
+    Ack, DecisionRelay, EdgeId, ProducerMessage, ProposeError, ReplicaElector, ShardId, Shards,
+};
 
 use crate::delivery::joined_cluster::{ClusterId, JoinedCluster};
 use crate::delivery::registry_file;
@@ -314,6 +316,18 @@ impl Shards for RemoteShards {
 #[async_trait]
 impl DecisionRelay for RemoteShards {
     async fn share(&self, request: ShareDecisions) -> Result<SharedDecisions, String> {
+        self.link.ask(request, Bytes::new()).await.map_err(|error| error.to_string())
+    }
+}
+
+#[async_trait]
+impl ReplicaElector for RemoteShards {
+    async fn elect(&self, request: ElectReplicas) -> Result<ElectedReplicas, String> {
+        // A remote write request waits for the result, so it does not wait for a link that is down.
+        let problem = self.problem.borrow().clone();
+        if let Some(problem) = problem {
+            return Err(problem);
+        }
         self.link.ask(request, Bytes::new()).await.map_err(|error| error.to_string())
     }
 }

@@ -93,6 +93,11 @@ fn exchanges() -> Vec<Exchange> {
             ResponseKind::ShareDecisions,
             [SharedDecisions::default()],
         ),
+        exchange(
+            ElectReplicas { tenant: "shop".into(), candidates: vec![HaReplica::default()] },
+            ResponseKind::ElectReplicas,
+            [ElectedReplicas { elected: vec![ElectedReplica::default()] }],
+        ),
         exchange(Identify {}, ResponseKind::Identify, [identity]),
         exchange(Status {}, ResponseKind::Status, [BYTES]),
         exchange(ReadShards { shards: vec![2, 3] }, ResponseKind::ReadShards, reads),

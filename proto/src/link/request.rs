@@ -71,6 +71,8 @@ requests! {
         |request, answer| Some(answer.answers).filter(|answers| answers_each_shard(request, answers));
     Watch(Watch) -> WatchResponse = |_, answer| Some(answer);
     ShareDecisions(ShareDecisions) -> SharedDecisions = |_, answer| Some(answer);
+    ElectReplicas(ElectReplicas) -> ElectedReplicas =
+        |request, answer| (answer.elected.len() == request.candidates.len()).then_some(answer);
     Identify(Identify) -> CoreIdentity = |_, answer| Some(answer);
     Status(Status) -> Bytes = |_, answer| Some(answer);
     ReadShards(ReadShards) -> read_response::Outcome =

@@ -38,6 +38,7 @@ impl ReplicaService {
             | RequestKind::Watermarks(_)
             | RequestKind::Watch(_)
             | RequestKind::ShareDecisions(_)
+            | RequestKind::ElectReplicas(_)
             | RequestKind::Identify(_)
             | RequestKind::Join(_)
             | RequestKind::Status(_)

@@ -1,0 +1,26 @@
+//! The interface by which an edge asks the cores which replica of an HA pair is elected.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+
+use crate::link::{ElectReplicas, ElectedReplica, ElectedReplicas};
+
+#[async_trait]
+pub trait ReplicaElector: Send + Sync + 'static {
+    /// The response has one element for each candidate. An error is the reason why the cores cannot
+    /// decide now.
+    async fn elect(&self, request: ElectReplicas) -> Result<ElectedReplicas, String>;
+}
+
+impl ElectedReplica {
+    /// The age at which the next request of the elected replica renews its election.
+    pub const RENEW_AFTER: Duration = Duration::from_secs(15);
+    /// The age at which another replica can take over.
+    pub const FAILOVER_AFTER: Duration = Duration::from_secs(30);
+
+    /// The time since the election was last renewed.
+    pub fn age(&self) -> Duration {
+        Duration::from_millis(self.age_ms)
+    }
+}
