@@ -220,7 +220,7 @@ groups:
       - alert: TributaryQueriesFailing
         expr: |
           sum(increase(tributary_api_requests_refused_total{reason=~"timeout|unavailable|internal"}[2m]))
-            / sum(increase(tributary_api_requests_total{handler=~"/api/v1/.*|/federate", handler!="/api/v1/write"}[2m])) > 0.05
+            / sum(increase(tributary_api_requests_total{handler=~"/api/v1/.*|/federate", handler!~"/api/v1/(write|push)"}[2m])) > 0.05
         for: 5m
         labels:
           severity: warning

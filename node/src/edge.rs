@@ -37,7 +37,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::health::{ComponentHealth, Health};
 use crate::process::ports::{Ports, listen};
 use crate::process::{DataFolder, HealthPort, Options, Process, StopSignals, announce_readiness};
-use crate::{forwarding, inputs, levels, self_metrics};
+use crate::{forwarding, inputs, levels, remote_write, self_metrics};
 
 /// The timeout for a core's response. A core reports an unavailable shard much sooner, so only one
 /// that hangs reaches it.
@@ -76,7 +76,8 @@ pub async fn run(options: Options) -> Result<()> {
     let state = state_routes(name, shards.joined_cluster(), &addresses);
     let started = process.start_edge(name, DIR, &Labels::default(), shards.clone()).await;
     let edge = started.context(process.folder().cannot_open())?;
-    let remainder = inputs::start(&mut process, otlp, edge.clone(), shards.clone()).await?;
+    let writes = remote_write::handler(&process, &edge, shards.clone());
+    let remainder = inputs::start(&mut process, otlp, edge.clone(), shards.clone(), writes).await?;
     if let Some(seed) = process.options().demo {
         inputs::start_demo(&mut process, seed, name, edge.clone()).await?;
     }
@@ -343,7 +344,7 @@ fn state_routes(
     let refusal = serde_json::json!({
         "status": "error",
         "errorType": "unavailable",
-        "error": format!("this is the edge {name}, which stores no series: use the query API of a core, on {hosts}"),
+        "error": format!("this is the edge {name}, which stores no series: use the query API of a core, on {hosts}. Send remote write to the OTLP/HTTP port of this edge"),
     });
     let refusal = refusal.to_string();
     let refuse = move |_: Uri| async move {

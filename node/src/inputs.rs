@@ -6,7 +6,7 @@ use anyhow::Result;
 use tributary_config::Config;
 use tributary_edge::EdgeHandle;
 use tributary_proto::DecisionRelay;
-use tributary_receivers::serving::{self as receivers, Listeners, Receivers};
+use tributary_receivers::serving::{self as receivers, Listeners, Receivers, WriteHandler};
 use tributary_receivers::{Consumer, Context};
 
 use crate::forwarding::{self, Remainder};
@@ -27,12 +27,15 @@ pub(crate) async fn start(
     listeners: Listeners,
     edge: EdgeHandle,
     relay: Arc<dyn DecisionRelay>,
+    remote_write: WriteHandler,
 ) -> Result<Remainder> {
     let context = edge.receiver_context();
     let (forwarding, remainder) = Box::pin(forwarding::start(process, edge.clone(), relay)).await?;
     kafka::start_sources(process, &edge, &forwarding)?;
     let protection = process.endpoints().protection().clone();
-    receive(process, listeners, Arc::new(forwarding), context, protection);
+    let receivers = receivers(process, listeners, Arc::new(forwarding), context, protection)
+        .with_remote_write(remote_write);
+    process.input_stage().spawn("the receivers", |shutdown| receivers.run(shutdown));
     Ok(remainder)
 }
 
@@ -48,22 +51,22 @@ pub(crate) async fn start_demo(
     let (http, http_address) = listen_anywhere().await?;
     let listeners = Listeners { grpc: vec![grpc], http: vec![http] };
     let context = edge.receiver_context();
-    receive(process, listeners, Arc::new(edge), context, Protection::default());
+    let receivers = receivers(process, listeners, Arc::new(edge), context, Protection::default());
+    process.input_stage().spawn("the receivers", |shutdown| receivers.run(shutdown));
     let files = process.folder().disk.clone();
     let traffic = demo::Traffic::open(seed, region, grpc_address, process.clock(), files).await?;
     process.input_stage().spawn("the demo", |shutdown| traffic.run(shutdown));
     Ok(Target::receiver("tributary-edge", http_address).with_label("region", region))
 }
 
-fn receive(
-    process: &mut Process,
+fn receivers(
+    process: &Process,
     listeners: Listeners,
     consumer: Arc<dyn Consumer>,
     context: Context,
     Protection { keys, tls }: Protection,
-) {
+) -> Receivers {
     let options =
         receivers::Options { keys, tls, ..crate::options::receivers(&process.config().receivers) };
-    let receivers = Receivers::new(options, listeners, consumer, context);
-    process.input_stage().spawn("the receivers", |shutdown| receivers.run(shutdown));
+    Receivers::new(options, listeners, consumer, context)
 }

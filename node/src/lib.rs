@@ -43,7 +43,6 @@ pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[
     probe::ProbeMetrics::SPECS,
     process::disk_space::SPECS,
     process::running::SPECS,
-    remote_write::RemoteWriteMetrics::SPECS,
     scrape::ScrapeMetrics::SPECS,
     self_metrics::SPECS,
     self_metrics::process::SPECS,

@@ -43,6 +43,9 @@ impl LinkService for CoreService {
             RequestKind::ShareDecisions(request) if !peer.name.is_core() => {
                 edges.share_decisions(request).await
             }
+            RequestKind::ElectReplicas(request) if !peer.name.is_core() => {
+                edges.elect_replicas(request).await
+            }
             _ if !peer.name.is_core() => {
                 Ok(ResponseKind::Rejected(format!("{} is not a core", peer.name)))
             }

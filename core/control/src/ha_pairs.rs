@@ -1,100 +1,129 @@
 //! Chooses which of several Prometheus servers that write the same series counts (decision 0066).
 //!
 //! The choice for each pair is a document among the states of rules, which all cores have. It names
-//! the **elected** replica, and when that was last seen.
+//! the **elected** replica, and when that was last seen. Edges ask for it, the built-in one too.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use thiserror::Error;
 use tokio::time::timeout;
 use tracing::info;
 use tributary_metadata::{DocumentChanges, RuleChange};
 use tributary_model::{Limit, LimitExceeded, Tenant};
+use tributary_proto::ReplicaElector;
+use tributary_proto::link::{ElectReplicas, ElectedReplica, ElectedReplicas, HaReplica};
 use tributary_raft::{ChangeError, Cluster};
 
-/// How often the time of the elected replica is renewed, and how old it has to be for another one
-/// to take over.
-const RENEW_AFTER_MS: i64 = 15_000;
-const FAILOVER_AFTER_MS: i64 = 30_000;
-/// A pair that has not written for this long is forgotten when its tenant has the next election.
-const FORGET_AFTER_MS: i64 = 3_600_000;
-/// How long a request waits for an election or a renewal. Meanwhile it holds a slot that other
-/// tenants need.
+/// A pair that has not written for this long is forgotten when its tenant has a new pair.
+const FORGET_AFTER: Duration = Duration::from_secs(3600);
+/// How long a request waits for an election or a renewal.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The elections of the HA pairs of all tenants.
 #[derive(Clone)]
 pub struct HaPairs(pub Cluster);
 
 #[derive(Debug, Error)]
-pub enum ElectionError {
+enum ElectionError {
     #[error(transparent)]
     Limit(#[from] LimitExceeded),
-    #[error("cannot elect a replica of the HA pair: {0}")]
+    #[error("the cores do not know the tenant")]
+    UnknownTenant,
+    #[error(transparent)]
     Unavailable(#[from] ChangeError),
-    #[error("the election of a replica of the HA pair is not finished: try again")]
+    #[error("the cores have not stored the election within {CHANGE_TIMEOUT:?}")]
     Timeout,
 }
 
-impl HaPairs {
-    /// Whether the samples of a replica count. It is elected if its pair has no other one that is
-    /// writing.
-    pub async fn counts(
-        &self,
-        tenant: &Tenant,
-        pair: &str,
-        replica: &str,
-        now_ms: i64,
-    ) -> Result<bool, ElectionError> {
-        Limit::LABEL_VALUE_LENGTH.check(pair.len().max(replica.len()))?;
-        let prefix = format!("ha/{tenant}/");
-        let key = Arc::<str>::from(format!("{prefix}{pair}"));
-        let known = self.0.rule_states();
-        let mut states = DocumentChanges::from([(
-            key.clone(),
-            Some(Bytes::from(format!("{now_ms} {replica}"))),
-        )]);
-        let put = async |states| {
-            self.0.change_rule_states(&RuleChange::PutStates { evaluator: None, states }).await
-        };
-        match known.states.get(&key).and_then(elected) {
-            Some((seen_ms, elected)) if elected == replica => {
-                if seen_ms.abs_diff(now_ms) >= RENEW_AFTER_MS as u64 {
-                    // The replica's samples are accepted even if the renewal fails.
-                    let _ = timeout(CHANGE_TIMEOUT, put(states)).await;
-                }
-                return Ok(true);
-            }
-            Some((seen_ms, _)) if seen_ms.abs_diff(now_ms) < FAILOVER_AFTER_MS as u64 => {
-                return Ok(false);
-            }
-            _ => {}
-        }
-        let others =
-            known.states.iter().filter(|(other, _)| other.starts_with(&prefix) && **other != key);
-        let is_in_use = |(_, document): &(_, &Bytes)| {
-            elected(document).is_some_and(|(seen_ms, _)| now_ms - seen_ms < FORGET_AFTER_MS)
-        };
-        let (in_use, idle): (Vec<_>, Vec<_>) = others.partition(is_in_use);
-        Limit::HA_CLUSTERS.check(in_use.len() + 1)?;
-        states.extend(idle.into_iter().map(|(key, _)| (key.clone(), None)));
-        timeout(CHANGE_TIMEOUT, put(states)).await.map_err(|_| ElectionError::Timeout)??;
-        info!(%tenant, pair, replica, "a replica of an HA pair was elected");
-        // Another core may have elected the other replica at the same time, and the later election
-        // holds.
-        Ok(self
-            .0
-            .rule_states()
-            .states
-            .get(&key)
-            .and_then(elected)
-            .is_none_or(|(_, elected)| elected == replica))
+#[async_trait]
+impl ReplicaElector for HaPairs {
+    async fn elect(&self, request: ElectReplicas) -> Result<ElectedReplicas, String> {
+        self.decide(request).await.map_err(|error| error.to_string())
     }
 }
 
-/// When the elected replica was last seen, and its name.
-fn elected(document: &Bytes) -> Option<(i64, &str)> {
+impl HaPairs {
+    async fn decide(&self, request: ElectReplicas) -> Result<ElectedReplicas, ElectionError> {
+        let tenant = self.check(&request)?;
+        let now_ms = self.0.now_ms();
+        let states = self.changes(&tenant, &request.candidates, now_ms);
+        if !states.is_empty() {
+            let change = RuleChange::PutStates { evaluator: None, states };
+            let stored = timeout(CHANGE_TIMEOUT, self.0.change_rule_states(&change)).await;
+            stored.map_err(|_| ElectionError::Timeout)??;
+        }
+        // Another core may have elected another replica at the same time, and the later election
+        // holds.
+        let known = self.0.rule_states();
+        let elected = request.candidates.iter().map(|candidate| {
+            let document = known.states.get(&key(&tenant, &candidate.pair));
+            document.and_then(|document| read(document, now_ms)).unwrap_or_default()
+        });
+        Ok(ElectedReplicas { elected: elected.collect() })
+    }
+
+    /// Checks the limits that an edge has checked already, since an edge can be stolen.
+    fn check(&self, request: &ElectReplicas) -> Result<Tenant, ElectionError> {
+        Limit::WRITE_HA_REPLICAS.check(request.candidates.len())?;
+        for HaReplica { pair, replica } in &request.candidates {
+            Limit::LABEL_VALUE_LENGTH.check(pair.len().max(replica.len()))?;
+        }
+        let registry = self.0.access().tenant_registry();
+        let tenant = Tenant::new(&request.tenant).ok().filter(|tenant| registry.has_tenant(tenant));
+        tenant.ok_or(ElectionError::UnknownTenant)
+    }
+
+    /// Returns the documents that the candidates change. A pair beyond the limit gets none.
+    fn changes(&self, tenant: &Tenant, candidates: &[HaReplica], now_ms: i64) -> DocumentChanges {
+        let known = self.0.rule_states();
+        let mut changes = DocumentChanges::new();
+        let mut in_use = BTreeSet::new();
+        let is_new =
+            |candidate: &HaReplica| !known.states.contains_key(&key(tenant, &candidate.pair));
+        if candidates.iter().any(is_new) {
+            let prefix = key(tenant, "");
+            let of_tenant = known.states.range(prefix.clone()..);
+            for (key, document) in of_tenant.take_while(|(key, _)| key.starts_with(&*prefix)) {
+                if read(document, now_ms).is_some_and(|elected| elected.age() < FORGET_AFTER) {
+                    in_use.insert(key.clone());
+                } else {
+                    changes.insert(key.clone(), None);
+                }
+            }
+        }
+        for HaReplica { pair, replica } in candidates {
+            let key = key(tenant, pair);
+            let document = changes.get(&key).map_or(known.states.get(&key), Option::as_ref);
+            let elected = document.and_then(|document| read(document, now_ms));
+            let wins = match &elected {
+                Some(own) if own.replica == *replica => own.age() >= ElectedReplica::RENEW_AFTER,
+                Some(other) => other.age() >= ElectedReplica::FAILOVER_AFTER,
+                None => Limit::HA_CLUSTERS.check(in_use.len() + 1).is_ok(),
+            };
+            if !wins {
+                continue;
+            }
+            if elected.is_none_or(|elected| elected.replica != *replica) {
+                info!(%tenant, pair, replica, "electing a replica of an HA pair");
+            }
+            in_use.insert(key.clone());
+            changes.insert(key, Some(format!("{now_ms} {replica}").into()));
+        }
+        changes
+    }
+}
+
+fn key(tenant: &Tenant, pair: &str) -> Arc<str> {
+    format!("ha/{tenant}/{pair}").into()
+}
+
+/// A time in the future also counts as an age, so that a wrong clock cannot prevent a failover.
+fn read(document: &Bytes, now_ms: i64) -> Option<ElectedReplica> {
     let (seen_ms, replica) = str::from_utf8(document).ok()?.split_once(' ')?;
-    Some((seen_ms.parse().ok()?, replica))
+    let age_ms = now_ms.abs_diff(seen_ms.parse().ok()?);
+    Some(ElectedReplica { replica: replica.to_owned(), age_ms })
 }

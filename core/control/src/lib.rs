@@ -35,7 +35,7 @@ pub use core_registry::CoreRegistry;
 pub use core_service::CoreService;
 pub use edges::{EdgeRegistry, RelayService};
 pub use error::ControlError;
-pub use ha_pairs::{ElectionError, HaPairs};
+pub use ha_pairs::HaPairs;
 pub use registrations::Registrations;
 pub use retention::RetentionTask;
 pub use settings::ClusterSettings;

@@ -3,6 +3,7 @@
 
 mod backup;
 mod control;
+mod ha_pairs;
 mod one_member;
 mod retention;
 mod support;

@@ -9,6 +9,8 @@
 //! The receivers know nothing of what a request contains. The edge, which counts spans, is a
 //! consumer. The servers are in `serving`, behind the feature `server`, so that a consumer can run
 //! in the simulator without them.
+//!
+//! The HTTP port also serves Prometheus's remote write, for a [`WriteConsumer`].
 
 #![cfg_attr(
     not(feature = "testing"),
@@ -19,6 +21,7 @@ mod consumer;
 mod ingest_error;
 mod memory_limits;
 mod metrics;
+mod remote_write;
 #[cfg(feature = "server")]
 pub mod serving;
 mod source_offsets;
@@ -27,7 +30,12 @@ pub use consumer::{Consumed, Consumer, Context, ExportRequest, PartialSuccess};
 pub use ingest_error::IngestError;
 pub use memory_limits::{LARGE_BYTES, MemoryLimits};
 pub use metrics::ReceiverMetrics;
+pub use remote_write::{
+    RemoteWriteMetrics, Reservation, SampleCounts, WriteConsumer, WriteError, WriteFormat,
+    WriteOutcome, WriteRequest,
+};
 pub use source_offsets::{SourceOffset, SourceOffsets};
 
 /// The declarations of this crate's metrics.
-pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[ReceiverMetrics::SPECS];
+pub const METRICS: &[&[tributary_proto::MetricSpec]] =
+    &[ReceiverMetrics::SPECS, RemoteWriteMetrics::SPECS];

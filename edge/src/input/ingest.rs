@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
-use tributary_access::{OverLimit, Volume};
+use tributary_access::Volume;
 use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_journal::log::MAX_RECORD_BYTES;
 use tributary_model::{Encoding, Exemplar, Labels, RequestSamples, RequestSamplesBuilder, Tenant};
@@ -204,11 +204,6 @@ impl EdgeHandle {
         answer
     }
 
-    /// Checks that a tenant may send samples now. Call it before the request is read.
-    pub fn admit_samples(&self, tenant: &Tenant) -> Result<(), OverLimit> {
-        self.tenants.admit(&self.tenants.get(tenant), Volume::Samples)
-    }
-
     /// Stores samples as they are. They go through the journal, like spans.
     pub async fn ingest_samples(
         &self,
@@ -232,13 +227,22 @@ impl EdgeHandle {
         if content.is_empty() {
             return Ok(());
         }
+        wait_for_sync(self.queue_series(content, delivery)?).await
+    }
+
+    /// Sends samples to the journal, without waiting for the sync.
+    pub(crate) fn queue_series(
+        &self,
+        content: RequestSamples,
+        delivery: SampleDelivery,
+    ) -> Result<SyncReceiver, IngestError> {
         self.check_limits()?;
         let sender = self.tenants.get(content.tenant());
         let record = Record::Samples { producer: self.producer, content };
         let encoded: Bytes = record.encode().into();
         self.tenants.add_record(&sender, Volume::Samples, encoded.len());
         let Record::Samples { content, .. } = record else { unreachable!("made above") };
-        wait_for_sync(self.send(encoded, CommandPayload::Samples(content, delivery))?).await
+        self.send(encoded, CommandPayload::Samples(content, delivery))
     }
 
     fn try_begin(&self, request: TraceRequest, from: Origin) -> Result<IngestStage, IngestError> {
@@ -400,9 +404,9 @@ fn walk(
 }
 
 /// Receives the outcome once a record is synced to disk, or could not be.
-type SyncReceiver = oneshot::Receiver<Result<(), IngestError>>;
+pub(crate) type SyncReceiver = oneshot::Receiver<Result<(), IngestError>>;
 
-async fn wait_for_sync(synced: SyncReceiver) -> Result<(), IngestError> {
+pub(crate) async fn wait_for_sync(synced: SyncReceiver) -> Result<(), IngestError> {
     synced.await.unwrap_or(Err(IngestError::Stopping))
 }
 

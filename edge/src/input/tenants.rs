@@ -14,7 +14,7 @@ use parking_lot::{Mutex, RwLock};
 use tributary_access::{
     Access, Account, Limits, MetricRules, OverLimit, QueueShare, TenantRegistry, Volume,
 };
-use tributary_model::{Layout, OtlpMetrics, Tenant};
+use tributary_model::{HaLabels, Layout, OtlpMetrics, Tenant};
 use tributary_otlp::{Config, GroupTable, TenantLimits};
 
 use crate::dedup::{Dedup, RunningTime};
@@ -56,6 +56,7 @@ pub(crate) struct EdgeTenant {
     pub(crate) limits: Limits,
     /// How long the tenant's data is kept at full resolution.
     pub(crate) retention: Duration,
+    pub(crate) ha_labels: HaLabels,
     otlp_rules: Option<OtlpMetrics>,
     otlp_metrics: OnceLock<TenantMetrics>,
     /// Whether the tenant has to leave room for others.
@@ -130,6 +131,11 @@ impl Tenants {
             }),
             limits: tenant_registry.limits(tenant),
             retention: tenant_registry.retention(tenant),
+            ha_labels: tenant_registry
+                .tenants
+                .get(tenant)
+                .and_then(|spec| spec.ha_pairs.clone())
+                .unwrap_or_default(),
             otlp_rules: tenant_registry
                 .tenants
                 .get(tenant)

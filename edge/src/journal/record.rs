@@ -144,7 +144,12 @@ const REQUEST_WITH_OFFSET: u8 = 10;
 
 impl Record {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut w = Writer::new();
+        // Samples can be large, and a growing buffer could take twice their size.
+        let capacity = match self {
+            Record::Samples { content, .. } => content.bytes(),
+            _ => 0,
+        };
+        let mut w = Writer::onto(Vec::with_capacity(capacity));
         w.u8(RECORD_V3);
         match self {
             Record::Boot { producer } => {

@@ -1,8 +1,24 @@
-//! Turns the body of a remote write request, of version 1.0 or 2.0, into samples for the journal.
+//! Stores the samples of remote write requests, of version 1.0 or 2.0 (decision 0071).
+//!
+//! ```text
+//! body ─▶ decompress ─▶ find HA replicas ─▶ elections ─▶ decode, check, add labels ─▶ journal
+//! ```
+//!
+//! A request is acknowledged once its samples are in the journal. A series that is invalid or
+//! exceeds a limit is rejected alone.
 
 mod checks;
+mod consumer;
 mod decode;
+mod elections;
+mod external_labels;
+mod message;
+mod series_reader;
 
 pub(crate) use checks::MAX_NAME_CHARS;
 pub use checks::{Rejected, SeriesChecks};
-pub use decode::{Decoded, Format, HaReplica, decode};
+pub use consumer::RemoteWrite;
+pub use decode::{Decoded, Decoder, Verdict, Verdicts};
+pub use external_labels::ExternalLabels;
+pub use message::{WriteMessage, decompress};
+pub use series_reader::Replica;

@@ -54,6 +54,7 @@ limits! {
     WRITE_DECODED_BYTES "write_decoded_bytes" = 64 << 20, "bytes of decoded samples and labels";
     WRITE_SERIES_BYTES "write_series_bytes" = 2 << 20, "bytes in one series of a request";
     WRITE_SYMBOLS "write_symbols" = 1 << 20, "symbols in a remote write request";
+    WRITE_HA_REPLICAS "write_ha_replicas" = 200, "replicas of HA pairs in a remote write request";
     HA_CLUSTERS "ha_clusters" = 1000, "HA pairs of a tenant";
     HISTOGRAM_BUCKETS "histogram_buckets" = 1024, "buckets in a native histogram";
     EXEMPLAR_BYTES "exemplar_bytes" = 512, "bytes in the labels of an exemplar";

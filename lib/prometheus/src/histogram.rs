@@ -98,6 +98,26 @@ impl Histogram {
         }
     }
 
+    /// Checks that integer buckets add up to the count, as Prometheus does. Observations of NaN are
+    /// in no bucket, and make the sum NaN.
+    pub fn check_count(&self) -> Result<(), InvalidHistogram> {
+        let Some(count) = self.count_int else { return Ok(()) };
+        let mut in_buckets = i128::from(self.zero_count_int.unwrap_or(0));
+        for deltas in [&self.positive_deltas, &self.negative_deltas] {
+            let mut bucket = 0;
+            for delta in deltas {
+                bucket += i128::from(*delta);
+                in_buckets += bucket;
+            }
+        }
+        let is_stale = self.sum.to_bits() == SampleValue::STALE_BITS;
+        let count = i128::from(count);
+        if is_stale || in_buckets == count || (self.sum.is_nan() && in_buckets < count) {
+            return Ok(());
+        }
+        Err(InvalidHistogram::Invalid("its buckets do not add up to its count"))
+    }
+
     /// Checks the histogram, and returns it as a sample within the limits.
     pub fn into_point(self) -> Result<Point, InvalidHistogram> {
         if self.sum.to_bits() == SampleValue::STALE_BITS {
@@ -170,6 +190,23 @@ mod tests {
                 .into_point()
                 .is_err()
         );
+    }
+
+    #[test]
+    fn integer_buckets_add_up_to_the_count_unless_nan_was_observed() {
+        let is_valid = |count, sum| {
+            let histogram = Histogram {
+                count_int: Some(count),
+                sum,
+                zero_count_int: Some(1),
+                positive_deltas: vec![2, 1],
+                negative_deltas: vec![4],
+                ..Histogram::default()
+            };
+            histogram.check_count().is_ok()
+        };
+        assert_eq!([9, 10, 11].map(|count| is_valid(count, 1.0)), [false, true, false]);
+        assert_eq!([9, 10, 11].map(|count| is_valid(count, f64::NAN)), [false, true, true]);
     }
 
     proptest! {

@@ -29,7 +29,8 @@ impl CoreProcess {
         // A core that was restarted during its drain may leave at any moment.
         if !self.cluster().is_draining() {
             let relay = self.core.handle().control.relay.clone();
-            inputs::start(&mut self.process, otlp, self.core.handle().edge.clone(), relay).await?;
+            let edge = self.core.handle().edge.clone();
+            inputs::start(&mut self.process, otlp, edge, relay, self.remote_write.clone()).await?;
         }
         let mut unused = self.process.folder().disk.list(EDGES_DIR).await?;
         if let Some(seed) = self.process.options().demo {

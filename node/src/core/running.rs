@@ -8,11 +8,13 @@ use anyhow::{Context, Result, ensure};
 use tracing::{info, warn};
 use tributary_api::Workers;
 use tributary_config::Config;
+use tributary_control::HaPairs;
 use tributary_core::{Core, CoreError, CoreHandle, Environment, Executor, Stage};
 use tributary_memory::{CountedQuery, QueryBudget};
 use tributary_metadata::{Membership, Settings};
 use tributary_model::Labels;
 use tributary_raft::Cluster;
+use tributary_receivers::serving::WriteHandler;
 
 use super::free_space::watch_free_space;
 use super::roles::{Profile, Role};
@@ -22,7 +24,7 @@ use crate::options::{self, processors};
 use crate::probe::Target;
 use crate::process::ports::Ports;
 use crate::process::{DataFolder, Joining, Options, Process, Protection};
-use crate::{backup, health, inputs};
+use crate::{backup, health, inputs, remote_write};
 
 /// On a busy processor, a thread with this nice value gets a third as much time as one that takes
 /// spans or runs Raft.
@@ -34,6 +36,8 @@ pub(super) struct CoreProcess {
     pub(super) profile: Profile,
     pub(super) process: Process,
     pub(super) core: Core,
+    /// The handler of remote write, for the API port and the OTLP/HTTP port.
+    pub(super) remote_write: WriteHandler,
     /// The threads that run queries, and the reads of other cores for theirs.
     pub(super) query_workers: Workers,
     /// Edges of earlier runs, which end once they have sent all data.
@@ -74,10 +78,13 @@ impl CoreProcess {
         let core = Box::pin(start_core(profile, &mut process, query_workers.clone())).await?;
         log_membership(process.config(), &core.handle().cluster.membership());
         observe(&mut process, core.handle());
+        let elector = Arc::new(HaPairs(core.handle().cluster.clone()));
+        let remote_write = remote_write::handler(&process, &core.handle().edge, elector);
         Ok(CoreProcess {
             profile,
             process,
             core,
+            remote_write,
             query_workers,
             draining_stage: Stage::default(),
             demo_targets: Vec::new(),

@@ -8,10 +8,8 @@ use tributary_api as api;
 use tributary_api::{Api, RequestCounts};
 use tributary_control::EdgeRegistry;
 use tributary_core::CoreHandle;
-use tributary_edge::EdgeHandle;
 use tributary_http as http;
 use tributary_http::{Guard, Protocol, Routes};
-use tributary_model::Tenant;
 use tributary_query::{self as query, Engine};
 use tributary_rules::Rules;
 
@@ -24,9 +22,8 @@ use crate::kubernetes::{self, Declarer, PodJoins, keep_ca_published};
 use crate::probe::{self, Target};
 use crate::process::Protection;
 use crate::process::ports::{Ports, listen};
-use crate::remote_write::RemoteWrite;
 use crate::rules::alerts_url;
-use crate::{admin, health, self_metrics, web};
+use crate::{admin, health, remote_write, self_metrics, web};
 
 /// The listeners of all TCP ports but those for OTLP and health.
 #[derive(Default)]
@@ -59,7 +56,7 @@ impl CoreProcess {
             Target::page("tributary-api", address, "/health")
         });
         let targets = self.demo_targets.iter().cloned().chain([target]).collect();
-        let (prober, probes) = self.process.prober(own_edge.clone(), targets);
+        let (prober, probes) = self.process.prober(own_edge, targets);
         // In a cluster, the edges of cores are neither awaited nor listed.
         let own =
             if self.profile.has(Role::Edge) { self.process.edges().statuses() } else { Vec::new() };
@@ -68,7 +65,7 @@ impl CoreProcess {
         self.observe_probes(&probes);
         let pod_joins = self.follow_kubernetes()?;
         self.serve_admin(listeners.admin, api.clone(), pod_joins);
-        let mut api = self.api_routes(api, own_edge);
+        let mut api = self.api_routes(api);
         if self.profile.has(Role::RuleLoader) {
             api = api.merge(load_files(&mut self.process, rules).await?);
         }
@@ -213,29 +210,11 @@ impl CoreProcess {
     }
 
     /// The routes of the query API, and of what shares its port.
-    fn api_routes(&self, api: Api, own_edge: EdgeHandle) -> Routes {
-        let process = &self.process;
-        let cluster = self.cluster().clone();
-        let retention = move |tenant: &Tenant| {
-            let usual = cluster.membership().settings.retention;
-            let own =
-                cluster.access().tenant_registry().tenants.get(tenant).map(|spec| spec.retention);
-            usual.effective(own.unwrap_or_default()).raw.get()
-        };
-        let access = self.cluster().access().clone();
-        let remote_write = RemoteWrite::new(
-            own_edge,
-            tributary_control::HaPairs(self.cluster().clone()),
-            access,
-            Arc::new(retention),
-            process.clock(),
-        );
-        let metrics = remote_write.metrics().clone();
-        process.registry().add(&[], move || metrics.read(&[]));
+    fn api_routes(&self, api: Api) -> Routes {
         api::routes(api)
             .merge(web::routes())
             // A Prometheus serves its own metrics on the port of its API.
-            .merge(self_metrics::metrics_route(process.registry().clone()))
-            .merge(remote_write.routes())
+            .merge(self_metrics::metrics_route(self.process.registry().clone()))
+            .merge(remote_write::routes(self.remote_write.clone()))
     }
 }

@@ -1,13 +1,16 @@
-//! Any bytes as the message of a remote write request. What is accepted has the samples that prost
-//! finds, and the journal reads it back.
+//! Any bytes as the message of a remote write request. Each sample that prost finds is stored,
+//! deduplicated or rejected, and the journal reads the stored ones back.
 
 use std::time::Duration;
 
 use prost::Message;
 use tributary_access::{Access, Limits};
-use tributary_edge::remote_write::{Decoded, Format, SeriesChecks, decode};
+use tributary_edge::remote_write::{
+    Decoded, Decoder, ExternalLabels, SeriesChecks, Verdict, Verdicts, WriteMessage, decompress,
+};
 use tributary_model::codec::{Reader, Writer};
-use tributary_model::{HaLabels, RequestSamples, Tenant};
+use tributary_model::{HaLabels, Labels, RequestSamples, Tenant};
+use tributary_receivers::{WriteError, WriteFormat};
 
 pub(crate) const NOW_MS: i64 = 1_700_000_000_000;
 
@@ -44,23 +47,17 @@ pub fn check_version_2(data: &[u8]) {
 }
 
 fn check(is_version_2: bool, data: &[u8], of_prost: Option<Vec<Series>>) {
-    let read = |body: &[u8], is_zstd| {
-        let account = Access::default().account(&Tenant::default());
-        let limits =
-            Limits { active_series: Some(8), label_value_length: Some(64), ..Limits::default() };
-        let checks =
-            SeriesChecks::new(&account, &limits, NOW_MS, Duration::from_secs(366 * 86_400));
-        decode(checks, Format { is_version_2, is_zstd }, &HaLabels::default(), body)
-    };
+    let read = |body: &[u8], is_zstd| decode(WriteFormat { is_version_2, is_zstd }, body);
     // The bytes are also tried as a compressed body, if they begin like one.
     if let Some(body) = data.strip_prefix(b"z") {
         drop((read(body, true), read(body, false)));
     }
     let body = snap::raw::Encoder::new().compress_vec(data).expect("it is short");
-    let Ok(Decoded { samples, rejected, .. }) = read(&body, false) else { return };
+    let Ok(Decoded { samples, deduplicated, rejected, .. }) = read(&body, false) else { return };
     if let Some(series) = of_prost {
-        let seen =
-            samples.len() + rejected.iter().map(|(_, count, _)| count as usize).sum::<usize>();
+        let seen = samples.len()
+            + deduplicated.total() as usize
+            + rejected.iter().map(|(_, count, _)| count as usize).sum::<usize>();
         assert_eq!(
             seen,
             series
@@ -72,4 +69,26 @@ fn check(is_version_2: bool, data: &[u8], of_prost: Option<Vec<Series>>) {
     let mut record = Writer::new();
     samples.encode(&mut record);
     assert_eq!(RequestSamples::decode(&mut Reader::new(&record.into_bytes())), Ok(samples));
+}
+
+/// Decodes a body as an edge with an external label does. The label `job` names the HA replica, and
+/// its length decides the election.
+fn decode(format: WriteFormat, body: &[u8]) -> Result<Decoded, WriteError> {
+    let bytes = decompress(format, body, &mut ())?;
+    let message = WriteMessage::new(format, &bytes, &mut ())?;
+    let ha_labels = HaLabels { cluster_label: "__name__".into(), replica_label: "job".into() };
+    let mut verdicts = Verdicts::default();
+    for replica in message.ha_replicas(&ha_labels, &mut ())? {
+        let choices = [Verdict::Deduplicate, Verdict::Store, Verdict::TooManyPairs];
+        verdicts.0.insert(replica, choices[replica.name.len() % choices.len()]);
+    }
+    let labels = Labels::from_pairs([("jo", "b")]);
+    let external = ExternalLabels::new(&labels);
+    let account = Access::default().account(&Tenant::default());
+    let limits =
+        Limits { active_series: Some(8), label_value_length: Some(64), ..Limits::default() };
+    let checks = SeriesChecks::new(&account, &limits, NOW_MS, Duration::from_secs(366 * 86_400));
+    let decoder =
+        Decoder { checks, ha_labels: &ha_labels, verdicts: &verdicts, external: &external };
+    decoder.decode(&message, &mut ())
 }

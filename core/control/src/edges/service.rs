@@ -14,15 +14,16 @@ use tributary_journal::message::{decode_message, inflated_bytes};
 use tributary_link::PeerIdentity;
 use tributary_metadata::{EdgeMember, MetadataCommand, RaftGroupId};
 use tributary_proto::link::{
-    CommandResponse, Hello, HelloResponse, LINK_VERSION, Levels, Propose, ResponseKind,
-    ShareDecisions, Watch, WatchResponse, Watermarks, WatermarksResponse,
+    CommandResponse, ElectReplicas, Hello, HelloResponse, LINK_VERSION, Levels, Propose,
+    ResponseKind, ShareDecisions, Watch, WatchResponse, Watermarks, WatermarksResponse,
 };
 use tributary_proto::{
-    EdgeId, ProducerMessage, ProposeError, ShardId, Shards, off_runtime_if_large,
+    EdgeId, ProducerMessage, ProposeError, ReplicaElector, ShardId, Shards, off_runtime_if_large,
 };
 use tributary_raft::{ChangeError, Cluster, ReplicationError};
 
 use super::relay::RelayService;
+use crate::ha_pairs::HaPairs;
 use crate::status::{EdgeReport, EdgeReports};
 
 const NO_MAJORITY: &str = "this core cannot reach a majority of the cores";
@@ -164,6 +165,14 @@ impl EdgeService<'_> {
         shared
             .map(ResponseKind::ShareDecisions)
             .map_err(|error| EdgeRejection::Unavailable(error.to_string()))
+    }
+
+    pub(crate) async fn elect_replicas(&self, request: ElectReplicas) -> Answered<ResponseKind> {
+        self.check_serving()?;
+        self.check_majority()?;
+        self.check_registered(EdgeRejection::Unavailable)?;
+        let elected = HaPairs(self.cluster.clone()).elect(request).await;
+        elected.map(ResponseKind::ElectReplicas).map_err(EdgeRejection::Unavailable)
     }
 
     async fn propose_to(&self, shard: u32, message: ProducerMessage) -> Answered<CommandResponse> {

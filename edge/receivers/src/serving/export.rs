@@ -76,14 +76,21 @@ impl ExportHandler {
         &self.context.metrics
     }
 
-    /// Checks the API key of a request, and whether the consumer has room for it.
-    pub(crate) fn admit(&self, headers: &HeaderMap) -> Result<AdmittedRequest, RejectReason> {
+    /// Checks the API key of a request, and returns its tenant.
+    pub(crate) fn authorize(&self, headers: &HeaderMap) -> Result<Tenant, RejectReason> {
         let Context { access, clock, .. } = &self.context;
         let wanted = Permission::Data(Scope::Write);
         let tenant = access.authorize(self.keys, headers, wanted, clock.now_ms())?.tenant;
         if let Some(activity) = &self.activity {
             activity.set_tenant(&tenant);
         }
+        Ok(tenant)
+    }
+
+    /// Checks the API key of a request, and whether the consumer has room for it.
+    pub(crate) fn admit(&self, headers: &HeaderMap) -> Result<AdmittedRequest, RejectReason> {
+        let access = &self.context.access;
+        let tenant = self.authorize(headers)?;
         self.consumer.admit(&tenant)?;
         let share = access.is_shared(&tenant).then(|| access.account(&tenant).body_bytes.clone());
         let is_proxied =

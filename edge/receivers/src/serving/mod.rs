@@ -24,6 +24,7 @@ use export::ExportHandler;
 use futures::future::BoxFuture;
 use futures::future::join_all;
 pub use options::{Cors, Limits, MIN_FLOW_CONTROL_BYTES, Options, Timeouts};
+pub use remote_write::{WRITE_PATHS, WriteHandler};
 use server::{ConnectionLimiter, Port};
 use service::Service;
 use tokio::net::TcpListener;
@@ -41,6 +42,7 @@ mod http;
 mod options;
 mod read_timeout;
 mod reject_reason;
+mod remote_write;
 mod response;
 mod server;
 mod service;
@@ -58,6 +60,7 @@ pub struct Receivers {
     options: Options,
     listeners: Listeners,
     export_handler: ExportHandler,
+    write_handler: Option<WriteHandler>,
 }
 
 impl Receivers {
@@ -68,7 +71,14 @@ impl Receivers {
         context: Context,
     ) -> Self {
         let export_handler = ExportHandler::new(consumer, context, options.limits, options.keys);
-        Receivers { options, listeners, export_handler }
+        Receivers { options, listeners, export_handler, write_handler: None }
+    }
+
+    /// Makes the HTTP port serve remote write too. OTLP then shares its memory for bodies.
+    #[must_use]
+    pub fn with_remote_write(mut self, handler: WriteHandler) -> Self {
+        self.export_handler.budget = handler.budget.clone();
+        Receivers { write_handler: Some(handler), ..self }
     }
 
     /// The permits for processing large bodies. While a test holds all of them, such bodies wait.
@@ -83,7 +93,12 @@ impl Receivers {
         Box::pin(async move {
             let metrics = self.export_handler.context.metrics.clone();
             let limiter = Arc::new(ConnectionLimiter::new(self.options.limits, metrics));
-            let service = Arc::new(Service::new(&self.options, self.export_handler, shutdown));
+            let service = Arc::new(Service::new(
+                &self.options,
+                self.export_handler,
+                self.write_handler,
+                shutdown,
+            ));
             let Listeners { grpc, http } = self.listeners;
             let grpc = grpc.into_iter().map(|listener| (listener, Port::Grpc));
             let http = http.into_iter().map(|listener| (listener, Port::Http));

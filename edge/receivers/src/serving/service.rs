@@ -13,11 +13,13 @@ use super::cors::CorsRules;
 use super::export::ExportHandler;
 use super::options::{Options, Timeouts};
 use super::reject_reason::RejectReason;
+use super::remote_write::WriteHandler;
 use crate::metrics::ReceiverMetrics;
 
 #[derive(Clone)]
 pub(crate) struct Service {
     pub(crate) export_handler: ExportHandler,
+    pub(crate) write_handler: Option<WriteHandler>,
     pub(crate) tls: TlsPolicy,
     pub(crate) timeouts: Timeouts,
     pub(crate) cors: Option<Arc<CorsRules>>,
@@ -36,10 +38,12 @@ impl Service {
     pub(crate) fn new(
         options: &Options,
         export_handler: ExportHandler,
+        write_handler: Option<WriteHandler>,
         shutdown: Shutdown,
     ) -> Self {
         Service {
             export_handler,
+            write_handler,
             tls: options.tls.clone(),
             timeouts: options.timeouts,
             cors: options.cors.as_ref().map(CorsRules::new).map(Arc::new),

@@ -7,4 +7,5 @@ mod health;
 mod http;
 mod http1;
 mod http2;
+mod remote_write;
 mod rig;

@@ -75,7 +75,12 @@ impl Target {
                 ..Request::default()
             };
             let answer = self.server.ask(post).await?;
-            match (answer.status, written_samples(|name| answer.header(name))) {
+            // A request that is too large is rejected as a whole.
+            let outcome = match answer.status {
+                StatusCode::PAYLOAD_TOO_LARGE => (StatusCode::BAD_REQUEST, Some(0)),
+                status => (status, written_samples(|name| answer.header(name))),
+            };
+            match outcome {
                 (StatusCode::NO_CONTENT, Some(_)) => {}
                 (StatusCode::BAD_REQUEST, Some(written)) if self.skips_rejected => {
                     eprintln!("Warning: {}", answer.problem());

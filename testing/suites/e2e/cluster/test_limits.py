@@ -44,7 +44,7 @@ def shop(cluster):
 @pytest.mark.parametrize("attack", ATTACKS)
 def test_error_names_the_limit(noisy, attack):
     reply = attack(noisy)
-    assert reply.status in (400, 422) and ATTACKS[attack] in reply.body.decode()
+    assert reply.status in (400, 413, 422) and ATTACKS[attack] in reply.body.decode()
 
 
 def test_limit_of_a_tenant_rejects_one_series_of_a_request_and_is_reported(noisy):

@@ -28,6 +28,8 @@ pub(crate) struct BodyBudget {
     memory_limits: MemoryLimits,
     /// The bytes that large bodies must leave free for small ones.
     reserve_bytes: usize,
+    /// The most bytes that one large body can ever get.
+    pub(crate) max_body_bytes: usize,
     /// The bytes that all bodies of this tenant hold, if it has to leave room for others.
     share: Option<Arc<AtomicUsize>>,
 }
@@ -48,7 +50,16 @@ impl BodyBudget {
         let reserve_bytes = (bytes / RESERVED_FRACTION).min(bytes.saturating_sub(request_bytes));
         let threads = available_parallelism().map_or(1, NonZero::get);
         let processing = Arc::new(Semaphore::new(threads.div_ceil(2)));
-        BodyBudget { free, processing, metrics, memory_limits, reserve_bytes, share: None }
+        let max_body_bytes = bytes - reserve_bytes;
+        BodyBudget {
+            free,
+            processing,
+            metrics,
+            memory_limits,
+            reserve_bytes,
+            max_body_bytes,
+            share: None,
+        }
     }
 
     /// The same budget for the bodies of one tenant.

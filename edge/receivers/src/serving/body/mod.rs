@@ -19,7 +19,7 @@ mod parts;
 mod unpacker;
 mod unzstd;
 
-pub(crate) use budget::BodyBudget;
+pub(crate) use budget::{BodyBudget, BodyPermit};
 pub(crate) use coding::Coding;
 pub(crate) use parts::{Body, ReleasedBytes};
 pub(crate) use unpacker::{DecodedBody, Unpacker};

@@ -1,7 +1,7 @@
 //! OTLP over HTTP: `POST` of protobuf or JSON to `/v1/traces`, `/v1/metrics` and `/v1/logs`.
 //!
 //! A response has the content type of its request. The body of an error response is a
-//! `google.rpc.Status`.
+//! `google.rpc.Status`. Requests of remote write are passed on to their own handler.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +20,7 @@ use crate::serving::body::{Body, Coding, DecodedBody};
 use crate::serving::export::Origin;
 use crate::serving::read_timeout::BodyReadTimeout;
 use crate::serving::reject_reason::RejectReason;
+use crate::serving::remote_write::{WRITE_PATHS, WriteHandler};
 use crate::serving::response::ExportResponse;
 use crate::serving::service::{CallOutcome, Service, catch_panic};
 use crate::serving::status::RpcStatus;
@@ -40,6 +41,9 @@ pub(crate) async fn answer_http1(
     let preflight = service.cors.as_ref().and_then(|rules| rules.preflight(&head));
     if let Some(response) = preflight {
         return response;
+    }
+    if let Some(handler) = write_handler(service, &head) {
+        return answer_remote_write(service, handler, &head, body).await;
     }
     let encoding = encoding_of(&head.headers);
     let answered = catch_panic(async {
@@ -64,9 +68,10 @@ pub(crate) async fn answer_http2(
 ) -> CallOutcome {
     let (head, mut body) = request.into_parts();
     let preflight = service.cors.as_ref().and_then(|rules| rules.preflight(&head));
-    let response = match preflight {
-        Some(response) => response,
-        None => {
+    let response = match (preflight, write_handler(service, &head)) {
+        (Some(response), _) => response,
+        (None, Some(handler)) => answer_remote_write(service, handler, &head, body).await,
+        (None, None) => {
             let encoding = encoding_of(&head.headers);
             let answered = catch_panic(async {
                 receive(service, &head, encoding, &mut body).await?.export(service).await
@@ -84,6 +89,35 @@ pub(crate) async fn answer_http2(
         .send_response(Response::from_parts(head, ()), body.is_empty())
         .and_then(|mut send| if body.is_empty() { Ok(()) } else { send.send_data(body, true) });
     if sent.is_ok() { CallOutcome::Answered } else { CallOutcome::Cancelled }
+}
+
+/// The handler of remote write, if the request is meant for it.
+fn write_handler<'a>(service: &'a Service, head: &Parts) -> Option<&'a WriteHandler> {
+    if WRITE_PATHS.contains(&head.uri.path()) { service.write_handler.as_ref() } else { None }
+}
+
+async fn answer_remote_write(
+    service: &Service,
+    handler: &WriteHandler,
+    head: &Parts,
+    body: Body,
+) -> Response<Bytes> {
+    let authorized = if head.method == Method::POST {
+        service.export_handler.authorize(&head.headers)
+    } else {
+        Err(RejectReason::Method)
+    };
+    match authorized {
+        // The future is boxed, so that it does not enlarge that of each OTLP request.
+        Ok(tenant) => Box::pin(handler.answer_receiver(tenant, head, body)).await,
+        Err(reason) => {
+            if !head.headers.contains_key(EXPECT) {
+                discard(body, service.export_handler.request_bytes()).await;
+            }
+            reason.count(service.metrics());
+            error_response(&reason, Encoding::Json)
+        }
+    }
 }
 
 /// An export request that has been received completely.
@@ -107,8 +141,9 @@ async fn receive(
     encoding: Option<Encoding>,
     body: &mut Body,
 ) -> Result<ReceivedRequest, RejectReason> {
-    let signal = Signal::of_http_path(head.uri.path())
-        .ok_or(RejectReason::UnknownPath("use /v1/traces, /v1/metrics or /v1/logs"))?;
+    let signal = Signal::of_http_path(head.uri.path()).ok_or(RejectReason::UnknownPath(
+        "use /v1/traces, /v1/metrics or /v1/logs, or /api/v1/write for remote write",
+    ))?;
     if head.method != Method::POST {
         return Err(RejectReason::Method);
     }

@@ -2,6 +2,8 @@
 
 use tributary_model::Signal;
 
+use crate::serving::remote_write::WRITE_PATHS;
+
 /// The protocol of a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Port {
@@ -13,10 +15,9 @@ impl Port {
     /// Whether a request to this path is an export, which is passed to the ingest once it has
     /// arrived completely.
     pub(super) fn exports(self, path: &str) -> bool {
-        let signal = match self {
-            Port::Grpc => Signal::of_grpc_path(path),
-            Port::Http => Signal::of_http_path(path),
-        };
-        signal.is_some()
+        match self {
+            Port::Grpc => Signal::of_grpc_path(path).is_some(),
+            Port::Http => Signal::of_http_path(path).is_some() || WRITE_PATHS.contains(&path),
+        }
     }
 }

@@ -21,14 +21,16 @@ use tonic::body::Body;
 use tonic::client::GrpcService;
 use tonic::transport::Channel;
 use tributary_access::TenantRegistry;
+use tributary_edge::remote_write::RemoteWrite;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options as EdgeOptions};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::Tenant;
+use tributary_proto::link::{ElectReplicas, ElectedReplicas};
 use tributary_proto::testing::ManualClock;
-use tributary_proto::{BootId, EdgeId, Shutdown};
+use tributary_proto::{BootId, EdgeId, ReplicaElector, Shutdown};
 use tributary_raft::ReplicatedStore;
 pub(crate) use tributary_receivers::serving::compress::*;
-use tributary_receivers::serving::{Listeners, Options, Receivers};
+use tributary_receivers::serving::{Listeners, Options, Receivers, WriteHandler};
 use tributary_receivers::{
     Consumed, Consumer, ExportRequest, IngestError, MemoryLimits, ReceiverMetrics,
 };
@@ -41,7 +43,7 @@ pub(crate) const TRACES: &str = "/opentelemetry.proto.collector.trace.v1.TraceSe
 pub(crate) const METRICS: &str = "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export";
 pub(crate) const LOGS: &str = "/opentelemetry.proto.collector.logs.v1.LogsService/Export";
 
-const NOW_S: u64 = 1_700_000_000;
+pub(crate) const NOW_S: u64 = 1_700_000_000;
 
 /// A hook that runs on an export request just before the edge consumes it.
 #[derive(Clone, Debug, Default)]
@@ -69,6 +71,15 @@ impl Consumer for HookedEdge {
                 self.1.consume(request).await
             }),
         }
+    }
+}
+
+struct NoCores;
+
+#[async_trait::async_trait]
+impl ReplicaElector for NoCores {
+    async fn elect(&self, _: ElectReplicas) -> Result<ElectedReplicas, String> {
+        Err("the rig has no cores".into())
     }
 }
 
@@ -146,7 +157,10 @@ impl Rig {
         groups.ready().await;
         let listeners = Listeners { grpc: vec![grpc], http: vec![http] };
         let consumer = Arc::new(HookedEdge(hook, handle.clone()));
-        let receivers = Receivers::new(options, listeners, consumer, handle.receiver_context());
+        let remote_write = Arc::new(RemoteWrite::new(handle.clone(), Arc::new(NoCores)));
+        let remote_write = WriteHandler::new(&options, remote_write, handle.receiver_context());
+        let receivers = Receivers::new(options, listeners, consumer, handle.receiver_context())
+            .with_remote_write(remote_write);
         Rig {
             grpc: grpc_at,
             http: http_at,

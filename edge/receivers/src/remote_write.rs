@@ -1,0 +1,110 @@
+//! The interface between the receivers and whatever stores the samples of remote write.
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use thiserror::Error;
+use tributary_model::Tenant;
+use tributary_proto::metrics;
+
+use crate::ingest_error::IngestError;
+
+/// Takes the remote write requests that the receivers have authorized and read.
+///
+/// The receivers count and report the errors that it returns. It reports the series that it rejects
+/// in an accepted request itself.
+pub trait WriteConsumer: Send + Sync + 'static {
+    /// Checks whether there is room for another request of this tenant. It is called before the
+    /// body is read.
+    fn admit(&self, tenant: &Tenant) -> Result<(), IngestError>;
+
+    /// Stores the samples of a request, and ends when they are durable.
+    fn write(&self, request: WriteRequest) -> BoxFuture<'_, Result<WriteOutcome, WriteError>>;
+}
+
+/// A request of remote write 1.0 or 2.0.
+pub struct WriteRequest {
+    pub tenant: Tenant,
+    pub format: WriteFormat,
+    /// Whether `tributary ctl import` has sent it. It then takes no part in the elections of HA
+    /// pairs.
+    pub is_import: bool,
+    /// Whether its series get the edge's external labels.
+    pub adds_external_labels: bool,
+    /// The message as it was sent, which is compressed.
+    pub body: Bytes,
+    /// The memory of the request, which covers `body` so far.
+    pub memory: Box<dyn Reservation>,
+}
+
+/// The version and the compression of a remote write request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WriteFormat {
+    pub is_version_2: bool,
+    /// vmagent prefers zstd to snappy.
+    pub is_zstd: bool,
+}
+
+/// The part of the memory for request bodies that one request holds until this is dropped.
+pub trait Reservation: Send {
+    /// Raises the reservation to `total_bytes`, unless it is that large already.
+    fn raise_to(&mut self, total_bytes: usize) -> Result<(), WriteError>;
+}
+
+/// No limit, for tests and fuzz targets.
+impl Reservation for () {
+    fn raise_to(&mut self, _: usize) -> Result<(), WriteError> {
+        Ok(())
+    }
+}
+
+/// What has become of the samples of a request that was read to its end.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WriteOutcome {
+    pub stored: SampleCounts,
+    /// The samples of replicas of HA pairs that are not elected.
+    pub deduplicated: SampleCounts,
+    /// The message for the sender, if samples were rejected.
+    pub rejection: Option<String>,
+}
+
+/// Numbers of samples, by the kinds that remote write 2.0 tells apart.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SampleCounts {
+    pub floats: u64,
+    pub histograms: u64,
+    pub exemplars: u64,
+}
+
+impl SampleCounts {
+    pub fn total(self) -> u64 {
+        self.floats + self.histograms + self.exemplars
+    }
+
+    pub fn include(&mut self, other: SampleCounts) {
+        self.floats += other.floats;
+        self.histograms += other.histograms;
+        self.exemplars += other.exemplars;
+    }
+}
+
+/// Why a remote write request was rejected as a whole.
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+pub enum WriteError {
+    #[error("the memory for request bodies is full; try again")]
+    Busy,
+    #[error(transparent)]
+    Ingest(#[from] IngestError),
+}
+
+metrics! {
+    #[derive(Debug, Default)]
+    pub struct RemoteWriteMetrics {
+        /// Samples and exemplars that were stored from remote write requests.
+        Counter "tributary_remote_write_samples_total" => pub samples;
+        /// Samples that were not stored, because another replica of their [HA
+        /// pair](../guides/import.md#ha-pairs-of-prometheus-servers) is elected.
+        Counter "tributary_remote_write_deduplicated_samples_total" => pub deduplicated;
+        /// Remote write requests that got an error.
+        Counter "tributary_remote_write_requests_refused_total" => pub refused;
+    }
+}

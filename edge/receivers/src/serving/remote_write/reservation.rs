@@ -1,0 +1,33 @@
+//! The memory of a remote write request in the budget that all request bodies share.
+
+use crate::ingest_error::IngestError;
+use crate::remote_write::{Reservation, WriteError};
+use crate::serving::body::BodyPermit;
+
+/// A reservation grows by at least this many bytes, so that most series need not touch the budget.
+const STEP_BYTES: usize = 64 << 10;
+
+pub(super) struct BodyReservation {
+    pub(super) permit: BodyPermit,
+    /// The most that the budget gives to one request.
+    pub(super) max_bytes: usize,
+}
+
+impl Reservation for BodyReservation {
+    fn raise_to(&mut self, total_bytes: usize) -> Result<(), WriteError> {
+        let held = self.permit.bytes();
+        if total_bytes <= held {
+            return Ok(());
+        }
+        // After a retryable error, the sender would repeat this request for ever.
+        if total_bytes > self.max_bytes {
+            return Err(WriteError::Ingest(IngestError::TooLarge(format!(
+                "the decoded request needs more than the {} bytes of memory that one request can \
+                 have: lower max_samples_per_send, or raise receivers.max_buffered",
+                self.max_bytes
+            ))));
+        }
+        let wanted = total_bytes.max(held + STEP_BYTES).min(self.max_bytes);
+        self.permit.grow(wanted - held).map_err(|_| WriteError::Busy)
+    }
+}

@@ -1,0 +1,127 @@
+//! The edge as a consumer of remote write requests.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use tributary_access::{FairSlots, Slot, Volume};
+use tributary_model::{Labels, RequestSamples, Tenant};
+use tributary_proto::{ReplicaElector, off_runtime_if_large};
+use tributary_receivers::{
+    IngestError, Reservation, SampleCounts, WriteConsumer, WriteError, WriteOutcome, WriteRequest,
+};
+
+use super::checks::SeriesChecks;
+use super::decode::{Decoded, Decoder, Verdicts};
+use super::elections::Elections;
+use super::external_labels::ExternalLabels;
+use super::message::{WriteMessage, decompress};
+use crate::input::ingest::{EdgeHandle, SampleDelivery, wait_for_sync};
+use crate::input::tenants::EdgeTenant;
+
+/// The requests that are decoded at the same time. Further ones wait, and tenants take turns.
+const MAX_DECODING: usize = 8;
+
+/// Writes the samples of remote write requests to an edge's journal.
+pub struct RemoteWrite {
+    edge: EdgeHandle,
+    elections: Elections,
+    decoding: FairSlots,
+}
+
+impl WriteConsumer for RemoteWrite {
+    fn admit(&self, tenant: &Tenant) -> Result<(), IngestError> {
+        self.edge.check_limits()?;
+        let tenants = &self.edge.tenants;
+        Ok(tenants.admit(&tenants.get(tenant), Volume::Samples)?)
+    }
+
+    fn write(&self, request: WriteRequest) -> BoxFuture<'_, Result<WriteOutcome, WriteError>> {
+        Box::pin(async move {
+            let sender = self.edge.tenants.get(&request.tenant);
+            let (decoded, mut memory) = self.decode(&sender, request).await?;
+            let Decoded { samples, deduplicated, rejected, memory_bytes } = decoded;
+            let stored = count_by_kind(&samples);
+            if !samples.is_empty() {
+                // The journal's record is a copy of the samples.
+                memory.raise_to(memory_bytes + samples.bytes())?;
+                let synced = off_runtime_if_large(memory_bytes, || {
+                    self.edge.queue_series(samples, SampleDelivery::Soon)
+                })?;
+                // From here on, the journal's queue accounts for both.
+                drop(memory);
+                sender.account.add(Volume::Samples, stored.total());
+                wait_for_sync(synced).await?;
+            }
+            for (reason, count, problem) in rejected.iter() {
+                sender.account.reject(reason, count, problem);
+            }
+            Ok(WriteOutcome { stored, deduplicated, rejection: rejected.message() })
+        })
+    }
+}
+
+impl RemoteWrite {
+    pub fn new(edge: EdgeHandle, elector: Arc<dyn ReplicaElector>) -> Self {
+        let elections = Elections::new(elector);
+        RemoteWrite { edge, elections, decoding: FairSlots::new(MAX_DECODING) }
+    }
+
+    /// Returns the samples of a request, and the reservation that covers them.
+    async fn decode(
+        &self,
+        sender: &EdgeTenant,
+        request: WriteRequest,
+    ) -> Result<(Decoded, Box<dyn Reservation>), WriteError> {
+        let WriteRequest { tenant, format, is_import, adds_external_labels, body, mut memory } =
+            request;
+        let mut slot = self.decoding_slot(&tenant).await;
+        let bytes = decompress(format, &body, &mut *memory)?;
+        drop(body);
+        let message = WriteMessage::new(format, &bytes, &mut *memory)?;
+
+        let replicas = message.ha_replicas(&sender.ha_labels, &mut *memory)?;
+        let verdicts = if is_import {
+            Verdicts::store_all(replicas)
+        } else if replicas.is_empty() {
+            Verdicts::default()
+        } else {
+            // Other requests are decoded while this one waits for the cores.
+            drop(slot);
+            let verdicts = self.elections.decide(&tenant, replicas).await;
+            slot = self.decoding_slot(&tenant).await;
+            verdicts
+        };
+
+        let no_labels = Labels::default();
+        let external = if adds_external_labels { &self.edge.config.external } else { &no_labels };
+        let external = ExternalLabels::new(external);
+        let now_ms = self.edge.clock.now_ms();
+        let decoder = Decoder {
+            checks: SeriesChecks::new(&sender.account, &sender.limits, now_ms, sender.retention),
+            ha_labels: &sender.ha_labels,
+            verdicts: &verdicts,
+            external: &external,
+        };
+        let decoded = decoder.decode(&message, &mut *memory)?;
+        drop(slot);
+        Ok((decoded, memory))
+    }
+
+    async fn decoding_slot(&self, tenant: &Tenant) -> Slot {
+        self.decoding.acquire(tenant, self.edge.tenants.access.share(tenant)).await
+    }
+}
+
+fn count_by_kind(samples: &RequestSamples) -> SampleCounts {
+    let mut counts = SampleCounts::default();
+    for (_, value) in samples.rows().flat_map(|row| row.points) {
+        if value.is_histogram() {
+            counts.histograms += 1;
+        } else if value.is_exemplar() {
+            counts.exemplars += 1;
+        } else {
+            counts.floats += 1;
+        }
+    }
+    counts
+}

@@ -1,0 +1,92 @@
+//! Adds the edge's external labels to a series.
+//!
+//! The external label wins, as for spans and OTLP metrics. A different value that the series has
+//! under that name is kept as `exported_NAME`, so that two series never become one.
+
+use tributary_model::Labels;
+
+use super::series_reader::BadSeries;
+
+const PREFIX: &str = "exported_";
+/// The most times that a label is renamed, because its new name is taken too.
+const MAX_RENAMES: usize = 8;
+
+/// The external labels, prepared so that adding them allocates no names.
+pub struct ExternalLabels<'a> {
+    /// The value of each label, and its name with [`MAX_RENAMES`] prefixes. Each of its other names
+    /// is an end of that.
+    labels: Vec<(String, &'a str)>,
+}
+
+impl<'a> ExternalLabels<'a> {
+    pub fn new(labels: &'a Labels) -> Self {
+        let prefixed = |(name, value): (&str, &'a str)| (PREFIX.repeat(MAX_RENAMES) + name, value);
+        ExternalLabels { labels: labels.iter().map(prefixed).collect() }
+    }
+
+    /// Labels that were sorted stay sorted.
+    pub(super) fn add_to<'b>(
+        &'b self,
+        labels: &mut Vec<(&'b str, &'b str)>,
+    ) -> Result<(), BadSeries> {
+        for (longest_name, external) in &self.labels {
+            let mut names =
+                (0..=MAX_RENAMES).rev().map(|skip| &longest_name[skip * PREFIX.len()..]);
+            let mut value: &'b str = external;
+            let mut is_external = true;
+            while !value.is_empty() {
+                let name = names.next().ok_or(BadSeries::Labels(
+                    "it has too many labels with the prefix exported_ to get an external label",
+                ))?;
+                let own = replace(labels, name, value);
+                // A Prometheus often has the same external label as the edge of its site.
+                value = if is_external && own == value { "" } else { own };
+                is_external = false;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Sets a label, and returns its former value, which is empty if it had none.
+fn replace<'a>(labels: &mut Vec<(&'a str, &'a str)>, name: &'a str, value: &'a str) -> &'a str {
+    if let Some((_, own)) = labels.iter_mut().rfind(|(other, _)| *other == name) {
+        return std::mem::replace(own, value);
+    }
+    let place = labels.partition_point(|(other, _)| *other < name);
+    labels.insert(place, (name, value));
+    ""
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_region(own: &[(&str, &str)]) -> Option<String> {
+        let region = Labels::from_pairs([("region", "eu")]);
+        let external = ExternalLabels::new(&region);
+        let mut labels = own.to_vec();
+        external.add_to(&mut labels).ok()?;
+        Some(Vec::from_iter(labels.iter().map(|(name, value)| format!("{name}={value}"))).join(" "))
+    }
+
+    #[test]
+    fn the_external_label_wins_and_only_another_value_is_exported() {
+        assert_eq!(with_region(&[("a", "1"), ("z", "2")]).unwrap(), "a=1 region=eu z=2");
+        assert_eq!(with_region(&[("region", "")]).unwrap(), "region=eu");
+        assert_eq!(with_region(&[("region", "eu")]).unwrap(), "region=eu");
+        assert_eq!(with_region(&[("region", "us")]).unwrap(), "exported_region=us region=eu");
+        assert_eq!(
+            with_region(&[("exported_region", "us"), ("region", "us")]).unwrap(),
+            "exported_exported_region=us exported_region=us region=eu"
+        );
+    }
+
+    #[test]
+    fn a_series_that_has_all_names_is_rejected() {
+        let names = Vec::from_iter((0..=MAX_RENAMES).map(|times| PREFIX.repeat(times) + "region"));
+        let own = Vec::from_iter(names.iter().map(|name| (name.as_str(), "us")));
+        assert!(with_region(&own[..MAX_RENAMES]).is_some());
+        assert_eq!(with_region(&own), None);
+    }
+}

@@ -1,0 +1,291 @@
+//! Reads one series of a message in place: its labels are slices of the message.
+
+use std::collections::BTreeMap;
+
+use prost::Message;
+use tributary_model::{
+    HaLabels, Labels, Limit, LimitExceeded, METRIC_NAME, Point, SampleExemplar, SampleValue,
+    points_bytes,
+};
+use tributary_otlp::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, VARINT};
+use tributary_prometheus::Histogram;
+use tributary_receivers::SampleCounts;
+
+use super::checks::Rejected;
+
+const FLOAT: Key = Key::of(2, LENGTH);
+/// The memory of a reader for each byte that counts against the limit of one series. Its vectors
+/// grow by doubling, and exemplars are copied once more.
+const MEMORY_PER_BYTE: usize = 6;
+/// The memory for each byte of a histogram while it is converted. A byte can be a bucket, which is
+/// then in three growing vectors.
+const HISTOGRAM_MEMORY_PER_BYTE: usize = 48;
+
+/// One of several Prometheus servers that write the same series.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Replica<'a> {
+    /// The value of the label that all servers of the pair share.
+    pub pair: &'a str,
+    pub name: &'a str,
+}
+
+/// Why a series is rejected. The other series of its request are not affected.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum BadSeries {
+    #[error("it is no valid protobuf message: {0}")]
+    Wire(#[from] BrokenWire),
+    #[error("{0}")]
+    Labels(&'static str),
+    #[error(transparent)]
+    Limit(#[from] LimitExceeded),
+}
+
+/// Reads one series after the other into the same memory.
+#[derive(Default)]
+pub(super) struct SeriesReader<'s, 'a> {
+    /// `None` in version 1.0.
+    symbols: Option<&'s [Option<&'a str>]>,
+    pub(super) labels: Vec<(&'a str, &'a str)>,
+    pub(super) points: Vec<Point>,
+    pub(super) exemplars: Vec<(i64, SampleExemplar)>,
+    /// The size of the exemplars as they were read, in bytes.
+    pub(super) exemplar_bytes: usize,
+    /// The decoded size of the current series so far, and of the largest one.
+    bytes: usize,
+    largest_bytes: usize,
+}
+
+impl<'s, 'a> SeriesReader<'s, 'a> {
+    pub(super) fn new(symbols: Option<&'s [Option<&'a str>]>) -> Self {
+        SeriesReader { symbols, ..SeriesReader::default() }
+    }
+
+    /// Begins a series. Returns the size of its largest histogram as it was sent.
+    pub(super) fn read_labels(&mut self, series: &'a [u8]) -> Result<usize, BadSeries> {
+        self.labels.clear();
+        self.points.clear();
+        self.exemplars.clear();
+        self.exemplar_bytes = 0;
+        self.largest_bytes = self.largest_bytes.max(self.bytes());
+        self.bytes = 0;
+        Limit::WRITE_SERIES_BYTES.check(series.len())?;
+        let [histogram, _] = self.histogram_and_exemplar_keys();
+        let mut histogram_bytes = 0;
+        read_labelled(series, self.symbols, &mut self.labels, &mut self.bytes, |key, fields| {
+            if key != histogram {
+                return fields.skip(key);
+            }
+            histogram_bytes = histogram_bytes.max(fields.bytes()?.len());
+            Ok(())
+        })?;
+        if self.label(METRIC_NAME).is_none() {
+            return Err(BadSeries::Labels("it has no label __name__"));
+        }
+        Ok(histogram_bytes)
+    }
+
+    /// Reads the floats, histograms and exemplars of the series. Invalid ones are left out, and
+    /// added to `rejected`.
+    pub(super) fn read_samples(
+        &mut self,
+        series: &'a [u8],
+        rejected: &mut Rejected,
+    ) -> Result<(), BadSeries> {
+        let [histogram, exemplar] = self.histogram_and_exemplar_keys();
+        let mut fields = Cursor::new(series);
+        while !fields.is_empty() {
+            let key = fields.key()?;
+            if key == FLOAT {
+                self.push(float(fields.bytes()?)?)?;
+            } else if key == histogram {
+                match read_histogram(fields.bytes()?) {
+                    Ok(point) => self.push(point)?,
+                    Err(problem) => rejected.add("invalid_histogram", 1, || problem),
+                }
+            } else if key == exemplar {
+                let bytes_before = self.bytes;
+                let read = self.read_exemplar(fields.bytes()?);
+                self.exemplar_bytes += self.bytes - bytes_before;
+                match read {
+                    Ok(exemplar) => self.exemplars.push(exemplar),
+                    Err(over @ BadSeries::Limit(_)) => return Err(over),
+                    Err(problem) => rejected.add("invalid_exemplar", 1, || {
+                        format!("an exemplar is invalid: {problem}")
+                    }),
+                }
+            } else {
+                fields.skip(key)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts the samples of a series without decoding them. A broken rest counts as one.
+    pub(super) fn count_samples(&self, series: &[u8]) -> SampleCounts {
+        let [histogram, exemplar] = self.histogram_and_exemplar_keys();
+        let mut counts = SampleCounts::default();
+        let mut fields = Cursor::new(series);
+        while !fields.is_empty() {
+            let Ok(key) = fields.key().and_then(|key| fields.skip(key).map(|()| key)) else {
+                counts.floats += 1;
+                break;
+            };
+            counts.floats += u64::from(key == FLOAT);
+            counts.histograms += u64::from(key == histogram);
+            counts.exemplars += u64::from(key == exemplar);
+        }
+        counts
+    }
+
+    /// The sender of the series, if the series has both labels of an HA pair.
+    pub(super) fn ha_replica(&self, names: &HaLabels) -> Result<Option<Replica<'a>>, BadSeries> {
+        if names.replica_label.is_empty() {
+            return Ok(None);
+        }
+        let Some(name) = self.label(&names.replica_label) else { return Ok(None) };
+        let Some(pair) = self.label(&names.cluster_label) else { return Ok(None) };
+        Limit::LABEL_VALUE_LENGTH.check(pair.len().max(name.len()))?;
+        Ok(Some(Replica { pair, name }))
+    }
+
+    /// The value of a label. As in the stored series, the last of several counts.
+    pub(super) fn label(&self, name: &str) -> Option<&'a str> {
+        let (_, value) = *self.labels.iter().rfind(|(other, _)| *other == name)?;
+        (!value.is_empty()).then_some(value)
+    }
+
+    /// The size of the series' labels when they are encoded, in bytes.
+    pub(super) fn label_bytes(&self) -> usize {
+        self.labels.iter().map(|(name, value)| 2 + name.len() + value.len()).sum()
+    }
+
+    /// The decoded size of what was read of the series, in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes.min(Limit::WRITE_SERIES_BYTES.allowed)
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        MEMORY_PER_BYTE * self.largest_bytes.max(self.bytes())
+    }
+
+    /// The memory that the conversion of a histogram of this size needs for a moment, in bytes.
+    pub(super) fn histogram_memory_bytes(sent_bytes: usize) -> usize {
+        HISTOGRAM_MEMORY_PER_BYTE * sent_bytes
+    }
+
+    fn histogram_and_exemplar_keys(&self) -> [Key; 2] {
+        let fields = if self.symbols.is_some() { [3, 4] } else { [4, 3] };
+        fields.map(|field| Key::of(field, LENGTH))
+    }
+
+    fn push(&mut self, point: Point) -> Result<(), LimitExceeded> {
+        self.bytes += points_bytes(std::slice::from_ref(&point));
+        self.points.push(point);
+        Limit::WRITE_SERIES_BYTES.check(self.bytes)
+    }
+
+    fn read_exemplar(&mut self, message: &'a [u8]) -> Result<(i64, SampleExemplar), BadSeries> {
+        const VALUE: Key = Key::of(2, FIXED64);
+        const TIME: Key = Key::of(3, VARINT);
+        self.bytes += size_of::<(i64, SampleExemplar)>();
+        Limit::WRITE_SERIES_BYTES.check(self.bytes)?;
+        let mut labels = Vec::new();
+        let mut value = 0.0;
+        let mut time_ms = 0;
+        read_labelled(message, self.symbols, &mut labels, &mut self.bytes, |key, fields| {
+            match key {
+                VALUE => value = f64::from_bits(fields.fixed64()?),
+                TIME => time_ms = fields.varint()? as i64,
+                other => fields.skip(other)?,
+            }
+            Ok(())
+        })?;
+        let labels = Labels::from_pairs(BTreeMap::from_iter(labels));
+        Ok((time_ms, SampleExemplar { value, labels }))
+    }
+}
+
+/// Reads a series or an exemplar, whose first field has its labels. `other` reads or skips each
+/// other field. The labels add to `series_bytes`, since references to symbols can make them far
+/// larger than the message.
+#[inline]
+fn read_labelled<'a>(
+    message: &'a [u8],
+    symbols: Option<&[Option<&'a str>]>,
+    labels: &mut Vec<(&'a str, &'a str)>,
+    series_bytes: &mut usize,
+    mut other: impl FnMut(Key, &mut Cursor<'a>) -> Result<(), BrokenWire>,
+) -> Result<(), BadSeries> {
+    const LABELS: Key = Key::of(1, LENGTH);
+    const REFERENCE: Key = Key::of(1, VARINT);
+    let mut add = |label: Option<(&'a str, &'a str)>| {
+        let Some((name, value)) = label else { return Ok(()) };
+        *series_bytes += size_of::<(&str, &str)>() + name.len() + value.len();
+        Limit::WRITE_SERIES_BYTES.check(*series_bytes).map(|()| labels.push((name, value)))
+    };
+    // In version 2.0, references to names and values alternate.
+    let mut name = None;
+    let mut refer = |symbols: &[Option<&'a str>], reference: u64| {
+        let missing = "a label refers to a symbol that the request does not have";
+        let symbol = *symbols.get(reference as usize).ok_or(BadSeries::Labels(missing))?;
+        let symbol = symbol.ok_or(NOT_UTF_8)?;
+        let pair = name.map(|name| (name, symbol));
+        name = pair.is_none().then_some(symbol);
+        Ok::<_, BadSeries>(pair)
+    };
+    let mut fields = Cursor::new(message);
+    while !fields.is_empty() {
+        match (fields.key()?, symbols) {
+            (LABELS, None) => add(Some(label(fields.bytes()?)?))?,
+            (REFERENCE, Some(symbols)) => add(refer(symbols, fields.varint()?)?)?,
+            (LABELS, Some(symbols)) => {
+                let mut packed = Cursor::new(fields.bytes()?);
+                while !packed.is_empty() {
+                    add(refer(symbols, packed.varint()?)?)?;
+                }
+            }
+            (key, _) => other(key, &mut fields)?,
+        }
+    }
+    name.map_or(Ok(()), |_| Err(BadSeries::Labels("a label has a name and no value")))
+}
+
+const NOT_UTF_8: BadSeries = BadSeries::Labels("a label is not valid UTF-8");
+
+fn label(message: &[u8]) -> Result<(&str, &str), BadSeries> {
+    const NAME: Key = Key::of(1, LENGTH);
+    const VALUE: Key = Key::of(2, LENGTH);
+    let mut label = ("", "");
+    let mut fields = Cursor::new(message);
+    while !fields.is_empty() {
+        match fields.key()? {
+            NAME => label.0 = str::from_utf8(fields.bytes()?).map_err(|_| NOT_UTF_8)?,
+            VALUE => label.1 = str::from_utf8(fields.bytes()?).map_err(|_| NOT_UTF_8)?,
+            other => fields.skip(other)?,
+        }
+    }
+    Ok(label)
+}
+
+fn float(message: &[u8]) -> Result<Point, BrokenWire> {
+    const VALUE: Key = Key::of(1, FIXED64);
+    const TIME: Key = Key::of(2, VARINT);
+    let mut point = (0, SampleValue::Float(0));
+    let mut fields = Cursor::new(message);
+    while !fields.is_empty() {
+        match fields.key()? {
+            VALUE => point.1 = SampleValue::Float(fields.fixed64()?),
+            TIME => point.0 = fields.varint()? as i64,
+            other => fields.skip(other)?,
+        }
+    }
+    Ok(point)
+}
+
+fn read_histogram(message: &[u8]) -> Result<Point, String> {
+    let histogram = Histogram::decode(message);
+    let histogram = histogram.map_err(|error| format!("a native histogram is invalid: {error}"))?;
+    let counted = histogram.check_count();
+    let point = histogram.into_point().and_then(|point| counted.map(|()| point));
+    point.map_err(|error| error.to_string())
+}

@@ -1,0 +1,100 @@
+//! Remote write to an edge that cannot reach its cores.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use tokio::time::sleep;
+use tributary_edge::Options;
+use tributary_edge::remote_write::RemoteWrite;
+use tributary_model::{Labels, Tenant};
+use tributary_otlp::Config;
+use tributary_prometheus::{Version, encode_write_request};
+use tributary_proto::link::{ElectReplicas, ElectedReplicas};
+use tributary_proto::{Clock, ReplicaElector};
+use tributary_receivers::{WriteConsumer, WriteFormat, WriteRequest};
+
+use crate::kit::world::{FLUSHED, World};
+
+struct NoCores;
+
+#[async_trait]
+impl ReplicaElector for NoCores {
+    async fn elect(&self, _: ElectReplicas) -> Result<ElectedReplicas, String> {
+        Err("the link is cut".into())
+    }
+}
+
+async fn start() -> (World, RemoteWrite) {
+    let config = Config { external: Labels::from_pairs([("region", "eu")]), ..Config::default() };
+    let world = World::start(Options { config, ..Options::default() }).await;
+    let consumer = RemoteWrite::new(world.edge.clone(), Arc::new(NoCores));
+    (world, consumer)
+}
+
+/// A request to the OTLP/HTTP port, with a sample of `up` for each pair and replica.
+fn request(time_ms: i64, senders: &[(&str, &str)]) -> WriteRequest {
+    let series = senders.iter().map(|&(pair, replica)| {
+        let labels = [("__name__", "up"), ("__replica__", replica), ("cluster", pair)];
+        (Labels::from_pairs(labels), vec![(time_ms, 1.0.into())])
+    });
+    WriteRequest {
+        tenant: Tenant::default(),
+        format: WriteFormat::default(),
+        is_import: false,
+        adds_external_labels: true,
+        body: encode_write_request(&Vec::from_iter(series), Version::One).into(),
+        memory: Box::new(()),
+    }
+}
+
+/// The number of samples of each series in the store, by its labels besides the name.
+async fn stored(world: &World) -> BTreeMap<String, usize> {
+    sleep(FLUSHED).await;
+    let content = world.core.content().await;
+    let mut counts = BTreeMap::new();
+    for series in content.tenants.values().flat_map(|tenant| tenant.samples.values()) {
+        let labels = series.labels.iter().skip(1).map(|(name, value)| format!("{name}={value}"));
+        counts.insert(Vec::from_iter(labels).join(" "), series.points.len());
+    }
+    counts
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_scrape_of_an_ha_pair_arrives_once_after_an_outage_of_hours() {
+    let (world, consumer) = start().await;
+    world.core.set_silent(true);
+    for scrape in 0..4 {
+        let now_ms = world.clock.now_ms();
+        // An exporter has its own label `cluster`, and its series is at any place in a request.
+        let mut requests = [[("prod", "a"), ("logs", "a")], [("logs", "b"), ("prod", "b")]];
+        if scrape % 2 == 1 {
+            requests.iter_mut().for_each(|senders| senders.reverse());
+        }
+        for (offset_ms, senders) in (0..).zip(requests) {
+            consumer.write(request(now_ms + offset_ms, &senders)).await.expect("is acked");
+        }
+        sleep(Duration::from_secs(15)).await;
+    }
+    world.clock.set_ahead(Duration::from_secs(6 * 3600));
+    assert_eq!(stored(&world).await, BTreeMap::new());
+
+    world.core.set_silent(false);
+    let expected = ["logs", "prod"].map(|pair| (format!("cluster={pair} region=eu"), 4));
+    assert_eq!(stored(&world).await, BTreeMap::from(expected));
+    world.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_import_to_the_api_port_passes_elections_and_gets_no_external_labels() {
+    let (world, consumer) = start().await;
+    let now_ms = world.clock.now_ms();
+    consumer.write(request(now_ms, &[("prod", "a")])).await.expect("is acked");
+    let live = request(now_ms - 1000, &[("prod", "b")]);
+    let import = WriteRequest { is_import: true, adds_external_labels: false, ..live };
+    consumer.write(import).await.expect("is acked");
+    let expected = ["cluster=prod", "cluster=prod region=eu"].map(|labels| (labels.to_owned(), 1));
+    assert_eq!(stored(&world).await, BTreeMap::from(expected));
+    world.end().await;
+}
