@@ -29,10 +29,10 @@ def series(labels, samples, exemplars=()):
     return field(1, _labels(labels) + points + examples)
 
 
-def post(client, message):
+def post(client, message, port=API, path="/api/v1/write"):
     """Sends a request as a snappy block that consists of one literal, and returns the reply."""
     block = varint(len(message)) + b"\xfc" + struct.pack("<I", len(message) - 1) + message
-    return client.request(API, "POST", "/api/v1/write", block, {"Content-Type": PROTOBUF, "Content-Encoding": "snappy"})
+    return client.request(port, "POST", path, block, {"Content-Type": PROTOBUF, "Content-Encoding": "snappy"})
 
 
 def write_samples(client, samples):
