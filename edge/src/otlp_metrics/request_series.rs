@@ -13,9 +13,6 @@ use tributary_otlp::{GroupTable, Interned, Observation, RequestDeltas};
 use super::tenant_metrics::TenantMetrics;
 use crate::remote_write::{MAX_NAME_CHARS, Rejected, SeriesChecks};
 
-/// The points of a counter bring a zero at its start time along until it is this old. A repeated
-/// sample changes nothing, so the edge need not know which point is the first.
-const YOUNG_MS: i64 = 15 * 60_000;
 /// A cell has 64 bits for its value. A larger increment takes a second cell, whose weight is two to
 /// this power.
 const HIGH_SHIFT: u32 = 31;
@@ -84,7 +81,7 @@ impl SeriesSink for Collector<'_> {
         if !self.checks.is_storable(time_ms, series.len() as u64) {
             return false;
         }
-        let Temporality::Cumulative { start_ns } = temporality else {
+        if temporality == Temporality::Delta {
             let window = self.layout.window(time_ns);
             let is_added = match &series[..] {
                 [PointSeries { labels, value: Some(Measure::Histogram(histogram)), .. }] => {
@@ -98,24 +95,11 @@ impl SeriesSink for Collector<'_> {
                 }
             }
             return is_added;
-        };
-        let start_ms = (start_ns / 1_000_000) as i64;
+        }
         let mut has_all = true;
-        for PointSeries { mut labels, value, is_counter, exemplars } in series {
-            let zero = match value {
-                // The zero histogram must be the same for all points, and no later one may have a
-                // finer schema.
-                Some(Measure::Histogram(histogram)) => {
-                    (&NativeHistogram { schema: 8, ..histogram.emptied() }).into()
-                }
-                _ => 0.0.into(),
-            };
-            let points =
-                [(start_ms, zero), (time_ms, value.map_or(SampleValue::STALE, SampleValue::from))];
-            let has_begun_lately =
-                is_counter && value.is_some() && (1..=YOUNG_MS).contains(&(time_ms - start_ms));
-            let points = &points[usize::from(!has_begun_lately)..];
-            if self.checks.add(&mut self.samples, &mut labels, points) {
+        for PointSeries { mut labels, value, exemplars } in series {
+            let sample = (time_ms, value.map_or(SampleValue::STALE, SampleValue::from));
+            if self.checks.add(&mut self.samples, &mut labels, &[sample]) {
                 self.checks.add_exemplars(&mut self.samples, &labels, exemplars);
             } else {
                 has_all = false;
@@ -158,7 +142,7 @@ impl Collector<'_> {
         let series = parts.iter().map(|(name, value)| {
             let mut labels = [labels, &[(NativeHistogram::PART_LABEL, name)]].concat();
             labels.sort_by_key(|(name, _)| *name);
-            PointSeries { labels, value: Some(value), exemplars: &[], is_counter: true }
+            PointSeries { labels, value: Some(value), exemplars: &[] }
         });
         self.add_deltas(window, &Vec::from_iter(series))
     }

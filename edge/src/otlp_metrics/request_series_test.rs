@@ -63,25 +63,13 @@ fn a_tenant_promotes_and_drops_and_the_edge_adds_its_labels() {
 }
 
 #[test]
-fn a_young_counter_begins_at_zero_and_an_ended_one_gets_a_stale_marker() {
-    let point = |age_s: i64, flags| json!({"startTimeUnixNano": NOW_NS - age_s * 1_000_000_000, "timeUnixNano": NOW_NS, "asInt": 5, "flags": flags});
-    let series = read(
-        json!({}),
-        json!([sum("a", 2, json!([point(60, 0), point(3000, 0), point(0, 0), point(60, 1)]))]),
-    )
-    .unwrap();
-    let zero = (NOW_MS - 60_000, 0.0.into());
-    let five = (NOW_MS, 5.0.into());
-    let points = Vec::from_iter(series.samples.rows().take(4).map(|row| row.points));
-    assert_eq!(
-        points,
-        [
-            &[zero, five.clone()][..],
-            std::slice::from_ref(&five),
-            std::slice::from_ref(&five),
-            &[(NOW_MS, SampleValue::STALE)]
-        ]
-    );
+fn a_start_time_adds_no_sample_and_an_ended_counter_gets_a_stale_marker() {
+    // A process that began a minute ago reports the bytes that its host has sent since its boot.
+    let start_ns = NOW_NS - 60_000_000_000;
+    let point = |flags: u32| json!({"startTimeUnixNano": start_ns, "timeUnixNano": NOW_NS, "asDouble": 5e9, "flags": flags});
+    let series = read(json!({}), json!([sum("sent", 2, json!([point(0), point(1)]))])).unwrap();
+    let points = Vec::from_iter(series.samples.rows().take(2).flat_map(|row| row.points).cloned());
+    assert_eq!(points, [(NOW_MS, 5e9.into()), (NOW_MS, SampleValue::STALE)]);
 }
 
 #[test]

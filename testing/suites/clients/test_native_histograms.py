@@ -181,10 +181,7 @@ def test_exponential_histograms_and_exemplars_of_the_sdk_equal_those_in_promethe
         theirs = answers.raw(peer, "work_seconds", start, end)
 
         def are_equal():
-            ours = answers.raw(server, "work_seconds", start, end)
-            zeros = [key for key, histogram in ours.items() if histogram == {"count": 0, "sum": 0}]
-            assert len(zeros) == 3 and max(at for _, at in zeros) < min(at for _, at in theirs)
-            return answers.assert_equal({key: ours[key] for key in ours.keys() - zeros}, theirs, "histograms")
+            return answers.assert_equal(answers.raw(server, "work_seconds", start, end), theirs, "histograms")
 
         histograms = eventually(are_equal, seconds=30)
         assert list(answers.instant(server, "fine").values()) == [pytest.approx(answers.histogram_of(close_values, 8))]

@@ -52,10 +52,7 @@ def test_names_labels_and_values_equal_those_of_prometheus(tmp_path, peer):
             ours = {tuple(pair for pair in labels if pair[0] != "region"): points for labels, points in found.items()}
             assert sorted(ours.keys() ^ theirs.keys()) == []
             for labels, points in theirs.items():
-                is_counter = dict(labels)["__name__"].endswith(("_total", "_sum", "_count", "_bucket"))
-                zeros = {point for point in set(ours[labels]) - set(points) if is_counter and point[1] == 0}
-                assert [point for point in ours[labels] if point not in zeros] == points, labels
-                assert all(at < points[0][0] for at, _ in zeros), (labels, ours[labels])
+                assert ours[labels] == points, labels
             return True
 
         eventually(are_equal, seconds=30, every=1)

@@ -28,8 +28,6 @@ pub struct PointSeries<'a> {
     pub value: Option<&'a Measure>,
     /// Each with its time in milliseconds.
     pub exemplars: &'a [(i64, SampleExemplar)],
-    /// Whether it was zero at the start time of a cumulative point, and only rises.
-    pub is_counter: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -41,15 +39,15 @@ pub enum Measure {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Temporality {
-    /// The values are states, or sums since the start time. That is zero if it is not known.
-    Cumulative { start_ns: u64 },
+    /// The values are states or totals. The start time of a point is ignored, because a total can
+    /// be older than it (decision 0063).
+    Cumulative,
     /// The values are increments.
     Delta,
 }
 
 pub(super) struct DataPoint {
     pub(super) attributes: Vec<KeyValue>,
-    pub(super) start_ns: u64,
     pub(super) time_ns: u64,
     pub(super) has_ended: bool,
     /// Whether the bounds, the buckets and the count of a histogram fit together.
@@ -83,7 +81,6 @@ macro_rules! data_point {
         DataPoint {
             values: $values.collect(),
             attributes: $point.attributes,
-            start_ns: $point.start_time_unix_nano,
             time_ns: $point.time_unix_nano,
             has_ended: $point.flags & NO_RECORDED_VALUE != 0,
             is_consistent: true,

@@ -157,11 +157,7 @@ impl<S: SeriesSink> Translation<'_, S> {
                 return Ok(());
             }
             let point = DataPoint::read(metric.kind, point)?;
-            let temporality = if is_delta {
-                Temporality::Delta
-            } else {
-                Temporality::Cumulative { start_ns: point.start_ns }
-            };
+            let temporality = if is_delta { Temporality::Delta } else { Temporality::Cumulative };
             if let Some(invalid) = point.invalid {
                 self.sink.reject("invalid_histogram", &invalid.to_string(), &metric.name);
                 self.rejected_points += 1;
@@ -169,12 +165,7 @@ impl<S: SeriesSink> Translation<'_, S> {
                 let problem = "bounds have to ascend, and buckets must not exceed the count";
                 self.sink.reject("invalid_delta", problem, &metric.name);
                 self.rejected_points += 1;
-            } else if self.add_point(
-                &name,
-                matches!(kind, "counter" | "histogram"),
-                temporality,
-                &point,
-            )? {
+            } else if self.add_point(&name, temporality, &point)? {
                 self.times_ns.insert(point.time_ns);
                 has_points = true;
             } else {
@@ -197,7 +188,6 @@ impl<S: SeriesSink> Translation<'_, S> {
     fn add_point(
         &mut self,
         name: &str,
-        is_counter: bool,
         temporality: Temporality,
         point: &DataPoint,
     ) -> Result<bool, LimitExceeded> {
@@ -258,7 +248,6 @@ impl<S: SeriesSink> Translation<'_, S> {
                 labels,
                 value: (!point.has_ended).then_some(&value.number),
                 exemplars: &value.exemplars,
-                is_counter: is_counter || !value.suffix.is_empty(),
             }
         });
         Ok(self.sink.add(point.time_ns, temporality, series.collect()))
@@ -279,7 +268,6 @@ impl<S: SeriesSink> Translation<'_, S> {
         let values = vec![PointValue::plain("", Measure::Integer(1))];
         let mut point = DataPoint {
             attributes,
-            start_ns: 0,
             time_ns: 0,
             has_ended: false,
             is_consistent: true,
@@ -289,12 +277,7 @@ impl<S: SeriesSink> Translation<'_, S> {
         for time_ns in &times_ns {
             if time_ns - point.time_ns >= TARGET_INFO_EVERY_NS || times_ns.last() == Some(time_ns) {
                 point.time_ns = *time_ns;
-                self.add_point(
-                    TARGET_INFO,
-                    false,
-                    Temporality::Cumulative { start_ns: 0 },
-                    &point,
-                )?;
+                self.add_point(TARGET_INFO, Temporality::Cumulative, &point)?;
             }
         }
         self.sink.describe(Metadata {

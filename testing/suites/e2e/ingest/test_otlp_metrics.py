@@ -32,9 +32,10 @@ def send(server, body):
     assert (reply.status, otlp.partial_success(reply)) == (200, (0, ""))
 
 
-def test_a_cumulative_histogram_begins_at_zero_and_has_metadata(server):
+def test_a_cumulative_histogram_is_one_sample_and_has_metadata(server):
     send(server, request(2, "lock.wait"))
-    server.await_total("idelta(lock_wait_seconds_count[5m])", 3)
+    server.await_total("lock_wait_seconds_count", 3)
+    server.await_total("count_over_time(lock_wait_seconds_count[5m])", 1)
     server.await_total('__metadata__{metric="lock_wait_seconds"}', 1)
     metadata = server.api("metadata", metric="lock_wait_seconds")["data"]
     assert metadata == {"lock_wait_seconds": [{"type": "histogram", "help": "Waits.", "unit": "seconds"}]}
