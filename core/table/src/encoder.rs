@@ -8,7 +8,7 @@ use parquet::errors::Result;
 use parquet::file::properties::WriterProperties;
 use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
 use parquet::schema::parser::parse_message_type;
-use tributary_model::SPAN_WEIGHT;
+use tributary_model::{Amount, SPAN_WEIGHT};
 
 use crate::row::Row;
 
@@ -102,12 +102,14 @@ impl Encoder {
         columns.number(|row| (!row.group.is_sum).then(|| calls(row.count)))?;
         columns.number(|row| row.group.is_error.then(|| calls(row.count)))?;
         columns.plain::<Int64Type>(|row| if row.group.is_sum { 0 } else { row.spans as i64 })?;
-        columns.number(|row| (!row.group.is_sum).then(|| total(row.sum)))?;
+        columns.number(|row| (!row.group.is_sum).then(|| duration_seconds(row.sum)))?;
         for name in ["input_tokens", "output_tokens"].map(str::as_bytes) {
-            columns.number(|row| (row.group.sum_name.data() == name).then(|| total(row.sum)))?;
+            columns.number(|row| {
+                (row.group.sum_name.data() == name).then(|| Amount::total(row.sum))
+            })?;
         }
         columns.plain::<ByteArrayType>(|row| row.group.sum_name.clone())?;
-        columns.number(|row| row.group.is_sum.then(|| total(row.sum)))?;
+        columns.number(|row| row.group.is_sum.then(|| Amount::total(row.sum)))?;
         columns
             .repeated::<DoubleType, _>(|row| &row.buckets, |bucket| seconds(bucket.bounds_ns.0))?;
         columns
@@ -169,8 +171,8 @@ fn calls(count: u64) -> f64 {
     count as f64 / SPAN_WEIGHT as f64
 }
 
-/// Converts a delta's sum, which is in weighted millionths of a second or of an attribute's unit.
-fn total(sum: u128) -> f64 {
+/// Converts a delta's sum of weighted microseconds.
+fn duration_seconds(sum: u128) -> f64 {
     sum as f64 / (SPAN_WEIGHT as f64 * 1e6)
 }
 

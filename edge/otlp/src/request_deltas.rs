@@ -40,8 +40,8 @@ pub struct Cell {
     pub spans: u32,
     /// The first of the buckets of the cell's spans, which are a linked list.
     first: u32,
-    /// The sum of the spans' values in millionths, without their weight.
-    pub sum: u64,
+    /// The sum of the spans' values, without their weight.
+    pub sum: u128,
 }
 
 /// The contribution of one span to a cell.
@@ -50,8 +50,8 @@ pub struct Observation {
     pub weight: Weight,
     /// `None` if the group has no histogram.
     pub bucket: Option<u16>,
-    /// The observed value, in millionths. For a duration, these are microseconds.
-    pub value: u64,
+    /// A duration in microseconds, or an [`Amount`](tributary_model::Amount).
+    pub value: u128,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +70,7 @@ impl Observation {
     /// The observation of an unsampled span's duration.
     #[inline(always)]
     pub fn of_duration(layout: &Layout, duration_ns: u64) -> Self {
-        let value = duration_ns / 1000 + u64::from(duration_ns % 1000 >= 500);
+        let value = u128::from(duration_ns / 1000 + u64::from(duration_ns % 1000 >= 500));
         Observation { weight: Weight::ONE, bucket: Some(layout.bucket(duration_ns)), value }
     }
 }
@@ -125,18 +125,17 @@ impl RequestDeltas {
         cell
     }
 
-    /// Adds a span to a cell. Returns false if the cell has another weight, or if its sum would
-    /// overflow; the span then needs another cell.
+    /// Adds a span to a cell. Returns false if the cell has another weight; the span then needs
+    /// another cell.
     #[inline(always)]
     pub fn observe(&mut self, cell: u32, span: Observation) -> bool {
         let cell = &mut self.cells[cell as usize];
         if cell.weight != span.weight {
             return false;
         }
-        let Some(sum) = cell.sum.checked_add(span.value) else { return false };
         // This cannot overflow: a request has fewer spans than bytes.
         cell.spans += 1;
-        cell.sum = sum;
+        cell.sum = cell.sum.wrapping_add(span.value);
         if let Some(bucket) = span.bucket {
             let next = std::mem::replace(&mut cell.first, self.buckets.len() as u32);
             self.buckets.push(BucketOfSpan { bucket, next });
@@ -176,7 +175,10 @@ impl RequestDeltas {
             for bucket in self.buckets(cell).map(i64::from) {
                 w.signed(bucket - std::mem::replace(&mut previous, bucket));
             }
-            w.varint_u64(cell.sum);
+            match u64::try_from(cell.sum) {
+                Ok(short) => w.varint_u64(short),
+                Err(_) => w.varint(cell.sum),
+            }
         }
     }
 
@@ -222,7 +224,7 @@ impl RequestDeltas {
                 deltas.decode_buckets(r, spans, buckets)?
             };
             let window = window as u32;
-            let sum = r.varint()?;
+            let sum = r.varint_u128()?;
             deltas.cells.push(Cell {
                 slot,
                 number,
@@ -272,7 +274,8 @@ mod tests {
             let same = |cell: &Cell| (cell.slot, cell.window) == (GroupIndex(slot), window);
             let cell = deltas.cells.iter().rposition(same);
             let weight = if us % 8 == 7 { Weight(10_239) } else { Weight::ONE };
-            let span = Observation { weight, bucket: (slot > 0).then_some(bucket), value: us };
+            let span =
+                Observation { weight, bucket: (slot > 0).then_some(bucket), value: us.into() };
             let added = cell.is_some_and(|cell| deltas.observe(cell as u32, span));
             if !added {
                 let number = GroupNumber(slot + 1000);
@@ -283,7 +286,7 @@ mod tests {
     }
 
     /// Each cell with its group, window, weight, number of spans, sum and buckets.
-    fn flat(deltas: &RequestDeltas) -> Vec<(u32, i64, u32, u32, u64, Vec<u16>)> {
+    fn flat(deltas: &RequestDeltas) -> Vec<(u32, i64, u32, u32, u128, Vec<u16>)> {
         let flat = |cell: &Cell| {
             let Cell { slot, window, weight, spans, sum, .. } = *cell;
             (
@@ -322,12 +325,9 @@ mod tests {
     }
 
     #[test]
-    fn sum_beyond_64_bits_needs_a_second_cell() {
+    fn a_sum_can_exceed_64_bits() {
         let deltas = deltas(&[(1, 0, 3, u64::MAX - 1), (1, 0, 3, 2), (1, 0, 2, 3)]);
-        assert_eq!(
-            flat(&deltas),
-            [(1, 0, 1024, 1, u64::MAX - 1, vec![3]), (1, 0, 1024, 2, 5, vec![2, 3])]
-        );
+        assert_eq!(flat(&deltas), [(1, 0, 1024, 3, (1 << 64) + 3, vec![2, 3, 3])]);
     }
 
     #[test]

@@ -4,18 +4,14 @@ use std::collections::BTreeMap;
 
 use tributary_model::codec::Writer;
 use tributary_model::{
-    Family, Group, Labels, Layout, Limit, METRIC_NAME, Metadata, NativeHistogram, RequestSamples,
-    RequestSamplesBuilder, SampleValue, TOTAL_UNITS, Weight, WindowEnd,
+    Amount, Family, Group, Labels, Layout, Limit, METRIC_NAME, Metadata, NativeHistogram,
+    RequestSamples, RequestSamplesBuilder, SampleValue, Weight, WindowEnd,
 };
 use tributary_otlp::metrics::{InvalidMetrics, Measure, PointSeries, SeriesSink, Temporality};
 use tributary_otlp::{GroupTable, Interned, Observation, RequestDeltas};
 
 use super::tenant_metrics::TenantMetrics;
 use crate::remote_write::{MAX_NAME_CHARS, Rejected, SeriesChecks};
-
-/// A cell has 64 bits for its value. A larger increment takes a second cell, whose weight is two to
-/// this power.
-const HIGH_SHIFT: u32 = 31;
 
 pub(crate) struct RequestSeries {
     pub(crate) samples: RequestSamples,
@@ -158,7 +154,7 @@ impl Collector<'_> {
             let Some(value) = value else { return true };
             name =
                 labels.iter().find(|(name, _)| *name == METRIC_NAME).map_or("", |(_, value)| value);
-            let Some(units) = units_of(value) else {
+            let Some(amount) = amount_of(value) else {
                 self.reject(
                     "invalid_delta",
                     "a delta has to be between 0 and 2^64, so use cumulative temporality",
@@ -177,42 +173,26 @@ impl Collector<'_> {
                 return false;
             }
             wanted.push((group.id(self.checks.tenant()), encoded.into_bytes()));
-            increments.push(units);
+            increments.push(amount);
         }
         let Some(groups) = self.groups.intern_together(self.checks.tenant(), &wanted) else {
             self.reject("delta_series", "the edge has no room for more series of deltas, so drop labels or raise the limits of label sets", name);
             return false;
         };
         let window = *self.windows.entry(window).or_insert_with(|| self.deltas.add_window(window));
-        for (Interned { slot, number, .. }, units) in groups.into_iter().zip(increments) {
-            let mut add = |weight, value| {
-                self.deltas.add_cell(
-                    slot,
-                    number,
-                    window,
-                    Observation { weight: Weight(weight), bucket: None, value },
-                )
-            };
-            add(1, units as u64);
-            if units >> 64 > 0 {
-                add(1 << HIGH_SHIFT, (units >> 64 << (64 - HIGH_SHIFT)) as u64);
-            }
+        for (Interned { slot, number, .. }, amount) in groups.into_iter().zip(increments) {
+            let increment = Observation { weight: Weight::ONE, bucket: None, value: amount.0 };
+            self.deltas.add_cell(slot, number, window, increment);
         }
         true
     }
 }
 
-/// An increment as an integer, so that sums do not depend on their order. Whole numbers stay exact.
-fn units_of(increment: &Measure) -> Option<u128> {
-    let (whole, fraction) = match *increment {
-        Measure::Histogram(_) => return None,
-        Measure::Integer(integer) => (u64::try_from(integer).ok()?, 0.0),
-        Measure::Float(float) => {
-            (0.0..u64::MAX as f64).contains(&float).then(|| (float as u64, float.fract()))?
-        }
-    };
-    Some(
-        u128::from(whole) * u128::from(TOTAL_UNITS)
-            + (fraction * TOTAL_UNITS as f64).round() as u128,
-    )
+/// An increment as an integer, so that sums do not depend on their order.
+fn amount_of(increment: &Measure) -> Option<Amount> {
+    match *increment {
+        Measure::Histogram(_) => None,
+        Measure::Integer(integer) => integer.try_into().ok().map(Amount::of_whole),
+        Measure::Float(float) => Amount::of_float(float),
+    }
 }

@@ -3,7 +3,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tributary_access::{Access, Limits};
 use tributary_model::codec::Reader;
-use tributary_model::{Labels, Layout, SampleValue, Signal, TOTAL_UNITS, Tenant};
+use tributary_model::{Amount, Labels, Layout, SampleValue, Signal, Tenant};
 use tributary_otlp::GroupTable;
 use tributary_otlp::metrics::InvalidMetrics;
 
@@ -73,9 +73,9 @@ fn a_start_time_adds_no_sample_and_an_ended_counter_gets_a_stale_marker() {
 }
 
 #[test]
-fn deltas_are_exact_from_millionths_to_the_largest_integer_and_never_negative() {
+fn deltas_are_exact_from_trillionths_to_the_largest_integer_and_never_negative() {
     let points = [
-        ("asDouble", json!(0.000_001)),
+        ("asDouble", json!(7.5e-11)),
         ("asInt", json!(i64::MAX)),
         ("asInt", json!(-1)),
         ("asDouble", json!("NaN")),
@@ -86,16 +86,9 @@ fn deltas_are_exact_from_millionths_to_the_largest_integer_and_never_negative() 
         .map(|(field, value)| json!({"timeUnixNano": NOW_NS, field: value}))
         .collect();
     let series = read(json!({}), json!([sum("a", 1, points)])).unwrap();
-    let units: u128 = series
-        .deltas
-        .cells
-        .iter()
-        .map(|cell| u128::from(cell.sum) * u128::from(cell.weight.0))
-        .sum();
-    assert_eq!(
-        (units, series.rejected_points),
-        (i64::MAX as u128 * u128::from(TOTAL_UNITS) + 1024, 3)
-    );
+    let sums = Vec::from_iter(series.deltas.cells.iter().map(|cell| Amount(cell.sum)));
+    assert_eq!(sums, [Amount(75), Amount::of_whole(i64::MAX as u64)]);
+    assert_eq!(series.rejected_points, 3);
 }
 
 fn histogram(name: &str, buckets: u32) -> Value {

@@ -45,8 +45,9 @@ pub use otlp_metrics::OtlpMetrics;
 pub use sample::{Point, SeriesId, keep_first_values, points_bytes};
 pub use sample_value::{SampleExemplar, SampleValue};
 pub use signal::Signal;
+pub use spans::amount::Amount;
 pub use spans::attribute_sum::AttributeSum;
-pub use spans::delta::{Delta, SPAN_WEIGHT, TOTAL_UNITS};
+pub use spans::delta::{Delta, SPAN_WEIGHT};
 pub use spans::exemplar::{
     Exemplar, Exemplars, ExemplarsByGroup, SpanIds, decode_exemplars, encode_exemplars,
 };

@@ -63,7 +63,7 @@ impl SentSpan {
                 duration_ns,
             )
         });
-        // Sums are in millionths, as a duration in seconds is when it is rounded to microseconds.
+        // The oracle takes each token for a second.
         let of_tokens = self.tokens.map(|tokens| {
             let family = Family::Sum("input_tokens".into());
             (

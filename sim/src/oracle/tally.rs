@@ -24,11 +24,10 @@ pub(crate) fn tally_of(content: &DeltaSet) -> Tally {
                 // The oracle takes tokens for seconds. They are so many that they all lie in its
                 // last bucket.
                 let of_sum = (!group.family.has_histogram()).then_some((u64::MAX, delta.count));
-                let delta = Delta::from_weighted(
-                    delta.count,
-                    delta.sum,
-                    delta.durations(layout).chain(of_sum),
-                );
+                // An amount is in trillionths, and a duration in millionths of a second.
+                let sum = if of_sum.is_some() { delta.sum / 1_000_000 } else { delta.sum };
+                let delta =
+                    Delta::from_weighted(delta.count, sum, delta.durations(layout).chain(of_sum));
                 tally.add(Arc::clone(&series), WindowEnd(end.0), &delta);
             }
         }

@@ -97,8 +97,8 @@ impl CounterColumns<'_> {
             Metric::Sum | Metric::Total => totals.sum,
             Metric::Buckets => totals.buckets.iter().take(series.bucket + 1).sum(),
         };
-        running.iter().map(units).fold(0, u128::wrapping_add) as f64
-            / self.naming.units(series.metric)
+        let total = running.iter().map(units).fold(0, u128::wrapping_add);
+        series.metric.to_float(total) / self.naming.units(series.metric)
     }
 }
 

@@ -2,6 +2,11 @@
 
 use opentelemetry_proto::tonic::common::v1::AnyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
+use tributary_model::Amount;
+
+/// The largest value that a span can add to a sum. Times the greatest weight, it still fits into a
+/// delta.
+const MAX_AMOUNT: Amount = Amount::of_whole(1 << 53);
 
 /// Attributes of OpenTelemetry's conventions, each with those that take its place if it is absent:
 /// its older names, and those of widespread instrumentation.
@@ -84,12 +89,11 @@ pub(super) fn number(value: &AnyValue) -> Option<f64> {
     }
 }
 
-/// A number in millionths. `None` if it is negative, or above 18 trillion.
-pub(super) fn millionths(value: &AnyValue) -> Option<u64> {
-    if let Some(Value::IntValue(number)) = value.value {
-        return u64::try_from(number).ok()?.checked_mul(1_000_000);
-    }
-    Some((number(value)? * 1e6).round())
-        .filter(|number| (0.0..u64::MAX as f64).contains(number))
-        .map(|number| number as u64)
+/// The value that a span adds to a sum. `None` if it is negative, or above [`MAX_AMOUNT`].
+pub(super) fn amount(value: &AnyValue) -> Option<Amount> {
+    let amount = match value.value {
+        Some(Value::IntValue(number)) => Amount::of_whole(number.try_into().ok()?),
+        _ => Amount::of_float(number(value)?)?,
+    };
+    (amount <= MAX_AMOUNT).then_some(amount)
 }

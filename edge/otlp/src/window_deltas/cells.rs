@@ -51,7 +51,7 @@ impl Cells {
     pub(super) fn add(&mut self, cell: &Cell, buckets: impl Iterator<Item = u16>) {
         let weight = u64::from(cell.weight.0);
         let spans = u64::from(cell.spans);
-        let sum = u128::from(cell.sum) * u128::from(weight);
+        let sum = cell.sum.wrapping_mul(weight.into());
         self.add_parts(
             cell.slot,
             (weight * spans, spans, sum),

@@ -9,8 +9,6 @@ use crate::spans::layout::Layout;
 /// The weight of a span that stands only for itself. A span that was sampled with a probability of
 /// 1/10 has ten times this weight.
 pub const SPAN_WEIGHT: u64 = 1024;
-/// How many units of a delta's sum make 1 in a counter: a million times the weight of a span.
-pub const TOTAL_UNITS: u64 = SPAN_WEIGHT * 1_000_000;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Delta {
@@ -18,8 +16,8 @@ pub struct Delta {
     pub count: u64,
     /// The number of spans that were seen, whatever their weights.
     pub spans: u64,
-    /// The sum of the spans' values in millionths, each multiplied by its weight. A duration counts
-    /// in whole microseconds, rounded half up.
+    /// The sum of the spans' values, each multiplied by its weight. A duration counts in whole
+    /// microseconds, rounded half up, and any other value as an [`Amount`](crate::Amount).
     pub sum: u128,
     /// The fine buckets that are not empty, in ascending order, each with the sum of its spans'
     /// weights.

@@ -7,6 +7,7 @@ use serde::Serialize;
 use ts_rs::TS;
 
 use crate::codec::{DecodeError, Reader, Writer};
+use crate::spans::amount::Amount;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Family {
@@ -45,6 +46,15 @@ pub enum Metric {
     Seen,
     /// The sum of an attribute.
     Total,
+}
+
+impl Metric {
+    /// Converts the integer that deltas have for this metric. The result still has to be divided by
+    /// [`Naming::units`](crate::Naming::units).
+    #[inline]
+    pub fn to_float(self, integer: u128) -> f64 {
+        if self == Metric::Total { Amount::total(integer) } else { integer as f64 }
+    }
 }
 
 /// The label that has the value `true` for spans that are no requests: they have a parent, and are

@@ -9,7 +9,7 @@ use crate::codec::{DecodeError, Reader, Writer};
 use crate::labels::{Labels, METRIC_NAME};
 use crate::metadata::Metadata;
 use crate::spans::attribute_sum::AttributeSum;
-use crate::spans::delta::{SPAN_WEIGHT, TOTAL_UNITS};
+use crate::spans::delta::SPAN_WEIGHT;
 use crate::spans::family::{Family, Metric};
 use crate::spans::field::Field;
 use crate::spans::group::Group;
@@ -230,13 +230,12 @@ impl Naming {
         }
     }
 
-    /// Returns the number of a delta's units in one unit of the metric.
+    /// Returns the divisor that converts a result of [`Metric::to_float`] to the metric's unit.
     pub fn units(&self, metric: Metric) -> f64 {
         match metric {
             Metric::Calls | Metric::Count | Metric::Buckets | Metric::Native => SPAN_WEIGHT as f64,
             Metric::Sum => SPAN_WEIGHT as f64 * self.unit_ns as f64 / 1000.0,
-            Metric::Seen => 1.0,
-            Metric::Total => TOTAL_UNITS as f64,
+            Metric::Seen | Metric::Total => 1.0,
         }
     }
 }

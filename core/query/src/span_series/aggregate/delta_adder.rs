@@ -203,13 +203,13 @@ impl DeltaAdder {
                     let mut sum = 0u128;
                     let running = windows.sums().iter().map(|delta| {
                         sum = sum.wrapping_add(*delta);
-                        sum as f64
+                        self.metric.to_float(sum)
                     });
                     let sums_at = sums.len();
                     sums.push(0.0);
                     sums.extend(running);
-                    sums.resize(sums_at + rows + 1, sum as f64);
-                    let opening = opening.sum as f64;
+                    sums.resize(sums_at + rows + 1, self.metric.to_float(sum));
+                    let opening = self.metric.to_float(opening.sum);
                     columns.push(Column { bucket: 0, layout, opening, sums_at: Some(sums_at) });
                 }
                 Metric::Buckets => {

@@ -4,7 +4,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message;
-use tributary_model::{Family, Metric, Naming};
+use tributary_model::{AttributeSum, Family, Metric, Naming};
 
 use super::counting::{attribute, request, span};
 use super::oracle::{NOW, TestWalker};
@@ -27,7 +27,7 @@ fn series(walker: &mut TestWalker, request: &ExportTraceServiceRequest) -> Vec<S
             .windows
             .values()
             .map(|delta| if metric == Metric::Total { delta.sum } else { delta.count.into() });
-        let value = units.sum::<u128>() as f64 / naming.units(metric);
+        let value = metric.to_float(units.sum()) / naming.units(metric);
         lines.push(format!(
             "{}{} {value}",
             naming.metric(&content.group.family, metric),
@@ -78,6 +78,23 @@ fn tokens_count_once_under_their_old_and_new_names() {
     // The second time, all groups are cached.
     let mut walker = TestWalker::new(&Config::default());
     assert_eq!([(); 2].map(|()| series(&mut walker, &request)), [expected.clone(), expected]);
+}
+
+#[test]
+fn a_sum_keeps_small_amounts_and_large_ones() {
+    let sums =
+        vec![AttributeSum { name: "cost".into(), attribute: "cost".into(), ..Default::default() }];
+    let mut walker = TestWalker::new(&Config { sums, ..Config::default() });
+    for (each, total) in [
+        (Value::DoubleValue(0.000_000_4), "0.0004"),
+        (Value::StringValue("0.000000000075".into()), "0.000000075"),
+        (Value::IntValue(9_000_000_000_001), "9000000000001000"),
+        (Value::IntValue(i64::MAX), "0"),
+    ] {
+        let one = Span { attributes: vec![attribute("cost", each)], ..span("a", NOW - 1, NOW) };
+        let expected = format!(r#"cost_total{{service_name="shop"}} {total}"#);
+        assert_eq!(series(&mut walker, &request(vec![one; 1000])), [expected]);
+    }
 }
 
 #[test]

@@ -13,7 +13,7 @@ use tributary_model::{
 };
 
 use crate::text::text;
-use crate::walker::attributes::{KeyList, millionths, number};
+use crate::walker::attributes::{KeyList, amount, number};
 use crate::walker::peer::PeerKeys;
 use crate::walker::resources::SERVICE_NAME;
 use crate::walker::*;
@@ -145,7 +145,7 @@ pub(crate) fn expected(
                 if let Some(value) = value {
                     delta.count += weight;
                     delta.spans += 1;
-                    delta.sum += u128::from(value) * u128::from(weight);
+                    delta.sum = delta.sum.wrapping_add(value * u128::from(weight));
                 } else {
                     delta.observe_weighted(
                         layout,
@@ -194,7 +194,7 @@ fn derived(
     span: &Span,
     resource: &[KeyValue],
     config: &Config,
-) -> Vec<(Group, Option<u64>)> {
+) -> Vec<(Group, Option<u128>)> {
     let labels = |names: &[String], own: &[KeyValue]| {
         let value = |name| find(own, name).or_else(|| find(resource, name));
         Labels::from_pairs(
@@ -218,7 +218,7 @@ fn derived(
     }
     for sum in &config.sums {
         let Some(value) =
-            find(&span.attributes, &sum.attribute).map(|value| millionths(value).unwrap_or(0))
+            find(&span.attributes, &sum.attribute).map(|value| amount(value).unwrap_or_default().0)
         else {
             continue;
         };
@@ -235,7 +235,7 @@ fn derived(
 }
 
 /// The group of a span that is one end of a call. The names of peers have tests of their own.
-fn call(group: &Group, span: &Span, has_parent: bool) -> Option<(Group, Option<u64>)> {
+fn call(group: &Group, span: &Span, has_parent: bool) -> Option<(Group, Option<u128>)> {
     let mut keys = KeyList::default();
     let peer_keys = PeerKeys::new(&mut keys, |_| true);
     let values =

@@ -5,7 +5,7 @@ use tributary_model::{InvalidWeight, SpanIds, Weight};
 use super::Walk;
 use crate::group_table::{GroupIndex, GroupNumber};
 use crate::request_deltas::Observation;
-use crate::walker::attributes::{millionths, number};
+use crate::walker::attributes::{amount, number};
 use crate::walker::known::{Contribution, Derived};
 use crate::walker::pending::Measured;
 use crate::walker::{Broken, MAX_CELLS, MAX_GROUP_BYTES};
@@ -100,11 +100,11 @@ impl Walk<'_> {
         let (observation, call) = match contribution {
             Contribution::Duration => (duration, None),
             Contribution::Attribute(key) => {
-                let value = self.values[key].as_ref().and_then(millionths);
+                let value = self.values[key].as_ref().and_then(amount);
                 // An invalid value adds zero. So its group has a cell, which counts towards the
                 // limits of the request.
                 self.walked.invalid_numbers += u64::from(value.is_none());
-                (of_value(value.unwrap_or(0)), None)
+                (of_value(value.unwrap_or_default().0), None)
             }
             Contribution::OutboundCall => (duration, ids()),
             Contribution::InboundCall => {
@@ -130,8 +130,8 @@ impl Walk<'_> {
         self.other_cell(known, window, span)
     }
 
-    /// Finds or adds a cell for a group whose latest cell is of another request, window or weight,
-    /// or full. Returns its index.
+    /// Finds or adds a cell for a group whose latest cell is of another request, window or weight.
+    /// Returns its index.
     fn other_cell(&mut self, known: u32, window: u32, span: Observation) -> Result<u32, Broken> {
         let partial = &mut self.walked.partial;
         let group = self.cache.known.get_mut(known);
