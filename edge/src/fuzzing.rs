@@ -49,5 +49,6 @@ pub fn otlp_metrics(request: &[u8]) {
         |_| Some(layout.buckets()),
         |number| Some(GroupIndex(number.0)),
     );
-    assert_eq!(decoded.map(|decoded| decoded.cells), Ok(deltas.cells));
+    let decoded = decoded.map(|decoded| (decoded.cells, decoded.bucket_counts));
+    assert_eq!(decoded, Ok((deltas.cells, deltas.bucket_counts)));
 }

@@ -37,6 +37,6 @@ pub use group_table::{
 };
 pub use json::{FieldName, JsonError, json_text};
 pub use json_to_protobuf::json_to_protobuf;
-pub use request_deltas::{Cell, Observation, RequestDeltas};
+pub use request_deltas::{BucketCount, Cell, Observation, RequestDeltas};
 pub use walker::{MAX_ATTRIBUTE_KEYS, WalkError, Walked, Walker};
 pub use window_deltas::{Totals, WindowDeltas};

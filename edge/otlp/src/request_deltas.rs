@@ -8,6 +8,7 @@
 //!
 //! ```text
 //! layout id (8 bytes) · number of windows, their ends · number of cells, each (group, [window], spans, [weight], buckets, sum)
+//!     · until the end, each bucket count (cell, bucket, spans)
 //! ```
 
 use std::collections::BTreeSet;
@@ -24,6 +25,8 @@ pub struct RequestDeltas {
     pub windows: Vec<WindowEnd>,
     pub cells: Vec<Cell>,
     buckets: Vec<BucketOfSpan>,
+    /// What the cells of OTLP histograms have besides their first observation.
+    pub bucket_counts: Vec<BucketCount>,
     /// Keeps the cells' group indexes valid. `None` if the request was read from a journal.
     pub generation: Option<Generation>,
 }
@@ -42,6 +45,15 @@ pub struct Cell {
     first: u32,
     /// The sum of the spans' values, without their weight.
     pub sum: u128,
+}
+
+/// Further spans of a cell that are all in one bucket, and add nothing to its sum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BucketCount {
+    /// The index of the cell in [`RequestDeltas::cells`].
+    pub cell: u32,
+    pub bucket: u16,
+    pub spans: u32,
 }
 
 /// The contribution of one span to a cell.
@@ -82,6 +94,7 @@ impl RequestDeltas {
             windows: Vec::new(),
             cells: Vec::new(),
             buckets: Vec::new(),
+            bucket_counts: Vec::new(),
             generation: None,
         }
     }
@@ -95,6 +108,7 @@ impl RequestDeltas {
         self.windows.capacity() * size_of::<WindowEnd>()
             + self.cells.capacity() * size_of::<Cell>()
             + self.buckets.capacity() * size_of::<BucketOfSpan>()
+            + self.bucket_counts.capacity() * size_of::<BucketCount>()
     }
 
     pub fn add_window(&mut self, end: WindowEnd) -> u32 {
@@ -180,10 +194,17 @@ impl RequestDeltas {
                 Err(_) => w.varint(cell.sum),
             }
         }
+        let mut previous_cell = 0;
+        for &BucketCount { cell, bucket, spans } in &self.bucket_counts {
+            w.signed(i64::from(cell) - previous_cell);
+            w.varint_u64(bucket.into());
+            w.varint_u64(spans.into());
+            previous_cell = cell.into();
+        }
     }
 
-    /// Decodes the deltas. `slot` looks up a group by its number, `buckets` returns the number of
-    /// buckets of a layout.
+    /// Decodes the deltas, which reach to the end of `r`. `slot` looks up a group by its number,
+    /// `buckets` returns the number of buckets of a layout.
     pub fn decode(
         r: &mut Reader<'_>,
         buckets: impl Fn(LayoutId) -> Option<usize>,
@@ -235,7 +256,33 @@ impl RequestDeltas {
                 sum,
             });
         }
+        deltas.decode_bucket_counts(r, buckets)?;
         Ok(deltas)
+    }
+
+    fn decode_bucket_counts(
+        &mut self,
+        r: &mut Reader<'_>,
+        buckets: usize,
+    ) -> Result<(), DecodeError> {
+        let mut cell = 0i64;
+        while !r.is_empty() {
+            cell = cell.wrapping_add(r.signed()?);
+            let bucket = r.varint()?;
+            let spans = r.varint()?;
+            let is_valid = (0..self.cells.len() as i64).contains(&cell)
+                && bucket < buckets as u64
+                && spans <= u32::MAX.into();
+            if !is_valid {
+                return Err(DecodeError::Bad("bucket count"));
+            }
+            self.bucket_counts.push(BucketCount {
+                cell: cell as u32,
+                bucket: bucket as u16,
+                spans: spans as u32,
+            });
+        }
+        Ok(())
     }
 
     /// Decodes the buckets of a cell's spans, and returns the index of the first.
@@ -306,7 +353,9 @@ mod tests {
         fn encoding_round_trips(
             spans in proptest::collection::vec((0..5u32, 0..3i64, 0..4u16, any::<u64>()), 0..60),
         ) {
-            let deltas = deltas(&spans);
+            let mut deltas = deltas(&spans);
+            let cells = (0..deltas.cells.len() as u32).step_by(2);
+            deltas.bucket_counts = cells.map(|cell| BucketCount { cell, bucket: 3, spans: !cell }).collect();
             let mut w = Writer::new();
             deltas.encode(&mut w);
             let bytes = w.into_bytes();
@@ -315,6 +364,7 @@ mod tests {
             let read = RequestDeltas::decode(&mut r, |_| Some(4), slot).expect("decodes");
             prop_assert_eq!(r.finish(), Ok(()));
             prop_assert_eq!(flat(&read), flat(&deltas));
+            prop_assert_eq!(&read.bucket_counts, &deltas.bucket_counts);
             prop_assert_eq!(read.cells.iter().map(|cell| cell.spans as usize).sum::<usize>(), spans.len());
         }
 

@@ -6,6 +6,7 @@
 //!                        └─ delta points ─▶ groups and windows, as from spans
 //! ```
 
+mod delta_groups;
 mod ingest;
 pub(crate) mod request_series;
 #[cfg(test)]

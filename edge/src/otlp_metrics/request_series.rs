@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use tributary_model::codec::Writer;
 use tributary_model::{
-    Amount, Family, Group, Labels, Layout, Limit, METRIC_NAME, Metadata, NativeHistogram,
-    RequestSamples, RequestSamplesBuilder, SampleValue, Weight, WindowEnd,
+    Layout, Limit, Metadata, RequestSamples, RequestSamplesBuilder, SampleValue, WindowEnd,
 };
-use tributary_otlp::metrics::{InvalidMetrics, Measure, PointSeries, SeriesSink, Temporality};
-use tributary_otlp::{GroupTable, Interned, Observation, RequestDeltas};
+use tributary_otlp::metrics::{InvalidMetrics, PointSeries, SeriesSink, Temporality};
+use tributary_otlp::{GroupTable, RequestDeltas};
 
+use super::delta_groups::DeltaGroups;
 use super::tenant_metrics::TenantMetrics;
 use crate::remote_write::{MAX_NAME_CHARS, Rejected, SeriesChecks};
 
@@ -79,12 +78,7 @@ impl SeriesSink for Collector<'_> {
         }
         if temporality == Temporality::Delta {
             let window = self.layout.window(time_ns);
-            let is_added = match &series[..] {
-                [PointSeries { labels, value: Some(Measure::Histogram(histogram)), .. }] => {
-                    self.add_parts(window, labels, histogram)
-                }
-                series => self.add_deltas(window, series),
-            };
+            let is_added = self.add_deltas(window, &series);
             if is_added {
                 for PointSeries { labels, exemplars, .. } in &series {
                     self.checks.add_exemplars(&mut self.samples, labels, exemplars);
@@ -125,74 +119,20 @@ impl SeriesSink for Collector<'_> {
 }
 
 impl Collector<'_> {
-    /// Adds the delta of an exponential histogram, as a counter for each of its parts.
-    fn add_parts(
-        &mut self,
-        window: WindowEnd,
-        labels: &[(&str, &str)],
-        histogram: &NativeHistogram,
-    ) -> bool {
-        let parts = Vec::from_iter(
-            histogram.parts().into_iter().map(|(name, value)| (name, Measure::Float(value))),
-        );
-        let series = parts.iter().map(|(name, value)| {
-            let mut labels = [labels, &[(NativeHistogram::PART_LABEL, name)]].concat();
-            labels.sort_by_key(|(name, _)| *name);
-            PointSeries { labels, value: Some(value), exemplars: &[] }
-        });
-        self.add_deltas(window, &Vec::from_iter(series))
-    }
-
     /// Adds all series of a point or none, because the buckets of a histogram would otherwise
     /// disagree for ever.
     fn add_deltas(&mut self, window: WindowEnd, series: &[PointSeries<'_>]) -> bool {
-        let mut wanted = Vec::new();
-        let mut increments = Vec::new();
-        let mut name = "";
-        for PointSeries { labels, value, .. } in series {
+        let mut groups = DeltaGroups::default();
+        for one in series {
             // Other senders may go on adding to the series.
-            let Some(value) = value else { return true };
-            name =
-                labels.iter().find(|(name, _)| *name == METRIC_NAME).map_or("", |(_, value)| value);
-            let Some(amount) = amount_of(value) else {
-                self.reject(
-                    "invalid_delta",
-                    "a delta has to be between 0 and 2^64, so use cumulative temporality",
-                    name,
-                );
-                return false;
-            };
-            let group = Group {
-                family: Family::Otlp,
-                dimensions: Labels::from_pairs(labels.iter().copied()),
-                ..Group::default()
-            };
-            let mut encoded = Writer::new();
-            group.encode(&mut encoded);
-            if !self.checks.allows(labels, encoded.len()) {
+            let Some(value) = one.value else { return true };
+            if !groups.add(one.labels.clone(), value, &mut self.checks) {
                 return false;
             }
-            wanted.push((group.id(self.checks.tenant()), encoded.into_bytes()));
-            increments.push(amount);
         }
-        let Some(groups) = self.groups.intern_together(self.checks.tenant(), &wanted) else {
-            self.reject("delta_series", "the edge has no room for more series of deltas, so drop labels or raise the limits of label sets", name);
-            return false;
-        };
+        let Some(interned) = groups.intern(self.groups, &mut self.checks) else { return false };
         let window = *self.windows.entry(window).or_insert_with(|| self.deltas.add_window(window));
-        for (Interned { slot, number, .. }, amount) in groups.into_iter().zip(increments) {
-            let increment = Observation { weight: Weight::ONE, bucket: None, value: amount.0 };
-            self.deltas.add_cell(slot, number, window, increment);
-        }
+        groups.write(&interned, window, self.layout, &mut self.deltas);
         true
-    }
-}
-
-/// An increment as an integer, so that sums do not depend on their order.
-fn amount_of(increment: &Measure) -> Option<Amount> {
-    match *increment {
-        Measure::Histogram(_) => None,
-        Measure::Integer(integer) => integer.try_into().ok().map(Amount::of_whole),
-        Measure::Float(float) => Amount::of_float(float),
     }
 }

@@ -37,7 +37,9 @@ pub use batches::section::{Deltas, Section, sections};
 pub use compensated_sum::compensated_add;
 pub use encoding::Encoding;
 pub use ha_labels::HaLabels;
-pub use histogram::{HistogramBucket, InvalidHistogram, MixedSchemas, NativeHistogram};
+pub use histogram::{
+    HistogramBucket, HistogramPart, InvalidHistogram, MixedSchemas, NativeHistogram,
+};
 pub use labels::{Labels, METRIC_NAME};
 pub use limits::{Limit, LimitExceeded, MAX_AHEAD_MS};
 pub use metadata::Metadata;

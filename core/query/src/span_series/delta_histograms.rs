@@ -1,12 +1,12 @@
 //! Builds native histograms from the counters in which the deltas of exponential histograms are
 //! added up (decision 0064).
 //!
-//! Each bucket is a counter of its own, in any shard. A selection finds only those that have had a
+//! Each part is a group of its own, in any shard. A selection finds only those that have had a
 //! delta lately. So if it finds any, all of them are read in a second pass.
 
 use std::collections::BTreeMap;
 
-use tributary_model::{Labels, NativeHistogram};
+use tributary_model::{HistogramPart, Labels, NativeHistogram};
 use tributary_store::{MatchOp, Matcher};
 
 use super::SpanSeries;
@@ -59,7 +59,11 @@ impl SpanSeries {
                     continue;
                 }
                 let value = |part: &Series| {
-                    part.values[part.times.partition_point(|other| other <= time).max(1) - 1]
+                    let at = part.times.partition_point(|other| other <= time).max(1) - 1;
+                    match part.natives.get(at) {
+                        Some(page) => HistogramPart::Page(page.positive.clone()),
+                        None => HistogramPart::Total(part.values[at]),
+                    }
                 };
                 let histogram =
                     NativeHistogram::from_parts(names.iter().copied().zip(parts.iter().map(value)));

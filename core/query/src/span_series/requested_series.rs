@@ -29,6 +29,10 @@ impl GroupSeries {
     pub(super) const OTLP_COUNTER: Self =
         GroupSeries { metric: Metric::Total, name: String::new(), bucket: 0, le: String::new() };
 
+    /// The same for a group that is a page of a histogram's buckets.
+    pub(super) const OTLP_PAGE: Self =
+        GroupSeries { metric: Metric::Native, name: String::new(), bucket: 0, le: String::new() };
+
     /// All series of one metric.
     pub(super) fn of(
         family: &Family,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use tributary_model::{
-    Family, GroupId, Labels, METRIC_NAME, Metadata, Metric, NativeHistogram, SampleExemplar,
-    SeriesId,
+    Family, GRID_NS, GroupId, Labels, METRIC_NAME, Metadata, Metric, NativeHistogram,
+    SampleExemplar, SeriesId,
 };
 use tributary_proto::DAY_MS;
 use tributary_store::{GroupHistory, Projection, RetentionCutoffs, Tier, View};
@@ -66,6 +66,13 @@ impl ShardReader<'_> {
             if self.reads_histogram_parts() { (self.cutoffs.hours_ms, range.1) } else { range };
         let counters =
             self.view.find_otlp_counters(tenant, &matchers, days).await.map_err(store_error)?;
+        let is_page = |(_, labels): &(GroupId, Labels)| {
+            labels.get(NativeHistogram::PART_LABEL).is_some_and(NativeHistogram::is_page)
+        };
+        let (pages, counters): (Vec<_>, Vec<_>) = counters.into_iter().partition(is_page);
+        if self.reads_histogram_parts() {
+            self.read_family(&[GroupSeries::OTLP_PAGE], pages, range, &mut answer).await?;
+        }
         if !counters.is_empty() {
             self.read_family(&[GroupSeries::OTLP_COUNTER], counters, range, &mut answer).await?;
         }
@@ -217,6 +224,8 @@ impl ShardReader<'_> {
             Projection::default()
         } else if metrics == [GroupSeries::OTLP_COUNTER] {
             Projection { sums: true, ..Projection::default() }
+        } else if metrics == [GroupSeries::OTLP_PAGE] {
+            Projection { bounds_ns: Some(GRID_NS.into()), ..Projection::default() }
         } else {
             self.requested.projection(self.reading)
         };

@@ -7,7 +7,7 @@ use hashbrown::HashTable;
 use tributary_model::Delta;
 
 use crate::group_table::GroupIndex;
-use crate::request_deltas::Cell;
+use crate::request_deltas::{BucketCount, Cell};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cells {
@@ -57,6 +57,14 @@ impl Cells {
             (weight * spans, spans, sum),
             buckets.map(|bucket| (bucket, weight)),
         );
+    }
+
+    /// Adds the bucket counts of a request's cell.
+    pub(super) fn add_counts(&mut self, cell: &Cell, counts: &[BucketCount]) {
+        let weight = u64::from(cell.weight.0);
+        let spans: u64 = counts.iter().map(|count| u64::from(count.spans)).sum();
+        let buckets = counts.iter().map(|count| (count.bucket, weight * u64::from(count.spans)));
+        self.add_parts(cell.slot, (weight.wrapping_mul(spans), spans, 0), buckets);
     }
 
     /// Adds all rows of another table. `bucket` says where each of its buckets is added.

@@ -85,6 +85,11 @@ impl WindowDeltas {
                 self.by_window.extend(request.windows.iter().map(key).zip(windows));
             }
         }
+        for counts in request.bucket_counts.chunk_by(|a, b| a.cell == b.cell) {
+            let cell = &request.cells[counts[0].cell as usize];
+            let key = (request.windows[cell.window as usize], request.layout);
+            self.by_window.entry(key).or_default().add_counts(cell, counts);
+        }
     }
 
     /// Adds all deltas of `other`.

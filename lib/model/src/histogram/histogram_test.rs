@@ -65,7 +65,7 @@ fn parts_give_the_histogram_again_in_at_most_schema_3() {
     )
     .parts();
     let again = NativeHistogram::from_parts(
-        parts.iter().rev().map(|(name, value)| (name.as_str(), *value)),
+        parts.iter().rev().map(|(name, value)| (name.as_str(), value.clone())),
     );
     assert_eq!(
         again,
@@ -73,6 +73,19 @@ fn parts_give_the_histogram_again_in_at_most_schema_3() {
             "{{schema:3 count:10 sum:2.5 z_bucket:1 z_bucket_w:1e-128 offset:1 buckets:[3 3] n_buckets:[3]}}"
         )
     );
+}
+
+#[test]
+fn buckets_on_both_sides_of_the_end_of_a_page_keep_their_indexes() {
+    let positive = Vec::from([-129, -128, 127, 128, 8000].map(|index| (index, 2.0)));
+    let zero_threshold = NativeHistogram::OTLP_ZERO_THRESHOLD;
+    let sent =
+        NativeHistogram { schema: 3, count: 10.0, zero_threshold, positive, ..Default::default() };
+    let parts = sent.parts();
+    let names = Vec::from_iter(parts.iter().map(|(name, _)| name.as_str()));
+    assert_eq!(names, ["count", "sum", "+3/-1", "+3/0", "+3/1", "+3/31"]);
+    let values = parts.iter().map(|(_, part)| part.clone());
+    assert_eq!(NativeHistogram::from_parts(names.into_iter().zip(values)), sent);
 }
 
 #[test]

@@ -16,6 +16,7 @@ mod text;
 use thiserror::Error;
 
 pub use self::arithmetic::MixedSchemas;
+pub use self::parts::HistogramPart;
 use crate::limits::{Limit, LimitExceeded};
 
 #[derive(Clone, Debug, Default, PartialEq)]

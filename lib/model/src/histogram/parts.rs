@@ -1,18 +1,29 @@
-//! A histogram as named **parts** that add up like counters: its count, its sum, and each bucket.
+//! A histogram as named **parts** that add up like counters: its count, its sum, and its buckets in
+//! **pages**.
+//!
+//! A page has 256 neighbouring buckets of one sign and one schema, so that they fit into the
+//! buckets of a [`Delta`](crate::Delta). Page 0 has the indexes from -128 to 127. With schema 3,
+//! these are the values from 0.000014 to 60,000, so most histograms have only one page.
 
-use std::collections::BTreeMap;
+use super::{MAX_INDEX, MIN_SCHEMA, NativeHistogram};
 
-use super::{MAX_SCHEMA, MIN_SCHEMA, NativeHistogram};
+#[derive(Clone, Debug, PartialEq)]
+pub enum HistogramPart {
+    Total(f64),
+    /// The buckets that are not empty, each as its index from -128 to 127 and its count.
+    Page(Vec<(i32, f64)>),
+}
 
 const SUM: &str = "sum";
 /// A counter cannot fall, so negative sums add up in a part of their own.
 const NEGATIVE_SUM: &str = "-sum";
 const ZERO: &str = "zero";
-/// The finest schema of parts. It is that of the span metrics, and bounds their number.
+/// The finest schema of parts. It is that of the span metrics, and bounds the number of buckets.
 const PART_SCHEMA: i32 = 3;
+const PAGE_BUCKETS: i32 = 256;
 
 impl NativeHistogram {
-    /// The label that has the name of a part, such as `+3:17` for the positive bucket 17 of
+    /// The label that has the name of a part, such as `+3/0` for page 0 of the positive buckets of
     /// schema 3.
     pub const PART_LABEL: &str = "__part__";
     pub const COUNT_PART: &str = "count";
@@ -20,70 +31,84 @@ impl NativeHistogram {
     pub const OTLP_ZERO_THRESHOLD: f64 = 1e-128;
 
     /// The parts of an exponential histogram.
-    pub fn parts(&self) -> Vec<(String, f64)> {
+    pub fn parts(&self) -> Vec<(String, HistogramPart)> {
         let mut histogram = self.clone();
         while histogram.schema > PART_SCHEMA {
             histogram.halve_resolution();
         }
         let NativeHistogram { schema, count, sum, zero_count, positive, negative, .. } = histogram;
-        let sum = if sum < 0.0 { (NEGATIVE_SUM, -sum) } else { (SUM, sum) };
-        let mut parts = Vec::from(
-            [(Self::COUNT_PART, count), sum, (ZERO, zero_count)]
-                .map(|(name, value)| (name.into(), value)),
+        let mut totals = vec![(Self::COUNT_PART, count)];
+        totals.push(if sum < 0.0 { (NEGATIVE_SUM, -sum) } else { (SUM, sum) });
+        if zero_count != 0.0 {
+            totals.push((ZERO, zero_count));
+        }
+        let mut parts = Vec::from_iter(
+            totals.into_iter().map(|(name, total)| (name.to_owned(), HistogramPart::Total(total))),
         );
         for (sign, buckets) in [('+', positive), ('-', negative)] {
-            parts.extend(
-                buckets
-                    .into_iter()
-                    .map(|(index, count)| (format!("{sign}{schema}:{index}"), count)),
-            );
+            for of_page in buckets.chunk_by(|a, b| page_of(a.0) == page_of(b.0)) {
+                let page = page_of(of_page[0].0);
+                let moved =
+                    of_page.iter().map(|(index, count)| (index - page * PAGE_BUCKETS, *count));
+                parts
+                    .push((format!("{sign}{schema}/{page}"), HistogramPart::Page(moved.collect())));
+            }
         }
         parts
     }
 
-    /// The histogram with the lowest schema among the parts that are not zero. Its count is that of
-    /// its buckets.
-    pub fn from_parts<'a>(parts: impl Iterator<Item = (&'a str, f64)>) -> Self {
+    /// Whether the part with this name is a page of buckets.
+    pub fn is_page(name: &str) -> bool {
+        parse_page(name).is_some()
+    }
+
+    /// The histogram with the lowest schema among the pages that are not empty. Its count is that
+    /// of its buckets.
+    pub fn from_parts<'a>(parts: impl Iterator<Item = (&'a str, HistogramPart)>) -> Self {
         let empty = |schema| NativeHistogram {
             schema,
             zero_threshold: Self::OTLP_ZERO_THRESHOLD,
             ..Self::default()
         };
         let mut totals = empty(PART_SCHEMA);
-        let mut by_schema = BTreeMap::new();
-        for (name, value) in parts.filter(|(_, value)| *value != 0.0) {
-            match (name, bucket_of(name)) {
-                (SUM, _) => totals.sum += value,
-                (NEGATIVE_SUM, _) => totals.sum -= value,
-                (ZERO, _) => {
-                    totals.zero_count = value;
-                    totals.count = value;
+        let mut pages = Vec::new();
+        for (name, part) in parts {
+            match (name, part) {
+                (SUM, HistogramPart::Total(sum)) => totals.sum += sum,
+                (NEGATIVE_SUM, HistogramPart::Total(sum)) => totals.sum -= sum,
+                (ZERO, HistogramPart::Total(count)) => {
+                    totals.zero_count = count;
+                    totals.count = count;
                 }
-                (_, Some((schema, index))) => {
-                    let histogram = by_schema.entry(schema).or_insert_with(|| empty(schema));
+                (_, HistogramPart::Page(mut buckets)) if !buckets.is_empty() => {
+                    let Some((schema, page)) = parse_page(name) else { continue };
+                    buckets.iter_mut().for_each(|(index, _)| *index += page * PAGE_BUCKETS);
+                    buckets.retain(|(index, _)| index.abs() <= MAX_INDEX);
+                    let mut histogram = empty(schema);
+                    histogram.count = buckets.iter().map(|(_, count)| count).sum();
                     if name.starts_with('-') {
-                        &mut histogram.negative
+                        histogram.negative = buckets;
                     } else {
-                        &mut histogram.positive
+                        histogram.positive = buckets;
                     }
-                    .push((index, value));
-                    histogram.count += value;
+                    pages.push(histogram);
                 }
                 _ => {}
             }
         }
-        // The sum also sorts the buckets.
-        let terms =
-            Vec::from_iter(by_schema.values().chain([&totals]).map(|histogram| (histogram, 1.0)));
+        let terms = Vec::from_iter(pages.iter().chain([&totals]).map(|histogram| (histogram, 1.0)));
         Self::weighted_sum(&terms).expect("all are exponential")
     }
 }
 
-/// The schema and the index in the name of a bucket.
-fn bucket_of(name: &str) -> Option<(i32, i32)> {
-    let (schema, index) = name.strip_prefix(['+', '-'])?.split_once(':')?;
+fn page_of(index: i32) -> i32 {
+    (index + PAGE_BUCKETS / 2).div_euclid(PAGE_BUCKETS)
+}
+
+/// The schema and the number in the name of a page.
+fn parse_page(name: &str) -> Option<(i32, i32)> {
+    let (schema, page) = name.strip_prefix(['+', '-'])?.split_once('/')?;
     let schema = schema.parse().ok()?;
-    let index = index.parse::<i32>().ok()?;
-    ((MIN_SCHEMA..=MAX_SCHEMA).contains(&schema) && index.unsigned_abs() <= super::MAX_INDEX as u32)
-        .then_some((schema, index))
+    let page = page.parse::<i16>().ok()?;
+    (MIN_SCHEMA..=PART_SCHEMA).contains(&schema).then_some((schema, page.into()))
 }

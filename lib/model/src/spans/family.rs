@@ -26,7 +26,8 @@ pub enum Family {
     /// `input_tokens`, and no buckets.
     Sum(String),
     /// The counters of OTLP metrics with delta temporality. A group is one series, and its
-    /// dimensions are all labels of that, with `__name__` and `le`.
+    /// dimensions are all labels of that, with `__name__` and `le`. Or it is one
+    /// [part](crate::HistogramPart) of an exponential histogram.
     Otlp,
 }
 

@@ -52,6 +52,12 @@ impl NativeHistogram {
     }
 }
 
+/// The upper bound of the bucket that has this index in [`NativeHistogram::of_grid`]. The index has
+/// to be from -159 to 136.
+pub(crate) fn bound_ns(index: i32) -> u64 {
+    GRID_NS[(index - FIRST_POWER * BUCKETS_PER_DOUBLING as i32) as usize]
+}
+
 /// The number of a duration's bits, after its highest one, that select an entry of
 /// [`BOUNDS_BELOW`]. The durations of an entry differ by at most 6.25 %, so at most one bound lies
 /// among them.

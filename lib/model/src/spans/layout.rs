@@ -89,6 +89,12 @@ impl Layout {
         (grid::bounds_below(duration_ns) + dividing) as u16
     }
 
+    /// The fine bucket that stores the bucket with this index in a
+    /// [page](crate::HistogramPart::Page). The grid gives it the same index when it is read.
+    pub fn bucket_of_page(&self, index: i32) -> u16 {
+        self.bucket(grid::bound_ns(index))
+    }
+
     /// For each fine bucket, the index of the bucket that it belongs to in a classic histogram with
     /// these bounds. If one of them lies inside a fine bucket, that belongs to the side which has
     /// its middle.
