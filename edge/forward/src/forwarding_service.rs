@@ -23,7 +23,7 @@ use tributary_receivers::{IngestError, LARGE_BYTES};
 use crate::destination::Destination;
 use crate::entry::{Audience, Entry};
 use crate::progress::{DropReason, Progress};
-use crate::queue::{APPEND_BYTES, Queue, QueueReader, record_bytes};
+use crate::record_log::{APPEND_BYTES, RecordLog, RecordReader, record_bytes};
 use crate::sender::Sender;
 
 metric_specs! {
@@ -83,7 +83,7 @@ pub struct Undelivered(Vec<String>);
 pub struct ForwardingService {
     options: Options,
     files: Arc<dyn Files>,
-    queue: Arc<Queue>,
+    queue: Arc<RecordLog>,
     appends: mpsc::UnboundedReceiver<Append>,
     /// The latest destinations, which `senders` follows.
     wanted: watch::Receiver<Vec<Destination>>,
@@ -100,7 +100,7 @@ pub struct ForwardingService {
 #[derive(Clone)]
 pub struct ForwardingHandle {
     large_bodies: Arc<Semaphore>,
-    queue: Arc<Queue>,
+    queue: Arc<RecordLog>,
     /// The receivers' memory for bodies limits this channel, because each element has a body.
     appends: mpsc::UnboundedSender<Append>,
     wanted: watch::Sender<Vec<Destination>>,
@@ -126,7 +126,8 @@ impl ForwardingService {
     ) -> BoxFuture<'static, Result<(Self, ForwardingHandle), OpenError>> {
         Box::pin(async move {
             let dir = format!("{}/queue", options.dir);
-            let queue = Queue::open(files.clone(), dir, options.limit_bytes, RECENT_BYTES).await?;
+            let queue =
+                RecordLog::open(files.clone(), dir, options.limit_bytes, RECENT_BYTES).await?;
             let stored = files.read(&positions_path(&options)).await?.map_or_else(BTreeMap::new, |text| {
             serde_json::from_slice(&text).unwrap_or_else(|error| {
                 warn!("the positions in the forwarding queue are damaged, so all of it is sent again: {error}");
@@ -289,7 +290,7 @@ impl ForwardingService {
             let first = self.queue.extent().first;
             let senders = self.senders.borrow().clone();
             let end = self.queue.end_of_first_segment().await;
-            let mut reader = QueueReader::new(self.queue.clone(), first);
+            let mut reader = RecordReader::new(self.queue.clone(), first);
             let mut entries = Vec::new();
             while let Some(entry) =
                 reader.read().await.ok().flatten().filter(|_| reader.position() <= end)

@@ -29,7 +29,7 @@ mod forwarding_service;
 pub mod fuzzing;
 mod message;
 mod progress;
-mod queue;
+mod record_log;
 mod sampling;
 mod sender;
 

@@ -17,7 +17,7 @@ use crate::destination::{Compression, Destination, Export};
 use crate::entry::Entry;
 use crate::message::{count_items, split};
 use crate::progress::{DropReason, InFlight, Progress};
-use crate::queue::{Queue, QueueReader};
+use crate::record_log::{RecordLog, RecordReader};
 
 /// How long a sender that has caught up waits for more entries to join.
 const LINGER: Duration = Duration::from_millis(100);
@@ -39,7 +39,7 @@ pub(crate) struct Sender {
 }
 
 struct Input {
-    reader: QueueReader,
+    reader: RecordReader,
     /// An entry that did not fit into the last batch.
     held: Option<Entry>,
     memory: Arc<Semaphore>,
@@ -53,9 +53,9 @@ struct Batch {
 
 impl Sender {
     /// Never returns.
-    pub(crate) async fn run(self, queue: Arc<Queue>) {
+    pub(crate) async fn run(self, queue: Arc<RecordLog>) {
         let first = queue.extent().first;
-        let reader = QueueReader::new(queue, self.progress.restart(first));
+        let reader = RecordReader::new(queue, self.progress.restart(first));
         let input = Input {
             reader,
             held: None,

@@ -19,7 +19,7 @@ use super::waiting::{MARGIN_MS, Waiting, WaitingRecord};
 use crate::entry::{Audience, Entry, MAX_BODY_BYTES};
 use crate::message::span::select_spans;
 use crate::message::{count_items, split};
-use crate::queue::{APPEND_BYTES, Queue, QueueReader};
+use crate::record_log::{APPEND_BYTES, RecordLog, RecordReader};
 
 /// The interval between two rounds. A request is read once for all decisions of a round.
 const ROUND_EVERY: Duration = Duration::from_secs(2);
@@ -65,7 +65,7 @@ pub(super) async fn run(sampler: &TenantSampler) {
 }
 
 /// Runs one round, and returns the time that it has spent on the requests of earlier rounds.
-async fn release(sampler: &TenantSampler, log: &Arc<Queue>) -> Result<Duration, LogError> {
+async fn release(sampler: &TenantSampler, log: &Arc<RecordLog>) -> Result<Duration, LogError> {
     let (round, memory_bytes) = {
         let waiting = &sampler.state().waiting;
         (waiting.next_round(), waiting.memory_bytes as usize)
@@ -73,7 +73,7 @@ async fn release(sampler: &TenantSampler, log: &Arc<Queue>) -> Result<Duration, 
     let new = round.new.clone();
     let began = Instant::now();
     let mut reading_again = Duration::ZERO;
-    let mut reader = QueueReader::new(log.clone(), Index(0));
+    let mut reader = RecordReader::new(log.clone(), Index(0));
     let mut kept = Vec::new();
     let mut kept_bytes = 0;
     for record in off_runtime_if_large(memory_bytes, || round.into_requests()) {
@@ -81,7 +81,7 @@ async fn release(sampler: &TenantSampler, log: &Arc<Queue>) -> Result<Duration, 
         let request = reader.read_with(Record::decode).await?.and_then(|read| read.request);
         let Some(request) = request.filter(|_| reader.position() == record.index.next()) else {
             // The reader has reported the damage, and has gone beyond it.
-            reader = QueueReader::new(log.clone(), record.index.next());
+            reader = RecordReader::new(log.clone(), record.index.next());
             continue;
         };
         let permit =

@@ -20,7 +20,7 @@ use super::rate::SpanRate;
 use super::record::{Decision, Record, Summary};
 use super::waiting::{Waiting, WaitingRecord};
 use crate::entry::Entry;
-use crate::queue::{APPEND_BYTES, Queue, QueueReader, record_bytes};
+use crate::record_log::{APPEND_BYTES, RecordLog, RecordReader, record_bytes};
 
 metric_specs! {
     /// 1 if the node has not exchanged ids with the cores for ten seconds.
@@ -48,7 +48,7 @@ pub(crate) struct TenantSampler {
     pub(super) metrics: SamplerMetrics,
     /// Ends the wait for the next round of the release.
     pub(super) hurry: Notify,
-    log: OnceCell<Arc<Queue>>,
+    log: OnceCell<Arc<RecordLog>>,
     /// The receivers' memory for bodies limits this channel.
     appends: mpsc::UnboundedSender<Append>,
     policies: Mutex<Arc<Policies>>,
@@ -157,7 +157,7 @@ impl TenantSampler {
     }
 
     /// Opens and replays the waiting log at its first use.
-    pub(super) async fn log(&self) -> Result<&Arc<Queue>, LogError> {
+    pub(super) async fn log(&self) -> Result<&Arc<RecordLog>, LogError> {
         self.log.get_or_try_init(|| Box::pin(self.recover())).await
     }
 
@@ -257,16 +257,16 @@ impl TenantSampler {
         log.append(records).await.map(|_| first)
     }
 
-    async fn recover(&self) -> Result<Arc<Queue>, LogError> {
+    async fn recover(&self) -> Result<Arc<RecordLog>, LogError> {
         let Environment { options, usage } = &*self.environment;
         let log =
-            Queue::open(options.files.clone(), self.path("log"), options.disk_bytes, 0).await?;
+            RecordLog::open(options.files.clone(), self.path("log"), options.disk_bytes, 0).await?;
         // Without a valid index, the kept spans of the whole log are sent again.
         let stored = options.files.read(&self.path("progress")).await?;
         let stored: Progress =
             stored.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
         let mut recovered = Waiting::default();
-        let mut reader = QueueReader::new(log.clone(), Index(0));
+        let mut reader = RecordReader::new(log.clone(), Index(0));
         recovered.released = Index(stored.released).min(log.extent().next);
         recovered.published = (Index(stored.published).min(log.extent().next), 0);
         recovered.relay = stored.relay;

@@ -18,7 +18,7 @@ pub(crate) const APPEND_BYTES: usize = 4 << 20;
 /// The memory overhead of a record, in bytes.
 const RECORD_OVERHEAD_BYTES: usize = 64;
 
-pub(crate) struct Queue {
+pub(crate) struct RecordLog {
     log: Mutex<SegmentLog>,
     extent: watch::Sender<Extent>,
     /// Records that could not be read.
@@ -36,7 +36,7 @@ pub(crate) struct Extent {
     recent_limit_bytes: usize,
 }
 
-impl Queue {
+impl RecordLog {
     /// The caller keeps the log within `limit_bytes`. The latest `recent_limit_bytes` of it are
     /// also in memory.
     pub(crate) async fn open(
@@ -54,7 +54,11 @@ impl Queue {
             damaged.add(damage.to.0 - damage.from.0);
             warn!("the forwarding queue is damaged, so check the disk: {damage}");
         }
-        Ok(Arc::new(Queue { log: Mutex::new(log), extent: watch::Sender::new(extent), damaged }))
+        Ok(Arc::new(RecordLog {
+            log: Mutex::new(log),
+            extent: watch::Sender::new(extent),
+            damaged,
+        }))
     }
 
     pub(crate) fn extent(&self) -> watch::Ref<'_, Extent> {
@@ -121,16 +125,16 @@ pub(crate) fn record_bytes([head, body]: &[Bytes; 2]) -> usize {
 
 /// Reads the entries of a queue in order. It skips those that are damaged, or that were removed
 /// meanwhile.
-pub(crate) struct QueueReader {
-    queue: Arc<Queue>,
+pub(crate) struct RecordReader {
+    queue: Arc<RecordLog>,
     next: Index,
     /// A reader of one segment, and the end of what it has.
     files: Option<(LogReader, Index)>,
 }
 
-impl QueueReader {
-    pub(crate) fn new(queue: Arc<Queue>, next: Index) -> Self {
-        QueueReader { queue, next, files: None }
+impl RecordReader {
+    pub(crate) fn new(queue: Arc<RecordLog>, next: Index) -> Self {
+        RecordReader { queue, next, files: None }
     }
 
     /// The index after all that was read or skipped.
