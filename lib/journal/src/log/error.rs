@@ -15,6 +15,9 @@ pub enum LogError {
     Disk(#[from] DiskError),
     #[error("record of {bytes} bytes is over the limit of {MAX_RECORD_BYTES}")]
     TooLarge { bytes: usize },
+    /// The next record is larger than its reader has allowed, and is still unread.
+    #[error("the next record has {bytes} bytes, which is more than its reader takes")]
+    LargerThanAllowed { bytes: usize },
     #[error(
         "{path}: segment format {found} is unknown, this version knows {known}; start the version of \
          tributary that wrote it"

@@ -26,6 +26,7 @@ on_every_disk!(
     a_reader_survives_a_trim,
     an_unknown_format_is_refused,
     a_damaged_header_loses_no_records,
+    a_reader_stops_before_a_record_that_is_larger_than_it_allows,
     an_oversized_record_is_refused_on_write_and_on_read,
     records_with_impossible_indexes_are_rejected,
     a_record_after_too_short_a_gap_is_rejected,
@@ -375,6 +376,17 @@ async fn a_damaged_header_loses_no_records(rig: &mut dyn Rig) {
     let [damage] = &recovered.damaged[..] else { panic!("{:?}", recovered.damaged) };
     assert!(damage.to_string().contains("no record is lost"), "{damage}");
     assert_eq!(read(&log, 0).await, records(0..2));
+}
+
+async fn a_reader_stops_before_a_record_that_is_larger_than_it_allows(rig: &mut dyn Rig) {
+    let (mut log, _) = open(rig, BIG).await;
+    let records = [900, 10, 1000].map(|bytes| Bytes::from(vec![7; bytes]));
+    log.append(records.to_vec()).await.unwrap();
+    let mut reader = log.read_from(Index(1));
+    assert_eq!(reader.next_up_to(10).await.unwrap(), Some((Index(1), records[1].clone())));
+    let error = reader.next_up_to(999).await.unwrap_err();
+    assert!(matches!(error, LogError::LargerThanAllowed { bytes: 1000 }), "{error}");
+    assert_eq!(reader.next_up_to(1000).await.unwrap(), Some((Index(2), records[2].clone())));
 }
 
 async fn an_oversized_record_is_refused_on_write_and_on_read(rig: &mut dyn Rig) {

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::read_ahead::ReadAhead;
+use super::record::{self, HEAD_BYTES, Head};
 use super::segment::Segment;
-use super::{Index, LogError, Result, record};
+use super::{Index, LogError, Result};
 
 /// Reads from an index up to the last record that was durable when the reader was created. It keeps
 /// the segment files open, so trimming the log does not disturb it. In memory it holds one record
@@ -26,7 +27,13 @@ impl LogReader {
     /// The next record. Indexes are contiguous, except for the damage that was reported when the
     /// log was opened.
     pub async fn next(&mut self) -> Result<Option<(Index, Bytes)>> {
-        Ok(self.next_with_offset().await?.map(|(index, _, payload)| (index, payload)))
+        self.next_up_to(usize::MAX).await
+    }
+
+    /// The same, but a record of more than `max_bytes` is not loaded into memory. The result is
+    /// then [`LogError::LargerThanAllowed`], and a later call can read it.
+    pub async fn next_up_to(&mut self, max_bytes: usize) -> Result<Option<(Index, Bytes)>> {
+        Ok(self.next_with_offset(max_bytes).await?.map(|(index, _, payload)| (index, payload)))
     }
 
     /// Skips the records before `index`, most of them without reading them.
@@ -38,7 +45,10 @@ impl LogReader {
     }
 
     /// The next record, with its offset in the segment file.
-    pub(super) async fn next_with_offset(&mut self) -> Result<Option<(Index, u64, Bytes)>> {
+    pub(super) async fn next_with_offset(
+        &mut self,
+        max_bytes: usize,
+    ) -> Result<Option<(Index, u64, Bytes)>> {
         while let Some(segment) = self.segments.front() {
             let input = self.input.get_or_insert_with(|| {
                 let start = segment.start_for(self.next);
@@ -54,6 +64,12 @@ impl LogReader {
                 self.segments.pop_front();
                 self.input = None;
                 continue;
+            }
+            if let Some(head) = Head::parse(&input.peek(HEAD_BYTES).await?)
+                && head.index >= self.next
+                && head.len > max_bytes
+            {
+                return Err(LogError::LargerThanAllowed { bytes: head.len });
             }
             let Some(record) = record::read(input).await? else {
                 let path = segment.path.clone();

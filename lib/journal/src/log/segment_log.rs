@@ -133,6 +133,11 @@ impl SegmentLog {
         self.segments.iter()
     }
 
+    /// Changes the size from which on a segment gets no further batch.
+    pub fn set_segment_bytes(&mut self, segment_bytes: u64) {
+        self.options.segment_bytes = segment_bytes;
+    }
+
     /// Raises the segment size to `segment_bytes`, if it is smaller.
     pub fn hold_at_least(&mut self, segment_bytes: u64) {
         self.options.segment_bytes = self.options.segment_bytes.max(segment_bytes);

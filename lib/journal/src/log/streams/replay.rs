@@ -32,7 +32,7 @@ use crate::log::SegmentLog;
 pub(super) async fn replay(log: &SegmentLog, dir: &str) -> Result<(StreamsState, BatchEnd)> {
     let mut replay = Replay::new(log);
     let mut reader = log.read_from(log.first_index());
-    while let Some((index, at, payload)) = reader.next_with_offset().await? {
+    while let Some((index, at, payload)) = reader.next_with_offset(usize::MAX).await? {
         let taken = Item::parse(&payload).and_then(|item| {
             let location = RecordLocation::new(index.into(), at, payload.len());
             replay.take(item, location)
