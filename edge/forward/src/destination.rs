@@ -13,7 +13,7 @@ use crate::message::edits::Edits;
 
 #[derive(Clone)]
 pub struct Destination {
-    /// The name under which its position in the queue is stored.
+    /// The name under which requests are queued for it.
     pub name: String,
     pub signals: Vec<Signal>,
     /// The tenants whose requests it gets. Empty: all.
@@ -73,7 +73,11 @@ impl Destination {
 
     pub(crate) fn takes(&self, signal: Signal, tenant: &Tenant, audience: Audience) -> bool {
         (audience == Audience::All || (audience == Audience::Sampled) == self.is_sampled)
-            && self.signals.contains(&signal)
-            && (self.tenants.is_empty() || self.tenants.contains(tenant))
+            && self.serves(signal, tenant)
+    }
+
+    /// Whether it gets requests of this signal and tenant, sampled or not.
+    pub(crate) fn serves(&self, signal: Signal, tenant: &Tenant) -> bool {
+        self.signals.contains(&signal) && (self.tenants.is_empty() || self.tenants.contains(tenant))
     }
 }

@@ -13,7 +13,7 @@ use tributary_proto::off_runtime_if_large;
 use tributary_receivers::{Consumed, Consumer, Context, ExportRequest, IngestError};
 
 use crate::entry::{Audience, Entry, MAX_BODY_BYTES};
-use crate::forwarding_service::ForwardingHandle;
+use crate::forwarding_handle::ForwardingHandle;
 use crate::message::count_items;
 use crate::sampling::SamplerHandle;
 
@@ -89,10 +89,9 @@ impl ForwardingConsumer {
             entry.audience = Audience::Unsampled;
         }
         if self.forwarder.takes(*signal, tenant, entry.audience) {
-            let is_shared = self.context.access.is_shared(tenant);
             // A full queue may reject a request many times, and the sampler must not get each of
             // them.
-            writes.insert(0, self.forwarder.append(entry, body.clone(), is_shared).boxed());
+            writes.insert(0, self.forwarder.append(entry, body.clone()).boxed());
         }
         Ok(writes)
     }

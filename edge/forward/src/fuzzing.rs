@@ -1,5 +1,8 @@
 //! The entry point of the fuzz target for forwarded requests.
 
+use std::sync::Arc;
+
+use async_trait::async_trait;
 use bytes::Bytes;
 use opentelemetry_proto::tonic::collector::logs::v1::ExportLogsServiceRequest;
 use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceRequest;
@@ -7,19 +10,25 @@ use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use prost::Message;
 use serde::Serialize;
 use serde_json::Value;
-use tributary_model::{Signal, Threshold};
+use tributary_model::{Signal, Tenant, Threshold};
 use tributary_otlp::json_to_protobuf;
 
+use crate::addressed_entry::AddressedEntry;
+use crate::delivery::check_rounds;
+use crate::entry::{Audience, Entry};
 use crate::message::span::select_spans;
 use crate::message::{count_items, split};
 use crate::sampling::policies::Policies;
 use crate::sampling::record::Record;
-use crate::{AttributeEdits, Edits};
+use crate::{AttributeEdits, Destination, Edits, Export, Exporter, Outcome};
 
 /// Converts, edits and splits a request as each signal, and checks that no part is too large, no
 /// item is invented, and no match of a mask is left.
 pub fn check(input: &[u8]) {
     check_sampling(input);
+    if let Some(addressed) = AddressedEntry::decode(Bytes::copy_from_slice(input)) {
+        addressed.recipients.names().for_each(drop);
+    }
     let attributes =
         r#"{"remove": ["a*"], "hash": ["service.*"], "rename": {"b": "c"}, "add": {"d": "e"}}"#;
     let attributes: AttributeEdits = serde_json::from_str(attributes).expect("they are valid");
@@ -37,6 +46,9 @@ pub fn check(input: &[u8]) {
     for signal in Signal::ALL {
         let request = json_to_protobuf(signal, input).unwrap_or_else(|_| input.into());
         check_edits(&edits, signal, &request);
+        for edits in [&Edits::default(), &edits, &masking] {
+            check_messages(edits, signal, &request);
+        }
         let masked = check_edits(&masking, signal, &request).unwrap_or_default();
         match signal {
             Signal::Traces => check_masked::<ExportTraceServiceRequest>(&masked),
@@ -50,7 +62,7 @@ pub fn check(input: &[u8]) {
 /// Returns the edited request, if the request is valid.
 fn check_edits(edits: &Edits, signal: Signal, request: &[u8]) -> Option<Bytes> {
     let items = count_items(signal, request).ok()?;
-    let edited = edits.apply(signal, request).ok()?;
+    let edited = edits.apply(signal, request, usize::MAX).ok()?;
     let request = Bytes::from(edited.request);
     let kept = count_items(signal, &request).expect("edits keep a request valid");
     let parts = split(request.clone(), 200).expect("edits keep a request valid");
@@ -58,6 +70,32 @@ fn check_edits(edits: &Edits, signal: Signal, request: &[u8]) -> Option<Bytes> {
     assert!(in_parts.sum::<u64>() <= kept && kept + edited.failed <= items);
     assert!(parts.iter().all(|part| part.len() <= 200));
     Some(request)
+}
+
+/// Turns a request into small messages, as a sender does.
+fn check_messages(edits: &Edits, signal: Signal, request: &[u8]) {
+    let Ok(items) = count_items(signal, request) else { return };
+    let entry = Entry {
+        signal,
+        tenant: Tenant::default(),
+        audience: Audience::All,
+        items: items as u32,
+        arrival_ms: 0,
+        plain_bytes: request.len() as u32,
+        is_gzip: false,
+        body: Bytes::copy_from_slice(request),
+    };
+    let destination = Destination::of_traces("fuzzed", Arc::new(NoServer));
+    check_rounds(&Destination { edits: edits.clone(), message_bytes: 200, ..destination }, entry);
+}
+
+struct NoServer;
+
+#[async_trait]
+impl Exporter for NoServer {
+    async fn export(&self, _: &Export) -> Outcome {
+        unreachable!("the messages are only prepared")
+    }
 }
 
 /// Checks that a destination that decodes the request finds `@` in no text but a key.

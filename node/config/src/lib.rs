@@ -172,6 +172,10 @@ impl Config {
         }
         checks.count("destinations", self.destinations.len(), 0..=64);
         for (name, destination) in &self.destinations {
+            // Each request in the queue has the names of its destinations.
+            if name.len() > 255 {
+                checks.invalid("destinations", name, "names of at most 255 bytes");
+            }
             checks.section(&format!("destinations.{name}"), |checks| destination.check(checks));
         }
         checks.section("forwarding", |checks| self.forwarding.check(checks));

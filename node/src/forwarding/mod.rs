@@ -121,6 +121,7 @@ async fn open_forwarder(
         // The counts are delivered afterwards, and a supervisor does not wait for both in full.
         shutdown_timeout: config.edge.shutdown.timeout.get() / if is_draining { 1 } else { 2 },
         needs_all_destinations: is_draining,
+        access: process.access(),
     };
     let opened = Box::pin(ForwardingService::open(
         options,

@@ -143,7 +143,8 @@ impl EdgeSetup {
             observed.tell_damage();
         }
         let producer = ProducerId { edge: handle.id(), boot };
-        let (forwarder, to_forwarder) = Box::pin(self.open_forwarder(files.clone())).await?;
+        let (forwarder, to_forwarder) =
+            Box::pin(self.open_forwarder(files.clone(), access.clone())).await?;
         let sampling = SamplerOptions {
             dir: "sampling".into(),
             disk_bytes: QUEUE_LIMIT_BYTES,
@@ -189,6 +190,7 @@ impl EdgeSetup {
     async fn open_forwarder(
         &self,
         files: Arc<SimDisk>,
+        access: Arc<Access>,
     ) -> Result<(ForwardingService, ForwardingHandle), OpenError> {
         let destination = |exporter| Destination {
             is_sampled: true,
@@ -201,6 +203,7 @@ impl EdgeSetup {
             clients_wait: true,
             shutdown_timeout: Duration::from_secs(2),
             needs_all_destinations: true,
+            access,
         };
         let destinations = self.destination.iter().map(|exporter| destination(exporter.clone()));
         ForwardingService::open(options, destinations.collect(), files).await

@@ -20,9 +20,6 @@ use super::keys::BODY;
 use super::mask::MaskSelection;
 use super::value::{ENTRY_KEY, ENTRY_VALUE, ItemError, ValueEdits, max_end, put_fields};
 
-/// Hashes, masks and added attributes can make a request larger. This limits a hostile one.
-const MAX_EDITED_BYTES: usize = 96 << 20;
-
 /// For each level below a message, the fields that lead on to its items.
 type Path = &'static [&'static [u32]];
 
@@ -44,7 +41,7 @@ pub(crate) struct Edited {
 pub(crate) enum EditError {
     #[error("the request cannot be edited: {0}")]
     Malformed(ItemError),
-    #[error("the edits make the request larger than {MAX_EDITED_BYTES} bytes")]
+    #[error("the edits make the request larger than a message")]
     TooLarge,
 }
 
@@ -52,6 +49,7 @@ struct Editor<'a> {
     edits: &'a Edits,
     masks: MaskSelection<'a>,
     has_masks: bool,
+    max_bytes: usize,
     failed: Cell<u64>,
     failure: Cell<Option<ItemError>>,
 }
@@ -65,16 +63,25 @@ enum Failure {
 type Result<T = (), E = Failure> = std::result::Result<T, E>;
 
 impl Edits {
-    pub(crate) fn apply(&self, signal: Signal, request: &[u8]) -> Result<Edited, EditError> {
+    /// Hashes, masks and added attributes can make a request larger. The edits end as soon as it
+    /// has more than `max_bytes`.
+    pub(crate) fn apply(
+        &self,
+        signal: Signal,
+        request: &[u8],
+        max_bytes: usize,
+    ) -> Result<Edited, EditError> {
         let editor = Editor {
             edits: self,
             masks: self.masks.selection(),
             has_masks: !self.masks.is_empty(),
+            max_bytes,
             failed: Cell::new(0),
             failure: Cell::new(None),
         };
-        let mut out = Vec::with_capacity(request.len() + request.len() / 8);
+        let mut out = Vec::with_capacity(max_bytes.min(request.len() + request.len() / 8));
         match editor.put_request(&mut out, request, signal) {
+            Ok(()) if out.len() > max_bytes => Err(EditError::TooLarge),
             Ok(()) => Ok(Edited {
                 request: out,
                 failed: editor.failed.get(),
@@ -194,7 +201,7 @@ impl<'a> Editor<'a> {
                 _ if self.has_masks => self.put_masked_scalar(out, field, schema)?,
                 _ => out.extend_from_slice(field.whole),
             }
-            if out.len() > MAX_EDITED_BYTES {
+            if out.len() > self.max_bytes {
                 return Err(Failure::TooLarge);
             }
         }
@@ -203,7 +210,7 @@ impl<'a> Editor<'a> {
                 put_string_attribute(out, 1, key.as_bytes(), text.as_bytes());
             }
         }
-        Ok(())
+        if out.len() > self.max_bytes { Err(Failure::TooLarge) } else { Ok(()) }
     }
 
     fn put_attribute(

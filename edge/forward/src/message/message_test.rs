@@ -41,7 +41,7 @@ fn edit(signal: Signal, settings: Value, request: &Value) -> Vec<u8> {
         attributes: serde_json::from_value(field("attributes", json!({}))).unwrap(),
         ..Edits::default()
     };
-    edits.apply(signal, &encode(signal, request)).unwrap().request
+    edits.apply(signal, &encode(signal, request), usize::MAX).unwrap().request
 }
 
 #[track_caller]

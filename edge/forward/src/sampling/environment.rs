@@ -7,7 +7,7 @@ use tributary_journal::disk::Files;
 use tributary_proto::{Clock, DecisionRelay, Gauge};
 
 use super::waiting::Waiting;
-use crate::forwarding_service::ForwardingHandle;
+use crate::forwarding_handle::ForwardingHandle;
 
 pub struct SamplerOptions {
     /// The folder in which each tenant has one of its own.

@@ -8,10 +8,10 @@ use bytes::Bytes;
 use tributary_model::Threshold;
 use tributary_model::codec::{Reader, Writer};
 
-use crate::entry::Entry;
+use crate::addressed_entry::AddressedEntry;
 use crate::message::span::TraceId;
 
-const FORMAT: u8 = 1;
+const FORMAT: u8 = 2;
 
 /// A trace that is kept, with the threshold that it has passed. That of an exemplar's trace is
 /// [`Threshold::NEVER`].
@@ -37,7 +37,8 @@ pub(crate) struct Summary {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Record {
     pub(crate) summary: Summary,
-    pub(crate) request: Option<Entry>,
+    /// The request, with the sampled destinations that there were when it arrived.
+    pub(crate) request: Option<AddressedEntry>,
 }
 
 /// A collision only makes the sampler read a request in vain.
@@ -68,7 +69,7 @@ impl Decision {
 impl Record {
     pub(crate) fn encode(&self) -> [Bytes; 2] {
         let Summary { is_own, time_ms, baseline, decisions, traces } = &self.summary;
-        let [head, body] = self.request.as_ref().map(Entry::encode).unwrap_or_default();
+        let [head, body] = self.request.as_ref().map(AddressedEntry::encode).unwrap_or_default();
         let mut w = Writer::new();
         w.fixed([FORMAT, u8::from(*is_own)]);
         w.fixed(time_ms.to_le_bytes());
@@ -91,7 +92,7 @@ impl Record {
             traces: r.bytes().ok()?.as_chunks().0.iter().copied().map(u32::from_le_bytes).collect(),
         };
         let rest = record.slice(record.len() - r.left()..);
-        let request = if rest.is_empty() { None } else { Some(Entry::decode(rest)?) };
+        let request = if rest.is_empty() { None } else { Some(AddressedEntry::decode(rest)?) };
         Some(Record { summary, request })
     }
 }

@@ -16,6 +16,7 @@ use tributary_proto::off_runtime_if_large;
 use super::record::Record;
 use super::tenant::TenantSampler;
 use super::waiting::{MARGIN_MS, Waiting, WaitingRecord};
+use crate::addressed_entry::AddressedEntry;
 use crate::entry::{Audience, Entry, MAX_BODY_BYTES};
 use crate::message::span::select_spans;
 use crate::message::{count_items, split};
@@ -79,7 +80,9 @@ async fn release(sampler: &TenantSampler, log: &Arc<RecordLog>) -> Result<Durati
     for record in off_runtime_if_large(memory_bytes, || round.into_requests()) {
         reader.skip_to(record.index);
         let request = reader.read_with(Record::decode).await?.and_then(|read| read.request);
-        let Some(request) = request.filter(|_| reader.position() == record.index.next()) else {
+        let Some(AddressedEntry { recipients, entry: request }) =
+            request.filter(|_| reader.position() == record.index.next())
+        else {
             // The reader has reported the damage, and has gone beyond it.
             reader = RecordReader::new(log.clone(), record.index.next());
             continue;
@@ -90,7 +93,10 @@ async fn release(sampler: &TenantSampler, log: &Arc<RecordLog>) -> Result<Durati
             kept_of(sampler, &new, &record, &request)
         }) {
             Ok(entries) => {
-                kept.extend(entries.into_iter().inspect(|entry| kept_bytes += entry.body.len()));
+                for entry in entries {
+                    kept_bytes += entry.body.len();
+                    kept.push(AddressedEntry { recipients: recipients.clone(), entry });
+                }
             }
             Err(reason) => reader.report_damage(&reason),
         }
@@ -150,14 +156,13 @@ fn kept_of(
 }
 
 /// Waits until the queue has taken all entries.
-async fn forward(sampler: &TenantSampler, entries: Vec<Entry>) {
-    let options = &sampler.environment.options;
-    let is_shared = options.access.is_shared(&sampler.tenant);
-    join_all(entries.into_iter().map(|entry| async move {
-        while options.forwarder.append(entry.clone(), Bytes::new(), is_shared).await.is_err() {
+async fn forward(sampler: &TenantSampler, entries: Vec<AddressedEntry>) {
+    let forwarder = &sampler.environment.options.forwarder;
+    join_all(entries.into_iter().map(|addressed| async move {
+        while forwarder.append_addressed(addressed.clone(), Bytes::new()).await.is_err() {
             sleep(RETRY_BACKOFF).await;
         }
-        sampler.metrics.kept_spans.add(entry.items.into());
+        sampler.metrics.kept_spans.add(addressed.entry.items.into());
     }))
     .await;
 }

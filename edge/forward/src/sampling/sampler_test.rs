@@ -85,6 +85,7 @@ impl World {
             clients_wait: true,
             shutdown_timeout: Duration::from_secs(10),
             needs_all_destinations: true,
+            access: self.access.clone(),
         };
         let files = Arc::new(self.disk.reopen());
         let access = self.access.clone();
@@ -246,6 +247,16 @@ async fn each_span_is_sent_once_and_as_soon_as_a_policy_keeps_its_trace() {
     edge.send("a", [spans(1..2), failed(2..3)].concat()).await.unwrap();
     assert_eq!(world.arrived_after(400).await, with_state([1, 2], "ot=th:0"));
     assert_eq!((edge.metric("memory_bytes"), world.unsampled.0.lock().len()), (vec![0.0], 112));
+}
+
+#[tokio::test(start_paused = true)]
+async fn spans_that_wait_still_reach_a_destination_that_is_no_longer_sampled() {
+    let world = usual_world();
+    let edge = world.start().await;
+    edge.send("a", spans(89..91)).await.unwrap();
+    let destination = Destination::of_traces("true", world.sampled.clone());
+    edge.forwarding.forwarder.set_destinations(vec![destination]);
+    assert_eq!(world.arrived_after(3).await, with_state([90], "ot=th:e666"));
 }
 
 #[tokio::test(start_paused = true)]

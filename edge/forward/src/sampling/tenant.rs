@@ -19,8 +19,9 @@ use super::policies::Policies;
 use super::rate::SpanRate;
 use super::record::{Decision, Record, Summary};
 use super::waiting::{Waiting, WaitingRecord};
-use crate::entry::Entry;
-use crate::record_log::{APPEND_BYTES, RecordLog, RecordReader, record_bytes};
+use crate::addressed_entry::AddressedEntry;
+use crate::entry::{Audience, Entry};
+use crate::record_log::{APPEND_BYTES, MAX_SEGMENT_BYTES, RecordLog, RecordReader, record_bytes};
 
 metric_specs! {
     /// 1 if the node has not exchanged ids with the cores for ten seconds.
@@ -118,6 +119,9 @@ impl TenantSampler {
         self.check_room()?;
         let rate = self.state().rate.add(request.items);
         let summary = self.policies().apply(plain, rate, request.arrival_ms)?;
+        let forwarder = &self.environment.options.forwarder;
+        let recipients = forwarder.recipients(request.signal, &self.tenant, Audience::Sampled);
+        let request = AddressedEntry { recipients, entry: request };
         Ok(async move { self.append(Record { summary, request: Some(request) }, body).await })
     }
 
@@ -218,7 +222,7 @@ impl TenantSampler {
             WAITING_BYTES.of(labels, waiting.disk_bytes as f64),
             MEMORY_BYTES.of(labels, waiting.memory_bytes as f64),
         ]);
-        metrics.extend(self.log.get().map(|log| DAMAGED_RECORDS.read(labels, &log.damaged)));
+        metrics.extend(self.log.get().map(|log| DAMAGED_RECORDS.read(labels, &log.totals.damaged)));
         metrics
     }
 
@@ -252,15 +256,14 @@ impl TenantSampler {
 
     /// Returns the index of the first record.
     async fn write_records(&self, records: Vec<[Bytes; 2]>) -> Result<Index, LogError> {
-        let log = self.log().await?;
-        let first = log.extent().next;
-        log.append(records).await.map(|_| first)
+        self.log().await?.append(&records).await
     }
 
     async fn recover(&self) -> Result<Arc<RecordLog>, LogError> {
         let Environment { options, usage } = &*self.environment;
-        let log =
-            RecordLog::open(options.files.clone(), self.path("log"), options.disk_bytes, 0).await?;
+        let segment_bytes = MAX_SEGMENT_BYTES.min(options.disk_bytes / 16);
+        let files = options.files.clone();
+        let log = RecordLog::open(files, self.path("log"), segment_bytes, Arc::default()).await?;
         // Without a valid index, the kept spans of the whole log are sent again.
         let stored = options.files.read(&self.path("progress")).await?;
         let stored: Progress =
@@ -289,7 +292,7 @@ fn in_memory(index: Index, Record { summary, request }: Record, bytes: usize) ->
     WaitingRecord {
         index,
         summary,
-        spans: request.map_or(0, |request| request.items),
+        spans: request.map_or(0, |request| request.entry.items),
         disk_bytes: bytes as u64,
     }
 }

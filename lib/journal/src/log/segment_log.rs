@@ -86,9 +86,12 @@ impl SegmentLog {
         later.map(|segment| segment.len.saturating_sub(segment.start_for(index))).sum()
     }
 
-    /// The index after the records of the oldest segment.
-    pub fn end_of_first_segment(&self) -> Index {
-        self.segments.front().map_or(self.next, |segment| segment.next)
+    /// The index after the records of the segment that has this one.
+    pub fn end_of_segment(&self, index: Index) -> Index {
+        self.segments
+            .iter()
+            .find(|segment| segment.next > index)
+            .map_or(self.next, |segment| segment.next)
     }
 
     /// Appends a batch. All records are durable on return. After an error none of them counts; they

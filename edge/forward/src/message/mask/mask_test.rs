@@ -52,7 +52,7 @@ fn logs(records: Value) -> Vec<u8> {
 /// Edits a log body whose `AnyValue` has `content` in the field `number`.
 fn edited_body(edits: &Edits, number: u32, content: &[u8]) -> Vec<u8> {
     let path = [1, 2, 2, 5, number];
-    let edited = edits.apply(Signal::Logs, &nested(&path, content)).unwrap();
+    let edited = edits.apply(Signal::Logs, &nested(&path, content), usize::MAX).unwrap();
     assert_eq!(edited.failure, None);
     path.iter().fold(&edited.request[..], |message, number| value(message, *number)).to_vec()
 }
@@ -123,7 +123,7 @@ proptest! {
         let name = masked(&patterns.map(|pattern| regex::Regex::new(pattern).unwrap()), &sent);
         let content = &name[..name.floor_char_boundary(keep_bytes)];
         for signal in [Signal::Traces, Signal::Logs, Signal::Metrics] {
-            let edited = edits.apply(signal, &everywhere(signal, &sent, &sent, &is_map)).unwrap();
+            let edited = edits.apply(signal, &everywhere(signal, &sent, &sent, &is_map), usize::MAX).unwrap();
             prop_assert_eq!(edited.request, everywhere(signal, &name, content, &is_map));
         }
     }
@@ -145,7 +145,7 @@ proptest! {
         hidden.extend(nested(&[1, 2, 2][levels..], b""));
         let edits = masking(json!([{"pattern": "ann@"}]));
         for signal in [Signal::Traces, Signal::Logs] {
-            let edited = edits.apply(signal, &nested(to_item, &hidden));
+            let edited = edits.apply(signal, &nested(to_item, &hidden), usize::MAX);
             let request = edited.map(|edited| edited.request).unwrap_or_default();
             prop_assert!(is_in_key || !request.windows(4).any(|word| word == b"ann@"));
         }
@@ -177,14 +177,15 @@ fn unknown_fields_and_wrong_wire_types_are_left_out_and_overridden_fields_are_ma
     let group = [&[0x5b][..], &nested(&[1], ADDRESS), &[0x5c]].concat();
     let hidden = [nested(&[99], ADDRESS), nested(&[10], ADDRESS), group].concat();
     let edits = masking(json!([{"pattern": EMAIL}]));
-    let edited = edits.apply(Signal::Traces, &span(ADDRESS, &hidden)).unwrap();
+    let edited = edits.apply(Signal::Traces, &span(ADDRESS, &hidden), usize::MAX).unwrap();
     assert_eq!(edited.request, span(b"****", b""));
 }
 
 #[test]
 fn packed_buckets_stay() {
     let request = nested(&[1, 2, 2, 9, 1, 6], &[1; 16]);
-    let edited = masking(json!([{"pattern": ".+"}])).apply(Signal::Metrics, &request).unwrap();
+    let edited =
+        masking(json!([{"pattern": ".+"}])).apply(Signal::Metrics, &request, usize::MAX).unwrap();
     assert_eq!(edited.request, request);
 }
 
@@ -224,7 +225,8 @@ fn keys_select_at_any_depth_and_only_they_mask_integers() {
     let hash = "73475cb40a568e8da8a045ced110137e159f890ac4da883b6b17dc651b3a8049";
     let expected =
         json!([pod, text("host", "node-****"), text("new", "hidden"), text("user", hash)]);
-    let edited = edits.apply(Signal::Logs, &record(json!({"intValue": "1234"}), sent)).unwrap();
+    let edited =
+        edits.apply(Signal::Logs, &record(json!({"intValue": "1234"}), sent), usize::MAX).unwrap();
     assert_eq!(edited.request, record(json!({"stringValue": "hidden"}), expected));
 }
 
@@ -241,7 +243,7 @@ fn the_most_specific_key_decides_where_a_value_is_truncated() {
             json!([{"body": {"stringValue": body}, "eventName": "whole", "attributes": attributes}]),
         )
     };
-    let edited = edits.apply(Signal::Logs, &record(["abcü😀"; 4])).unwrap();
+    let edited = edits.apply(Signal::Logs, &record(["abcü😀"; 4]), usize::MAX).unwrap();
     assert_eq!(edited.request, record(["abcü", "ab", "abc", "a"]));
     assert_eq!(edited_body(&edits, 7, "üüüü".as_bytes()), &"üüü".as_bytes()[..5]);
 }
@@ -262,7 +264,7 @@ fn only_an_item_that_cannot_be_masked_is_dropped() {
         (nested(&[6], &[0x12, 9, b'x']), tributary_otlp::wire::BrokenWire::Truncated.into()),
     ] {
         let sent = request(&[&good, &nested(&[2], &record), &good]);
-        let edited = edits.apply(Signal::Logs, &sent).unwrap();
+        let edited = edits.apply(Signal::Logs, &sent, usize::MAX).unwrap();
         assert_eq!((edited.failed, edited.failure), (1, Some(expected)));
         assert_eq!(edited.request, request(&[&good, &good]));
     }
@@ -281,13 +283,13 @@ fn a_failure_drops_the_data_points_below_it_and_leaves_no_empty_metric() {
     ]});
     let expected = json!({"resourceMetrics": [block(&good, &good, &[metric(&[&good])])]});
     let edits = masking(json!([{"pattern": "x(.*y)?"}]));
-    let edited = edits.apply(Signal::Metrics, &encode(Signal::Metrics, &sent)).unwrap();
+    let edited = edits.apply(Signal::Metrics, &encode(Signal::Metrics, &sent), usize::MAX).unwrap();
     assert_eq!((edited.request, edited.failed), (encode(Signal::Metrics, &expected), 7));
 }
 
 #[test]
 fn profiles_do_not_pass_a_mask() {
     let edits = masking(json!([{"pattern": EMAIL}]));
-    let edited = edits.apply(Signal::Profiles, &nested(&[1, 2, 2], ADDRESS)).unwrap();
+    let edited = edits.apply(Signal::Profiles, &nested(&[1, 2, 2], ADDRESS), usize::MAX).unwrap();
     assert_eq!((count_items(Signal::Profiles, &edited.request), edited.failed), (Ok(0), 1));
 }

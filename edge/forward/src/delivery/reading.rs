@@ -1,0 +1,92 @@
+//! Reads the entries of one round from a queue.
+
+use tributary_journal::log::{Index, LogError};
+use tributary_model::Signal;
+
+use crate::addressed_entry::AddressedEntry;
+use crate::destination::Destination;
+use crate::entry::Entry;
+use crate::queue::Plan;
+use crate::record_log::RecordReader;
+
+/// Entries are joined up to this size. Proxies often reject more than 1 MiB.
+const JOINED_BYTES: usize = 1000 << 10;
+/// A round reads no more after this many entries or bytes, including those for other destinations.
+const ROUND_ENTRIES: usize = 4096;
+const ROUND_READ_BYTES: usize = 2 << 20;
+
+/// One entry, or several that can be joined, or none if all were for other destinations.
+pub(super) struct Input {
+    pub(super) entries: Vec<(Index, Entry)>,
+    /// The index after all that was read.
+    pub(super) end: Index,
+}
+
+impl Input {
+    /// Reads from the start of a plan, at which `reader` has to be. Returns `None` if the first
+    /// request has more than `max_bytes`.
+    pub(super) async fn read(
+        reader: &mut RecordReader,
+        plan: &Plan,
+        destination: &Destination,
+        max_bytes: usize,
+    ) -> Result<Option<Self>, LogError> {
+        let mut input = Input { entries: Vec::new(), end: plan.start.index };
+        let mut read_bytes = 0;
+        for _ in 0..ROUND_ENTRIES {
+            if input.end >= plan.end || read_bytes >= ROUND_READ_BYTES {
+                break;
+            }
+            let room_bytes = if input.entries.is_empty() {
+                max_bytes
+            } else {
+                JOINED_BYTES.min(destination.message_bytes).saturating_sub(read_bytes)
+            };
+            let read = match reader.read_up_to(room_bytes, AddressedEntry::decode).await {
+                Err(LogError::LargerThanAllowed { .. }) => break,
+                read => read?.filter(|(index, _)| *index < plan.end),
+            };
+            let Some((index, AddressedEntry { recipients, entry })) = read else {
+                // The rest of the plan is damaged, or was evicted.
+                input.end = plan.end;
+                break;
+            };
+            let is_wanted = recipients.contains(&destination.name);
+            let is_alone = is_wanted && !is_joinable(&entry);
+            if is_alone && (!input.entries.is_empty() || entry.plain_bytes as usize > max_bytes) {
+                break;
+            }
+            input.end = index.next();
+            read_bytes += entry.body.len();
+            if is_wanted {
+                input.entries.push((index, entry));
+            }
+            if is_alone {
+                break;
+            }
+        }
+        Ok((input.end > plan.start.index).then_some(input))
+    }
+
+    pub(super) fn plain_bytes(&self) -> usize {
+        self.entries.iter().map(|(_, entry)| entry.plain_bytes as usize).sum()
+    }
+
+    pub(super) fn arrival_ms(&self) -> Option<i64> {
+        self.entries.first().map(|(_, entry)| entry.arrival_ms)
+    }
+
+    /// All entries as one, if there are several.
+    pub(super) fn joined(&self) -> Option<Entry> {
+        let [(_, first), _, ..] = &self.entries[..] else { return None };
+        let body = Vec::from_iter(self.entries.iter().map(|(_, entry)| &*entry.body)).concat();
+        let items = self.entries.iter().map(|(_, entry)| entry.items).sum();
+        Some(Entry { items, plain_bytes: body.len() as u32, body: body.into(), ..first.clone() })
+    }
+}
+
+/// Two protobuf messages in a row are one message. That holds neither for gzip members, of which
+/// tonic reads only the first, nor for profiles, which refer to a dictionary by position.
+fn is_joinable(entry: &Entry) -> bool {
+    !entry.is_gzip && entry.signal != Signal::Profiles
+}

@@ -1,0 +1,230 @@
+//! Sends a queue to a destination in rounds, several at a time, and repeats what has failed.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::sleep;
+use tributary_access::Access;
+use tributary_journal::log::LogError;
+use tributary_proto::{Backoff, Outcome, off_runtime_if_large};
+
+use super::messages;
+use super::reading::Input;
+use super::scheduler::{Grant, Scheduler};
+use super::step::Step;
+use super::workspace::{SlotSize, Workspace};
+use crate::destination_metrics::DropReason;
+use crate::queue::{Attempt, Cursor, Plan, TenantQueue};
+use crate::record_log::RecordReader;
+
+/// How long a sender that has caught up waits for more entries to join.
+const LINGER: Duration = Duration::from_millis(100);
+/// The retries that a sender makes on its own. For further ones it takes turns with the other
+/// senders that keep failing.
+const FREE_RETRIES: u32 = 2;
+
+/// The work of a sender, for as long as the settings of its destination stay.
+pub(super) struct Rounds<'a> {
+    pub(super) queue: &'a TenantQueue,
+    pub(super) cursor: &'a Arc<Cursor>,
+    pub(super) scheduler: &'a Arc<Scheduler>,
+    pub(super) workspace: &'a Workspace,
+    pub(super) access: &'a Access,
+}
+
+/// The attempt ends before the grant is freed, so that the next round begins with what is left.
+struct Round {
+    steps: Vec<Step>,
+    attempt: Attempt,
+    grant: Grant,
+}
+
+/// The reader of the last round, with what it has read ahead.
+type KeptReader = Option<(RecordReader, OwnedSemaphorePermit)>;
+
+#[derive(Default)]
+struct Failure {
+    retry_after: Option<Duration>,
+    /// Whether the destination has answered for earlier messages of the round.
+    has_progressed: bool,
+}
+
+impl Rounds<'_> {
+    /// Never returns.
+    pub(super) async fn run(self) {
+        loop {
+            let failure = self.send_until_failure().await;
+            self.retry_until_success(failure).await;
+            self.cursor.report_recovery();
+        }
+    }
+
+    /// Returns when a round has failed, and no other is in flight.
+    async fn send_until_failure(&self) -> Failure {
+        let mut in_flight = FuturesUnordered::new();
+        let mut reader = None;
+        let mut failure: Failure = 'sending: loop {
+            let mut next = pin!(async {
+                self.await_plan(&mut reader).await;
+                self.next_round(&mut reader).await
+            });
+            let round = loop {
+                tokio::select! {
+                    biased;
+                    Some(sent) = in_flight.next() => if let Err(failure) = sent {
+                        break 'sending failure;
+                    },
+                    round = &mut next => break round,
+                }
+            };
+            match round {
+                Ok(Some(round)) => in_flight.push(self.send(round)),
+                Ok(None) => {}
+                Err(failure) => break failure,
+            }
+        };
+        drop(reader);
+        while let Some(sent) = in_flight.next().await {
+            if let Err(other) = sent {
+                failure.retry_after = failure.retry_after.max(other.retry_after);
+            }
+        }
+        failure
+    }
+
+    /// Sends one round at a time, with a backoff before each, until one succeeds.
+    async fn retry_until_success(&self, mut failure: Failure) {
+        let mut backoff = Backoff::outgoing();
+        let mut retries = 0;
+        loop {
+            if failure.has_progressed {
+                backoff.reset();
+                retries = 0;
+            }
+            sleep(backoff.next_delay_after(failure.retry_after)).await;
+            self.await_plan(&mut None).await;
+            let probe =
+                if retries < FREE_RETRIES { None } else { Some(self.scheduler.probe().await) };
+            let round = self.next_round(&mut None).await;
+            failure = match round {
+                Ok(Some(round)) => match self.send(round).await {
+                    Ok(()) => return,
+                    Err(failure) => failure,
+                },
+                Ok(None) => Failure::default(),
+                Err(failure) => failure,
+            };
+            retries += 1;
+            if let Some((_permit, pause)) = probe {
+                sleep(pause).await;
+            }
+        }
+    }
+
+    async fn await_plan(&self, reader: &mut KeptReader) {
+        if self.cursor.plan(self.window()).is_some() {
+            return;
+        }
+        let has_caught_up = !self.cursor.has_unread();
+        if has_caught_up {
+            *reader = None;
+        }
+        if self.cursor.await_plan(self.window()).await.is_new && has_caught_up {
+            sleep(LINGER).await;
+        }
+    }
+
+    /// The most batches that are begun. With one more than there are slots, the sender is already
+    /// waiting when one of its rounds ends, and competes for that slot.
+    fn window(&self) -> usize {
+        self.scheduler.destination.concurrency + 1
+    }
+
+    /// Waits for the tenant's turn, and prepares a round. Returns `None` if its entries are gone.
+    async fn next_round(&self, kept: &mut KeptReader) -> Result<Option<Round>, Failure> {
+        let tenant = &self.queue.key().tenant;
+        let destination = &self.scheduler.destination;
+        let reserved_bytes = messages::max_bytes(destination);
+        let is_shared = self.access.is_shared(tenant);
+        let mut grant = self.scheduler.acquire(tenant, is_shared, reserved_bytes).await;
+        for size in [SlotSize::Small, SlotSize::Large] {
+            let _slot = self.workspace.enter(tenant, size).await;
+            let Some(plan) = self.cursor.plan(self.window()) else { break };
+            let input = self.read(&plan, size, kept).await.map_err(|error| {
+                self.cursor.report_failure(format!("the queue cannot be read: {error}"), "");
+                Failure::default()
+            })?;
+            let Some(input) = input else { continue };
+            let Some(attempt) = self.cursor.begin(&plan, input.end, input.arrival_ms()) else {
+                break;
+            };
+            let prepare = || messages::prepare(destination, &plan, &input);
+            let steps = off_runtime_if_large(input.plain_bytes(), prepare);
+            grant.set_bytes(steps.iter().map(Step::bytes).sum());
+            return Ok(Some(Round { steps, attempt, grant }));
+        }
+        Ok(None)
+    }
+
+    /// Returns `None` if the first request needs a larger slot.
+    async fn read(
+        &self,
+        plan: &Plan,
+        size: SlotSize,
+        kept: &mut KeptReader,
+    ) -> Result<Option<Input>, LogError> {
+        let mut reader = match kept.take() {
+            Some((reader, _)) if reader.position() == plan.start.index => reader,
+            _ => RecordReader::new(self.queue.log.clone(), plan.start.index),
+        };
+        let destination = &self.scheduler.destination;
+        let input = Input::read(&mut reader, plan, destination, size.max_request_bytes()).await?;
+        if reader.is_in_file() {
+            *kept = self.workspace.keep_read_ahead().map(|permit| (reader, permit));
+        }
+        Ok(input)
+    }
+
+    /// Sends the messages of a round in order, and stops at the first that has to be repeated.
+    async fn send(&self, mut round: Round) -> Result<(), Failure> {
+        let Rounds { cursor, scheduler, .. } = self;
+        let mut has_progressed = false;
+        for Step { message, items, is_joined, next } in std::mem::take(&mut round.steps) {
+            if let Some(message) = message {
+                if has_progressed {
+                    round.grant.pass().await;
+                }
+                round.grant.charge(message.body.len());
+                let (rejected, reason) = match scheduler.destination.exporter.export(&message).await
+                {
+                    Outcome::Accepted { rejected, reason } => (rejected.min(items.kept), reason),
+                    // Each entry is tried alone, so that only those at fault are dropped.
+                    Outcome::Rejected { .. } | Outcome::TooLarge { .. } if is_joined => {
+                        round.attempt.forbid_joining();
+                        return Ok(());
+                    }
+                    Outcome::Rejected { reason } | Outcome::TooLarge { reason } => {
+                        (items.kept, reason)
+                    }
+                    Outcome::Unavailable { cause, reason, detail, retry_after } => {
+                        cursor.metrics.count_failure(cause);
+                        cursor.report_failure(reason, &detail);
+                        return Err(Failure { retry_after, has_progressed });
+                    }
+                };
+                cursor.metrics.count_sent(message.signal, items.kept - rejected);
+                cursor.count_dropped(DropReason::Rejected, rejected, &reason);
+                has_progressed = true;
+            }
+            for (reason, count, detail) in items.dropped() {
+                cursor.count_dropped(reason, count, detail);
+            }
+            round.attempt.advance(next, items.total());
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,231 @@
+//! Shares the concurrency and the memory of one destination among the tenants.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
+use tributary_access::fits_share;
+use tributary_model::Tenant;
+use tributary_proto::Gauge;
+
+use crate::destination::Destination;
+
+/// Memory for the messages in flight to all destinations, and the most that one of them gets. A
+/// destination can exceed its part by one round.
+const ALL_MESSAGES_BYTES: u64 = 64 << 20;
+const DESTINATION_MESSAGES_BYTES: u64 = 16 << 20;
+/// A message costs its tenant at least this many bytes.
+const MIN_COST_BYTES: u64 = 1 << 10;
+/// The most senders that repeat a request at once, among those that keep failing.
+const MAX_PROBES: usize = 4;
+/// The time between two failures of those senders, on average.
+const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// A destination with a slot for each request that may be in flight.
+///
+/// A free slot goes to the waiting tenant that has sent the fewest bytes, which is start-time fair
+/// queueing. `FairSlots` would count requests, whose sizes differ by a factor of 1,000.
+pub(crate) struct Scheduler {
+    pub(crate) destination: Destination,
+    memory: Arc<MessageMemory>,
+    state: Mutex<State>,
+    probes: Semaphore,
+}
+
+/// The memory for messages in flight, of which each scheduler has an equal part.
+#[derive(Default)]
+pub(crate) struct MessageMemory {
+    schedulers: Gauge,
+}
+
+/// A slot, and the memory of one round. Both are freed when it is dropped.
+pub(super) struct Grant {
+    scheduler: Arc<Scheduler>,
+    tenant: Tenant,
+    held: Resources,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Resources {
+    slots: u64,
+    bytes: u64,
+}
+
+#[derive(Default)]
+struct State {
+    used: Resources,
+    /// The highest `sent_bytes` at which a slot was given out. A tenant that begins to wait starts
+    /// from here, so it cannot save up while it is idle.
+    virtual_bytes: u64,
+    tenants: BTreeMap<Tenant, TenantState>,
+}
+
+#[derive(Default)]
+struct TenantState {
+    held: Resources,
+    sent_bytes: u64,
+    /// Whether the tenant has to leave room for others.
+    is_shared: bool,
+    waiting: VecDeque<Waiter>,
+}
+
+struct Waiter {
+    bytes: u64,
+    answer: oneshot::Sender<Grant>,
+}
+
+const ANSWERED: &str = "a waiter stays in its queue until it has a slot";
+
+impl Scheduler {
+    pub(crate) fn new(destination: Destination, memory: Arc<MessageMemory>) -> Arc<Self> {
+        memory.schedulers.add(1);
+        let probes = Semaphore::new(probes(&destination));
+        Arc::new(Scheduler { destination, memory, state: Mutex::default(), probes })
+    }
+
+    /// Waits for a slot, and reserves `bytes`.
+    pub(super) async fn acquire(
+        self: &Arc<Self>,
+        tenant: &Tenant,
+        is_shared: bool,
+        bytes: usize,
+    ) -> Grant {
+        let (answer, answered) = oneshot::channel();
+        self.change(tenant, |of_tenant, _, virtual_bytes| {
+            of_tenant.is_shared = is_shared && self.destination.tenants.len() != 1;
+            of_tenant.sent_bytes = of_tenant.sent_bytes.max(virtual_bytes);
+            of_tenant.waiting.push_back(Waiter { bytes: bytes as u64, answer });
+        });
+        answered.await.expect(ANSWERED)
+    }
+
+    /// Waits until a sender that keeps failing may try again. If that fails too, the sender has to
+    /// keep the permit for the returned time. So a destination that is down gets about ten requests
+    /// a second, however many tenants wait for it.
+    pub(super) async fn probe(&self) -> (SemaphorePermit<'_>, Duration) {
+        let permit = self.probes.acquire().await.expect("the semaphore is never closed");
+        (permit, PROBE_INTERVAL * probes(&self.destination) as u32)
+    }
+
+    /// Changes the state of a tenant and the sum over all, and then serves those that wait.
+    fn change(
+        self: &Arc<Self>,
+        tenant: &Tenant,
+        change: impl FnOnce(&mut TenantState, &mut Resources, u64),
+    ) {
+        let mut state = self.state.lock();
+        let State { used, virtual_bytes, tenants } = &mut *state;
+        change(tenants.entry(tenant.clone()).or_default(), used, *virtual_bytes);
+        self.serve(state);
+    }
+
+    fn serve(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
+        let part_bytes = ALL_MESSAGES_BYTES / self.memory.schedulers.get();
+        let limit = Resources {
+            slots: self.destination.concurrency as u64,
+            bytes: part_bytes.min(DESTINATION_MESSAGES_BYTES),
+        };
+        let State { used, virtual_bytes, tenants } = &mut *state;
+        // A tenant that is ahead of the others is remembered while the destination is busy.
+        tenants.retain(|_, of_tenant| {
+            of_tenant.waiting.retain(|waiter| !waiter.answer.is_closed());
+            of_tenant.is_active() || (used.slots > 0 && of_tenant.sent_bytes > *virtual_bytes)
+        });
+        let mut granted = Vec::new();
+        while let Some((tenant, of_tenant)) = tenants
+            .iter_mut()
+            .filter(|(_, of_tenant)| of_tenant.may_take(*used, limit))
+            .min_by_key(|(_, of_tenant)| of_tenant.sent_bytes)
+        {
+            let Waiter { bytes, answer } = of_tenant.waiting.pop_front().expect("it has a waiter");
+            let held = Resources { slots: 1, bytes };
+            of_tenant.held.replace(Resources::default(), held);
+            used.replace(Resources::default(), held);
+            *virtual_bytes = of_tenant.sent_bytes.max(*virtual_bytes);
+            granted.push((answer, Grant { scheduler: self.clone(), tenant: tenant.clone(), held }));
+        }
+        // The grant of a waiter that has just given up is dropped, which needs the lock.
+        drop(state);
+        granted.into_iter().for_each(|(answer, grant)| drop(answer.send(grant)));
+    }
+}
+
+impl Drop for Scheduler {
+    fn drop(&mut self) {
+        self.memory.schedulers.sub(1);
+    }
+}
+
+impl Grant {
+    /// Replaces the reserved memory by the size that the messages have.
+    pub(super) fn set_bytes(&mut self, bytes: usize) {
+        self.hold(Resources { bytes: bytes as u64, ..self.held });
+    }
+
+    /// Counts a message against the tenant's share of the destination's throughput.
+    pub(super) fn charge(&self, bytes: usize) {
+        let mut state = self.scheduler.state.lock();
+        let of_tenant = state.tenants.get_mut(&self.tenant).expect("it holds a slot");
+        of_tenant.sent_bytes += MIN_COST_BYTES.max(bytes as u64);
+    }
+
+    /// Lets tenants that have sent less go first, and takes a slot again. The memory stays.
+    pub(super) async fn pass(&mut self) {
+        let (answer, answered) = oneshot::channel();
+        self.scheduler.change(&self.tenant, |of_tenant, _, _| {
+            of_tenant.waiting.push_front(Waiter { bytes: 0, answer });
+        });
+        self.hold(Resources { slots: 0, ..self.held });
+        let mut next = answered.await.expect(ANSWERED);
+        self.held.slots = std::mem::take(&mut next.held.slots);
+    }
+
+    fn hold(&mut self, new: Resources) {
+        let old = std::mem::replace(&mut self.held, new);
+        self.scheduler.change(&self.tenant, |of_tenant, used, _| {
+            of_tenant.held.replace(old, new);
+            used.replace(old, new);
+        });
+    }
+}
+
+impl Drop for Grant {
+    fn drop(&mut self) {
+        self.hold(Resources::default());
+    }
+}
+
+impl TenantState {
+    fn is_active(&self) -> bool {
+        self.held.slots > 0 || self.held.bytes > 0 || !self.waiting.is_empty()
+    }
+
+    /// Whether the first waiter can be served. A tenant whose requests hang leaves half of the
+    /// slots and some of the memory to the others.
+    fn may_take(&self, used: Resources, limit: Resources) -> bool {
+        let Some(waiter) = self.waiting.front() else { return false };
+        let free_slots = limit.slots - used.slots;
+        let free_bytes = limit.bytes.saturating_sub(used.bytes);
+        let has_slot = free_slots > 0
+            && (!self.is_shared
+                || self.held.slots == 0
+                || fits_share(self.held.slots + 1, free_slots - 1));
+        let has_memory =
+            free_bytes > 0 && (!self.is_shared || fits_share(self.held.bytes, free_bytes / 2));
+        has_slot && (has_memory || waiter.bytes == 0)
+    }
+}
+
+impl Resources {
+    /// Replaces a part of this sum.
+    fn replace(&mut self, old: Resources, new: Resources) {
+        self.slots = self.slots - old.slots + new.slots;
+        self.bytes = self.bytes - old.bytes + new.bytes;
+    }
+}
+
+fn probes(destination: &Destination) -> usize {
+    (destination.concurrency / 2).clamp(1, MAX_PROBES)
+}

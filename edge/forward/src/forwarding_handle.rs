@@ -1,0 +1,128 @@
+//! The handle by which requests get into the queues, and by which a node changes and watches the
+//! destinations.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tributary_model::{Signal, Tenant};
+use tributary_proto::Metric;
+use tributary_receivers::{IngestError, LARGE_BYTES};
+
+use crate::addressed_entry::{AddressedEntry, Recipients};
+use crate::delivery::{MessageMemory, Scheduler, Schedulers};
+use crate::destination::Destination;
+use crate::entry::{Audience, Entry};
+use crate::queue::{QueueSet, Writers};
+
+/// How many large bodies are counted or sampled at once after their sync. The receivers have given
+/// up their own permit by then.
+const LARGE_BODIES: usize = 2;
+
+#[derive(Clone)]
+pub struct ForwardingHandle {
+    queues: Arc<QueueSet>,
+    writers: Arc<Writers>,
+    pub(crate) schedulers: watch::Sender<Schedulers>,
+    message_memory: Arc<MessageMemory>,
+    large_bodies: Arc<Semaphore>,
+}
+
+impl ForwardingHandle {
+    /// A handle without destinations.
+    pub(crate) fn new(queues: Arc<QueueSet>, writers: Arc<Writers>) -> Self {
+        ForwardingHandle {
+            queues,
+            writers,
+            schedulers: watch::Sender::default(),
+            message_memory: Arc::default(),
+            large_bodies: Arc::new(Semaphore::new(LARGE_BODIES)),
+        }
+    }
+
+    /// Replaces the destinations. One that keeps its name keeps its backlog.
+    pub fn set_destinations(&self, destinations: Vec<Destination>) {
+        let schedule = |destination: Destination| {
+            // Its counters exist from now on, so that their first increase is visible.
+            self.queues.metrics.of(&destination.name);
+            Scheduler::new(destination, self.message_memory.clone())
+        };
+        self.schedulers.send_replace(destinations.into_iter().map(schedule).collect());
+    }
+
+    /// The name of each destination whose data waits, and the reason.
+    pub fn problems(&self) -> Vec<(String, String)> {
+        let backlogs = self.queues.backlogs().into_iter();
+        backlogs.filter_map(|(name, backlog)| Some((name, backlog.problem?))).collect()
+    }
+
+    /// Returns the forwarder's metrics. There are none until it has had a destination.
+    pub fn collect(&self, now_ms: i64) -> Vec<Metric> {
+        let mut backlogs = self.queues.backlogs();
+        for scheduler in self.schedulers.borrow().iter() {
+            backlogs.entry(scheduler.destination.name.clone()).or_default();
+        }
+        let mut metrics = Vec::new();
+        for destination in self.queues.metrics.all() {
+            metrics.extend(destination.collect(backlogs.get(&destination.name), now_ms));
+        }
+        if !metrics.is_empty() {
+            metrics.extend(self.queues.collect());
+        }
+        metrics
+    }
+
+    pub(crate) fn has_destinations(&self) -> bool {
+        !self.schedulers.borrow().is_empty()
+    }
+
+    pub(crate) fn takes(&self, signal: Signal, tenant: &Tenant, audience: Audience) -> bool {
+        let schedulers = self.schedulers.borrow();
+        schedulers.iter().any(|scheduler| scheduler.destination.takes(signal, tenant, audience))
+    }
+
+    /// The destinations that take such an entry now.
+    pub(crate) fn recipients(
+        &self,
+        signal: Signal,
+        tenant: &Tenant,
+        audience: Audience,
+    ) -> Recipients {
+        let schedulers = self.schedulers.borrow();
+        let all = schedulers.iter().map(|scheduler| &scheduler.destination);
+        let taking = all.filter(|destination| destination.takes(signal, tenant, audience));
+        Recipients::new(taking.map(|destination| destination.name.as_str()))
+    }
+
+    /// Hands an entry to its queue at once, for the destinations that take it. The future ends when
+    /// the entry is durable.
+    pub(crate) fn append(
+        &self,
+        entry: Entry,
+        body: Bytes,
+    ) -> impl Future<Output = Result<(), IngestError>> + use<> {
+        let recipients = self.recipients(entry.signal, &entry.tenant, entry.audience);
+        let written = (!recipients.is_empty())
+            .then(|| self.append_addressed(AddressedEntry { recipients, entry }, body));
+        async move {
+            match written {
+                Some(written) => written.await,
+                None => Err(IngestError::Queue("the destinations have just changed".into())),
+            }
+        }
+    }
+
+    /// The same for an entry whose destinations were chosen earlier.
+    pub(crate) fn append_addressed(
+        &self,
+        addressed: AddressedEntry,
+        body: Bytes,
+    ) -> impl Future<Output = Result<(), IngestError>> + use<> {
+        self.writers.append(addressed, body)
+    }
+
+    /// Waits until a body of this size may be processed.
+    pub(crate) async fn permit_for(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
+        if bytes >= LARGE_BYTES { self.large_bodies.acquire().await.ok() } else { None }
+    }
+}

@@ -1,0 +1,24 @@
+//! The settings of a forwarder that do not change while it runs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tributary_access::Access;
+
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The folder of the queues and the positions.
+    pub dir: String,
+    /// The size of all queues on disk. Beyond it, the tenant that has the most loses its oldest
+    /// requests, unless `clients_wait` is set.
+    pub limit_bytes: u64,
+    /// Whether a tenant that has filled its share gets a retryable error for new requests.
+    pub clients_wait: bool,
+    /// How long the senders may go on after a shutdown was requested.
+    pub shutdown_timeout: Duration,
+    /// Whether opening fails if no destination takes a backlog any more. Otherwise that backlog is
+    /// dropped later.
+    pub needs_all_destinations: bool,
+    /// The tenants, and the accounts in which their losses are counted.
+    pub access: Arc<Access>,
+}

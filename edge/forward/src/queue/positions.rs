@@ -1,0 +1,39 @@
+//! The file that says what the destinations still lack of each queue.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+use tracing::warn;
+use tributary_journal::disk::{DiskError, Files};
+
+/// The positions in each queue, by the name of its folder.
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Positions(pub(super) BTreeMap<String, QueuePositions>);
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct QueuePositions {
+    /// The index of the first entry of which `backlogs` knows nothing.
+    pub(super) next: u64,
+    /// For each destination with a backlog, the indexes among which that lies.
+    pub(super) backlogs: BTreeMap<String, Range<u64>>,
+}
+
+impl Positions {
+    pub(super) async fn read(files: &dyn Files, dir: &str) -> Result<Self, DiskError> {
+        let Some(text) = files.read(&path(dir)).await? else { return Ok(Positions::default()) };
+        Ok(serde_json::from_slice(&text).unwrap_or_else(|error| {
+            warn!("the positions in the forwarding queue are damaged, so all of it is sent again: {error}");
+            Positions::default()
+        }))
+    }
+
+    pub(super) async fn write(&self, files: &dyn Files, dir: &str) -> Result<(), DiskError> {
+        let text = serde_json::to_vec(self).expect("names and numbers can be encoded");
+        files.replace(&path(dir), text.into()).await
+    }
+}
+
+fn path(dir: &str) -> String {
+    format!("{dir}/positions")
+}

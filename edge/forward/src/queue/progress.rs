@@ -1,0 +1,263 @@
+//! How far one destination has come in one queue. No IO.
+//!
+//! ```text
+//!    done    │ batch │ batch │ batch │   unread   │ only for other destinations
+//!            ▲                       ▲            ▲
+//!         position                `unread`      `end`
+//! ```
+//!
+//! A batch is a range of entries that a sender has begun. It has no data, so a batch that waits for
+//! its retry takes no memory: the sender reads it again.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use tributary_journal::log::Index;
+
+#[derive(Default)]
+pub(super) struct Progress {
+    batches: VecDeque<Batch>,
+    unread: Index,
+    /// The index after the last entry for the destination.
+    end: Index,
+    /// A time that is not after the arrival of the first unread entry.
+    unread_since_ms: Option<i64>,
+}
+
+/// The place at which a batch goes on. It can lie inside an entry that is sent in pieces.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Bookmark {
+    pub(crate) index: Index,
+    /// The offset in the entry's uncompressed body, and the number of items before it.
+    pub(crate) offset: usize,
+    pub(crate) items: u64,
+    /// The size of pieces that have fitted into a message after their edits.
+    pub(crate) piece_bytes: usize,
+    /// The size to which the edits have brought the pieces so far.
+    pub(crate) edited_bytes: usize,
+}
+
+/// The entries that a sender should read next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Plan {
+    pub(crate) start: Bookmark,
+    pub(crate) end: Index,
+    /// Whether the entries become a new batch, which may end earlier.
+    pub(crate) is_new: bool,
+    pub(crate) may_join: bool,
+}
+
+struct Batch {
+    /// The entries that are still in the queue. Their end identifies the batch.
+    entries: Range<Index>,
+    next: Bookmark,
+    arrival_ms: Option<i64>,
+    is_in_flight: bool,
+    may_join: bool,
+    /// The items that were sent or dropped, and those whose entries were evicted. Both count from
+    /// the batch's beginning, so their difference is what an eviction has cost.
+    settled_items: u64,
+    evicted_items: u64,
+}
+
+impl Bookmark {
+    /// The beginning of an entry.
+    pub(crate) fn at(index: Index) -> Self {
+        Bookmark { index, ..Bookmark::default() }
+    }
+}
+
+impl Progress {
+    pub(super) fn new(backlog: Range<Index>) -> Self {
+        Progress { unread: backlog.start, end: backlog.end, ..Progress::default() }
+    }
+
+    /// The indexes among which the destination lacks entries, if it lacks any.
+    pub(super) fn backlog(&self) -> Option<Range<Index>> {
+        match self.batches.front() {
+            Some(oldest) => Some(oldest.entries.start..self.end),
+            None => self.has_unread().then_some(self.unread..self.end),
+        }
+    }
+
+    pub(super) fn backlog_since_ms(&self) -> Option<i64> {
+        self.batches.iter().find_map(|batch| batch.arrival_ms).or(self.unread_since_ms)
+    }
+
+    pub(super) fn has_unread(&self) -> bool {
+        self.unread < self.end
+    }
+
+    /// Takes note of a new entry for the destination.
+    pub(super) fn add_entry(&mut self, index: Index, arrival_ms: i64) {
+        if !self.has_unread() {
+            self.unread = index;
+            self.unread_since_ms = Some(arrival_ms);
+        }
+        self.end = index.next();
+    }
+
+    /// The oldest batch that has to go on, or else a new one, unless `window` batches are begun.
+    pub(super) fn plan(&self, window: usize) -> Option<Plan> {
+        if let Some(batch) = self.batches.iter().find(|batch| batch.is_waiting()) {
+            let may_join = batch.may_join && batch.next.offset == 0;
+            return Some(Plan {
+                start: batch.next,
+                end: batch.entries.end,
+                is_new: false,
+                may_join,
+            });
+        }
+        let start = Bookmark::at(self.unread);
+        let new = Plan { start, end: self.end, is_new: true, may_join: true };
+        (self.has_unread() && self.batches.len() < window).then_some(new)
+    }
+
+    /// Marks a batch as in flight, of which the sender has read the entries before `read_end`.
+    /// Returns the batch's end, or `None` if entries of the plan were evicted meanwhile.
+    pub(super) fn begin(
+        &mut self,
+        plan: &Plan,
+        read_end: Index,
+        arrival_ms: Option<i64>,
+    ) -> Option<Index> {
+        if !plan.is_new {
+            let batch = self.batch(plan.end).filter(|batch| batch.next == plan.start)?;
+            batch.is_in_flight = true;
+            return Some(plan.end);
+        }
+        if self.unread != plan.start.index {
+            return None;
+        }
+        self.batches.push_back(Batch {
+            entries: self.unread..read_end,
+            next: plan.start,
+            arrival_ms,
+            is_in_flight: true,
+            may_join: true,
+            settled_items: 0,
+            evicted_items: 0,
+        });
+        self.unread = read_end;
+        self.unread_since_ms = arrival_ms.or(self.unread_since_ms);
+        Some(read_end)
+    }
+
+    /// Takes note that `items` of a batch in flight are sent or dropped, which are all before
+    /// `next`.
+    pub(super) fn advance(&mut self, batch: Index, next: Bookmark, items: u64) {
+        let batch = self.batch(batch).expect(IN_FLIGHT);
+        batch.next = next;
+        batch.settled_items += items;
+    }
+
+    pub(super) fn forbid_joining(&mut self, batch: Index) {
+        self.batch(batch).expect(IN_FLIGHT).may_join = false;
+    }
+
+    /// Ends the flight of a batch. Returns the items that are lost because they were evicted
+    /// meanwhile, and have not arrived.
+    pub(super) fn end_flight(&mut self, batch: Index) -> u64 {
+        let batch = self.batch(batch).expect(IN_FLIGHT);
+        batch.is_in_flight = false;
+        let lost = batch.settle_evicted();
+        self.remove_done();
+        lost
+    }
+
+    /// Gives up all entries before `end`. `entries` has the index and the number of items of those
+    /// that are for the destination. Returns the items that are lost, without those in flight.
+    pub(super) fn evict(&mut self, entries: &[(Index, u32)], end: Index) -> u64 {
+        let items_in = |range: Range<Index>| -> u64 {
+            let inside = entries.iter().filter(|(index, _)| range.contains(index));
+            inside.map(|(_, items)| u64::from(*items)).sum()
+        };
+        let mut lost = items_in(self.unread..end);
+        self.unread = self.unread.max(end);
+        for batch in &mut self.batches {
+            let first_kept = end.clamp(batch.entries.start, batch.entries.end);
+            batch.evicted_items += items_in(batch.entries.start..first_kept);
+            batch.entries.start = first_kept;
+            if !batch.is_in_flight {
+                lost += batch.settle_evicted();
+            }
+        }
+        self.remove_done();
+        lost
+    }
+
+    fn batch(&mut self, end: Index) -> Option<&mut Batch> {
+        self.batches.iter_mut().find(|batch| batch.entries.end == end)
+    }
+
+    fn remove_done(&mut self) {
+        while self.batches.front().is_some_and(|batch| !batch.is_in_flight && !batch.is_waiting()) {
+            self.batches.pop_front();
+        }
+    }
+}
+
+const IN_FLIGHT: &str = "a batch stays while it is in flight";
+
+impl Batch {
+    fn is_waiting(&self) -> bool {
+        !self.is_in_flight && self.next.index < self.entries.end
+    }
+
+    /// Skips the entries that were evicted, and returns the items that are lost by that.
+    fn settle_evicted(&mut self) -> u64 {
+        if self.next.index >= self.entries.start {
+            return 0;
+        }
+        self.next = Bookmark::at(self.entries.start);
+        let lost = self.evicted_items.saturating_sub(self.settled_items);
+        self.settled_items += lost;
+        lost
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The progress in four entries of ten items each, with a batch of the first three in flight.
+    fn in_flight() -> (Progress, Index) {
+        let mut progress = Progress::new(Index(0)..Index(4));
+        let batch = progress.begin(&progress.plan(2).unwrap(), Index(3), None).unwrap();
+        (progress, batch)
+    }
+
+    fn evict(progress: &mut Progress, end: u64) -> u64 {
+        progress.evict(&Vec::from_iter((0..end).map(|index| (Index(index), 10))), Index(end))
+    }
+
+    #[test]
+    fn an_evicted_batch_that_arrives_all_the_same_is_not_lost() {
+        let (mut progress, batch) = in_flight();
+        assert_eq!(evict(&mut progress, 4), 10);
+        progress.advance(batch, Bookmark::at(batch), 30);
+        assert_eq!((progress.end_flight(batch), progress.backlog()), (0, None));
+    }
+
+    #[test]
+    fn an_evicted_batch_that_fails_loses_only_what_has_not_arrived_and_only_once() {
+        let (mut progress, batch) = in_flight();
+        progress.advance(batch, Bookmark { offset: 50, items: 4, ..Bookmark::at(Index(0)) }, 4);
+        assert_eq!(evict(&mut progress, 1), 0);
+        assert_eq!(progress.end_flight(batch), 6);
+        assert_eq!([1, 2, 2].map(|end| evict(&mut progress, end)), [0, 10, 0]);
+        assert_eq!(progress.plan(2).unwrap().start, Bookmark::at(Index(2)));
+    }
+
+    #[test]
+    fn entries_that_were_evicted_while_they_were_read_are_not_sent() {
+        let (mut progress, batch) = in_flight();
+        let new = progress.plan(2).unwrap();
+        progress.end_flight(batch);
+        let retry = progress.plan(2).unwrap();
+        assert_eq!(evict(&mut progress, 1), 10);
+        assert_eq!(progress.begin(&retry, batch, None), None);
+        assert_eq!(evict(&mut progress, 4), 30);
+        assert_eq!(progress.begin(&new, Index(4), None), None);
+    }
+}
