@@ -128,7 +128,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} drops spans, with the reason {{ $labels.reason }}."
-          description: "The spans end too far in the past or in the future. The clock of a client or of the node is probably wrong."
+          description: "The spans cannot be read, or end too far in the past or in the future. In the second case, the clock of a client or of the node is probably wrong."
           runbook: docs/guides/operations.md#tributaryspansdropped
 
       - alert: TributaryGroupsOverflowing
@@ -164,8 +164,9 @@ groups:
           runbook: docs/guides/operations.md#tributarytenantatlimit
 
       # OTLP logs are left out: many SDKs send them by default. The web UI and the log name them.
+      # Whole requests and spans have alerts of their own.
       - alert: TributarySamplesRejected
-        expr: sum by (tenant, reason) (increase(tributary_tenant_rejected_total{reason!~"otlp_.*|kafka_message"}[2m])) > 0
+        expr: sum by (tenant, reason) (increase(tributary_tenant_rejected_total{reason!~"otlp_.*|kafka_message|request_.*|span_.*"}[2m])) > 0
         for: 5m
         labels:
           severity: warning

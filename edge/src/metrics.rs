@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tributary_journal::log::Damage;
+use tributary_otlp::Walked;
 use tributary_proto::{Histogram, Metric, ShardId, metric_specs, metrics};
 use tributary_receivers::ReceiverMetrics;
 
@@ -13,7 +14,7 @@ use crate::input::answer::TraceResponse;
 metrics! {
     #[derive(Debug, Default)]
     pub struct EdgeMetrics ["edge"] {
-        /// Requests with traces or delta metrics that the edge has read completely, whatever their
+        /// Requests with traces or metrics that the edge has read completely, whatever their
         /// outcome. Requests that are rejected before that count only as refused.
         /// In the Collector: `rpc_server_duration_count`, `http_server_request_duration_count`,
         /// whatever the status.
@@ -38,11 +39,12 @@ metrics! {
         /// In the Collector: `otelcol_receiver_accepted_spans`.
         Counter "tributary_edge_spans_accepted_total" => pub spans_accepted;
         /// Spans in accepted requests that were not counted, because they ended too far in the past
-        /// (`late`) or in the future (`future`).
+        /// (`late`) or in the future (`future`), or could not be read (`invalid`).
         /// In the Collector: the closest is `otelcol_processor_dropped_spans`.
         Counter "tributary_edge_spans_dropped_total" by "reason" {
             pub spans_late = "late",
             pub spans_future = "future",
+            pub spans_invalid = "invalid",
         };
         /// Spans whose service name, span name or dimension was truncated to 1 KiB.
         Counter "tributary_edge_spans_shortened_total" => pub spans_shortened;
@@ -173,9 +175,30 @@ pub(crate) struct RequestCounts {
     pub(crate) left_out: u64,
     /// Thresholds, sampling rates and values of sums that were ignored.
     pub(crate) invalid_numbers: u64,
+    /// Spans that could not be read.
+    pub(crate) invalid: u64,
     /// Spans in an unusual protobuf encoding.
     pub(crate) slow: u64,
     pub(crate) answer: TraceResponse,
+}
+
+impl RequestCounts {
+    pub(crate) fn of(walked: &Walked) -> Self {
+        let Walked {
+            shortened, clamped, overflowed, left_out, invalid_numbers, invalid, slow, ..
+        } = *walked;
+        let answer = TraceResponse::of(walked);
+        RequestCounts {
+            shortened,
+            clamped,
+            overflowed,
+            left_out,
+            invalid_numbers,
+            invalid,
+            slow,
+            answer,
+        }
+    }
 }
 
 /// The time from the first attempt to send a message until a shard has acknowledged it.
@@ -236,6 +259,7 @@ impl EdgeMetrics {
         self.spans_accepted.add(counts.answer.accepted);
         self.spans_late.add(counts.answer.late);
         self.spans_future.add(counts.answer.future);
+        self.spans_invalid.add(counts.invalid);
         self.spans_shortened.add(counts.shortened);
         self.spans_clamped.add(counts.clamped);
         self.spans_left_out.add(counts.left_out);

@@ -47,7 +47,7 @@ pub(crate) fn start_sources(
         let sink = SourceSink {
             id: edge.id(),
             edge: Arc::new(forwarding.clone()),
-            access: forwarding.context.access.clone(),
+            context: edge.receiver_context(),
             counted: edge.recovered_offsets().clone(),
         };
         let options = source_options(&name, &source);

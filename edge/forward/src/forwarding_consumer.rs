@@ -1,130 +1,185 @@
-//! The consumer that puts requests into the queue, and then passes traces and metrics on to the
-//! consumer that stores them.
+//! The consumer that puts requests into the queue, between the two steps of the consumer that
+//! stores them.
+//!
+//! ```text
+//! next.prepare ─▶ pod attributes, sampling policies ─▶ queue ─▶ sampler's log ─▶ next's commit
+//! └──────── can reject, and writes nothing ────────┘
+//! ```
+//!
+//! So the next consumer alone decides what is valid, and a request that it rejects is not
+//! forwarded. Its commit comes last, because from then on it recognises retries.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::{BoxFuture, ready};
-use tributary_model::{Encoding, Signal, Tenant};
-use tributary_otlp::json_to_protobuf;
-use tributary_proto::off_runtime_if_large;
-use tributary_receivers::{Consumed, Consumer, Context, ExportRequest, IngestError};
+use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use tributary_model::{Signal, Tenant};
+use tributary_otlp::pod::{PodKey, PodLookup, add_pod_attributes, missing_pod_bytes};
+use tributary_receivers::{Consumer, Context, ExportRequest, IngestError, Prepared};
 
 use crate::entry::{Audience, Entry, MAX_BODY_BYTES};
 use crate::forwarding_handle::ForwardingHandle;
-use crate::message::count_items;
+use crate::message::gzip;
 use crate::sampling::SamplerHandle;
+
+/// The most bytes that the attributes of pods add to a request. That is enough for a batch of 8,192
+/// items, each of which has a resource of its own.
+const MAX_POD_BYTES: usize = 8 << 20;
+/// The most requests that [`Unfinished`] remembers, in about 3 MiB.
+const MAX_UNFINISHED: usize = 1 << 16;
 
 #[derive(Clone)]
 pub struct ForwardingConsumer {
     pub forwarder: ForwardingHandle,
     pub sampler: SamplerHandle,
-    /// The next consumer, which gets all traces and metrics, and the other requests if no
-    /// destination takes them.
+    /// The consumer that checks all requests, and stores traces and metrics.
     pub next: Arc<dyn Consumer>,
     pub context: Context,
+    pub unfinished: Unfinished,
 }
+
+/// The writes that have succeeded for requests that are not committed yet, by their fingerprints.
+/// If a disk fails between two writes of a request, its retry does not repeat the first.
+#[derive(Clone, Default)]
+pub struct Unfinished(Arc<Mutex<BTreeSet<(u128, Target)>>>);
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Target {
+    Queue,
+    Sampler,
+}
+
+/// A write that begins when it is polled.
+type Write<'a> = (Target, BoxFuture<'a, Result<(), IngestError>>);
 
 impl Consumer for ForwardingConsumer {
     fn connect(&self, sender: IpAddr) -> BoxFuture<'_, ()> {
         self.next.connect(sender)
     }
 
-    fn admit(&self, tenant: &Tenant) -> Result<(), IngestError> {
-        self.next.admit(tenant)
+    fn admit(&self, signal: Signal, tenant: &Tenant) -> Result<(), IngestError> {
+        self.next.admit(signal, tenant)
     }
 
     fn wants_gzip(&self) -> bool {
         self.forwarder.has_destinations()
     }
 
-    fn consume(&self, request: ExportRequest) -> Consumed<'_> {
-        if !self.forwarder.takes(request.signal, &request.tenant, Audience::All)
-            || self.next.has_accepted(&request)
-        {
-            return self.next.consume(request);
+    fn prepare(&self, request: ExportRequest) -> Result<Prepared<'_>, IngestError> {
+        if !self.forwarder.takes(request.signal, &request.tenant, Audience::All) {
+            return self.next.prepare(request);
         }
-        let count_error = |error: &IngestError| self.context.metrics.count_error(error);
-        let writes = match self.write(&request).inspect_err(count_error) {
-            Ok(writes) if writes.is_empty() => return self.next.consume(request),
-            Ok(writes) => writes,
-            Err(error) => return ready(Err(error)).boxed(),
+        let prepared =
+            self.next.prepare(ExportRequest { is_forwarded: true, ..request.clone() })?;
+        let Prepared { items, is_retry, fingerprint, .. } = prepared;
+        if is_retry || items == 0 {
+            return Ok(prepared);
+        }
+        let request = match self.next.pods() {
+            Some(pods) => with_pod_attributes(request, pods)?,
+            None => request,
         };
-        async move {
-            for write in writes {
-                write.await.inspect_err(count_error)?;
+        let writes = self.writes(request, items)?;
+        let commit = async move {
+            for (target, write) in writes {
+                self.unfinished.write_once(fingerprint, target, write).await?;
             }
-            if matches!(request.signal, Signal::Logs | Signal::Profiles) {
-                return Ok(None);
-            }
-            let bytes = request.body.len();
-            let permit = self.forwarder.permit_for(bytes).await;
-            let counted = off_runtime_if_large(bytes, || self.next.consume(request));
-            drop(permit);
-            counted.await
-        }
-        .boxed()
+            let response = prepared.commit.await?;
+            self.unfinished.forget(fingerprint);
+            Ok(response)
+        };
+        Ok(Prepared { items, is_retry, fingerprint, commit: commit.boxed() })
     }
 }
 
 impl ForwardingConsumer {
-    /// Hands a request to the tail sampler, the queue, or both. The futures have to be awaited in
-    /// their order.
-    fn write(
-        &self,
-        request: &ExportRequest,
-    ) -> Result<Vec<BoxFuture<'static, Result<(), IngestError>>>, IngestError> {
-        let ExportRequest { signal, tenant, body, .. } = request;
-        let (mut entry, plain) = self.entry(request)?;
-        let mut writes = Vec::new();
-        if entry.items == 0 {
-            return Ok(writes);
+    /// Prepares the writes to the queue, the tail sampler, or both. The queue comes first, because
+    /// it rejects requests when it is full and clients wait.
+    fn writes(&self, request: ExportRequest, items: u64) -> Result<Vec<Write<'_>>, IngestError> {
+        let ExportRequest { signal, tenant, body, gzip, .. } = request;
+        if body.len() > MAX_BODY_BYTES {
+            return Err(IngestError::TooLarge(format!(
+                "a request that is forwarded can have at most {MAX_BODY_BYTES} bytes: split it"
+            )));
         }
-        if *signal == Signal::Traces
-            && let Some(sampler) = self.sampler.of(tenant)
+        let mut entry = Entry {
+            audience: Audience::All,
+            signal,
+            tenant: tenant.clone(),
+            items: items as u32,
+            arrival_ms: self.context.clock.now_ms(),
+            plain_bytes: body.len() as u32,
+            is_gzip: gzip.is_some(),
+            body: gzip.unwrap_or_else(|| body.clone()),
+        };
+        let mut writes = Vec::new();
+        if signal == Signal::Traces
+            && let Some(sampler) = self.sampler.of(&tenant)
         {
-            writes.push(sampler.add_request(entry.clone(), &plain, body.clone())?.boxed());
+            let write = sampler.add_request(entry.clone(), &body, body.clone())?;
+            writes.push((Target::Sampler, write.boxed()));
             entry.audience = Audience::Unsampled;
         }
-        if self.forwarder.takes(*signal, tenant, entry.audience) {
-            // A full queue may reject a request many times, and the sampler must not get each of
-            // them.
-            writes.insert(0, self.forwarder.append(entry, body.clone()).boxed());
+        if writes.is_empty() || self.forwarder.takes(signal, &tenant, entry.audience) {
+            let write = async move { self.forwarder.append(entry, body).await };
+            writes.insert(0, (Target::Queue, write.boxed()));
         }
         Ok(writes)
     }
+}
 
-    /// Returns the entry, and its body without compression.
-    fn entry(&self, request: &ExportRequest) -> Result<(Entry, Bytes), IngestError> {
-        let signal = request.signal;
-        let tenant = request.tenant.clone();
-        let (plain, gzip) = match request.encoding {
-            Encoding::Protobuf => (request.body.clone(), request.gzip.clone()),
-            Encoding::Json => (
-                json_to_protobuf(signal, &request.body).map_err(IngestError::BadData)?.into(),
-                None,
-            ),
-        };
-        if plain.len() > MAX_BODY_BYTES {
-            return Err(IngestError::TooLarge(format!(
-                "the request has more than {MAX_BODY_BYTES} bytes as protobuf: split it"
-            )));
+impl Unfinished {
+    async fn write_once(
+        &self,
+        fingerprint: Option<u128>,
+        target: Target,
+        write: impl Future<Output = Result<(), IngestError>>,
+    ) -> Result<(), IngestError> {
+        let Some(fingerprint) = fingerprint else { return write.await };
+        if self.0.lock().contains(&(fingerprint, target)) {
+            return Ok(());
         }
-        let items = count_items(signal, &plain).map_err(IngestError::BadData)? as u32;
-        let arrival_ms = self.context.clock.now_ms();
-        let plain_bytes = plain.len() as u32;
-        let entry = Entry {
-            audience: Audience::All,
-            signal,
-            tenant,
-            items,
-            arrival_ms,
-            plain_bytes,
-            is_gzip: gzip.is_some(),
-            body: gzip.unwrap_or_else(|| plain.clone()),
-        };
-        Ok((entry, plain))
+        write.await?;
+        let mut written = self.0.lock();
+        if written.len() == MAX_UNFINISHED {
+            written.pop_first();
+        }
+        written.insert((fingerprint, target));
+        Ok(())
     }
+
+    fn forget(&self, fingerprint: Option<u128>) {
+        let Some(fingerprint) = fingerprint else { return };
+        let mut written = self.0.lock();
+        written.remove(&(fingerprint, Target::Queue));
+        written.remove(&(fingerprint, Target::Sampler));
+    }
+}
+
+/// Gives the resources of spans and logs the attributes of their pods. A request that arrived with
+/// gzip is compressed again.
+fn with_pod_attributes(
+    request: ExportRequest,
+    pods: &dyn PodLookup,
+) -> Result<ExportRequest, IngestError> {
+    if !matches!(request.signal, Signal::Traces | Signal::Logs) {
+        return Ok(request);
+    }
+    let find = |key: PodKey<'_>| pods.find(key, request.sender);
+    let own_bytes = request.body.len();
+    let limit_bytes = request.budget.as_ref().map_or(usize::MAX, |it| it.largest_beside(own_bytes));
+    let room_bytes = limit_bytes.min(MAX_BODY_BYTES).saturating_sub(own_bytes).min(MAX_POD_BYTES);
+    let added_bytes = missing_pod_bytes(&request.body, &find).min(room_bytes);
+    if added_bytes == 0 {
+        return Ok(request);
+    }
+    let body = request.charged(own_bytes + added_bytes, || {
+        add_pod_attributes(&request.body, &find, added_bytes)
+    })?;
+    let compress = |_| request.charged(body.len(), || gzip(&body));
+    let gzip = request.gzip.as_ref().map(compress).transpose()?;
+    Ok(ExportRequest { body, gzip, ..request })
 }

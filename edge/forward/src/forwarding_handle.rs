@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::sync::watch;
 use tributary_model::{Signal, Tenant};
 use tributary_proto::Metric;
-use tributary_receivers::{IngestError, LARGE_BYTES};
+use tributary_receivers::IngestError;
 
 use crate::addressed_entry::{AddressedEntry, Recipients};
 use crate::delivery::{MessageMemory, Scheduler, Schedulers};
@@ -15,17 +15,12 @@ use crate::destination::Destination;
 use crate::entry::{Audience, Entry};
 use crate::queue::{QueueSet, Writers};
 
-/// How many large bodies are counted or sampled at once after their sync. The receivers have given
-/// up their own permit by then.
-const LARGE_BODIES: usize = 2;
-
 #[derive(Clone)]
 pub struct ForwardingHandle {
     queues: Arc<QueueSet>,
     writers: Arc<Writers>,
     pub(crate) schedulers: watch::Sender<Schedulers>,
     message_memory: Arc<MessageMemory>,
-    large_bodies: Arc<Semaphore>,
 }
 
 impl ForwardingHandle {
@@ -36,7 +31,6 @@ impl ForwardingHandle {
             writers,
             schedulers: watch::Sender::default(),
             message_memory: Arc::default(),
-            large_bodies: Arc::new(Semaphore::new(LARGE_BODIES)),
         }
     }
 
@@ -119,10 +113,5 @@ impl ForwardingHandle {
         body: Bytes,
     ) -> impl Future<Output = Result<(), IngestError>> + use<> {
         self.writers.append(addressed, body)
-    }
-
-    /// Waits until a body of this size may be processed.
-    pub(crate) async fn permit_for(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
-        if bytes >= LARGE_BYTES { self.large_bodies.acquire().await.ok() } else { None }
     }
 }

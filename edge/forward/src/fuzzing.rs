@@ -11,13 +11,13 @@ use prost::Message;
 use serde::Serialize;
 use serde_json::Value;
 use tributary_model::{Signal, Tenant, Threshold};
-use tributary_otlp::json_to_protobuf;
+use tributary_otlp::{count_items, json_to_protobuf};
 
 use crate::addressed_entry::AddressedEntry;
 use crate::delivery::check_rounds;
 use crate::entry::{Audience, Entry};
-use crate::message::span::select_spans;
-use crate::message::{count_items, split};
+use crate::message::span::{each_span, select_spans};
+use crate::message::split;
 use crate::sampling::policies::Policies;
 use crate::sampling::record::Record;
 use crate::{AttributeEdits, Destination, Edits, Export, Exporter, Outcome};
@@ -40,7 +40,7 @@ pub fn check(input: &[u8]) {
         truncate: [("*".into(), 20), ("body".into(), 5)].into(),
         ..Edits::default()
     };
-    let masks = r#"[{"pattern": "\S*@"}, {"pattern": "\d(.*x)?", "replacement": "a long replacement", "keys": ["h*", "body"]}]"#;
+    let masks = r#"[{"pattern": "\\S*@"}, {"pattern": "\\d(.*x)?", "replacement": "a long replacement", "keys": ["h*", "body"]}]"#;
     let masking =
         Edits { masks: serde_json::from_str(masks).expect("they are valid"), ..edits.clone() };
     for signal in Signal::ALL {
@@ -128,7 +128,10 @@ fn check_sampling(input: &[u8]) {
         return;
     };
     let kept = select_spans(input, |_| Some(Threshold::ALWAYS)).expect("it was accepted");
-    assert_eq!(count_items(Signal::Traces, &kept), Ok(spans));
+    let mut readable = 0;
+    each_span(input, |_| (), |(), _| readable += 1).expect("it was accepted");
+    assert!(readable <= spans);
+    assert_eq!(count_items(Signal::Traces, &kept), Ok(readable));
     let record = Record { summary, request: None };
     assert_eq!(Record::decode(record.encode().concat().into()), Some(record));
 }

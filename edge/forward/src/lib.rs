@@ -3,14 +3,14 @@
 //! ```text
 //! receivers ─▶ consumer ─append, sync─▶ queue of the tenant ─┬─▶ sender ─▶ Exporter ─▶ destination
 //!                  │                    and signal           └─▶ sender ─▶ …
-//!                  └─ then, for traces and metrics ─▶ the consumer that counts and stores them
+//!                  └─▶ the next consumer, which checks each request before, and stores it afterwards
 //! ```
 //!
 //! A queue has each request once, as it arrived, with the names of its destinations. Each of those
 //! has a position in it. A position passes a request only when the destination has accepted or
 //! rejected it, or when it is counted as dropped (invariant 11).
 //!
-//! A request is durable in the queue before the other consumer sees it. That consumer recognises
+//! A request is durable in the queue before the next consumer stores it. That one recognises
 //! retries, so in the other order a crash between the two would lose the request.
 //!
 //! - [`ForwardingService`] runs the writers and the senders. [`ForwardingConsumer`] is the
@@ -42,7 +42,7 @@ mod sampling;
 mod tests;
 
 pub use destination::{Compression, Destination, Export, Exporter};
-pub use forwarding_consumer::ForwardingConsumer;
+pub use forwarding_consumer::{ForwardingConsumer, Unfinished};
 pub use forwarding_handle::ForwardingHandle;
 pub use forwarding_service::{ForwardingService, OpenError, Undelivered};
 pub use message::edits::{AttributeEdits, Edits};

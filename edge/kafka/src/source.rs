@@ -16,11 +16,12 @@ use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
-use tributary_access::Access;
 use tributary_model::{Encoding, Limit, Signal};
 use tributary_otlp::wire::{BrokenWire, each_message};
 use tributary_proto::{EdgeId, Shutdown, off_runtime_if_large};
-use tributary_receivers::{Consumer, ExportRequest, IngestError, SourceOffset, SourceOffsets};
+use tributary_receivers::{
+    BodyBudget, Consumer, Context, ExportRequest, IngestError, SourceOffset, SourceOffsets,
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::consumer::{KafkaConsumer, KafkaMessage};
@@ -35,6 +36,8 @@ const ROUND_BYTES: usize = 8 << 20;
 const MESSAGE_BYTES: usize = 128;
 /// Messages of one partition are joined up to this size, so that they share a sync.
 const JOINED_BYTES: usize = 1 << 20;
+/// The memory for what the messages of a round become, such as the protobuf of their JSON.
+const DECODED_BYTES: usize = 128 << 20;
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 const WARN_EVERY: Duration = Duration::from_secs(60);
@@ -45,13 +48,14 @@ pub struct SourceReader {
     consumer: Box<dyn KafkaConsumer>,
     status: Arc<SourceStatus>,
     sink: SourceSink,
+    budget: BodyBudget,
 }
 
 /// The edge that takes the messages of a source.
 pub struct SourceSink {
     pub id: EdgeId,
     pub edge: Arc<dyn Consumer>,
-    pub access: Arc<Access>,
+    pub context: Context,
     /// The offsets that the edge's journal has.
     pub counted: SourceOffsets,
 }
@@ -76,7 +80,18 @@ impl SourceReader {
         let topics = Vec::from_iter(options.topics.values().map(String::as_str));
         let status = Arc::<SourceStatus>::default();
         let consumer = librdkafka::subscribe(&properties, &topics, status.clone())?;
-        Ok(SourceReader { options, consumer, status, sink })
+        Ok(Self::new(options, consumer, status, sink))
+    }
+
+    fn new(
+        options: SourceOptions,
+        consumer: Box<dyn KafkaConsumer>,
+        status: Arc<SourceStatus>,
+        sink: SourceSink,
+    ) -> Self {
+        let Context { metrics, memory_limits, .. } = sink.context.clone();
+        let budget = BodyBudget::new(DECODED_BYTES, DECODED_BYTES / 2, metrics, memory_limits);
+        SourceReader { options, consumer, status, sink, budget }
     }
 
     pub fn status(&self) -> Arc<SourceStatus> {
@@ -186,6 +201,7 @@ impl SourceReader {
             match self.consume(signal, body.into(), end).await {
                 Ok(()) => status.metrics.accepted.add(length as u64),
                 Err(error) if error.is_retryable() => {
+                    self.sink.context.metrics.count_error(&error);
                     *status.refusal() = Some(error.to_string());
                     break;
                 }
@@ -200,7 +216,8 @@ impl SourceReader {
                         "message {} in partition {number} of the Kafka topic {topic} is skipped: {error}",
                         end.offset
                     );
-                    self.sink.access.account(&self.options.tenant).reject(
+                    self.sink.context.metrics.count_error(&error);
+                    self.sink.context.access.account(&self.options.tenant).reject(
                         "kafka_message",
                         1,
                         &reason,
@@ -222,20 +239,24 @@ impl SourceReader {
         end: SourceOffset,
     ) -> Result<(), IngestError> {
         let tenant = &self.options.tenant;
-        let registry = self.sink.access.tenant_registry();
+        let registry = self.sink.context.access.tenant_registry();
         if registry.version == 0 || !registry.has_tenant(tenant) {
             return Err(IngestError::UnknownTenant);
         }
         Limit::KAFKA_MESSAGE_BYTES
             .check(body.len())
             .map_err(|error| IngestError::TooLarge(error.to_string()))?;
-        self.sink.edge.admit(tenant)?;
-        let request = ExportRequest {
-            offset: Some(end),
-            ..ExportRequest::new(signal, tenant.clone(), self.options.encoding, body)
-        };
+        self.sink.edge.admit(signal, tenant)?;
+        let commit = off_runtime_if_large(body.len(), || {
+            let encoding = self.options.encoding;
+            let budget = self.budget.clone();
+            let request = ExportRequest::decode(signal, tenant.clone(), encoding, body, budget)?;
+            Ok::<_, IngestError>(
+                self.sink.edge.consume(ExportRequest { offset: Some(end), ..request }),
+            )
+        })?;
         // The edge itself counts and reports the items that a partial success rejects.
-        off_runtime_if_large(request.body.len(), || self.sink.edge.consume(request)).await.map(drop)
+        commit.await.map(drop)
     }
 
     /// Commits the offset after `end`.

@@ -14,7 +14,7 @@ use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_model::Tenant;
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{Ack, BootId, ProducerMessage, ProposeError, ShardId, Shards};
-use tributary_receivers::Consumed;
+use tributary_receivers::Prepared;
 
 use super::*;
 use crate::last_error::ClientError;
@@ -240,23 +240,22 @@ impl Node {
 
         let id = handle.id();
         let counted = handle.recovered_offsets().clone();
+        let context = handle.receiver_context();
         let recorder =
             Arc::new(Recorder { edge: handle, refused: Mutex::default(), names: Mutex::default() });
         let status = Arc::<SourceStatus>::default();
-        let reader = SourceReader {
-            options: SourceOptions {
-                name: "bus".into(),
-                brokers: Brokers::default(),
-                topics: [(Signal::Traces, TOPIC.into())].into(),
-                tenant,
-                group: "tributary".into(),
-                encoding: Encoding::Protobuf,
-                starts_at_latest: false,
-            },
-            consumer: Box::new(Member { kafka: kafka.clone(), status: status.clone() }),
-            status: status.clone(),
-            sink: SourceSink { id, edge: recorder.clone(), access, counted },
+        let options = SourceOptions {
+            name: "bus".into(),
+            brokers: Brokers::default(),
+            topics: [(Signal::Traces, TOPIC.into())].into(),
+            tenant,
+            group: "tributary".into(),
+            encoding: Encoding::Protobuf,
+            starts_at_latest: false,
         };
+        let consumer = Box::new(Member { kafka: kafka.clone(), status: status.clone() });
+        let sink = SourceSink { id, edge: recorder.clone(), context, counted };
+        let reader = SourceReader::new(options, consumer, status.clone(), sink);
         kafka.0.lock().rebalance = Some(Rebalance::ALL);
         let (stop, shutdown) = Shutdown::channel();
         let mut tasks = JoinSet::new();
@@ -293,23 +292,22 @@ struct Recorder {
 }
 
 impl Consumer for Recorder {
-    fn admit(&self, tenant: &Tenant) -> Result<(), IngestError> {
-        self.edge.admit(tenant)
+    fn admit(&self, signal: Signal, tenant: &Tenant) -> Result<(), IngestError> {
+        self.edge.admit(signal, tenant)
     }
 
-    fn consume(&self, request: ExportRequest) -> Consumed<'_> {
+    fn prepare(&self, request: ExportRequest) -> Result<Prepared<'_>, IngestError> {
         let decoded = ExportTraceServiceRequest::decode(request.body.clone()).unwrap_or_default();
         let scopes = decoded.resource_spans.into_iter().flat_map(|block| block.scope_spans);
         let names = Vec::from_iter(scopes.flat_map(|scope| scope.spans).map(|span| span.name));
         let refused = *self.refused.lock();
-        Box::pin(async move {
-            if names.iter().any(|name| Some(name.as_str()) == refused) {
-                return Err(IngestError::Overload { waiting_bytes: 0 });
-            }
-            let partial = self.edge.consume(request).await?;
+        if names.iter().any(|name| Some(name.as_str()) == refused) {
+            return Err(IngestError::Overload { waiting_bytes: 0 });
+        }
+        Ok(self.edge.prepare(request)?.map(|partial| {
             self.names.lock().extend(names);
-            Ok(partial)
-        })
+            partial
+        }))
     }
 }
 

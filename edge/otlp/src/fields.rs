@@ -1,6 +1,6 @@
 //! Reads and writes protobuf field by field.
 
-use prost::encoding::{WireType, encode_key, encode_varint};
+use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 
 use crate::wire::{BrokenWire, Cursor, Key, LENGTH, VARINT};
 
@@ -105,19 +105,31 @@ pub fn put_nested<T, E>(
     number: u32,
     write: impl FnOnce(&mut Vec<u8>) -> Result<T, E>,
 ) -> Result<T, E> {
-    encode_key(number, WireType::LengthDelimited, out);
-    let start = out.len();
-    out.push(0);
+    let start = begin_nested(out, number);
     let written = write(out)?;
-    let mut length = [0; 10];
-    let unused = {
-        let mut free = &mut length[..];
-        encode_varint((out.len() - start - 1) as u64, &mut free);
-        free.len()
-    };
-    match length[..10 - unused] {
-        [byte] => out[start] = byte,
-        ref bytes => drop(out.splice(start..=start, bytes.iter().copied())),
-    }
+    end_nested(out, start);
     Ok(written)
+}
+
+/// Begins a field whose length is not known yet. Returns the argument for [`end_nested`].
+#[inline]
+pub(crate) fn begin_nested(out: &mut Vec<u8>, number: u32) -> usize {
+    encode_key(number, WireType::LengthDelimited, out);
+    out.push(0);
+    out.len() - 1
+}
+
+/// Writes the length of a field, and moves its content if the length takes more than one byte.
+#[inline]
+pub(crate) fn end_nested(out: &mut Vec<u8>, start: usize) {
+    let end = out.len();
+    let length = (end - start - 1) as u64;
+    if length < 0x80 {
+        out[start] = length as u8;
+        return;
+    }
+    let content_start = start + encoded_len_varint(length);
+    out.resize(content_start + length as usize, 0);
+    out.copy_within(start + 1..end, content_start);
+    encode_varint(length, &mut &mut out[start..content_start]);
 }

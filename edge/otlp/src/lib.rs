@@ -11,16 +11,15 @@
 //! - [`RequestDeltas`] and [`WindowDeltas`] hold deltas in flat tables, indexed by the
 //!   [`GroupIndex`] of an edge's [`GroupTable`].
 //! - [`metrics`] translates OTLP metrics to the series of Prometheus.
-//! - [`json_to_protobuf()`] converts a request by its [`schema`]. [`fields`] reads and writes
+//! - [`convert_json`] converts a request to protobuf by its [`schema`]. [`fields`] reads and writes
 //!   encoded messages field by field.
 
 mod config;
 pub mod exception;
 pub mod fields;
 mod group_table;
-pub mod items;
+mod items;
 mod json;
-mod json_to_protobuf;
 pub mod metrics;
 pub mod pod;
 mod request_deltas;
@@ -35,8 +34,8 @@ pub use group_table::{
     Definition, Definitions, Generation, GroupIndex, GroupNumber, GroupTable, Interned,
     TenantLimits,
 };
-pub use json::{FieldName, JsonError, json_text};
-pub use json_to_protobuf::json_to_protobuf;
+pub use items::count_items;
+pub use json::{Converted, JsonError, convert_json, json_to_protobuf};
 pub use request_deltas::{BucketCount, Cell, Observation, RequestDeltas};
 pub use walker::{MAX_ATTRIBUTE_KEYS, WalkError, Walked, Walker};
 pub use window_deltas::{Totals, WindowDeltas};

@@ -1,22 +1,28 @@
 //! The interface between the receivers and whatever uses their requests.
+//!
+//! Every request takes the same path, whatever its signal and its source:
+//!
+//! ```text
+//! authenticate ─▶ admit ─▶ read, decode ─▶ prepare ─▶ commit: forwarding queue, then journal
+//! └──────────── can reject the request, and writes nothing ─┘
+//! ```
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, ready};
+use futures::{FutureExt, TryFutureExt};
 use tributary_access::Access;
-use tributary_model::{Encoding, Signal, Tenant};
+use tributary_model::{Signal, Tenant};
+use tributary_otlp::pod::PodLookup;
 use tributary_proto::Clock;
 
+use crate::export_request::{ExportRequest, PartialSuccess};
 use crate::ingest_error::IngestError;
 use crate::memory_limits::MemoryLimits;
 use crate::metrics::ReceiverMetrics;
-use crate::source_offsets::SourceOffset;
 
-/// Takes the OTLP requests that the receivers have authorized, read and decompressed.
-///
-/// A consumer counts the errors that it returns, with [`ReceiverMetrics::count_error`].
+/// Takes the OTLP requests that the receivers have authorized, read and decoded.
 pub trait Consumer: Send + Sync + 'static {
     /// Prepares for the requests of a new connection, which wait meanwhile.
     fn connect(&self, _sender: IpAddr) -> BoxFuture<'_, ()> {
@@ -25,60 +31,51 @@ pub trait Consumer: Send + Sync + 'static {
 
     /// Checks whether there is room for another request of this tenant. It is called before the
     /// body is read.
-    fn admit(&self, tenant: &Tenant) -> Result<(), IngestError>;
+    fn admit(&self, signal: Signal, tenant: &Tenant) -> Result<(), IngestError>;
 
     /// Whether requests should come with [`ExportRequest::gzip`].
     fn wants_gzip(&self) -> bool {
         false
     }
 
-    /// Whether the consumer has accepted this request before, and would now treat it as a retry.
-    fn has_accepted(&self, _request: &ExportRequest) -> bool {
-        false
+    /// The pods of the Kubernetes cluster, if the consumer follows them.
+    fn pods(&self) -> Option<&dyn PodLookup> {
+        None
     }
 
-    /// Does the work that needs the body, and returns a future that ends when the result is
-    /// durable.
+    /// Does the work that needs the body, and makes every check that can reject the request. It
+    /// writes nothing.
     ///
-    /// The call itself may compute for long: for a large body it runs outside the async runtime.
-    fn consume(&self, request: ExportRequest) -> Consumed<'_>;
-}
+    /// The call may compute for long: for a large body it runs outside the async runtime.
+    fn prepare(&self, request: ExportRequest) -> Result<Prepared<'_>, IngestError>;
 
-/// The response of a consumer. It has no partial success if all items of the request were accepted.
-pub type Consumed<'a> = BoxFuture<'a, Result<Option<PartialSuccess>, IngestError>>;
-
-/// An OTLP export request.
-#[derive(Clone, Debug)]
-pub struct ExportRequest {
-    pub signal: Signal,
-    pub tenant: Tenant,
-    pub encoding: Encoding,
-    /// The decompressed message. It counts against the receivers' memory for bodies until its last
-    /// clone is dropped.
-    pub body: Bytes,
-    /// The message as it arrived, if that was one gzip member and the consumer wants it. It counts
-    /// with `body`.
-    pub gzip: Option<Bytes>,
-    /// The address at the other end of the connection, unless the headers show that it is a proxy.
-    pub sender: Option<IpAddr>,
-    /// Where the request was read, if it comes from Kafka. The journal has it in one record with
-    /// the counts.
-    pub offset: Option<SourceOffset>,
-}
-
-impl ExportRequest {
-    pub fn new(signal: Signal, tenant: Tenant, encoding: Encoding, body: Bytes) -> Self {
-        ExportRequest { signal, tenant, encoding, body, gzip: None, sender: None, offset: None }
+    /// Prepares a request, and returns the future that commits it.
+    fn consume(&self, request: ExportRequest) -> Commit<'_> {
+        match self.prepare(request) {
+            Ok(prepared) => prepared.commit,
+            Err(error) => ready(Err(error)).boxed(),
+        }
     }
 }
 
-/// The number of spans, data points or log records that were rejected in an accepted request, and
-/// why.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PartialSuccess {
-    pub rejected: u64,
-    pub message: String,
+/// A request that a consumer will accept, and for which it has reserved room. If it is dropped, the
+/// request has not been stored or remembered.
+#[must_use = "nothing is written until it is committed"]
+pub struct Prepared<'a, T = Option<PartialSuccess>> {
+    /// The number of spans, data points, log records or profiles, including those that are not
+    /// stored. It is not known for a retry.
+    pub items: u64,
+    /// Whether the same request was accepted before, or is being committed. It is not forwarded
+    /// again.
+    pub is_retry: bool,
+    /// A hash of the tenant and the body, if committing the request writes to the journal.
+    pub fingerprint: Option<u128>,
+    pub commit: Commit<'a, T>,
 }
+
+/// Writes a prepared request, and ends when it is durable. It fails only if a disk fails or the
+/// node stops. The response has no partial success if all items of the request were accepted.
+pub type Commit<'a, T = Option<PartialSuccess>> = BoxFuture<'a, Result<T, IngestError>>;
 
 /// The state that the receivers share with their consumer.
 #[derive(Clone)]
@@ -87,4 +84,17 @@ pub struct Context {
     pub clock: Arc<dyn Clock>,
     pub metrics: Arc<ReceiverMetrics>,
     pub memory_limits: MemoryLimits,
+}
+
+impl<'a, T: Send + 'a> Prepared<'a, T> {
+    /// A request of which the consumer writes nothing.
+    pub fn unwritten(items: u64, response: T) -> Self {
+        Prepared { items, is_retry: false, fingerprint: None, commit: ready(Ok(response)).boxed() }
+    }
+
+    /// Has `then` change the response, once the request is committed.
+    pub fn map<U>(self, then: impl FnOnce(T) -> U + Send + 'a) -> Prepared<'a, U> {
+        let Prepared { items, is_retry, fingerprint, commit } = self;
+        Prepared { items, is_retry, fingerprint, commit: commit.map_ok(then).boxed() }
+    }
 }

@@ -3,6 +3,8 @@
 use thiserror::Error;
 use tributary_access::OverLimit;
 
+use crate::body_budget::NoMemory;
+
 /// Why an edge rejected a request. Nothing in the request is counted.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum IngestError {
@@ -16,6 +18,8 @@ pub enum IngestError {
         "the edge is short of memory: {used_bytes} bytes are in use, the limit is {limit_bytes}; try again"
     )]
     Memory { used_bytes: usize, limit_bytes: usize },
+    #[error(transparent)]
+    Bodies(#[from] NoMemory),
     #[error("the journal cannot take the request now: {0}; try again")]
     Journal(String),
     #[error("the forwarding queue cannot take the request now: {0}; try again")]

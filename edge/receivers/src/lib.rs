@@ -1,14 +1,14 @@
 //! OTLP over gRPC and HTTP, from the socket to a [`Consumer`] and back.
 //!
 //! ```text
-//! socket ─▶ server ──▶ grpc ┬─▶ body ─▶ export ─▶ Consumer: admit, consume
+//! socket ─▶ server ──▶ grpc ┬─▶ body ─▶ export ─▶ Consumer: admit, prepare, commit
 //!   limits,  http2,    http ┘  decompressed,
 //!   windows  http1             size-limited
 //! ```
 //!
-//! The receivers know nothing of what a request contains. The edge, which counts spans, is a
-//! consumer. The servers are in `serving`, behind the feature `server`, so that a consumer can run
-//! in the simulator without them.
+//! The receivers convert JSON to protobuf, and know nothing else of what a request contains. The
+//! edge, which counts spans, is a consumer. The servers are in `serving`, behind the feature
+//! `server`, so that a consumer can run in the simulator without them.
 //!
 //! The HTTP port also serves Prometheus's remote write, for a [`WriteConsumer`].
 
@@ -17,7 +17,9 @@
     allow(unreachable_pub, reason = "tests use the message types")
 )]
 
+mod body_budget;
 mod consumer;
+mod export_request;
 mod ingest_error;
 mod memory_limits;
 mod metrics;
@@ -26,7 +28,9 @@ mod remote_write;
 pub mod serving;
 mod source_offsets;
 
-pub use consumer::{Consumed, Consumer, Context, ExportRequest, PartialSuccess};
+pub use body_budget::{BodyBudget, BodyPermit, NoMemory};
+pub use consumer::{Commit, Consumer, Context, Prepared};
+pub use export_request::{ExportRequest, PartialSuccess};
 pub use ingest_error::IngestError;
 pub use memory_limits::{LARGE_BYTES, MemoryLimits};
 pub use metrics::ReceiverMetrics;

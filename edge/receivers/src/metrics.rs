@@ -55,7 +55,9 @@ impl ReceiverMetrics {
         let counter = match error {
             IngestError::TooLarge(_) => &self.refused_too_large,
             IngestError::BadData(_) => &self.refused_bad_data,
-            IngestError::Overload { .. } | IngestError::Stopping => &self.refused_overload,
+            IngestError::Overload { .. } | IngestError::Bodies(_) | IngestError::Stopping => {
+                &self.refused_overload
+            }
             IngestError::Memory { .. } => &self.refused_memory,
             IngestError::Journal(_) => &self.refused_journal,
             IngestError::Queue(_) => &self.refused_queue,

@@ -33,6 +33,6 @@ mod uptime;
 pub(crate) use fingerprint::{CompletedRequest, Fingerprint};
 pub(crate) use history::HistoryIndex;
 pub(crate) use log::FingerprintLog;
-pub(crate) use shared::{Dedup, Outcome, Registration, RegistrationGuard};
+pub(crate) use shared::{Dedup, Registration, RegistrationGuard};
 pub(crate) use table::Options;
 pub(crate) use uptime::{RunningTime, Uptime};

@@ -81,12 +81,6 @@ impl Dedup {
         }
     }
 
-    /// Whether a request with this fingerprint was accepted within the time in which retries are
-    /// recognised.
-    pub(crate) fn is_known(&self, fingerprint: Fingerprint, now: Uptime) -> bool {
-        self.shared.lock().table.lookup(fingerprint, now).is_some()
-    }
-
     /// Makes room in the index for this many further entries, to save time when they are added.
     pub(crate) fn reserve(&self, entries: u64) {
         self.shared.lock().table.reserve(entries);

@@ -16,4 +16,8 @@ impl TraceResponse {
     pub(crate) fn of(walked: &Walked) -> Self {
         TraceResponse { accepted: walked.accepted, late: walked.late, future: walked.future }
     }
+
+    pub(crate) fn spans(self) -> u64 {
+        self.accepted + self.late + self.future
+    }
 }

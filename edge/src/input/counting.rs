@@ -1,19 +1,22 @@
 //! The edge as a consumer of OTLP requests: it counts spans, stores metrics, and rejects the other
-//! signals.
+//! signals unless a destination takes them.
 
 use std::net::IpAddr;
 
-use futures::FutureExt;
-use futures::future::{BoxFuture, ready};
+use futures::future::BoxFuture;
+use tributary_access::Volume;
 use tributary_model::{Duration, Signal, Tenant};
-use tributary_otlp::items;
-use tributary_proto::Counter;
+use tributary_otlp::count_items;
+use tributary_otlp::pod::PodLookup;
 use tributary_receivers::{
-    Consumed, Consumer, Context, ExportRequest, IngestError, PartialSuccess,
+    Consumer, Context, ExportRequest, IngestError, PartialSuccess, Prepared,
 };
 
 use crate::input::answer::TraceResponse;
-use crate::input::ingest::{EdgeHandle, Origin, TraceRequest, fingerprint};
+use crate::input::ingest::EdgeHandle;
+
+const INVALID_SPANS: &str =
+    "are not valid protobuf, or have a dimension of more than 64 KiB that is not a string";
 
 impl Consumer for EdgeHandle {
     fn connect(&self, sender: IpAddr) -> BoxFuture<'_, ()> {
@@ -24,45 +27,38 @@ impl Consumer for EdgeHandle {
         })
     }
 
-    fn admit(&self, tenant: &Tenant) -> Result<(), IngestError> {
-        self.admit_spans(tenant)
+    /// The edge's own limits are checked again once the body is there.
+    fn admit(&self, signal: Signal, tenant: &Tenant) -> Result<(), IngestError> {
+        self.check_limits()?;
+        let sender = self.tenants.get(tenant);
+        self.tenants.admit(&sender, Volume::Spans)?;
+        if signal == Signal::Metrics {
+            self.tenants.admit(&sender, Volume::Samples)?;
+        }
+        Ok(())
     }
 
-    fn has_accepted(&self, request: &ExportRequest) -> bool {
-        matches!(request.signal, Signal::Traces | Signal::Metrics)
-            && self.dedup.is_known(fingerprint(&request.tenant, &request.body), self.running.now())
+    fn pods(&self) -> Option<&dyn PodLookup> {
+        Some(self.pods.as_deref()?)
     }
 
-    fn consume(&self, request: ExportRequest) -> Consumed<'_> {
-        let ExportRequest { signal, tenant, encoding, body, sender, offset, .. } = request;
-        let (items, counter, name, reason) = match signal {
-            Signal::Traces => {
-                let begun =
-                    self.begin(TraceRequest { tenant, encoding, body }, Origin { sender, offset });
-                return async { Ok(self.partial_success(&self.answer(begun).await?)) }.boxed();
-            }
-            Signal::Metrics => {
-                let request = ExportRequest::new(signal, tenant, encoding, body);
-                return self.consume_metrics(ExportRequest { offset, ..request });
-            }
-            Signal::Logs => (
-                items::log_records(&body, encoding),
-                &self.metrics.rejected_log_records,
-                "logs",
-                "otlp_logs",
-            ),
-            Signal::Profiles => (
-                items::in_scopes(&body, "profiles"),
-                &self.metrics.rejected_profiles,
-                "profiles",
-                "otlp_profiles",
-            ),
+    fn prepare(&self, request: ExportRequest) -> Result<Prepared<'_>, IngestError> {
+        let prepared = match request.signal {
+            Signal::Traces => self.prepare_spans(&request)?,
+            Signal::Metrics => self.prepare_metrics(&request)?,
+            Signal::Logs | Signal::Profiles => self.prepare_unstored(&request)?,
         };
-        let answer = items
-            .map(|items| self.reject_all(&tenant, items, counter, name, reason))
-            .map_err(IngestError::BadData)
-            .inspect_err(|error| self.metrics.receivers.count_error(error));
-        ready(answer).boxed()
+        let Some(invalid) = request.invalid else { return Ok(prepared) };
+        // A warning counts as one rejection if the request has nothing that could be read.
+        let rejected = invalid.rejected.max(u64::from(prepared.items == 0));
+        let is_reported = rejected > 0 && !prepared.is_retry;
+        let account = self.tenants.access.account(&request.tenant);
+        Ok(prepared.map(move |partial| {
+            if is_reported {
+                account.reject("invalid_json", rejected, &invalid.message);
+            }
+            PartialSuccess::join(partial.into_iter().chain([invalid]))
+        }))
     }
 }
 
@@ -77,36 +73,64 @@ impl EdgeHandle {
         }
     }
 
-    fn reject_all(
-        &self,
-        tenant: &Tenant,
-        rejected: u64,
-        counter: &Counter,
-        signal: &str,
-        reason: &'static str,
-    ) -> Option<PartialSuccess> {
-        counter.add(rejected);
-        (rejected > 0).then(|| {
-            let message = format!("this edge accepts only traces and metrics, unless it has a destination for {signal}: add one, or send them elsewhere");
-            self.tenants.access.account(tenant).reject(reason, rejected, &message);
-            PartialSuccess { rejected, message }
-        })
+    fn prepare_spans(&self, request: &ExportRequest) -> Result<Prepared<'_>, IngestError> {
+        let prepared = self.prepare_traces(request)?;
+        let Prepared { items, is_retry, .. } = prepared;
+        let tenant = request.tenant.clone();
+        Ok(prepared.map(move |answer| {
+            let uncounted = self.uncounted(answer, items.saturating_sub(answer.spans()));
+            if !is_retry {
+                for (reason, PartialSuccess { rejected, message }) in &uncounted {
+                    self.tenants.access.account(&tenant).reject(reason, *rejected, message);
+                }
+            }
+            PartialSuccess::join(uncounted.into_iter().map(|(_, partial)| partial))
+        }))
     }
 
-    fn partial_success(&self, answer: &TraceResponse) -> Option<PartialSuccess> {
-        let TraceResponse { late, future, .. } = *answer;
-        let config = &self.config;
-        let late_text =
-            || format!("{late} ended more than {} ago", Duration::from(config.max_span_age));
-        let future_text =
-            || format!("{future} end more than {} from now", Duration::from(config.max_span_ahead));
-        let reason = match (late, future) {
-            (0, 0) => return None,
-            (_, 0) => late_text(),
-            (0, _) => future_text(),
-            _ => format!("{}, {}", late_text(), future_text()),
+    /// The spans of a request that were not counted, by their reason.
+    fn uncounted(
+        &self,
+        answer: TraceResponse,
+        invalid: u64,
+    ) -> Vec<(&'static str, PartialSuccess)> {
+        let mut uncounted = Vec::new();
+        let mut add = |reason, rejected: u64, why: &str| {
+            let message = format!("spans rejected: {rejected} {why}");
+            uncounted.push((reason, PartialSuccess { rejected, message }));
         };
-        let message = format!("spans rejected because of their end time: {reason}");
-        Some(PartialSuccess { rejected: late + future, message })
+        if answer.late > 0 {
+            let age = Duration::from(self.config.max_span_age);
+            add("span_too_old", answer.late, &format!("ended more than {age} ago"));
+        }
+        if answer.future > 0 {
+            let ahead = Duration::from(self.config.max_span_ahead);
+            add("span_too_far_ahead", answer.future, &format!("end more than {ahead} from now"));
+        }
+        if invalid > 0 {
+            add("span_invalid", invalid, INVALID_SPANS);
+        }
+        uncounted
+    }
+
+    /// Prepares a request of logs or profiles.
+    fn prepare_unstored(&self, request: &ExportRequest) -> Result<Prepared<'_>, IngestError> {
+        let signal = request.signal;
+        let items = count_items(signal, &request.body).map_err(IngestError::BadData)?;
+        if items == 0 || request.is_forwarded {
+            return Ok(Prepared::unwritten(items, None));
+        }
+        let (counter, reason) = match signal {
+            Signal::Logs => (&self.metrics.rejected_log_records, "otlp_logs"),
+            _ => (&self.metrics.rejected_profiles, "otlp_profiles"),
+        };
+        let message = format!(
+            "this edge accepts only traces and metrics, unless it has a destination for {}: add \
+             one, or send them elsewhere",
+            signal.name()
+        );
+        counter.add(items);
+        self.tenants.access.account(&request.tenant).reject(reason, items, &message);
+        Ok(Prepared::unwritten(items, Some(PartialSuccess { rejected: items, message })))
     }
 }

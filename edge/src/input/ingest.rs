@@ -1,6 +1,6 @@
-//! The functions that receivers call: they count a request, and respond once its record is on disk.
+//! The handle by which requests reach an edge, and the queue in which their records wait for the
+//! journal. Room in that queue is reserved first, so that a request can still be given up.
 
-use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -8,41 +8,21 @@ use futures::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::Instant;
 use tributary_access::Volume;
-use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_journal::log::MAX_RECORD_BYTES;
-use tributary_model::{Encoding, Exemplar, Labels, RequestSamples, RequestSamplesBuilder, Tenant};
-use tributary_otlp::pod::{FindPod, PodKey};
-use tributary_otlp::{Config, RequestDeltas, WalkError, Walked};
+use tributary_model::{Exemplar, Labels, RequestSamples, RequestSamplesBuilder, Tenant};
+use tributary_otlp::{Config, RequestDeltas};
 use tributary_proto::{Clock, EdgeId, Metric, ProducerId};
 use tributary_receivers::{IngestError, MemoryLimits, SourceOffset, SourceOffsets};
 use twox_hash::XxHash3_128;
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::dedup::{
-    Dedup, Fingerprint, Outcome, Registration, RegistrationGuard, RunningTime, Uptime,
-};
+use crate::dedup::{Dedup, Fingerprint, RegistrationGuard, RunningTime, Uptime};
 use crate::exemplars::{ExemplarTraces, KeepTraces};
-use crate::input::answer::TraceResponse;
 use crate::input::pods::Pods;
 use crate::input::tenants::{EdgeTenant, Tenants};
 use crate::journal::record::{Record, RequestHeader};
 use crate::metrics::{EdgeMetrics, RequestCounts};
 use crate::totals::TotalsHandle;
-
-/// A trace request, decompressed.
-#[derive(Clone, Debug)]
-pub struct TraceRequest {
-    pub tenant: Tenant,
-    pub encoding: Encoding,
-    pub body: Bytes,
-}
-
-/// Where a request comes from.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Origin {
-    pub(crate) sender: Option<IpAddr>,
-    pub(crate) offset: Option<SourceOffset>,
-}
 
 /// A sample that is stored as it is, such as one of the node's own metrics.
 #[derive(Clone, Debug)]
@@ -116,15 +96,19 @@ impl PendingRequest {
     }
 }
 
-/// The stage that a request has reached once its body is no longer needed.
-#[must_use = "the request has no response yet"]
-pub(crate) enum IngestStage {
-    Rejected(IngestError),
-    Answered(TraceResponse),
-    /// The record waits for the journal's next sync. Then the response is sent.
-    Queued(TraceResponse, SyncReceiver),
-    /// The same request is already in progress. This one gets the same response.
-    Duplicate(oneshot::Receiver<Outcome>),
+/// A record for which the journal's queue has room. If it is dropped, nothing is written.
+#[must_use = "it is not written yet"]
+pub(crate) struct ReservedRecord {
+    record: Bytes,
+    payload: CommandPayload,
+    permit: OwnedSemaphorePermit,
+}
+
+impl ReservedRecord {
+    /// The bytes of the queue that it holds.
+    pub(crate) fn bytes(&self) -> usize {
+        self.permit.num_permits()
+    }
 }
 
 /// Approximate size of a command in bytes, without its record and payload, so that many small ones
@@ -173,37 +157,6 @@ impl EdgeHandle {
         let _ = self.keep_traces.set(Box::new(keep));
     }
 
-    /// Counts a request. Once it has begun it is completed, even if the caller drops the future.
-    pub async fn ingest(&self, request: TraceRequest) -> Result<TraceResponse, IngestError> {
-        let stage = self.begin(request, Origin::default());
-        self.answer(stage).await
-    }
-
-    /// Does all work that needs the request's body, and then frees the body. It never waits between
-    /// the registration of the request and the journal's queue.
-    pub(crate) fn begin(&self, request: TraceRequest, from: Origin) -> IngestStage {
-        self.metrics.requests_received.add(1);
-        self.try_begin(request, from).unwrap_or_else(IngestStage::Rejected)
-    }
-
-    /// Waits for the response to a request.
-    pub(crate) async fn answer(&self, stage: IngestStage) -> Result<TraceResponse, IngestError> {
-        let answer = match stage {
-            IngestStage::Rejected(error) => Err(error),
-            IngestStage::Answered(answer) => Ok(answer),
-            IngestStage::Queued(answer, synced) => wait_for_sync(synced).await.map(|()| answer),
-            IngestStage::Duplicate(first) => {
-                let answer = first.await.unwrap_or(Err(IngestError::Stopping));
-                self.metrics.requests_duplicate.add(u64::from(answer.is_ok()));
-                answer
-            }
-        };
-        if let Err(error) = &answer {
-            self.metrics.receivers.count_error(error);
-        }
-        answer
-    }
-
     /// Stores samples as they are. They go through the journal, like spans.
     pub async fn ingest_samples(
         &self,
@@ -227,99 +180,32 @@ impl EdgeHandle {
         if content.is_empty() {
             return Ok(());
         }
-        wait_for_sync(self.queue_series(content, delivery)?).await
+        self.check_limits()?;
+        let sender = self.tenants.get(content.tenant());
+        self.write(&sender, self.reserve_samples(content, delivery)?).await
     }
 
-    /// Sends samples to the journal, without waiting for the sync.
-    pub(crate) fn queue_series(
+    pub(crate) fn reserve_samples(
         &self,
         content: RequestSamples,
         delivery: SampleDelivery,
-    ) -> Result<SyncReceiver, IngestError> {
-        self.check_limits()?;
-        let sender = self.tenants.get(content.tenant());
+    ) -> Result<ReservedRecord, IngestError> {
         let record = Record::Samples { producer: self.producer, content };
-        let encoded: Bytes = record.encode().into();
-        self.tenants.add_record(&sender, Volume::Samples, encoded.len());
+        let encoded = record.encode().into();
         let Record::Samples { content, .. } = record else { unreachable!("made above") };
-        self.send(encoded, CommandPayload::Samples(content, delivery))
+        self.reserve(encoded, CommandPayload::Samples(content, delivery), 0)
     }
 
-    fn try_begin(&self, request: TraceRequest, from: Origin) -> Result<IngestStage, IngestError> {
-        let uptime = self.running.now();
-        let fingerprint = fingerprint(&request.tenant, &request.body);
-        match self.dedup.register(fingerprint, uptime) {
-            Registration::Known(answer) => {
-                self.metrics.requests_duplicate.add(1);
-                Ok(IngestStage::Answered(answer))
-            }
-            Registration::InFlight(_) if injected_bugs::is(InjectedBug::WaiterAckedEarly) => {
-                let walked =
-                    walk(&self.tenants.get(&request.tenant), &request, self.clock.now_ns(), None)?;
-                Ok(IngestStage::Answered(TraceResponse::of(&walked)))
-            }
-            Registration::InFlight(first) => Ok(IngestStage::Duplicate(first)),
-            Registration::New(registered) => {
-                self.queue(request, from, fingerprint, uptime, registered)
-            }
-        }
-    }
-
-    /// Counts a new request and sends its record to the journal. A request without spans needs no
-    /// record.
-    fn queue(
-        &self,
-        request: TraceRequest,
-        from: Origin,
-        fingerprint: Fingerprint,
-        uptime: Uptime,
-        registered: RegistrationGuard,
-    ) -> Result<IngestStage, IngestError> {
-        let arrival_ns = self.clock.now_ns();
-        let sender = self.tenants.get(&request.tenant);
-        let find_pod = |key: PodKey<'_>| self.pods.as_ref()?.find(key, from.sender);
-        let pods = self.pods.is_some().then_some::<FindPod<'_>>(&find_pod);
-        let walked =
-            match self.check_limits().and_then(|()| walk(&sender, &request, arrival_ns, pods)) {
-                Ok(walked) => walked,
-                Err(error) => {
-                    registered.refuse(error.clone());
-                    return Err(error);
-                }
-            };
-        drop(request);
-        let answer = TraceResponse::of(&walked);
-        if answer == TraceResponse::default() {
-            registered.dismiss(answer);
-            self.metrics.requests_accepted.add(1);
-            return Ok(IngestStage::Answered(answer));
-        }
-        let Walked { shortened, clamped, overflowed, left_out, invalid_numbers, slow, .. } = walked;
-        let counts = RequestCounts {
-            shortened,
-            clamped,
-            overflowed,
-            left_out,
-            invalid_numbers,
-            slow,
-            answer,
-        };
-        let Walked { partial: deltas, exemplars, .. } = walked;
-        let config = sender.walkers.config.clone();
-        let offset = from.offset;
-        let pending =
-            PendingRequest { deltas, config, exemplars, counts, uptime, registered, offset };
-        self.send_request(&sender, fingerprint, arrival_ns, pending)
-    }
-
-    /// Sends the record of a request with deltas to the journal.
-    pub(crate) fn send_request(
+    /// Encodes the record of a request with deltas. The request holds `held_bytes` of the queue
+    /// for its samples.
+    pub(crate) fn reserve_request(
         &self,
         sender: &EdgeTenant,
         fingerprint: Fingerprint,
         arrival_ns: u64,
         pending: PendingRequest,
-    ) -> Result<IngestStage, IngestError> {
+        held_bytes: usize,
+    ) -> Result<ReservedRecord, IngestError> {
         let PendingRequest { uptime, offset, counts: RequestCounts { answer, .. }, .. } = pending;
         let header = RequestHeader {
             producer: self.producer,
@@ -332,20 +218,26 @@ impl EdgeHandle {
             offset,
         };
         let record = header.record(&pending.deltas);
-        let bytes = record.len();
-        let synced = self.send(record, CommandPayload::Request(Box::new(pending)))?;
-        self.tenants.add_record(sender, Volume::Spans, bytes);
-        sender.account.add(Volume::Spans, answer.accepted);
-        Ok(IngestStage::Queued(answer, synced))
+        self.reserve(record, CommandPayload::Request(Box::new(pending)), held_bytes)
     }
 
-    /// Whether a new request is accepted at all. Receivers check it before they read a body; the
-    /// edge's own limits are checked again once the body is there.
-    pub(crate) fn admit_spans(&self, tenant: &Tenant) -> Result<(), IngestError> {
-        let sender = &self.tenants.get(tenant);
-        let admitted =
-            self.check_limits().and_then(|()| Ok(self.tenants.admit(sender, Volume::Spans)?));
-        admitted.inspect_err(|error| self.metrics.receivers.count_error(error))
+    /// Ends when the record is synced. Once it has been polled, the record is written even if the
+    /// future is dropped.
+    pub(crate) async fn write(
+        &self,
+        sender: &EdgeTenant,
+        ReservedRecord { record, payload, permit }: ReservedRecord,
+    ) -> Result<(), IngestError> {
+        let volume = match payload {
+            CommandPayload::Request(_) => Volume::Spans,
+            CommandPayload::Samples(..) => Volume::Samples,
+        };
+        self.tenants.add_record(sender, volume, record.len());
+        let (answer, synced) = oneshot::channel();
+        let command =
+            Command { record, payload, answer, queued_at: Instant::now(), _permit: permit };
+        self.commands.send(command).map_err(|_| IngestError::Stopping)?;
+        synced.await.unwrap_or(Err(IngestError::Stopping))
     }
 
     pub(crate) fn check_limits(&self) -> Result<(), IngestError> {
@@ -362,7 +254,12 @@ impl EdgeHandle {
         }
     }
 
-    fn send(&self, record: Bytes, payload: CommandPayload) -> Result<SyncReceiver, IngestError> {
+    fn reserve(
+        &self,
+        record: Bytes,
+        payload: CommandPayload,
+        held_bytes: usize,
+    ) -> Result<ReservedRecord, IngestError> {
         if record.len() > MAX_RECORD_BYTES {
             let bytes = record.len();
             return Err(IngestError::TooLarge(format!(
@@ -370,44 +267,20 @@ impl EdgeHandle {
                  {MAX_RECORD_BYTES}: split the request"
             )));
         }
-        let held = match &payload {
+        let payload_bytes = match &payload {
             CommandPayload::Request(pending) => pending.bytes(),
             // The samples are in memory twice: in the payload and in the record.
             CommandPayload::Samples(samples, _) => samples.bytes(),
         };
-        let bytes = (COMMAND_BYTES + record.len() + held).min(self.queue_bytes) as u32;
+        // A request that is larger than the whole queue is accepted when that is empty.
+        let bytes = (COMMAND_BYTES + record.len() + payload_bytes)
+            .min(self.queue_bytes - held_bytes) as u32;
         let full = |_| IngestError::Overload {
             waiting_bytes: self.queue_bytes - self.queue_permits.available_permits(),
         };
-        let _permit = self.queue_permits.clone().try_acquire_many_owned(bytes).map_err(full)?;
-        let (answer, synced) = oneshot::channel();
-        let command = Command { record, payload, answer, queued_at: Instant::now(), _permit };
-        self.commands.send(command).map_err(|_| IngestError::Stopping)?;
-        Ok(synced)
+        let permit = self.queue_permits.clone().try_acquire_many_owned(bytes).map_err(full)?;
+        Ok(ReservedRecord { record, payload, permit })
     }
-}
-
-fn walk(
-    sender: &EdgeTenant,
-    request: &TraceRequest,
-    arrival_ns: u64,
-    pods: Option<FindPod<'_>>,
-) -> Result<Walked, IngestError> {
-    let TraceRequest { tenant, encoding, body } = request;
-    let walked = sender
-        .walkers
-        .with_walker(|walker| walker.walk_with_pods(body, *encoding, tenant, arrival_ns, pods));
-    walked.map_err(|error| match error {
-        WalkError::BadSpans(_) => IngestError::BadData(error.to_string()),
-        WalkError::TooMany { .. } => IngestError::TooLarge(error.to_string()),
-    })
-}
-
-/// Receives the outcome once a record is synced to disk, or could not be.
-pub(crate) type SyncReceiver = oneshot::Receiver<Result<(), IngestError>>;
-
-pub(crate) async fn wait_for_sync(synced: SyncReceiver) -> Result<(), IngestError> {
-    synced.await.unwrap_or(Err(IngestError::Stopping))
 }
 
 /// A 128-bit hash of the body, with the tenant's name as its seed.
@@ -415,7 +288,3 @@ pub(crate) fn fingerprint(tenant: &Tenant, body: &[u8]) -> Fingerprint {
     let seed = xxh3_64(tenant.as_str().as_bytes());
     Fingerprint(XxHash3_128::oneshot_with_seed(seed, body))
 }
-
-#[cfg(test)]
-#[path = "ingest_test.rs"]
-mod tests;

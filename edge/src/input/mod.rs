@@ -5,4 +5,5 @@ pub(crate) mod counting;
 pub(crate) mod ingest;
 pub(crate) mod pods;
 pub(crate) mod tenants;
+pub(crate) mod traces;
 pub(crate) mod walker_pool;

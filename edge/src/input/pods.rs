@@ -12,7 +12,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
-use tributary_otlp::pod::{Pod, PodKey};
+use tributary_otlp::pod::{Pod, PodKey, PodLookup};
 
 /// How long a connection from an unknown address waits. Exporters give up after 10 s.
 const WAIT_FOR_POD: Duration = Duration::from_secs(5);
@@ -88,16 +88,6 @@ impl Pods {
         self.table.send_modify(change);
     }
 
-    pub fn find(&self, key: PodKey<'_>, sender: Option<IpAddr>) -> Option<Arc<Pod>> {
-        let table = self.table.borrow();
-        let known = match key {
-            PodKey::Uid(uid) => table.by_uid.get(uid),
-            PodKey::Ip(ip) => table.at(ip),
-            PodKey::Sender => table.at(sender?),
-        };
-        Some(known?.pod.clone())
-    }
-
     /// Waits until a running pod has this address, if one is likely to get it.
     pub(crate) async fn await_sender(&self, ip: IpAddr) {
         let is_settled = |table: &PodTable| {
@@ -119,6 +109,18 @@ impl Pods {
         strangers.retain(|_, since| since.elapsed() < REMEMBER_STRANGER);
         let is_known = strangers.get_mut(&ip).map(|since| *since = Instant::now()).is_some();
         is_known || strangers.len() >= MAX_STRANGERS
+    }
+}
+
+impl PodLookup for Pods {
+    fn find(&self, key: PodKey<'_>, sender: Option<IpAddr>) -> Option<Arc<Pod>> {
+        let table = self.table.borrow();
+        let known = match key {
+            PodKey::Uid(uid) => table.by_uid.get(uid),
+            PodKey::Ip(ip) => table.at(ip),
+            PodKey::Sender => table.at(sender?),
+        };
+        Some(known?.pod.clone())
     }
 }
 

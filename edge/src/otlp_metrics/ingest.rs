@@ -2,15 +2,15 @@
 
 use futures::FutureExt;
 use tributary_access::Volume;
-use tributary_model::{Encoding, Signal};
+use tributary_model::Signal;
+use tributary_otlp::count_items;
 use tributary_otlp::metrics::InvalidMetrics;
-use tributary_otlp::{RequestDeltas, json_to_protobuf};
-use tributary_receivers::{Consumed, ExportRequest, IngestError, PartialSuccess};
+use tributary_receivers::{ExportRequest, IngestError, PartialSuccess, Prepared};
 
 use super::request_series::RequestSeries;
-use crate::dedup::Registration;
-use crate::input::ingest::{EdgeHandle, IngestStage, PendingRequest, SampleDelivery, fingerprint};
+use crate::input::ingest::{EdgeHandle, PendingRequest, ReservedRecord, SampleDelivery};
 use crate::input::tenants::EdgeTenant;
+use crate::input::traces::NewRequest;
 use crate::remote_write::SeriesChecks;
 
 /// A request that fails has cost work too. It counts against the tenant's rate as if it had
@@ -20,30 +20,60 @@ const BUCKET_BYTES: u64 = 16;
 impl EdgeHandle {
     /// The samples are written first, since writing them again does no harm. Once the deltas are
     /// durable, a retry is recognised.
-    pub(crate) fn consume_metrics(&self, request: ExportRequest) -> Consumed<'_> {
+    pub(crate) fn prepare_metrics(
+        &self,
+        request: &ExportRequest,
+    ) -> Result<Prepared<'_>, IngestError> {
+        self.metrics.requests_received.add(1);
+        let NewRequest { fingerprint, uptime, guard } = match self.register(request) {
+            Ok(new) => new,
+            Err(retry) => return Ok(retry.map(|_| None)),
+        };
         let sender = self.tenants.get(&request.tenant);
-        let series = self.read_metrics(&sender, &request);
-        async move {
-            let count_error = |error: &IngestError| self.metrics.receivers.count_error(error);
-            let RequestSeries { samples, deltas, rejected, rejected_points } =
-                series.inspect_err(count_error)?;
-            let stored = samples.len() + deltas.cells.len();
-            self.ingest_series(samples, SampleDelivery::WithWindow)
-                .await
-                .inspect_err(count_error)?;
-            if !deltas.is_empty() {
-                self.answer(self.begin_deltas(&sender, request, deltas)).await?;
+        let items = count_items(Signal::Metrics, &request.body).map_err(IngestError::BadData)?;
+        let RequestSeries { samples, deltas, rejected, rejected_points } =
+            self.read_metrics(&sender, request)?;
+        let stored = samples.len() + deltas.cells.len();
+        let samples = (!samples.is_empty())
+            .then(|| self.reserve_samples(samples, SampleDelivery::WithWindow))
+            .transpose()?;
+        let (deltas, unrecorded) = if deltas.is_empty() {
+            (None, Some(guard))
+        } else {
+            let pending = PendingRequest {
+                deltas,
+                config: sender.walkers.config.clone(),
+                exemplars: Default::default(),
+                counts: Default::default(),
+                uptime,
+                registered: guard,
+                offset: request.offset,
+            };
+            let held_bytes = samples.as_ref().map_or(0, ReservedRecord::bytes);
+            let now_ns = self.clock.now_ns();
+            (Some(self.reserve_request(&sender, fingerprint, now_ns, pending, held_bytes)?), None)
+        };
+        let commit = async move {
+            for record in [samples, deltas].into_iter().flatten() {
+                self.write(&sender, record).await?;
+            }
+            if let Some(guard) = unrecorded {
+                guard.dismiss(Default::default());
             }
             sender.account.add(Volume::Samples, stored as u64);
             self.metrics.rejected_data_points.add(rejected_points);
-            rejected
-                .iter()
-                .for_each(|(reason, count, problem)| sender.account.reject(reason, count, problem));
-            Ok(rejected
-                .message()
-                .map(|message| PartialSuccess { rejected: rejected_points, message }))
-        }
-        .boxed()
+            for (reason, count, problem) in rejected.iter() {
+                sender.account.reject(reason, count, problem);
+            }
+            let partial = |message| PartialSuccess { rejected: rejected_points, message };
+            Ok(rejected.message().map(partial))
+        };
+        Ok(Prepared {
+            items,
+            is_retry: false,
+            fingerprint: Some(fingerprint.0),
+            commit: commit.boxed(),
+        })
     }
 
     fn read_metrics(
@@ -52,18 +82,12 @@ impl EdgeHandle {
         request: &ExportRequest,
     ) -> Result<RequestSeries, IngestError> {
         self.check_limits()?;
-        self.tenants.admit(sender, Volume::Samples)?;
-        let body = match request.encoding {
-            Encoding::Protobuf => request.body.clone(),
-            Encoding::Json => json_to_protobuf(Signal::Metrics, &request.body)
-                .map_err(IngestError::BadData)?
-                .into(),
-        };
+        let body = &request.body;
         let config = &sender.walkers.config;
         let now_ms = self.clock.now_ms();
         let checks = SeriesChecks::new(&sender.account, &sender.limits, now_ms, sender.retention);
         let series = RequestSeries::read(
-            &body,
+            body,
             sender.otlp_metrics(),
             checks,
             &self.tenants.groups,
@@ -77,37 +101,5 @@ impl EdgeHandle {
             InvalidMetrics::TooLarge(_) => IngestError::TooLarge(error.to_string()),
             _ => IngestError::BadData(error.to_string()),
         })
-    }
-
-    fn begin_deltas(
-        &self,
-        sender: &EdgeTenant,
-        request: ExportRequest,
-        deltas: RequestDeltas,
-    ) -> IngestStage {
-        let fingerprint = fingerprint(&request.tenant, &request.body);
-        let uptime = self.running.now();
-        self.metrics.requests_received.add(1);
-        match self.dedup.register(fingerprint, uptime) {
-            Registration::Known(answer) => {
-                self.metrics.requests_duplicate.add(1);
-                IngestStage::Answered(answer)
-            }
-            Registration::InFlight(first) => IngestStage::Duplicate(first),
-            Registration::New(registered) => {
-                let config = sender.walkers.config.clone();
-                let pending = PendingRequest {
-                    deltas,
-                    config,
-                    exemplars: Default::default(),
-                    counts: Default::default(),
-                    uptime,
-                    registered,
-                    offset: request.offset,
-                };
-                self.send_request(sender, fingerprint, self.clock.now_ns(), pending)
-                    .unwrap_or_else(IngestStage::Rejected)
-            }
-        }
     }
 }

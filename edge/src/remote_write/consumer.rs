@@ -15,7 +15,7 @@ use super::decode::{Decoded, Decoder, Verdicts};
 use super::elections::Elections;
 use super::external_labels::ExternalLabels;
 use super::message::{WriteMessage, decompress};
-use crate::input::ingest::{EdgeHandle, SampleDelivery, wait_for_sync};
+use crate::input::ingest::{EdgeHandle, SampleDelivery};
 use crate::input::tenants::EdgeTenant;
 
 /// The requests that are decoded at the same time. Further ones wait, and tenants take turns.
@@ -44,13 +44,14 @@ impl WriteConsumer for RemoteWrite {
             if !samples.is_empty() {
                 // The journal's record is a copy of the samples.
                 memory.raise_to(memory_bytes + samples.bytes())?;
-                let synced = off_runtime_if_large(memory_bytes, || {
-                    self.edge.queue_series(samples, SampleDelivery::Soon)
+                self.edge.check_limits()?;
+                let record = off_runtime_if_large(memory_bytes, || {
+                    self.edge.reserve_samples(samples, SampleDelivery::Soon)
                 })?;
                 // From here on, the journal's queue accounts for both.
                 drop(memory);
                 sender.account.add(Volume::Samples, stored.total());
-                wait_for_sync(synced).await?;
+                self.edge.write(&sender, record).await?;
             }
             for (reason, count, problem) in rejected.iter() {
                 sender.account.reject(reason, count, problem);

@@ -76,7 +76,10 @@ pub(crate) async fn start(
     process.registry().add(&[], move || observed_sampler.collect());
     let context = edge.receiver_context();
     let next = Arc::new(edge);
-    Ok((ForwardingConsumer { forwarder: handle, sampler: to_sampler, next, context }, remainder))
+    let unfinished = Default::default();
+    let consumer =
+        ForwardingConsumer { forwarder: handle, sampler: to_sampler, next, context, unfinished };
+    Ok((consumer, remainder))
 }
 
 /// Sends what the queue of a stopped node still holds, and the waiting spans of the traces that are

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options as EdgeOptions, TraceRequest};
 use tributary_http as http;
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_model::{Encoding, Labels, Tenant};
+use tributary_model::{Labels, Tenant};
 use tributary_otlp::Config;
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{BootId, Clock, EdgeId, Shutdown, SystemClock};
@@ -97,8 +97,7 @@ impl World {
         let resource_spans = vec![ResourceSpans { scope_spans, ..Default::default() }];
         let body = ExportTraceServiceRequest { resource_spans }.encode_to_vec().into();
         let tenant = Tenant::default();
-        let encoding = Encoding::Protobuf;
-        self.edges[edge].ingest(TraceRequest { tenant, encoding, body }).await.unwrap();
+        self.edges[edge].ingest(TraceRequest { tenant, body }).await.unwrap();
     }
 
     /// Scrapes the endpoint. Returns the headers and the decoded body.

@@ -9,8 +9,8 @@ use madsim::rand::{Rng, thread_rng};
 use parking_lot::Mutex;
 use tributary_edge::{EdgeHandle, TraceRequest, TraceResponse};
 use tributary_forward::ForwardingConsumer;
-use tributary_model::{Encoding, Signal, Tenant};
-use tributary_receivers::{Consumed, Consumer, ExportRequest, IngestError};
+use tributary_model::{Signal, Tenant};
+use tributary_receivers::{Consumer, ExportRequest, IngestError, Prepared};
 
 use crate::bug::InjectedBug;
 use crate::cluster::Life;
@@ -44,7 +44,7 @@ impl Front {
         }
         let tenant = sent.tenant.clone();
         let body = sent.body.clone();
-        let asked = TraceRequest { tenant, encoding: Encoding::Protobuf, body };
+        let asked = TraceRequest { tenant, body };
         let answer = ingest(life, asked).await;
         match self.bug {
             Some(InjectedBug::RefusedAfterWritten) if thread_rng().gen_ratio(1, 5) => {
@@ -64,8 +64,8 @@ async fn ingest(life: &Life, request: TraceRequest) -> Result<TraceResponse, Ing
     let Some((forwarding, destination)) = &life.forwarding else {
         return life.handle.ingest(request).await;
     };
-    let TraceRequest { tenant, encoding, body } = request;
-    let request = ExportRequest::new(Signal::Traces, tenant, encoding, body);
+    let TraceRequest { tenant, body } = request;
+    let request = ExportRequest::new(Signal::Traces, tenant, body);
     let counting = Arc::new(Counting { edge: life.handle.clone(), answer: Mutex::default() });
     let forwarding = ForwardingConsumer { next: counting.clone(), ..forwarding.clone() };
     forwarding.consume(request.clone()).await?;
@@ -81,20 +81,15 @@ struct Counting {
 }
 
 impl Consumer for Counting {
-    fn admit(&self, tenant: &Tenant) -> Result<(), IngestError> {
-        self.edge.admit(tenant)
+    fn admit(&self, signal: Signal, tenant: &Tenant) -> Result<(), IngestError> {
+        self.edge.admit(signal, tenant)
     }
 
-    fn has_accepted(&self, request: &ExportRequest) -> bool {
-        self.edge.has_accepted(request)
-    }
-
-    fn consume(&self, ExportRequest { tenant, encoding, body, .. }: ExportRequest) -> Consumed<'_> {
-        Box::pin(async move {
-            let answer = self.edge.ingest(TraceRequest { tenant, encoding, body }).await?;
+    fn prepare(&self, request: ExportRequest) -> Result<Prepared<'_>, IngestError> {
+        Ok(self.edge.prepare_traces(&request)?.map(|answer| {
             *self.answer.lock() = answer;
-            Ok(None)
-        })
+            None
+        }))
     }
 }
 

@@ -161,6 +161,7 @@ impl EdgeSetup {
             sampler: to_sampler.clone(),
             next: Arc::new(handle.clone()),
             context: handle.receiver_context(),
+            unfinished: Default::default(),
         };
         handle.keep_exemplar_traces(move |traces| to_sampler.keep_exemplars(traces));
         let forwarding = self.destination.clone().map(|destination| (forwarding, destination));

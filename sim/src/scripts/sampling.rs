@@ -11,7 +11,7 @@ use prost::Message;
 use tokio::time::sleep;
 use tributary_access::{RegistryChange, TenantSpec};
 use tributary_metadata::MetadataCommand;
-use tributary_model::{Encoding, Percentage, SamplingPolicy, Signal, TailSampling, Tenant};
+use tributary_model::{Percentage, SamplingPolicy, Signal, TailSampling, Tenant};
 use tributary_receivers::{Consumer, ExportRequest};
 
 use super::steps::until;
@@ -101,7 +101,7 @@ async fn send(edge: &EdgeNode, tenant: &Tenant, trace: [u8; 16], fails: bool) {
     let scope_spans = vec![ScopeSpans { spans, ..Default::default() }];
     let resource_spans = vec![ResourceSpans { scope_spans, ..Default::default() }];
     let body = ExportTraceServiceRequest { resource_spans }.encode_to_vec().into();
-    let request = ExportRequest::new(Signal::Traces, tenant.clone(), Encoding::Protobuf, body);
+    let request = ExportRequest::new(Signal::Traces, tenant.clone(), body);
     loop {
         let request = request.clone();
         let sent = edge.machine.call(|life| async move {

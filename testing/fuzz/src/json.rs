@@ -1,32 +1,37 @@
-//! Fuzzes trace requests in JSON.
+//! Fuzzes the conversion of JSON, as a request of each signal.
 //!
-//! The walker accepts every request that serde decodes, unless it exceeds one of the walker's
-//! limits. It may accept more, since skipped fields only have to be valid JSON. Serde also accepts
-//! a list in place of an object, which is not valid.
+//! The converter accepts only JSON, reserves all that it allocates, and writes protobuf that a
+//! decoder accepts. The walker then reads that like any other request.
 
+use opentelemetry_proto::tonic::collector::logs::v1::ExportLogsServiceRequest;
+use opentelemetry_proto::tonic::collector::metrics::v1::ExportMetricsServiceRequest;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use prost::Message;
 use serde::de::IgnoredAny;
-use serde_json::Value;
-use tributary_model::Encoding;
+use tributary_model::Signal;
+use tributary_otlp::convert_json;
 
 use crate::walks;
 
 pub fn check(bytes: &[u8]) {
-    let json: Option<Value> = serde_json::from_slice(bytes).ok();
-    let decoded: Option<ExportTraceServiceRequest> = serde_json::from_slice(bytes).ok();
-    let are_lists_in_place = json.as_ref().is_some_and(|json| has_lists_in_place(json, ""));
-    let decoded = if are_lists_in_place { decoded } else { None };
-    let is_accepted = walks::check(bytes, Encoding::Json, decoded.as_ref());
-    let is_json = serde_json::from_slice::<IgnoredAny>(bytes).is_ok();
-    assert!(is_json || !is_accepted, "accepted what is no JSON");
+    convert::<ExportMetricsServiceRequest>(Signal::Metrics, bytes);
+    convert::<ExportLogsServiceRequest>(Signal::Logs, bytes);
+    if let Some(protobuf) = convert::<ExportTraceServiceRequest>(Signal::Traces, bytes) {
+        walks::check(&protobuf, ExportTraceServiceRequest::decode(&*protobuf).ok().as_ref());
+    }
 }
 
-/// Whether lists stand only where OTLP has them. `name` is that of the field.
-fn has_lists_in_place(value: &Value, name: &str) -> bool {
-    let is_list = ["resourceSpans", "scopeSpans", "spans", "attributes", "values"].contains(&name);
-    match value {
-        Value::Array(items) => is_list && items.iter().all(|item| has_lists_in_place(item, "")),
-        Value::Object(fields) => fields.iter().all(|(name, value)| has_lists_in_place(value, name)),
-        _ => true,
+fn convert<Request: Message + Default>(signal: Signal, json: &[u8]) -> Option<Vec<u8>> {
+    let mut reserved = 0;
+    let mut reserve = |bytes| {
+        reserved += bytes;
+        true
+    };
+    let protobuf = convert_json(signal, json, usize::MAX, &mut reserve).ok()?.protobuf;
+    assert!(protobuf.capacity() <= reserved, "allocated what was not reserved");
+    assert!(serde_json::from_slice::<IgnoredAny>(json).is_ok(), "accepted what is no JSON");
+    if str::from_utf8(json).is_ok() {
+        Request::decode(&*protobuf).expect("a destination can decode it");
     }
+    Some(protobuf)
 }

@@ -5,11 +5,10 @@
 
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use prost::Message;
-use tributary_model::Encoding;
 
 use crate::walks;
 
 pub fn check(bytes: &[u8]) {
     let decoded = ExportTraceServiceRequest::decode(bytes).ok();
-    walks::check(bytes, Encoding::Protobuf, decoded.as_ref());
+    walks::check(bytes, decoded.as_ref());
 }

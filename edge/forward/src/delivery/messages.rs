@@ -4,18 +4,16 @@
 //! sent as they arrived. Any other is edited in pieces. A piece that outgrows a message is halved,
 //! so no step needs more memory than a message, however much the edits add.
 
-use std::io::Write;
-
 use bytes::Bytes;
-use flate2::write::GzEncoder;
 use tributary_model::Signal;
+use tributary_otlp::count_items;
 
 use super::reading::Input;
 use super::step::{Items, Step};
 use crate::destination::{Compression, Destination, Export};
 use crate::entry::Entry;
-use crate::message::count_items;
 use crate::message::editor::EditError;
+use crate::message::gzip;
 use crate::message::pieces::Pieces;
 use crate::queue::{Bookmark, Plan};
 
@@ -218,7 +216,7 @@ impl Messages<'_> {
     }
 
     fn compress(&self, entry: &Entry, plain: Bytes) -> Export {
-        self.export(entry, if self.is_gzip(entry) { gzip(&plain) } else { plain })
+        self.export(entry, if self.is_gzip(entry) { gzip(&plain).into() } else { plain })
     }
 
     fn export(&self, entry: &Entry, body: Bytes) -> Export {
@@ -275,15 +273,6 @@ impl From<EditError> for Unfit {
             EditError::Malformed(_) => Unfit::Malformed(error.to_string()),
         }
     }
-}
-
-fn gzip(plain: &[u8]) -> Bytes {
-    let mut encoder =
-        GzEncoder::new(Vec::with_capacity(plain.len() / 4), flate2::Compression::fast());
-    let written = encoder.write_all(plain).and_then(|()| encoder.finish());
-    let mut compressed = written.expect("a vector takes all bytes");
-    compressed.shrink_to_fit();
-    compressed.into()
 }
 
 fn text(error: impl ToString) -> String {

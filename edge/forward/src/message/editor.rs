@@ -271,10 +271,10 @@ impl<'a> Editor<'a> {
         match schema.iter().find(|known| known.accepts(field.key())).map(|known| known.kind) {
             None => {}
             // An id of another length is invalid, and may well be a text.
-            Some(Kind::Id) if matches!(field.value.len(), 8 | 16) => {
-                out.extend_from_slice(field.whole)
+            Some(Kind::Id(bytes)) if field.value.len() == bytes => {
+                out.extend_from_slice(field.whole);
             }
-            Some(Kind::Text | Kind::Id | Kind::Base64) => {
+            Some(Kind::Text | Kind::Id(_) | Kind::Base64) => {
                 let edits = ValueEdits {
                     masks: self.masks,
                     drops_unknown: true,

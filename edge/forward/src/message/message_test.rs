@@ -4,7 +4,8 @@ use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use prost::Message;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use tributary_otlp::json_to_protobuf;
+use tributary_model::Signal;
+use tributary_otlp::{count_items, json_to_protobuf};
 
 use super::edits::Edits;
 use super::*;

@@ -8,9 +8,10 @@
 //!                 └─1─▶ resource ─1─▶ attribute
 //! ```
 
+use std::io::Write;
+
 use bytes::Bytes;
-use tributary_model::{Encoding, Signal};
-use tributary_otlp::items;
+use flate2::write::GzEncoder;
 use tributary_otlp::wire::BrokenWire;
 
 use pieces::Pieces;
@@ -23,13 +24,6 @@ pub(crate) mod mask;
 pub(crate) mod pieces;
 pub(crate) mod span;
 mod value;
-
-pub(crate) fn count_items(signal: Signal, request: &[u8]) -> Result<u64, String> {
-    match signal {
-        Signal::Metrics => items::data_points(request, Encoding::Protobuf),
-        _ => items::in_scopes(request, signal.name()),
-    }
-}
 
 /// Divides a request into requests of at most `limit_bytes`. An item that fits into none is left
 /// out.
@@ -45,6 +39,15 @@ pub(crate) fn split(request: Bytes, limit_bytes: usize) -> Result<Vec<Bytes>, Br
         }
     }
     Ok(parts)
+}
+
+pub(crate) fn gzip(plain: &[u8]) -> Vec<u8> {
+    let mut encoder =
+        GzEncoder::new(Vec::with_capacity(plain.len() / 4), flate2::Compression::fast());
+    let written = encoder.write_all(plain).and_then(|()| encoder.finish());
+    let mut compressed = written.expect("a vector takes all bytes");
+    compressed.shrink_to_fit();
+    compressed
 }
 
 #[cfg(test)]

@@ -171,8 +171,9 @@ mod tests {
     use tributary_model::Signal;
     use tributary_otlp::json_to_protobuf;
 
+    use tributary_otlp::count_items;
+
     use super::*;
-    use crate::message::count_items;
 
     /// A request with 3 resources, 9 scopes and 36 log records, of which some are empty.
     fn request() -> Vec<u8> {

@@ -69,6 +69,7 @@ impl<'a> Span<'a> {
 }
 
 /// Calls `visit` for each span of a request, with what `of_resource` has returned for its resource.
+/// It skips the spans that cannot be read, which the edge has rejected.
 pub(crate) fn each_span<R>(
     request: &[u8],
     of_resource: impl Fn(&[u8]) -> R,
@@ -79,7 +80,8 @@ pub(crate) fn each_span<R>(
         each_message(block, 2, |scope| {
             each_message(scope, 2, |span| {
                 let resource = resource.get_or_insert_with(|| of_resource(value(block, 1)));
-                Span::read(span).map(|span| visit(resource, &span))
+                Span::read(span).iter().for_each(|span| visit(resource, span));
+                Ok(())
             })
         })
     })
@@ -99,7 +101,7 @@ pub(crate) fn select_spans(
     let has_span = put_level(&mut out, request, 1, copy, |out, block| {
         put_level(out, block, 2, copy, |out, scope| {
             put_level(out, scope, 2, copy, |out, span| {
-                let span = Span::read(span)?;
+                let Ok(span) = Span::read(span) else { return Ok(false) };
                 let Some(threshold) = select(&span) else { return Ok(false) };
                 span.put(out, threshold);
                 Ok(true)

@@ -2,12 +2,17 @@
 
 use std::sync::Arc;
 
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tributary_access::Access;
 use tributary_journal::disk::Files;
 use tributary_proto::{Clock, DecisionRelay, Gauge};
+use tributary_receivers::LARGE_BYTES;
 
 use super::waiting::Waiting;
 use crate::forwarding_handle::ForwardingHandle;
+
+/// How many large requests the samplers of all tenants release at once.
+const LARGE_REQUESTS: usize = 2;
 
 pub struct SamplerOptions {
     /// The folder in which each tenant has one of its own.
@@ -27,6 +32,7 @@ pub struct SamplerOptions {
 pub(super) struct Environment {
     pub(super) options: SamplerOptions,
     pub(super) usage: Usage,
+    large_requests: Semaphore,
 }
 
 /// The sums over all tenants.
@@ -38,10 +44,23 @@ pub(super) struct Usage {
 }
 
 impl Environment {
+    pub(super) fn new(options: SamplerOptions) -> Self {
+        Environment {
+            options,
+            usage: Usage::default(),
+            large_requests: Semaphore::new(LARGE_REQUESTS),
+        }
+    }
+
+    /// Waits until a request of this size may be decompressed and searched for kept spans.
+    pub(super) async fn permit_for(&self, bytes: usize) -> Option<SemaphorePermit<'_>> {
+        if bytes >= LARGE_BYTES { self.large_requests.acquire().await.ok() } else { None }
+    }
+
     /// Whether all tenants together use more than this part of a limit, and this one more than its
     /// equal share of that.
     pub(super) fn is_above(&self, part: f64, own: &Waiting) -> bool {
-        let Environment { options, usage } = self;
+        let Environment { options, usage, .. } = self;
         let exceeds = |own: u64, all: &Gauge, limit: u64| {
             all.get().min(own * usage.tenants.get()) as f64 > part * limit as f64
         };

@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 use tributary_journal::log::{Index, LogError};
 use tributary_model::Signal;
+use tributary_otlp::count_items;
 use tributary_proto::off_runtime_if_large;
 
 use super::record::Record;
@@ -19,7 +20,7 @@ use super::waiting::{MARGIN_MS, Waiting, WaitingRecord};
 use crate::addressed_entry::AddressedEntry;
 use crate::entry::{Audience, Entry, MAX_BODY_BYTES};
 use crate::message::span::select_spans;
-use crate::message::{count_items, split};
+use crate::message::split;
 use crate::record_log::{APPEND_BYTES, RecordLog, RecordReader};
 
 /// The interval between two rounds. A request is read once for all decisions of a round.
@@ -87,8 +88,7 @@ async fn release(sampler: &TenantSampler, log: &Arc<RecordLog>) -> Result<Durati
             reader = RecordReader::new(log.clone(), record.index.next());
             continue;
         };
-        let permit =
-            sampler.environment.options.forwarder.permit_for(request.plain_bytes as usize).await;
+        let permit = sampler.environment.permit_for(request.plain_bytes as usize).await;
         match off_runtime_if_large(request.plain_bytes as usize, || {
             kept_of(sampler, &new, &record, &request)
         }) {

@@ -15,7 +15,7 @@ use tracing::warn;
 use tributary_model::{Signal, Tenant, Threshold};
 use tributary_proto::{Metric, Shutdown};
 
-use super::environment::{Environment, SamplerOptions, Usage};
+use super::environment::{Environment, SamplerOptions};
 use super::record::Decision;
 use super::tenant::{State, TenantSampler};
 use super::{exchange, release};
@@ -44,7 +44,7 @@ impl Sampler {
     pub async fn open(options: SamplerOptions) -> Result<(Self, SamplerHandle), OpenError> {
         let folders = options.files.list(&options.dir).await?;
         let (tasks_in, new_tasks) = mpsc::unbounded_channel();
-        let environment = Arc::new(Environment { options, usage: Usage::default() });
+        let environment = Arc::new(Environment::new(options));
         let handle = SamplerHandle { environment, tenants: Arc::default(), new_tasks: tasks_in };
         for name in folders {
             if let Ok(tenant) = Tenant::new(&name) {

@@ -17,10 +17,10 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tributary_access::{Access, TenantRegistry, TenantSpec};
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_model::{Encoding, Signal, Tenant, Threshold};
+use tributary_model::{Signal, Tenant, Threshold};
 use tributary_proto::link::{ShareDecisions, SharedDecisions};
 use tributary_proto::{Clock, DecisionRelay, Shutdown};
-use tributary_receivers::{Consumed, Consumer, Context, ExportRequest, IngestError};
+use tributary_receivers::{Consumer, Context, ExportRequest, IngestError, Prepared};
 
 use super::record::Decision;
 use crate::*;
@@ -108,7 +108,13 @@ impl World {
             Context { access, clock, metrics: Arc::default(), memory_limits: Default::default() };
         let task = tokio::spawn(running.run(sampling.run(shutdown.clone()), shutdown));
         Running {
-            forwarding: ForwardingConsumer { forwarder, sampler, next: self.clone(), context },
+            forwarding: ForwardingConsumer {
+                forwarder,
+                sampler,
+                next: self.clone(),
+                context,
+                unfinished: Unfinished::default(),
+            },
             task,
             stop,
         }
@@ -131,12 +137,7 @@ impl Running {
         let scope_spans = vec![ScopeSpans { spans, ..Default::default() }];
         let resource_spans = vec![ResourceSpans { scope_spans, ..Default::default() }];
         let body = ExportTraceServiceRequest { resource_spans }.encode_to_vec().into();
-        let request = ExportRequest::new(
-            Signal::Traces,
-            Tenant::new(tenant).unwrap(),
-            Encoding::Protobuf,
-            body,
-        );
+        let request = ExportRequest::new(Signal::Traces, Tenant::new(tenant).unwrap(), body);
         self.forwarding.consume(request).await.map(drop)
     }
 
@@ -157,12 +158,15 @@ impl Clock for World {
 }
 
 impl Consumer for World {
-    fn admit(&self, _: &Tenant) -> Result<(), IngestError> {
+    fn admit(&self, _: Signal, _: &Tenant) -> Result<(), IngestError> {
         Ok(())
     }
 
-    fn consume(&self, _: ExportRequest) -> Consumed<'_> {
-        Box::pin(async { Ok(None) })
+    fn prepare(&self, request: ExportRequest) -> Result<Prepared<'_>, IngestError> {
+        Ok(Prepared::unwritten(
+            tributary_otlp::count_items(request.signal, &request.body).unwrap(),
+            None,
+        ))
     }
 }
 

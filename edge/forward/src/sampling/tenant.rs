@@ -260,7 +260,7 @@ impl TenantSampler {
     }
 
     async fn recover(&self) -> Result<Arc<RecordLog>, LogError> {
-        let Environment { options, usage } = &*self.environment;
+        let Environment { options, usage, .. } = &*self.environment;
         let segment_bytes = MAX_SEGMENT_BYTES.min(options.disk_bytes / 16);
         let files = options.files.clone();
         let log = RecordLog::open(files, self.path("log"), segment_bytes, Arc::default()).await?;

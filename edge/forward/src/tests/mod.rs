@@ -1,5 +1,6 @@
 //! The forwarder with a disk in memory, a paused clock, and servers that the tests control.
 
+mod consumer_test;
 mod delivery_test;
 mod fairness_test;
 mod memory_test;
@@ -19,12 +20,12 @@ use tributary_access::Access;
 use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_model::{Signal, Tenant};
+use tributary_otlp::count_items;
 use tributary_otlp::fields::put_message;
 use tributary_proto::Shutdown;
 use tributary_receivers::IngestError;
 
 use crate::entry::{Audience, Entry};
-use crate::message::count_items;
 use crate::*;
 
 const LIMIT_BYTES: u64 = 64 << 10;

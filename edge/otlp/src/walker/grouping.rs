@@ -17,11 +17,12 @@ use super::padded::PaddedBytes;
 use super::peer::{PeerKeys, has_peer, origin_len};
 use super::processing::{self, CompiledFilter, CompiledProcessing};
 use super::resources::{Resource, SERVICE_NAME};
+use super::slow_path::MAX_ATTRIBUTE_BYTES;
+use super::span;
 use super::text_limit::TextLimit;
-use super::{Broken, span};
 use crate::config::Config;
 use crate::exception::ERROR_TYPE;
-use crate::pod::{FindPod, POD_NAME, POD_UID, Pod, PodKey};
+use crate::pod::{FindPod, POD_IP, POD_NAME, POD_UID, Pod};
 use crate::text::text;
 
 /// The first of these resource attributes names the instance.
@@ -133,7 +134,7 @@ impl Grouping {
             } else {
                 Vec::new()
             },
-            pod: [POD_UID, "k8s.pod.ip", POD_NAME].map(|name| keys.index(name)),
+            pod: [POD_UID, POD_IP, POD_NAME].map(|name| keys.index(name)),
             resource_keys: AttributeKeys::new(keys.names.iter().map(String::as_str)),
             names: keys.names,
             grouping_keys,
@@ -155,16 +156,8 @@ impl Grouping {
         }
     }
 
-    /// The pod that a resource names, or else the sender of the request. A Collector that passes on
-    /// the spans of other pods is not their pod.
     pub(super) fn pod_of(&self, resource: &Resource, find: FindPod<'_>) -> Option<Arc<Pod>> {
-        let [uid, ip, name] = self.pod.map(|key| resource.get(key).map(|(text, _)| text));
-        let key = match (uid, ip.and_then(|ip| ip.parse().ok())) {
-            (Some(uid), _) => return find(PodKey::Uid(uid)),
-            (None, Some(ip)) => PodKey::Ip(ip),
-            (None, None) => PodKey::Sender,
-        };
-        find(key).filter(|pod| name.is_none_or(|name| name == pod.name))
+        Pod::of_resource(self.pod.map(|key| resource.get(key).map(|(text, _)| text)), find)
     }
 
     /// The weight that the sampling rate of a resource gives its spans. `None` if it has no rate.
@@ -228,10 +221,10 @@ impl Grouping {
         resource: &Resource,
         SpanFields { name, kind, status, has_parent }: SpanFields<'_>,
         values: &[Option<AnyValue>],
-    ) -> Result<Option<SpanGroups>, Broken> {
+    ) -> Option<SpanGroups> {
         let (service, any_shortened) = resource.get(self.service).unwrap_or_default();
         let mut limit = TextLimit { any_shortened };
-        let name = str::from_utf8(name).map_err(|_| Broken::Text)?;
+        let name = String::from_utf8_lossy(&name[..name.len().min(MAX_ATTRIBUTE_BYTES)]);
         let mut all = Labels::default();
         for (at, attribute) in self.attributes.iter().enumerate() {
             let mut of_value = TextLimit::default();
@@ -246,7 +239,7 @@ impl Grouping {
         let mut group = Group {
             family: Family::Spans,
             service: service.into(),
-            span_name: limit.shorten(name.to_owned()),
+            span_name: limit.shorten(name.into_owned()),
             // Kinds that this version of the protocol does not know count as unspecified.
             kind: SpanKind::from_number(kind).unwrap_or_default(),
             status: StatusCode::from_number(status).unwrap_or_default(),
@@ -255,7 +248,7 @@ impl Grouping {
         };
         self.rules.rename(&mut group);
         if self.rules.leaves_out(&group) {
-            return Ok(None);
+            return None;
         }
         let mut derived =
             Vec::from_iter(self.sums.iter().filter_map(|sum| sum.group(&group, values)));
@@ -272,7 +265,7 @@ impl Grouping {
         let stated = self.stated_weight(resource).and_then(Result::ok);
         let weight =
             stated.or_else(|| self.service_weights.get(service).copied()).unwrap_or(Weight::ONE);
-        Ok(Some(SpanGroups { group, shortened: limit.any_shortened, weight, derived }))
+        Some(SpanGroups { group, shortened: limit.any_shortened, weight, derived })
     }
 
     /// The group of a span that is one end of a call.

@@ -1,16 +1,16 @@
 //! Reads a request of OTLP spans and computes the deltas that it adds.
 //!
 //! ```text
-//! bytes ─┬ protobuf ─ span ─┬ fast path ─▶ signature ─┬ cached group ─▶ cell of the request's deltas
-//!        │                  │                         └ new group ─▶ added to the table at the end
-//!        │                  └ slow path (prost) ─┐
-//!        └ JSON ─ span ──────────────────────────┴▶ Group, whose encoding is the signature ─▶ as above
+//! protobuf ─ span ─┬ fast path ─▶ signature ─┬ cached group ─▶ cell of the request's deltas
+//!                  │                         └ new group ─▶ added to the table at the end
+//!                  └ slow path (prost) ─▶ Group, whose encoding is the signature ─▶ as above
 //! ```
 //!
 //! A span is counted in the window of its own end time and in the group of its own attributes. Its
 //! arrival time only decides whether it is too old or too far in the future; then it is dropped and
-//! counted as such. A request is accepted as a whole or not at all: invalid data in any field that
-//! is read rejects all of it, and changes nothing.
+//! counted as such. Invalid data in a field that is read drops only its span, or the spans of its
+//! resource. A request is rejected as a whole, and changes nothing, if its spans cannot be told
+//! apart or none is valid.
 //!
 //! A [`Walker`] reads the fields that the configuration needs and skips the rest. It builds no
 //! tree, and usually allocates nothing per span: each resource and each group is decoded once and
@@ -23,7 +23,6 @@ mod attribute_keys;
 mod attributes;
 mod found_values;
 mod grouping;
-mod json;
 mod known;
 mod outcome;
 mod padded;
@@ -46,7 +45,7 @@ use outcome::{Broken, MAX_CELLS, MAX_GROUP_BYTES, walk_error};
 pub use outcome::{WalkError, Walked};
 use pending::PendingSpans;
 use resources::Resources;
-use tributary_model::{Encoding, LayoutId, Tenant};
+use tributary_model::{LayoutId, Tenant};
 use walk::{Walk, WalkerCache};
 
 use crate::config::Config;
@@ -84,18 +83,16 @@ impl Walker {
     pub fn walk(
         &mut self,
         bytes: &[u8],
-        encoding: Encoding,
         tenant: &Tenant,
         arrival_ns: u64,
     ) -> Result<Walked, WalkError> {
-        self.walk_with_pods(bytes, encoding, tenant, arrival_ns, None)
+        self.walk_with_pods(bytes, tenant, arrival_ns, None)
     }
 
     /// Walks a request, and also adds the attributes of its pod to each resource.
     pub fn walk_with_pods(
         &mut self,
         bytes: &[u8],
-        encoding: Encoding,
         tenant: &Tenant,
         arrival_ns: u64,
         pods: Option<FindPod<'_>>,
@@ -111,11 +108,7 @@ impl Walker {
             RequestDeltas::new(self.layout),
             arrival_ns,
         );
-        let done = match encoding {
-            Encoding::Protobuf => walk.protobuf(bytes, pods),
-            Encoding::Json => walk.json(bytes, pods),
-        };
-        match done {
+        match walk.request(bytes, pods) {
             Ok(()) => Ok(walk.finish(&self.groups, generation)),
             Err(error) => {
                 self.cache.known.truncate(known_before);

@@ -4,7 +4,6 @@ use prost::DecodeError;
 use thiserror::Error;
 use tributary_model::Exemplar;
 
-use crate::json::JsonError;
 use crate::request_deltas::RequestDeltas;
 use crate::wire::BrokenWire;
 
@@ -23,12 +22,8 @@ pub(super) enum Broken {
     Wire(#[from] BrokenWire),
     #[error(transparent)]
     Field(#[from] DecodeError),
-    #[error("a text is not UTF-8")]
-    Text,
     #[error("attribute {key:?} is larger than {limit_bytes} bytes, and only plain texts may be")]
     LargeAttribute { key: String, limit_bytes: usize },
-    #[error(transparent)]
-    Json(#[from] JsonError),
     #[error("too many cells")]
     TooMany,
     #[error("too many bytes of groups")]
@@ -43,6 +38,8 @@ pub struct Walked {
     pub late: u64,
     /// Dropped spans whose end is too far in the future.
     pub future: u64,
+    /// Dropped spans that could not be read, or whose resource could not.
+    pub invalid: u64,
     /// Accepted spans whose service, name or a dimension was shortened.
     pub shortened: u64,
     /// Accepted spans whose end is before their start. They are counted with a duration of zero.

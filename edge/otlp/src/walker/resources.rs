@@ -6,7 +6,7 @@ use opentelemetry_proto::tonic::common::v1::AnyValue;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::text_limit::TextLimit;
-use crate::pod::{POD_NAME, POD_UID, Pod};
+use crate::pod::Pod;
 use crate::text::text;
 
 /// The attributes that the groups of a resource's spans take from it.
@@ -37,8 +37,7 @@ impl Resource {
     /// Adds those attributes of a pod that the resource lacks. `names` are those of the keys that
     /// are read.
     pub(super) fn with_pod(mut self, pod: &Pod, names: &[String]) -> Self {
-        let others = pod.attributes.iter().map(|(name, text)| (*name, text));
-        for (name, text) in [(POD_NAME, &pod.name), (POD_UID, &pod.uid)].into_iter().chain(others) {
+        for (name, text) in pod.all_attributes() {
             if let Some(key) = names.iter().position(|known| known == name)
                 && self.get(key).is_none()
             {

@@ -12,6 +12,7 @@ use tributary_model::SpanIds;
 use super::attribute_keys::AttributeKeys;
 use super::grouping::SpanFields;
 use super::{Broken, span};
+use crate::fields::values;
 use crate::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, VARINT, each_message};
 
 /// The maximum size of an attribute that is read and is not a plain text, in bytes. Decoded, it
@@ -44,8 +45,7 @@ impl<'a> SpanView<'a> {
     }
 }
 
-/// Reads the fields of a span that are needed, except its attributes. The name is not checked for
-/// UTF-8 yet.
+/// Reads the fields of a span that are needed, except its attributes.
 pub(super) fn read_span(bytes: &[u8]) -> Result<SpanView<'_>, BrokenWire> {
     const TRACE_STATE: Key = Key::of(3, LENGTH);
     const PARENT: Key = Key::of(4, LENGTH);
@@ -102,43 +102,32 @@ pub(super) fn attributes(
         if let Some(at) = keys.find(key).filter(|at| *at < wanted)
             && found[at].is_none()
         {
-            found[at] = Some(match large_text(attribute)? {
-                Some(text) => {
-                    let value = Some(AnyValue { value: Some(Value::StringValue(text)) });
-                    KeyValue { value, ..KeyValue::default() }
-                }
-                None if attribute.len() > MAX_ATTRIBUTE_BYTES => {
-                    let key = String::from_utf8_lossy(key).into_owned();
-                    return Err(Broken::LargeAttribute { key, limit_bytes: MAX_ATTRIBUTE_BYTES });
-                }
-                None => KeyValue::decode(attribute)?,
-            });
+            let decoded = if attribute.len() > MAX_ATTRIBUTE_BYTES {
+                let key = String::from_utf8_lossy(key).into_owned();
+                Err(Broken::LargeAttribute { key, limit_bytes: MAX_ATTRIBUTE_BYTES })
+            } else {
+                KeyValue::decode(attribute).map_err(Broken::from)
+            };
+            found[at] = Some(decoded.or_else(|problem| plain_text(attribute).ok_or(problem))?);
         }
         Ok(())
     })?;
     Ok(found.into_iter().map(|attribute| attribute?.value).collect())
 }
 
-/// If a large attribute holds nothing but one text, returns the beginning of the text, which is
-/// longer than the part that is kept.
-fn large_text(attribute: &[u8]) -> Result<Option<String>, Broken> {
-    if attribute.len() <= MAX_ATTRIBUTE_BYTES {
-        return Ok(None);
+/// Reads an attribute that holds nothing but one text, which may be large or not UTF-8. The
+/// beginning that it returns is longer than the part that is kept.
+fn plain_text(attribute: &[u8]) -> Option<KeyValue> {
+    let mut all = values(attribute, KEY_VALUE_VALUE);
+    let mut fields = Cursor::new(all.next()?);
+    if all.next().is_some() || fields.key().ok()? != Key::of(ANY_VALUE_STRING, LENGTH) {
+        return None;
     }
-    let mut values = Vec::new();
-    each_message::<Broken>(attribute, KEY_VALUE_VALUE, |value| {
-        values.push(value);
-        Ok(())
-    })?;
-    let [value] = values[..] else { return Ok(None) };
-    let mut fields = Cursor::new(value);
-    if fields.is_empty() || fields.key()? != Key::of(ANY_VALUE_STRING, LENGTH) {
-        return Ok(None);
-    }
-    let text = fields.bytes()?;
+    let text = fields.bytes().ok()?;
     if !fields.is_empty() {
-        return Ok(None);
+        return None;
     }
-    let text = str::from_utf8(text).map_err(|_| Broken::Text)?;
-    Ok(Some(text[..text.floor_char_boundary(MAX_ATTRIBUTE_BYTES)].to_owned()))
+    let text = String::from_utf8_lossy(&text[..text.len().min(MAX_ATTRIBUTE_BYTES)]);
+    let value = Some(AnyValue { value: Some(Value::StringValue(text.into_owned())) });
+    Some(KeyValue { value, ..KeyValue::default() })
 }

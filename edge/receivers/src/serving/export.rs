@@ -4,16 +4,19 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::HeaderMap;
+use http::request::Parts;
+use http::{HeaderMap, Method};
 use tributary_access::{ConnectionActivity, KeyPolicy, Permission, Scope};
 use tributary_model::{Encoding, Signal, Tenant};
 use tributary_proto::off_runtime_if_large;
 
-use super::body::{BodyBudget, Coding, DecodedBody, Unpacker};
+use super::body::{Coding, DecodedBody, Unpacker};
 use super::options::Limits;
-use super::reject_reason::RejectReason;
+use super::reject_reason::{RejectReason, reason_of};
 use super::response::ExportResponse;
-use crate::consumer::{Consumer, Context, ExportRequest};
+use crate::body_budget::BodyBudget;
+use crate::consumer::{Consumer, Context};
+use crate::export_request::ExportRequest;
 use crate::memory_limits::LARGE_BYTES;
 use crate::metrics::ReceiverMetrics;
 
@@ -30,15 +33,11 @@ pub(crate) struct ExportHandler {
     pub(crate) budget: BodyBudget,
 }
 
-/// The tenant and the sender of a request.
-pub(crate) struct Origin {
+/// A request that may be read: its origin, and the memory for its body.
+pub(crate) struct AdmittedRequest {
+    signal: Signal,
     tenant: Tenant,
     sender: Option<IpAddr>,
-}
-
-/// The origin of a request that may be read, and the memory for its body.
-pub(crate) struct AdmittedRequest {
-    pub(crate) origin: Origin,
     budget: BodyBudget,
 }
 
@@ -88,16 +87,39 @@ impl ExportHandler {
     }
 
     /// Checks the API key of a request, and whether the consumer has room for it.
-    pub(crate) fn admit(&self, headers: &HeaderMap) -> Result<AdmittedRequest, RejectReason> {
+    pub(crate) fn admit(
+        &self,
+        signal: Signal,
+        headers: &HeaderMap,
+    ) -> Result<AdmittedRequest, RejectReason> {
         let access = &self.context.access;
         let tenant = self.authorize(headers)?;
-        self.consumer.admit(&tenant)?;
+        self.consumer.admit(signal, &tenant)?;
         let share = access.is_shared(&tenant).then(|| access.account(&tenant).body_bytes.clone());
         let is_proxied =
             headers.contains_key("x-forwarded-for") || headers.contains_key("forwarded");
         let sender = if is_proxied { None } else { self.sender };
-        let origin = Origin { tenant, sender };
-        Ok(AdmittedRequest { origin, budget: self.budget.with_share(share) })
+        Ok(AdmittedRequest { signal, tenant, sender, budget: self.budget.with_share(share) })
+    }
+
+    /// Counts a request that gets an error. If it was meant to deliver data, it is also logged, and
+    /// shown to the tenant of its API key.
+    pub(crate) fn report(&self, head: &Parts, rejection: &RejectReason) {
+        rejection.count(self.metrics());
+        if head.method != Method::POST
+            || matches!(rejection, RejectReason::Cancelled | RejectReason::UnknownService)
+        {
+            return;
+        }
+        let Context { access, clock, .. } = &self.context;
+        let tenant_with =
+            |wanted| access.authorize(self.keys, &head.headers, wanted, clock.now_ms());
+        let caller = tenant_with(Permission::Data(Scope::Write))
+            .or_else(|_| tenant_with(Permission::AnyKey));
+        // Requests without a valid API key belong to no tenant, so the operator gets them.
+        let tenant = caller.map_or_else(|_| Tenant::system(), |caller| caller.tenant);
+        let message = format!("a request: {}", rejection.message());
+        access.account(&tenant).reject(reason_of(rejection.http_status()), 1, &message);
     }
 
     /// Creates the decoder of an export request's body. `declared_len` is the length of the body as
@@ -131,11 +153,13 @@ impl ExportHandler {
 
     pub(crate) async fn export(
         &self,
-        signal: Signal,
-        Origin { tenant, sender }: Origin,
+        AdmittedRequest { signal, tenant, sender, budget }: AdmittedRequest,
         encoding: Encoding,
         mut body: DecodedBody,
     ) -> Result<ExportResponse, RejectReason> {
+        if encoding == Encoding::Json {
+            body.gzip = None;
+        }
         let gzip = body.gzip.take();
         let body = Bytes::from_owner(body);
         // The permit is held only while the bytes are read. Many requests wait for the journal's
@@ -144,15 +168,13 @@ impl ExportHandler {
             LARGE_BYTES.. => Some(self.budget.processing_permit().await),
             _ => None,
         };
-        let consumed = off_runtime_if_large(body.len(), || {
-            self.consumer.consume(ExportRequest {
-                gzip,
-                sender,
-                ..ExportRequest::new(signal, tenant, encoding, body)
-            })
+        let prepared = off_runtime_if_large(body.len(), || {
+            let request = ExportRequest::decode(signal, tenant, encoding, body, budget)?;
+            self.consumer.prepare(ExportRequest { gzip, sender, ..request })
         });
         drop(processing_permit);
-        Ok(ExportResponse { signal, partial: consumed.await? })
+        let commit = prepared?.commit;
+        Ok(ExportResponse { signal, partial: commit.await? })
     }
 }
 

@@ -6,8 +6,9 @@ use bytes::Bytes;
 use http::header::CONTENT_ENCODING;
 use http::{HeaderMap, HeaderValue};
 
-use super::body::{BodyBudget, Coding, DecodedBody, Unpacker};
+use super::body::{Coding, DecodedBody, Unpacker};
 use super::reject_reason::RejectReason;
+use crate::body_budget::BodyBudget;
 use crate::memory_limits::MemoryLimits;
 use crate::metrics::ReceiverMetrics;
 

@@ -7,6 +7,7 @@ use thiserror::Error;
 use tonic::Code;
 use tributary_access::Denied;
 
+use crate::body_budget::NoMemory;
 use crate::ingest_error::IngestError;
 use crate::metrics::ReceiverMetrics;
 
@@ -40,7 +41,7 @@ pub(crate) enum RejectReason {
     Method,
     #[error("unknown path: {0}")]
     UnknownPath(&'static str),
-    #[error("the edge's memory for request bodies is full; try again")]
+    #[error("{NoMemory}")]
     Busy,
     #[error("the request body did not arrive within {limit:?}; try again")]
     Slow { limit: Duration },
@@ -55,6 +56,12 @@ pub(crate) enum RejectReason {
     Denied(#[from] Denied),
     #[error(transparent)]
     Ingest(#[from] IngestError),
+}
+
+impl From<NoMemory> for RejectReason {
+    fn from(_: NoMemory) -> Self {
+        RejectReason::Busy
+    }
 }
 
 impl RejectReason {
@@ -142,10 +149,20 @@ impl RejectReason {
             RejectReason::Cancelled => &metrics.refused_cancelled,
             RejectReason::Panic => &metrics.refused_panic,
             RejectReason::Denied(_) => &metrics.refused_key,
-            // The consumer has already counted it.
-            RejectReason::Ingest(_) => return,
+            RejectReason::Ingest(error) => return metrics.count_error(error),
         };
         counter.add(1);
+    }
+}
+
+/// The reason under which a tenant sees a request with this status among its rejections.
+pub(crate) fn reason_of(status: StatusCode) -> &'static str {
+    match status {
+        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => "request_denied",
+        StatusCode::PAYLOAD_TOO_LARGE => "request_too_large",
+        StatusCode::TOO_MANY_REQUESTS => "request_over_limit",
+        StatusCode::SERVICE_UNAVAILABLE => "request_unavailable",
+        _ => "request_invalid",
     }
 }
 

@@ -8,7 +8,7 @@ use prost::Message;
 use serde_json::json;
 use tributary_model::{Encoding, Signal};
 
-use crate::consumer::PartialSuccess;
+use crate::export_request::PartialSuccess;
 
 /// An `Export*ServiceResponse`.
 #[derive(Clone, Debug, PartialEq, Eq)]

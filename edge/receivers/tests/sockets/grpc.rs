@@ -93,7 +93,7 @@ async fn partial_success_explains_which_spans_were_rejected() {
     assert_eq!(partial.rejected_spans, 3);
     assert_eq!(
         partial.error_message,
-        "spans rejected because of their end time: 2 ended more than 30d ago, \
+        "spans rejected: 2 ended more than 30d ago; spans rejected: \
          1 end more than 10m from now"
     );
     assert_eq!(rig.edge_metrics().spans_accepted.get(), 1);

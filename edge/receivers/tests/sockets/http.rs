@@ -107,7 +107,7 @@ async fn partial_success_has_the_content_type_of_the_request() {
     let reply = send(rig.http, "POST /v1/traces", &[JSON], &json).await;
     let partial = &serde_json::from_slice::<Value>(&reply.body).unwrap()["partialSuccess"];
     assert_eq!(partial["rejectedSpans"], "2");
-    let message = "spans rejected because of their end time: 1 ended more than 30d ago, \
+    let message = "spans rejected: 1 ended more than 30d ago; spans rejected: \
                    1 end more than 10m from now";
     assert_eq!(partial["errorMessage"], message);
     rig.stop().await;
@@ -654,5 +654,31 @@ async fn if_any_origin_is_allowed_the_response_names_a_star() {
     let reply = send(rig.http, "POST /v1/traces", &headers, b"{}").await;
     assert_eq!(reply.header("access-control-allow-origin"), Some("*"));
     assert_eq!(reply.header("access-control-allow-credentials"), None);
+    rig.stop().await;
+}
+
+#[tokio::test]
+async fn whole_requests_that_get_an_error_are_among_the_tenants_rejections() {
+    let edge_options = EdgeOptions::default();
+    let access = edge_options.access.clone();
+    let mut options = Options::default();
+    options.limits.request_bytes = 64 << 10;
+    let rig = Rig::start_with_edge(options, edge_options, Hook::default()).await;
+    let counts = vec!["1"; 10_000].join(",");
+    let metric = format!(r#"{{"histogram":{{"dataPoints":[{{"bucketCounts":[{counts}]}}]}}}}"#);
+    let grows = format!(r#"{{"resourceMetrics":[{{"scopeMetrics":[{{"metrics":[{metric}]}}]}}]}}"#);
+    for (line, content_type, body, status) in [
+        ("POST /v1/traces", PROTOBUF, &b"\x0a\xff"[..], 400),
+        ("POST /v1/logs", JSON, b"{", 400),
+        ("POST /v1/traces/v1/traces", PROTOBUF, b"", 404),
+        ("POST /v1/metrics", JSON, grows.as_bytes(), 413),
+        ("GET /v1/traces", JSON, b"", 405),
+    ] {
+        assert_eq!(send(rig.http, line, &[content_type], body).await.status, status, "{line}");
+    }
+    let rejected = access.current_use().remove("default").unwrap().rejected;
+    let expected = [("request_invalid".to_owned(), 3), ("request_too_large".to_owned(), 1)];
+    assert_eq!(Vec::from_iter(rejected), expected);
+    assert_eq!(rig.metrics().buffered_bytes.get(), 0);
     rig.stop().await;
 }

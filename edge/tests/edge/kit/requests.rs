@@ -7,7 +7,7 @@ use opentelemetry_proto::tonic::resource::v1::Resource;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
 use prost::Message;
 use tributary_edge::TraceRequest;
-use tributary_model::{Encoding, Tenant};
+use tributary_model::Tenant;
 
 /// One span of each name, all of a resource with these attributes.
 pub(crate) fn request(
@@ -28,7 +28,7 @@ pub(crate) fn numbered_request(now_ns: u64, name: &str, number: u64) -> TraceReq
 pub(crate) fn request_of(resources: impl IntoIterator<Item = ResourceSpans>) -> TraceRequest {
     let resource_spans = resources.into_iter().collect();
     let body = ExportTraceServiceRequest { resource_spans }.encode_to_vec().into();
-    TraceRequest { tenant: Tenant::default(), encoding: Encoding::Protobuf, body }
+    TraceRequest { tenant: Tenant::default(), body }
 }
 
 /// A resource with this service name and one span.

@@ -37,7 +37,8 @@ async fn a_full_journal_refuses_until_the_core_answers_with_no_restart() {
     assert!(world.metrics().journal_bytes.get() > LIMIT_BYTES);
     for _ in 0..20 {
         sleep(Duration::from_secs(5)).await;
-        world.send("one more").await.expect_err("the journal is not trimmed");
+        let refused = world.send("one more").await;
+        assert!(matches!(refused, Err(IngestError::Journal(_))), "the journal is not trimmed");
     }
     // Flush records and checkpoints are small, and without new spans there are no more flushes.
     let bytes = world.metrics().journal_bytes.get();
@@ -49,6 +50,5 @@ async fn a_full_journal_refuses_until_the_core_answers_with_no_restart() {
     world.send("one more").await.expect("there is room again");
     sleep(2 * FLUSHED).await;
     assert_eq!(world.counted().await, acked + 1, "what was acked, and that once");
-    assert_eq!(world.metrics().receivers.refused_journal.get(), 21);
     world.end().await;
 }

@@ -19,11 +19,9 @@ async fn offsets_outlive_a_crash_and_the_records_that_had_them() {
     let world = World::start_on(Arc::new(disk.reopen()), options.clone(), Duration::ZERO).await;
     for partition in 0..20 {
         tokio::time::sleep(FLUSHED).await;
-        let TraceRequest { tenant, encoding, body } =
-            numbered_request(world.clock.now_ns(), "a", partition);
+        let TraceRequest { tenant, body } = numbered_request(world.clock.now_ns(), "a", partition);
         let offset = Some(SourceOffset { partition, offset: 7, time_ms: 1000 });
-        let request =
-            ExportRequest { offset, ..ExportRequest::new(Signal::Traces, tenant, encoding, body) };
+        let request = ExportRequest { offset, ..ExportRequest::new(Signal::Traces, tenant, body) };
         world.edge.consume(request).await.expect("it is counted");
     }
     assert!(world.metrics().journal_bytes.get() < 4000, "the first records are trimmed");

@@ -13,6 +13,20 @@ function describe(reason: string, count: number): string {
       return `${plural(count, "OTLP log record")} rejected. ${OTLP_ADVICE} Add a destination for logs, or set OTEL_LOGS_EXPORTER=none.`;
     case "otlp_profiles":
       return `${plural(count, "OTLP profile")} rejected. ${OTLP_ADVICE}`;
+    case "invalid_json":
+      return `${plural(count, "OTLP item")} rejected because of invalid JSON. The log of the edge says where.`;
+    case "request_over_limit":
+      return `${plural(count, "request")} rejected because the tenant exceeds a limit. Clients retry, but only for a while.`;
+    case "request_unavailable":
+      return `${plural(count, "request")} rejected because a node could not take them. Clients retry, but only for a while.`;
+    case "request_denied":
+    case "request_invalid":
+    case "request_too_large":
+      return `${plural(count, "whole request")} rejected for the reason ${reason}. The log of the node says more.`;
+    case "span_invalid":
+    case "span_too_old":
+    case "span_too_far_ahead":
+      return `${plural(count, "span")} not counted for the reason ${reason}, which docs/reference/limits.md explains.`;
     default:
       return `${plural(count, "sample")} rejected for the reason ${reason}, which docs/reference/limits.md explains.`;
   }

@@ -13,7 +13,7 @@ use tributary_edge::{
 use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_journal::log::{self, Index, SegmentLog};
-use tributary_model::{Encoding, Labels, Tenant};
+use tributary_model::{Labels, Tenant};
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{
     Ack, BootId, EdgeId, ProducerMessage, ProposeError, ShardId, Shards, Shutdown,
@@ -69,7 +69,7 @@ async fn take(handle: &EdgeHandle, requests: &[Vec<u8>]) -> anyhow::Result<()> {
     for request in requests {
         let body = Bytes::copy_from_slice(request);
         let tenant = Tenant::default();
-        handle.ingest(TraceRequest { tenant, encoding: Encoding::Protobuf, body }).await?;
+        handle.ingest(TraceRequest { tenant, body }).await?;
     }
     let labels = Labels::from_pairs([("__name__", "up"), ("job", "tributary")]);
     let sample = Sample { labels, time_ms: (NOW_NS / 1_000_000) as i64, value: 1.0 };

@@ -14,7 +14,7 @@ use clap::Parser;
 use mimalloc::MiMalloc;
 use tributary_bench::spans::{Batch, Encoder, Shape, requests};
 use tributary_model::codec::Writer;
-use tributary_model::{Delta, DeltaSet, Encoding, Tenant, WindowEnd};
+use tributary_model::{Delta, DeltaSet, Tenant, WindowEnd};
 use tributary_otlp::{Config, GroupTable, Walker, WindowDeltas};
 use twox_hash::XxHash3_128;
 use xxhash_rust::xxh3::xxh3_64;
@@ -188,7 +188,7 @@ impl HotPath {
             let seed = xxh3_64(tenant.as_str().as_bytes());
             let fingerprint = XxHash3_128::oneshot_with_seed(seed, body);
             lap(&mut took.fingerprint);
-            let walked = self.walker.walk(body, Encoding::Protobuf, &tenant, now_ns);
+            let walked = self.walker.walk(body, &tenant, now_ns);
             let partial = walked.expect("the generator's requests are good").partial;
             lap(&mut took.walk);
             let mut record = Writer::onto(Vec::with_capacity(128 + 8 * partial.cells.len()));

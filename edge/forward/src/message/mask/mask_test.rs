@@ -3,11 +3,10 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 use tributary_model::Signal;
 use tributary_otlp::fields::{put_message, value};
-use tributary_otlp::json_to_protobuf;
+use tributary_otlp::{count_items, json_to_protobuf};
 
 use super::MaskError;
 use crate::Edits;
-use crate::message::count_items;
 use crate::message::value::ItemError;
 
 /// The pattern that the guide recommends.

@@ -9,7 +9,7 @@ use tributary_model::{Sampling, SpanKind, StatusCode, WindowEnd};
 
 use super::oracle::{Folded, NOW, SECOND, TestWalker};
 use crate::group_table::TenantLimits;
-use crate::walker::{Config, Encoding, MAX_CELLS, Tenant, WalkError};
+use crate::walker::{Config, MAX_CELLS, Tenant, WalkError};
 
 pub(crate) fn attribute(key: &str, value: Value) -> KeyValue {
     KeyValue { key: key.into(), value: Some(AnyValue { value: Some(value) }), ..Default::default() }
@@ -37,12 +37,12 @@ pub(crate) fn request(spans: Vec<Span>) -> ExportTraceServiceRequest {
     ExportTraceServiceRequest { resource_spans }
 }
 
-fn fold(config: &Config, bytes: &[u8], encoding: Encoding) -> Result<Folded, WalkError> {
-    TestWalker::new(config).fold(bytes, encoding, &Tenant::default())
+fn fold(config: &Config, bytes: &[u8]) -> Result<Folded, WalkError> {
+    TestWalker::new(config).fold(bytes, &Tenant::default())
 }
 
 fn folded(config: &Config, spans: Vec<Span>) -> Folded {
-    fold(config, &request(spans).encode_to_vec(), Encoding::Protobuf).expect("decodes")
+    fold(config, &request(spans).encode_to_vec()).expect("decodes")
 }
 
 fn windows(folded: &Folded) -> Vec<(WindowEnd, u64, u128)> {
@@ -76,9 +76,9 @@ fn rate_of_a_resource_below_the_least_probability_is_ignored_and_counted() {
         resource.attributes.push(attribute("rate", Value::IntValue(rate)));
         let bytes = request.encode_to_vec();
         let mut walker = TestWalker::new(&config);
-        let folded = walker.fold(&bytes, Encoding::Protobuf, &Tenant::default()).unwrap();
+        let folded = walker.fold(&bytes, &Tenant::default()).unwrap();
         assert_eq!(windows(&folded)[0].1, calls * 1024);
-        let walked = walker.walker.walk(&bytes, Encoding::Protobuf, &Tenant::default(), NOW);
+        let walked = walker.walker.walk(&bytes, &Tenant::default(), NOW);
         assert_eq!(walked.unwrap().invalid_numbers, ignored);
     }
 }
@@ -86,14 +86,9 @@ fn rate_of_a_resource_below_the_least_probability_is_ignored_and_counted() {
 #[test]
 fn span_that_ends_before_its_start_has_zero_duration() {
     let config = Config::default();
-    let request = request(vec![span("a", NOW + 5, NOW), span("a", NOW, NOW)]);
-    let json = serde_json::to_vec(&request).expect("encodes");
-    for (bytes, encoding) in [(request.encode_to_vec(), Encoding::Protobuf), (json, Encoding::Json)]
-    {
-        let folded = fold(&config, &bytes, encoding).expect("decodes");
-        assert_eq!(windows(&folded), [(WindowEnd(1_700_000_010_000), 2 * 1024, 0)]);
-        assert_eq!((folded.accepted, folded.clamped), (2, 1), "{encoding:?}");
-    }
+    let folded = folded(&config, vec![span("a", NOW + 5, NOW), span("a", NOW, NOW)]);
+    assert_eq!(windows(&folded), [(WindowEnd(1_700_000_010_000), 2 * 1024, 0)]);
+    assert_eq!((folded.accepted, folded.clamped), (2, 1));
 }
 
 #[test]
@@ -110,19 +105,15 @@ fn exemplar_is_the_slowest_span_of_a_cell() {
         with_ids(0, span("a", NOW - 20, NOW)),
         with_ids(5, span("c", NOW, NOW)),
     ];
-    let request = request(spans);
-    let json = serde_json::to_vec(&request).expect("encodes");
-    for (bytes, encoding) in [(request.encode_to_vec(), Encoding::Protobuf), (json, Encoding::Json)]
-    {
-        let walk = |config: &Config| {
-            let mut walker = TestWalker::new(config).walker;
-            let walked = walker.walk(&bytes, encoding, &Tenant::default(), NOW).expect("decodes");
-            let exemplars = walked.exemplars.iter();
-            exemplars.map(|one| (one.duration_ns, one.ids.span[0])).collect::<Vec<_>>()
-        };
-        assert_eq!(walk(&Config::default()), [(8, 2), (3, 4), (0, 0)], "{encoding:?}");
-        assert_eq!(walk(&Config { exemplars: false, ..Config::default() }), [], "{encoding:?}");
-    }
+    let bytes = request(spans).encode_to_vec();
+    let walk = |config: &Config| {
+        let mut walker = TestWalker::new(config).walker;
+        let walked = walker.walk(&bytes, &Tenant::default(), NOW).expect("decodes");
+        let exemplars = walked.exemplars.iter();
+        exemplars.map(|one| (one.duration_ns, one.ids.span[0])).collect::<Vec<_>>()
+    };
+    assert_eq!(walk(&Config::default()), [(8, 2), (3, 4), (0, 0)]);
+    assert_eq!(walk(&Config { exemplars: false, ..Config::default() }), []);
 }
 
 #[test]
@@ -163,31 +154,43 @@ fn dimension_is_read_from_the_span_or_else_from_its_resource() {
 }
 
 #[test]
-fn invalid_bytes_are_rejected() {
-    for (bytes, encoding) in
-        [(&b"\x0a\xff"[..], Encoding::Protobuf), (b"{\"resourceSpans\":[", Encoding::Json)]
-    {
-        let refused = fold(&Config::default(), bytes, encoding).expect_err("broken");
-        assert!(refused.to_string().starts_with("not an OTLP trace request: "), "{refused}");
+fn request_with_a_truncated_end_changes_nothing() {
+    let tenant = Tenant::default();
+    let good = request(vec![span("a", NOW - 7, NOW), span("b", NOW, NOW)]).encode_to_vec();
+    let mut test_walker = TestWalker::new(&Config::default());
+    let refused = test_walker.fold(&[&good[..], b"\x0a\xff"].concat(), &tenant).expect_err("cut");
+    assert!(refused.to_string().starts_with("not an OTLP trace request: "), "{refused}");
+    assert!(test_walker.groups.is_empty());
+    let read = test_walker.fold(&good, &tenant).expect("good");
+    assert_eq!((read.accepted, test_walker.groups.len()), (2, 2));
+}
+
+#[test]
+fn invalid_span_or_resource_costs_only_its_own_spans() {
+    let config = Config::default();
+    let good = request(vec![span("a", NOW - 7, NOW), span("b", NOW, NOW)]).encode_to_vec();
+    let name_beyond_its_span = b"\x0a\x06\x12\x04\x12\x02\x2a\x7f";
+    let truncated_resource = b"\x0a\x0a\x0a\x02\x0a\x7f\x12\x04\x12\x00\x12\x00";
+    for (broken, invalid) in [(&name_beyond_its_span[..], 1), (truncated_resource, 2)] {
+        let expected = Folded { invalid, ..fold(&config, &good).expect("good") };
+        assert_eq!(fold(&config, &[broken, &good].concat()), Ok(expected));
+        fold(&config, broken).expect_err("it has no valid span");
     }
 }
 
 #[test]
-fn request_with_an_invalid_last_span_changes_nothing() {
+fn texts_that_are_not_utf8_are_counted_with_replacement_characters() {
     let config = Config { dimensions: vec!["code".into()], ..Config::default() };
-    let tenant = Tenant::default();
-    let good = request(vec![span("a", NOW - 7, NOW), span("b", NOW, NOW)]).encode_to_vec();
-    let mut broken = good.clone();
-    broken.extend(b"\x0a\x08\x12\x06\x12\x04\x2a\x02\xff\xff");
-    // The invalid span has no end time, so the maximum age is raised for it to be read at all.
-    let all = Config { max_span_age: std::time::Duration::from_secs(1 << 40), ..config };
-    let mut test_walker = TestWalker::new(&all);
-    let refused =
-        test_walker.fold(&broken, Encoding::Protobuf, &tenant).expect_err("its last name");
-    assert!(refused.to_string().ends_with("not UTF-8"), "{refused}");
-    assert!(test_walker.groups.is_empty());
-    let read = test_walker.fold(&good, Encoding::Protobuf, &tenant).expect("good");
-    assert_eq!((read.accepted, test_walker.groups.len()), (2, 2));
+    let with = |text: &str| {
+        let attributes = vec![attribute("code", Value::StringValue(text.into()))];
+        vec![Span { attributes, ..span(text, NOW, NOW) }; 3]
+    };
+    let bytes = request(with("caf~")).encode_to_vec();
+    let mut broken = bytes.clone();
+    for (at, _) in bytes.windows(4).enumerate().filter(|(_, word)| word == b"caf~") {
+        broken[at + 3] = 0xe9;
+    }
+    assert_eq!(fold(&config, &broken), Ok(folded(&config, with("caf\u{fffd}"))));
 }
 
 #[test]
@@ -195,7 +198,7 @@ fn totals_stay_exact_beyond_the_limit_of_groups() {
     let spans: Vec<_> = (0..10).map(|n| span(&format!("s{n}"), NOW - 5_000_000, NOW)).collect();
     let bytes = request(spans).encode_to_vec();
     let mut test_walker = TestWalker::with_limit(&Config::default(), 4);
-    let read = test_walker.fold(&bytes, Encoding::Protobuf, &Tenant::default()).expect("decodes");
+    let read = test_walker.fold(&bytes, &Tenant::default()).expect("decodes");
     assert_eq!((read.accepted, read.overflowed), (10, 6));
     let total = windows(&read).iter().fold((0, 0), |t, (_, n, us)| (t.0 + n / 1024, t.1 + us));
     assert_eq!(total, (10, 50_000));
@@ -214,10 +217,7 @@ fn overflowed_group_gets_its_own_entry_once_the_limit_is_raised() {
     let mut overflowed = |limit| {
         let by_tenant = [(Tenant::default(), limit)].into();
         test_walker.groups.set_tenant_limits(TenantLimits { by_tenant, is_shared: false });
-        test_walker
-            .fold(&bytes, Encoding::Protobuf, &Tenant::default())
-            .expect("decodes")
-            .overflowed
+        test_walker.fold(&bytes, &Tenant::default()).expect("decodes").overflowed
     };
     assert_eq!(overflowed(0), 2);
     assert_eq!(overflowed(1), 1);
@@ -230,7 +230,7 @@ fn idle_walker_does_not_keep_indexes_from_being_reused() {
     let named = |name: &str| request(vec![span(name, NOW, NOW)]).encode_to_vec();
     let mut test_walker = TestWalker::new(&Config::default());
     let fold = |test_walker: &mut TestWalker, name: &str| {
-        test_walker.fold(&named(name), Encoding::Protobuf, &Tenant::default()).expect("decodes")
+        test_walker.fold(&named(name), &Tenant::default()).expect("decodes")
     };
     fold(&mut test_walker, "a");
     assert_eq!(test_walker.groups.retire(|_| false), 1);
@@ -252,7 +252,7 @@ fn large_attributes_are_rejected_only_if_they_are_read() {
     let values = vec![AnyValue::default(); 40_000];
     with_more.attributes.insert(0, attribute("code", Value::ArrayValue(ArrayValue { values })));
     let bytes = request(vec![with_more]).encode_to_vec();
-    let refused = fold(&config, &bytes, Encoding::Protobuf).expect_err("too large").to_string();
+    let refused = fold(&config, &bytes).expect_err("too large").to_string();
     assert!(refused.contains("\"code\" is larger than"), "{refused}");
 }
 
@@ -267,16 +267,6 @@ fn texts_of_any_length_are_shortened() {
     assert_eq!((short.accepted, short.shortened), (1, 1));
     assert_eq!(of(40_000), short);
     assert_eq!(of(300_000), short);
-    for letter in ["ü", "\\u00fc"] {
-        let value = format!(r#"{{ "stringValue" : "{}"}}"#, letter.repeat(100_000));
-        let json = format!(
-            r#"{{"resourceSpans":[{{"resource":{{"attributes":[{{"key":"service.name","value":{{
-            "stringValue":"shop"}}}}]}},"scopeSpans":[{{"spans":[{{"name":"a","kind":2,"status":{{"code":2}},
-            "startTimeUnixNano":"{NOW}","endTimeUnixNano":"{NOW}","attributes":[{{"key":"code","value":{value}
-            }}]}}]}}]}}]}}"#
-        );
-        assert_eq!(fold(&config, json.as_bytes(), Encoding::Json), Ok(short.clone()));
-    }
 }
 
 /// The sum in microseconds that a span of this duration adds.
@@ -327,7 +317,7 @@ fn invalid_utf8_is_rejected_only_in_fields_that_are_read() {
         // Check the request alone, followed by another one, and with warm caches.
         for behind in [vec![], bytes.clone(), bytes.clone()] {
             let all = [bad.clone(), behind].concat();
-            let done = test_walker.fold(&all, Encoding::Protobuf, &Tenant::default());
+            let done = test_walker.fold(&all, &Tenant::default());
             assert_eq!(done.is_err(), read(mark), "{mark}: {done:?}");
         }
     }
@@ -348,7 +338,7 @@ fn request_with_too_many_cells_or_bytes_is_rejected() {
     let spans = (0..=MAX_CELLS as u64).map(|n| span("a", 0, NOW - n * 10 * SECOND)).collect();
     let bytes = request(spans).encode_to_vec();
     let config = Config::default();
-    let refused = fold(&config, &bytes, Encoding::Protobuf).expect_err("too many");
+    let refused = fold(&config, &bytes).expect_err("too many");
     assert!(matches!(refused, WalkError::TooMany { .. }), "{refused}");
     let long = |n: usize| attribute(&format!("d{n}"), Value::StringValue("x".repeat(1024)));
     let mut wide = request((0..2_000).map(|n| span(&n.to_string(), NOW, NOW)).collect());
@@ -356,6 +346,6 @@ fn request_with_too_many_cells_or_bytes_is_rejected() {
     resource.attributes.extend((0..20).map(long));
     let config =
         Config { dimensions: (0..20).map(|n| format!("d{n}")).collect(), ..Config::default() };
-    let refused = fold(&config, &wide.encode_to_vec(), Encoding::Protobuf).expect_err("too many");
+    let refused = fold(&config, &wide.encode_to_vec()).expect_err("too many");
     assert!(refused.to_string().contains("bytes of groups"), "{refused}");
 }

@@ -8,7 +8,7 @@ use prost::Message;
 use super::counting::{attribute, request, span};
 use super::oracle::{NOW, TestWalker};
 use crate::exception::{ERROR_TYPE, EXCEPTION_TYPE};
-use crate::walker::{Config, Encoding, Tenant};
+use crate::walker::{Config, Tenant};
 
 fn failed_with(types: &[&str]) -> Span {
     let event = |name: &&str| Event {
@@ -20,7 +20,7 @@ fn failed_with(types: &[&str]) -> Span {
 
 /// The `error.type` with which a request's only span is counted.
 fn error_type(walker: &mut TestWalker, request: &[u8]) -> Option<String> {
-    let folded = walker.fold(request, Encoding::Protobuf, &Tenant::default()).unwrap();
+    let folded = walker.fold(request, &Tenant::default()).unwrap();
     let layouts = folded.content.tenants.values().flat_map(|tenant| tenant.layouts.values());
     let content = layouts.flat_map(|layout| layout.groups.values()).next().unwrap();
     content.group.dimensions.get(ERROR_TYPE).map(String::from)

@@ -9,13 +9,12 @@ use tributary_model::{AttributeSum, Family, Metric, Naming};
 use super::counting::{attribute, request, span};
 use super::oracle::{NOW, TestWalker};
 use crate::group_table::TenantLimits;
-use crate::walker::{Config, Encoding, Tenant};
+use crate::walker::{Config, Tenant};
 
 /// The series of all families but that of spans, as `name{labels} value`.
 fn series(walker: &mut TestWalker, request: &ExportTraceServiceRequest) -> Vec<String> {
     let naming = Naming { calls: "calls_total".into(), ..Naming::default() };
-    let folded =
-        walker.fold(&request.encode_to_vec(), Encoding::Protobuf, &Tenant::default()).unwrap();
+    let folded = walker.fold(&request.encode_to_vec(), &Tenant::default()).unwrap();
     let layouts = folded.content.tenants.values().flat_map(|tenant| tenant.layouts.values());
     let mut lines = Vec::new();
     for content in layouts
@@ -115,7 +114,7 @@ fn instances_leave_room_for_the_groups_of_spans() {
         .count();
     assert_eq!(named, 10);
     let new = request(vec![span("new", NOW - 1, NOW)]).encode_to_vec();
-    assert_eq!(walker.fold(&new, Encoding::Protobuf, &Tenant::default()).unwrap().overflowed, 0);
+    assert_eq!(walker.fold(&new, &Tenant::default()).unwrap().overflowed, 0);
 }
 
 #[test]

@@ -369,9 +369,9 @@ proptest! {
         let tenant = Tenant::default();
         let bytes = descending(&request.encode_to_vec(), &REQUEST);
         let expected = Ok(expected(&request, &tenant, &config));
-        let cold = TestWalker::new(&config).fold(&bytes, Encoding::Protobuf, &tenant);
+        let cold = TestWalker::new(&config).fold(&bytes, &tenant);
         prop_assert_eq!(&cold, &expected);
-        let warm = WARM.with_borrow_mut(|warm| warm.fold(&bytes, Encoding::Protobuf, &tenant));
+        let warm = WARM.with_borrow_mut(|warm| warm.fold(&bytes, &tenant));
         prop_assert_eq!(&warm, &expected);
     }
 
@@ -382,19 +382,19 @@ proptest! {
         let bytes = rewritten(&request.encode_to_vec(), &REQUEST, &mut Dice(seed));
         let read = ExportTraceServiceRequest::decode(&bytes[..]).expect("legal");
         let expected = Ok(expected(&read, &tenant, &config));
-        let cold = TestWalker::new(&config).fold(&bytes, Encoding::Protobuf, &tenant);
+        let cold = TestWalker::new(&config).fold(&bytes, &tenant);
         prop_assert_eq!(&cold, &expected);
         let warm = WARM.with_borrow_mut(|warm| {
             if seed % 7 == 0 {
                 // Occasionally the group table is full.
                 warm.groups.set_memory(0, 0);
-                warm.fold(&bytes, Encoding::Protobuf, &tenant).expect("legal");
+                warm.fold(&bytes, &tenant).expect("legal");
                 warm.groups.set_memory(usize::MAX, 0);
             }
             if seed % 50 == 0 {
                 warm.groups.retire(|slot| slot.0 % 2 == 0);
             }
-            warm.fold(&bytes, Encoding::Protobuf, &tenant)
+            warm.fold(&bytes, &tenant)
         });
         prop_assert_eq!(&warm, &expected);
     }
@@ -415,10 +415,10 @@ proptest! {
         }
         bytes.truncate(bytes.len() - cut % (bytes.len() / 4 + 1));
         WARM.with_borrow_mut(|warm| {
-            let cold = TestWalker::new(&config).fold(&bytes, Encoding::Protobuf, &tenant);
-            prop_assert_eq!(warm.fold(&bytes, Encoding::Protobuf, &tenant), cold);
+            let cold = TestWalker::new(&config).fold(&bytes, &tenant);
+            prop_assert_eq!(warm.fold(&bytes, &tenant), cold);
             let expected = Ok(expected(&request, &tenant, &config));
-            prop_assert_eq!(warm.fold(&good, Encoding::Protobuf, &tenant), expected);
+            prop_assert_eq!(warm.fold(&good, &tenant), expected);
             Ok(())
         })?;
     }

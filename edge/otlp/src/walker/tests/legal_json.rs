@@ -1,9 +1,9 @@
-//! A walker reads any legal JSON of a request with the same result as the request in protobuf, with
-//! and without cached groups.
+//! Any legal JSON of a request is converted to protobuf that gives the same result as the request
+//! itself, with and without cached groups.
 //!
 //! A request is written with everything that OTLP's JSON allows: fields in any order, unknown
-//! fields at every level, names in snake case and `null` (both ignored), 64-bit integers as numbers
-//! and texts, escapes, white space.
+//! fields at every level, names in snake case, `null`, 64-bit integers as numbers and texts,
+//! escapes, white space.
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE, URL_SAFE_NO_PAD};
@@ -80,17 +80,17 @@ fn decoy(known: &[Field], dice: &mut Dice) -> (String, String) {
     let name =
         known.get(dice.roll(known.len().max(1) as u64) as usize).map_or("x", |known| known.0);
     let name = match dice.roll(3) {
-        0 if snake(name) != name => snake(name),
-        1 => name.to_ascii_uppercase(),
-        _ => ["unknown", "droppedAttributesCount", "", "@type"][dice.roll(4) as usize].to_owned(),
+        0 => name.to_ascii_uppercase(),
+        _ => ["unknown", "droppedSpansCount", "", "@type"][dice.roll(4) as usize].to_owned(),
     };
     (name, junk(dice, 0))
 }
 
 /// An object with these fields, in this order or shuffled.
 fn object(known: Vec<Field>, in_order: bool, dice: &mut Dice) -> String {
+    let mut named = |name: &str| if dice.one_in(5) { snake(name) } else { name.to_owned() };
     let mut fields: Vec<(String, String)> =
-        known.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
+        known.iter().map(|(name, value)| (named(name), value.clone())).collect();
     if !in_order {
         for at in (1..fields.len()).rev() {
             fields.swap(at, dice.roll(at as u64 + 1) as usize);
@@ -196,6 +196,10 @@ fn span(span: &Span, dice: &mut Dice) -> String {
     });
     let parent =
         span.parent_span_id.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat();
+    let events = Vec::from_iter(span.events.iter().map(|event| {
+        let fields = attributes(&event.attributes, dice).into_iter().collect();
+        object(fields, false, dice)
+    }));
     let known = [
         unless(span.name.is_empty(), "name", name, dice),
         unless(span.kind == 0, "kind", span.kind.to_string(), dice),
@@ -206,8 +210,7 @@ fn span(span: &Span, dice: &mut Dice) -> String {
         unless(status.is_none(), "status", status.unwrap_or_else(|| "{}".into()), dice),
         Some(("traceId", "\"5B8efff798038103D269b633813fc60c\"".into())),
         unless(parent.is_empty(), "parentSpanId", format!("{parent:?}"), dice),
-        Some(("events", junk(dice, 0))),
-        Some(("links", junk(dice, 0))),
+        unless(events.is_empty(), "events", list(events, dice), dice),
     ];
     object(known.into_iter().flatten().collect(), false, dice)
 }
@@ -217,7 +220,7 @@ fn scope_spans(scope: &ScopeSpans, dice: &mut Dice) -> String {
     let spans = list(spans, dice);
     let known = [
         unless(scope.spans.is_empty(), "spans", spans, dice),
-        Some(("scope", junk(dice, 0))),
+        Some(("scope", object(Vec::new(), false, dice))),
         Some(("schemaUrl", text(&scope.schema_url, dice))),
     ];
     object(known.into_iter().flatten().collect(), false, dice)
@@ -245,39 +248,52 @@ fn json(request: &ExportTraceServiceRequest, dice: &mut Dice) -> String {
     format!("{}{json}{}", space(dice), space(dice))
 }
 
+/// A parent id of the wrong length is ignored in protobuf, and replaced by its hash in JSON.
+fn with_legal_parents() -> impl Strategy<Value = ExportTraceServiceRequest> {
+    requests().prop_map(|mut request| {
+        let scopes = request.resource_spans.iter_mut().flat_map(|block| &mut block.scope_spans);
+        for span in scopes.flat_map(|scope| &mut scope.spans) {
+            if span.parent_span_id.len() != 8 {
+                span.parent_span_id.clear();
+            }
+        }
+        request
+    })
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(tributary_oracle::cases(300)))]
 
     #[test]
-    fn any_legal_json_is_read_as_protobuf(request in requests(), seed: u64) {
+    fn any_legal_json_is_read_as_protobuf(request in with_legal_parents(), seed: u64) {
         let config = config();
         let tenant = Tenant::default();
         let json = json(&request, &mut Dice(seed));
         let expected = Ok(expected(&request, &tenant, &config));
-        let cold = TestWalker::new(&config).fold(json.as_bytes(), Encoding::Json, &tenant);
+        let cold = TestWalker::new(&config).fold_json(json.as_bytes(), &tenant);
         prop_assert_eq!(&cold, &expected, "{}", json);
         let warm = WARM.with_borrow_mut(|warm| {
-            let of_protobuf = warm.fold(&request.encode_to_vec(), Encoding::Protobuf, &tenant);
+            let of_protobuf = warm.fold(&request.encode_to_vec(), &tenant);
             prop_assert_eq!(&of_protobuf, &expected);
-            Ok(warm.fold(json.as_bytes(), Encoding::Json, &tenant))
+            Ok(warm.fold_json(json.as_bytes(), &tenant))
         })?;
         prop_assert_eq!(&warm, &expected);
     }
 
     #[test]
-    fn json_written_by_serde_is_read_as_protobuf(request in requests()) {
+    fn json_written_by_serde_is_read_as_protobuf(request in with_legal_parents()) {
         let config = config();
         let tenant = Tenant::default();
         let json = serde_json::to_vec(&request).expect("serialises");
         let read: ExportTraceServiceRequest = serde_json::from_slice(&json).expect("its own");
         let expected = Ok(expected(&read, &tenant, &config));
-        let warm = WARM.with_borrow_mut(|warm| warm.fold(&json, Encoding::Json, &tenant));
+        let warm = WARM.with_borrow_mut(|warm| warm.fold_json(&json, &tenant));
         prop_assert_eq!(&warm, &expected);
     }
 
     #[test]
     fn invalid_json_never_panics_and_changes_nothing(
-        request in requests(),
+        request in with_legal_parents(),
         seed: u64,
         flips in proptest::collection::vec((any::<usize>(), 0..128u8), 1..4),
         cut: usize,
@@ -292,12 +308,12 @@ proptest! {
         }
         bytes.truncate(bytes.len() - cut % (bytes.len() / 4 + 1));
         WARM.with_borrow_mut(|warm| {
-            let cold = TestWalker::new(&config).fold(&bytes, Encoding::Json, &tenant);
+            let cold = TestWalker::new(&config).fold_json(&bytes, &tenant);
             let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(&bytes).is_ok();
             prop_assert!(is_json || cold.is_err(), "{}", String::from_utf8_lossy(&bytes));
-            prop_assert_eq!(warm.fold(&bytes, Encoding::Json, &tenant), cold);
+            prop_assert_eq!(warm.fold_json(&bytes, &tenant), cold);
             let expected = Ok(expected(&request, &tenant, &config));
-            prop_assert_eq!(warm.fold(good.as_bytes(), Encoding::Json, &tenant), expected);
+            prop_assert_eq!(warm.fold_json(good.as_bytes(), &tenant), expected);
             Ok(())
         })?;
     }

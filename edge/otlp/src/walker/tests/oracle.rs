@@ -9,7 +9,7 @@ use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue};
 use opentelemetry_proto::tonic::trace::v1::Span;
 use tributary_model::{
-    DeltaSet, Family, Group, GroupContent, Labels, PeerKind, SpanKind, StatusCode, Weight,
+    DeltaSet, Family, Group, GroupContent, Labels, PeerKind, Signal, SpanKind, StatusCode, Weight,
 };
 
 use crate::text::text;
@@ -29,6 +29,7 @@ pub(crate) struct Folded {
     pub(crate) accepted: u64,
     pub(crate) late: u64,
     pub(crate) future: u64,
+    pub(crate) invalid: u64,
     pub(crate) shortened: u64,
     pub(crate) clamped: u64,
     pub(crate) overflowed: u64,
@@ -52,30 +53,31 @@ impl TestWalker {
         TestWalker { walker: Walker::new(config.clone(), groups.clone(), 7), config, groups }
     }
 
-    pub(crate) fn fold(
-        &mut self,
-        bytes: &[u8],
-        encoding: Encoding,
-        tenant: &Tenant,
-    ) -> Result<Folded, WalkError> {
-        self.fold_with_pods(bytes, encoding, tenant, None)
+    pub(crate) fn fold(&mut self, bytes: &[u8], tenant: &Tenant) -> Result<Folded, WalkError> {
+        self.fold_with_pods(bytes, tenant, None)
+    }
+
+    pub(crate) fn fold_json(&mut self, json: &[u8], tenant: &Tenant) -> Result<Folded, WalkError> {
+        self.fold(
+            &crate::json_to_protobuf(Signal::Traces, json).map_err(WalkError::BadSpans)?,
+            tenant,
+        )
     }
 
     pub(crate) fn fold_with_pods(
         &mut self,
         bytes: &[u8],
-        encoding: Encoding,
         tenant: &Tenant,
         pods: Option<crate::pod::FindPod<'_>>,
     ) -> Result<Folded, WalkError> {
-        let walked = self.walker.walk_with_pods(bytes, encoding, tenant, NOW, pods)?;
+        let walked = self.walker.walk_with_pods(bytes, tenant, NOW, pods)?;
         let mut window_deltas = WindowDeltas::default();
         window_deltas.merge(&self.config.layout, &walked.partial);
         let batches = window_deltas.batches(|_| true, &[], 1, |_| 1, &self.groups);
         let content = batches.get(&0).map(|batch| DeltaSet::decode(&batch[0]).expect("canonical"));
-        let Walked { accepted, late, future, shortened, clamped, overflowed, .. } = walked;
+        let Walked { accepted, late, future, invalid, shortened, clamped, overflowed, .. } = walked;
         let content = content.unwrap_or_default();
-        Ok(Folded { content, accepted, late, future, shortened, clamped, overflowed })
+        Ok(Folded { content, accepted, late, future, invalid, shortened, clamped, overflowed })
     }
 }
 

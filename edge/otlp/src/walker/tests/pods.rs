@@ -7,8 +7,10 @@ use prost::Message;
 
 use super::counting::{attribute, request, span};
 use super::oracle::{NOW, TestWalker};
-use crate::pod::{NAMESPACE, POD_NAME, POD_UID, Pod, PodKey, WORKLOAD};
-use crate::walker::{Config, Encoding, Tenant};
+use crate::pod::{
+    NAMESPACE, POD_NAME, POD_UID, Pod, PodKey, WORKLOAD, add_pod_attributes, missing_pod_bytes,
+};
+use crate::walker::{Config, Tenant};
 
 /// Each key finds a pod that is named after it, as are its namespace and its Deployment.
 fn find(key: PodKey<'_>) -> Option<Arc<Pod>> {
@@ -38,20 +40,27 @@ fn a_resource_gets_what_it_lacks_from_the_pod_that_it_names_or_else_from_the_sen
         let resource = request.resource_spans[0].resource.as_mut().unwrap();
         let text = |(key, text): (&str, &str)| attribute(key, Value::StringValue(text.into()));
         resource.attributes.extend(own.map(text));
-        let protobuf = (request.encode_to_vec(), Encoding::Protobuf);
-        let json = (serde_json::to_vec(&request).unwrap(), Encoding::Json);
+        let bytes = request.encode_to_vec();
         // The same bytes from another sender must not find the first one's pod in the cache.
-        for (bytes, encoding) in [&protobuf, &json, &protobuf] {
-            let mut labels = |pods| {
-                let folded = walker.fold_with_pods(bytes, *encoding, &Tenant::default(), pods);
+        for _ in 0..2 {
+            let mut labels = |bytes: &[u8], pods| {
+                let folded = walker.fold_with_pods(bytes, &Tenant::default(), pods);
                 let (_, mut tenant) = folded.unwrap().content.tenants.pop_first().unwrap();
                 let (_, content) =
                     tenant.layouts.pop_first().unwrap().1.groups.pop_first().unwrap();
                 content.group.dimensions
             };
-            let found = labels(Some(&find));
+            let found = labels(&bytes, Some(&find));
             assert_eq!([found.get(NAMESPACE), found.get(WORKLOAD)], expected, "{own:?}");
-            assert_eq!(labels(Some(&|_| None)).get(WORKLOAD), None);
+            assert_eq!(labels(&bytes, Some(&|_| None)).get(WORKLOAD), None);
+
+            // A forwarded request gets the same attributes.
+            let room_bytes = missing_pod_bytes(&bytes, &find);
+            let completed = add_pod_attributes(&bytes, &find, room_bytes);
+            assert_eq!(labels(&completed, None), found);
+            assert!(completed.len() <= bytes.len() + room_bytes);
+            assert_eq!(missing_pod_bytes(&completed, &find), 0);
+            assert_eq!(add_pod_attributes(&bytes, &find, room_bytes / 2), bytes);
         }
     }
 }

@@ -7,23 +7,20 @@ use tributary_model::{Rename, SPAN_WEIGHT, SpanFilter, SpanProcessing};
 
 use super::counting::{attribute, request, span};
 use super::oracle::{NOW, TestWalker};
-use crate::walker::{Config, Encoding, Tenant};
+use crate::walker::{Config, Tenant};
 
 fn with(name: &str, attributes: &[(&str, &str)]) -> Span {
     let text = |(key, value): &(&str, &str)| attribute(key, Value::StringValue((*value).into()));
     Span { attributes: attributes.iter().map(text).collect(), ..span(name, NOW - 1, NOW) }
 }
 
-/// Checks the name and the number of spans of each group: in both encodings, and with an empty and
-/// a filled cache.
+/// Checks the name and the number of spans of each group, with an empty and a filled cache.
 fn assert_groups(rules: SpanProcessing, spans: Vec<Span>, expected: &[(&str, u64)]) {
     let mut walker = TestWalker::new(&Config { rules, ..Config::default() });
     let sent = spans.len() as u64;
-    let request = request(spans);
-    let protobuf = (request.encode_to_vec(), Encoding::Protobuf);
-    let json = (serde_json::to_vec(&request).unwrap(), Encoding::Json);
-    for (bytes, encoding) in [&protobuf, &protobuf, &json] {
-        let folded = walker.fold(bytes, *encoding, &Tenant::default()).unwrap();
+    let bytes = request(spans).encode_to_vec();
+    for _ in 0..2 {
+        let folded = walker.fold(&bytes, &Tenant::default()).unwrap();
         let layouts = folded.content.tenants.values().flat_map(|tenant| tenant.layouts.values());
         let mut found = Vec::new();
         for content in layouts.flat_map(|layout| layout.groups.values()) {
@@ -35,8 +32,8 @@ fn assert_groups(rules: SpanProcessing, spans: Vec<Span>, expected: &[(&str, u64
             found.push((content.group.span_name.as_str(), weight / SPAN_WEIGHT));
         }
         found.sort_unstable();
-        assert_eq!(found, expected, "{encoding:?}");
-        let walked = walker.walker.walk(bytes, *encoding, &Tenant::default(), NOW).unwrap();
+        assert_eq!(found, expected);
+        let walked = walker.walker.walk(&bytes, &Tenant::default(), NOW).unwrap();
         let counted: u64 = expected.iter().map(|(_, spans)| spans).sum();
         assert_eq!((walked.accepted, walked.left_out), (sent, sent - counted));
     }

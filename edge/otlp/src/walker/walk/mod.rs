@@ -48,7 +48,7 @@ const SCOPE_SPANS_SPANS: u32 = 2;
 /// The state of reading one request.
 pub(super) struct Walk<'a> {
     config: &'a Config,
-    pub(super) grouping: &'a Grouping,
+    grouping: &'a Grouping,
     tenant: &'a Tenant,
     tenant_at: u32,
     cache: &'a mut WalkerCache,
@@ -69,6 +69,8 @@ pub(super) struct Walk<'a> {
     /// The signature of a span on the slow path.
     signature: Signature,
     slowest: Slowest,
+    /// What was wrong with the first invalid span or resource.
+    first_problem: Option<Broken>,
     walked: Walked,
 }
 
@@ -104,11 +106,13 @@ impl<'a> Walk<'a> {
             group_bytes: 0,
             signature: Signature::new(),
             slowest: Slowest::new(config.exemplars),
+            first_problem: None,
             walked: Walked {
                 partial,
                 accepted: 0,
                 late: 0,
                 future: 0,
+                invalid: 0,
                 shortened: 0,
                 clamped: 0,
                 overflowed: 0,
@@ -122,14 +126,17 @@ impl<'a> Walk<'a> {
 }
 
 impl Walk<'_> {
-    pub(super) fn protobuf(
+    pub(super) fn request(
         &mut self,
         bytes: &[u8],
         pods: Option<FindPod<'_>>,
     ) -> Result<(), Broken> {
         let mut values = FoundValues::default();
         each_message_range(bytes, 0..bytes.len(), REQUEST_RESOURCE_SPANS, |range| {
-            let mut resource = self.resource(&bytes[range.clone()])?;
+            let mut resource = match self.resource(&bytes[range.clone()]) {
+                Ok(resource) => resource,
+                Err(problem) => return self.drop_block(&bytes[range], problem),
+            };
             let resources = &mut self.cache.resources;
             if let Some(pod) =
                 pods.and_then(|find| self.grouping.pod_of(resources.get(resource), find))
@@ -148,7 +155,30 @@ impl Walk<'_> {
                 })
             })
         })?;
-        self.count_pending(bytes)
+        self.count_pending(bytes)?;
+        let Walked { accepted, late, future, .. } = self.walked;
+        match self.first_problem.take() {
+            Some(problem) if accepted + late + future == 0 => Err(problem),
+            _ => Ok(()),
+        }
+    }
+
+    /// Drops the spans of a resource that cannot be read.
+    #[cold]
+    fn drop_block(&mut self, resource_spans: &[u8], problem: Broken) -> Result<(), Broken> {
+        self.first_problem.get_or_insert(problem);
+        each_message(resource_spans, RESOURCE_SPANS_SCOPE_SPANS, |scope_spans| {
+            each_message(scope_spans, SCOPE_SPANS_SPANS, |_| {
+                self.walked.invalid += 1;
+                Ok(())
+            })
+        })
+    }
+
+    #[cold]
+    fn drop_span(&mut self, problem: Broken) {
+        self.first_problem.get_or_insert(problem);
+        self.walked.invalid += 1;
     }
 
     /// Reads a span that is too close to the end of the request, by copying it into a larger
@@ -279,7 +309,12 @@ impl Walk<'_> {
         for (key, value) in
             found.all().iter().filter(|(key, _)| known.is_none() || grouping.is_number(*key))
         {
-            self.values[*key] = Some(AnyValue::decode(value.bytes())?);
+            let Ok(decoded) = AnyValue::decode(value.bytes()) else {
+                // The slow path admits the span again, and reads a text that is not UTF-8.
+                self.walked.accepted -= 1;
+                return self.slow_span(&bytes[range.clone()], resource);
+            };
+            self.values[*key] = Some(decoded);
         }
         let known = match known {
             Some(known) => known,
@@ -293,7 +328,7 @@ impl Walk<'_> {
                         has_parent: raw.parent != [0; 8],
                     },
                     &self.values,
-                )?;
+                );
                 let known = self.cache_groups(groups, hash, at);
                 self.cache.known.get_mut(known).has_numbers =
                     found.all().iter().any(|(key, _)| grouping.is_number(*key));
@@ -340,16 +375,30 @@ impl Walk<'_> {
     #[inline(never)]
     fn slow_span(&mut self, bytes: &[u8], resource: u32) -> Result<(), Broken> {
         self.walked.slow += 1;
-        let span = slow_path::read_span(bytes)?;
+        let span = match slow_path::read_span(bytes) {
+            Ok(span) => span,
+            Err(problem) => {
+                self.drop_span(problem.into());
+                return Ok(());
+            }
+        };
         if !self.admit(span.end_ns) {
             return Ok(());
         }
-        let mut values = slow_path::attributes(
+        let values = slow_path::attributes(
             bytes,
             slow_path::SPAN_ATTRIBUTES,
             &self.grouping.span_keys,
             self.grouping.keys_of(span.kind),
-        )?;
+        );
+        let mut values = match values {
+            Ok(values) => values,
+            Err(problem) => {
+                self.walked.accepted -= 1;
+                self.drop_span(problem);
+                return Ok(());
+            }
+        };
         if let Some(key) = self.grouping.key_for_exception(span.status)
             && values[key].is_none()
             && let Some(exception) = exception_types(bytes).last()
@@ -358,12 +407,12 @@ impl Walk<'_> {
             values[key] = Some(AnyValue { value: Some(Value::StringValue(text.into())) });
         }
         let groups =
-            self.grouping.groups(self.cache.resources.get(resource), span.fields(), &values)?;
+            self.grouping.groups(self.cache.resources.get(resource), span.fields(), &values);
         self.count_in(groups, &span, values)
     }
 
     /// Counts a span of which all groups and attributes were decoded.
-    pub(super) fn count_in(
+    fn count_in(
         &mut self,
         groups: Option<SpanGroups>,
         span: &SpanView<'_>,
@@ -419,7 +468,7 @@ impl Walk<'_> {
     /// Whether a span with this end time is accepted. Updates the counters of accepted and dropped
     /// spans.
     #[inline(always)]
-    pub(super) fn admit(&mut self, end_ns: u64) -> bool {
+    fn admit(&mut self, end_ns: u64) -> bool {
         let admission = self.accepted_times.check(end_ns);
         match admission {
             Timeliness::Admitted => self.walked.accepted += 1,

@@ -8,10 +8,10 @@
 //! ```
 //!
 //! A received part counts against its connection's flow control window until it has been copied or
-//! decompressed, and is then released. The output counts against the [`BodyBudget`]. So every
+//! decompressed, and is then released. The output counts against the [`BodyBudget`](crate::BodyBudget).
+//! So every
 //! buffered byte is counted in one of the two.
 
-mod budget;
 mod coding;
 mod inflate;
 mod output;
@@ -19,7 +19,6 @@ mod parts;
 mod unpacker;
 mod unzstd;
 
-pub(crate) use budget::{BodyBudget, BodyPermit};
 pub(crate) use coding::Coding;
 pub(crate) use parts::{Body, ReleasedBytes};
 pub(crate) use unpacker::{DecodedBody, Unpacker};

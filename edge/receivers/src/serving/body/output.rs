@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::budget::BodyPermit;
+use crate::body_budget::BodyPermit;
 use crate::serving::reject_reason::RejectReason;
 
 const INITIAL_CAPACITY_BYTES: usize = 4 << 10;

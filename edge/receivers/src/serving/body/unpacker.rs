@@ -9,11 +9,11 @@ use std::fmt;
 
 use bytes::{Buf, Bytes};
 
-use super::budget::{BodyBudget, BodyPermit};
 use super::coding::Coding;
 use super::inflate::Inflate;
 use super::output::{DecodeProgress, Output};
 use super::unzstd::Unzstd;
+use crate::body_budget::{BodyBudget, BodyPermit};
 use crate::serving::reject_reason::RejectReason;
 
 const STEP_BYTES: usize = 16 << 10;

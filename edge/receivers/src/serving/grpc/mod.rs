@@ -49,7 +49,7 @@ pub(crate) async fn answer(
             health::watch(service, is_known_service, respond).await
         }
         Err(reason) => {
-            reason.count(service.metrics());
+            service.export_handler.report(&head, &reason);
             match reason {
                 RejectReason::ContentType(_) | RejectReason::Method => {
                     send_http_error(&reason, encoding, &mut respond)
@@ -79,12 +79,11 @@ async fn handle(
     let path = head.uri.path();
     if let Some(signal) = Signal::of_grpc_path(path) {
         // Reject the request before any of its message has been received.
-        let admission = service.export_handler.admit(&head.headers)?;
+        let admission = service.export_handler.admit(signal, &head.headers)?;
         let open =
             |coding, length| service.export_handler.unpacker(&admission, coding, Some(length));
         let message = receive(service, head, body, open).await?;
-        let origin = admission.origin;
-        let exporting = service.export_handler.export(signal, origin, Encoding::Protobuf, message);
+        let exporting = service.export_handler.export(admission, Encoding::Protobuf, message);
         let answer = exporting.await?.encode(Encoding::Protobuf);
         let frame = if answer.is_empty() { EMPTY_MESSAGE } else { framed(&answer) };
         return Ok(GrpcReply::Message(frame));

@@ -17,7 +17,7 @@ use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_model::{Encoding, Signal};
 
 use crate::serving::body::{Body, Coding, DecodedBody};
-use crate::serving::export::Origin;
+use crate::serving::export::AdmittedRequest;
 use crate::serving::read_timeout::BodyReadTimeout;
 use crate::serving::reject_reason::RejectReason;
 use crate::serving::remote_write::{WRITE_PATHS, WriteHandler};
@@ -114,7 +114,7 @@ async fn answer_remote_write(
             if !head.headers.contains_key(EXPECT) {
                 discard(body, service.export_handler.request_bytes()).await;
             }
-            reason.count(service.metrics());
+            service.export_handler.report(head, &reason);
             error_response(&reason, Encoding::Json)
         }
     }
@@ -122,16 +122,15 @@ async fn answer_remote_write(
 
 /// An export request that has been received completely.
 struct ReceivedRequest {
-    signal: Signal,
+    admission: AdmittedRequest,
     encoding: Encoding,
-    origin: Origin,
     body: DecodedBody,
 }
 
 impl ReceivedRequest {
     async fn export(self, service: &Service) -> Result<ExportResponse, RejectReason> {
-        let ReceivedRequest { signal, encoding, origin, body } = self;
-        service.export_handler.export(signal, origin, encoding, body).await
+        let ReceivedRequest { admission, encoding, body } = self;
+        service.export_handler.export(admission, encoding, body).await
     }
 }
 
@@ -147,7 +146,7 @@ async fn receive(
     if head.method != Method::POST {
         return Err(RejectReason::Method);
     }
-    let admission = service.export_handler.admit(&head.headers)?;
+    let admission = service.export_handler.admit(signal, &head.headers)?;
     let encoding = encoding.ok_or(RejectReason::ContentType(SUPPORTED_CONTENT_TYPES))?;
     let coding = Coding::of_http(&head.headers)?;
     let limit_bytes = service.export_handler.request_bytes();
@@ -164,7 +163,7 @@ async fn receive(
         body.release(bytes);
     }
     let body = unpacker.finish()?;
-    Ok(ReceivedRequest { signal, encoding, origin: admission.origin, body })
+    Ok(ReceivedRequest { admission, encoding, body })
 }
 
 fn build_response(
@@ -177,7 +176,7 @@ fn build_response(
     let mut response = match answered {
         Ok(answer) => response(StatusCode::OK, encoding, answer.encode(encoding)),
         Err(reason) => {
-            reason.count(service.metrics());
+            service.export_handler.report(head, &reason);
             error_response(&reason, encoding)
         }
     };

@@ -25,12 +25,13 @@ use tributary_access::{FairSlots, Share, tenant_in};
 use tributary_model::{Limit, Tenant};
 use tributary_prometheus::IMPORT_HEADER;
 
-use super::body::{Body, BodyBudget, Coding, DecodedBody, Unpacker};
+use super::body::{Body, Coding, DecodedBody, Unpacker};
 use super::http::DISCARD_TIMEOUT;
 use super::options::Options;
 use super::read_timeout::BodyReadTimeout;
 use super::reject_reason::RejectReason;
 use super::service::catch_panic;
+use crate::body_budget::BodyBudget;
 use crate::consumer::Context;
 use crate::remote_write::{RemoteWriteMetrics, WriteConsumer, WriteOutcome, WriteRequest};
 

@@ -1,8 +1,8 @@
 //! The memory of a remote write request in the budget that all request bodies share.
 
+use crate::body_budget::BodyPermit;
 use crate::ingest_error::IngestError;
 use crate::remote_write::{Reservation, WriteError};
-use crate::serving::body::BodyPermit;
 
 /// A reservation grows by at least this many bytes, so that most series need not touch the budget.
 const STEP_BYTES: usize = 64 << 10;

@@ -6,7 +6,7 @@ use http::{HeaderValue, Response, StatusCode};
 use tributary_access::Account;
 
 use crate::remote_write::{WriteError, WriteOutcome};
-use crate::serving::reject_reason::RejectReason;
+use crate::serving::reject_reason::{RejectReason, reason_of};
 
 /// The error for a request of which nothing is stored.
 pub(super) struct Refusal {
@@ -22,13 +22,11 @@ impl Refusal {
 
     /// Adds the request to the tenant's rejections, and to the log.
     pub(super) fn report(&self, account: &Account) {
-        let reason = match self.status {
-            StatusCode::PAYLOAD_TOO_LARGE => "request_too_large",
-            StatusCode::TOO_MANY_REQUESTS => "request_over_limit",
-            StatusCode::SERVICE_UNAVAILABLE => "request_unavailable",
-            _ => "request_invalid",
-        };
-        account.reject(reason, 1, &format!("a remote write request: {}", self.message));
+        account.reject(
+            reason_of(self.status),
+            1,
+            &format!("a remote write request: {}", self.message),
+        );
     }
 
     pub(super) fn response(&self) -> Response<Bytes> {

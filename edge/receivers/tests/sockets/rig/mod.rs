@@ -24,7 +24,7 @@ use tributary_access::TenantRegistry;
 use tributary_edge::remote_write::RemoteWrite;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options as EdgeOptions};
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_model::Tenant;
+use tributary_model::{Signal, Tenant};
 use tributary_proto::link::{ElectReplicas, ElectedReplicas};
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{BootId, EdgeId, ReplicaElector, Shutdown};
@@ -32,7 +32,7 @@ use tributary_raft::ReplicatedStore;
 pub(crate) use tributary_receivers::serving::compress::*;
 use tributary_receivers::serving::{Listeners, Options, Receivers, WriteHandler};
 use tributary_receivers::{
-    Consumed, Consumer, ExportRequest, IngestError, MemoryLimits, ReceiverMetrics,
+    Consumer, ExportRequest, IngestError, MemoryLimits, Prepared, ReceiverMetrics,
 };
 use tributary_store::Options as StoreOptions;
 
@@ -58,18 +58,21 @@ pub(crate) enum Hook {
 struct HookedEdge(Hook, EdgeHandle);
 
 impl Consumer for HookedEdge {
-    fn admit(&self, tenant: &Tenant) -> Result<(), IngestError> {
-        self.1.admit(tenant)
+    fn admit(&self, signal: Signal, tenant: &Tenant) -> Result<(), IngestError> {
+        self.1.admit(signal, tenant)
     }
 
-    fn consume(&self, request: ExportRequest) -> Consumed<'_> {
+    fn prepare(&self, request: ExportRequest) -> Result<Prepared<'_>, IngestError> {
         match &self.0 {
-            Hook::Passes => self.1.consume(request),
+            Hook::Passes => self.1.prepare(request),
             Hook::Panics => panic!("a panic for the test"),
-            Hook::Waits(gate) => Box::pin(async {
-                gate.acquire().await.unwrap().forget();
-                self.1.consume(request).await
-            }),
+            Hook::Waits(gate) => {
+                let commit = Box::pin(async {
+                    gate.acquire().await.unwrap().forget();
+                    self.1.consume(request).await
+                });
+                Ok(Prepared { commit, ..Prepared::unwritten(0, None) })
+            }
         }
     }
 }

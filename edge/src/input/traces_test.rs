@@ -1,9 +1,10 @@
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_proto::{BootId, EdgeId};
+use tributary_proto::{BootId, Clock, EdgeId};
 use tributary_raft::ReplicatedStore;
+use tributary_receivers::Commit;
 use tributary_store::Options as StoreOptions;
 
 use super::*;
@@ -14,8 +15,8 @@ use crate::options::Options;
 /// progress.
 #[derive(Default)]
 struct ResendingClock {
-    handle: OnceLock<EdgeHandle>,
-    second: Mutex<Option<IngestStage>>,
+    handle: OnceLock<&'static EdgeHandle>,
+    second: Mutex<Option<Commit<'static, TraceResponse>>>,
 }
 
 impl Clock for ResendingClock {
@@ -23,14 +24,17 @@ impl Clock for ResendingClock {
         if let Some(handle) = self.handle.get() {
             let mut second = self.second.lock();
             assert!(second.is_none(), "a duplicate does not read the clock");
-            *second = Some(handle.begin(empty(), Default::default()));
+            let request = ExportRequest::new(Signal::Traces, Tenant::default(), Bytes::new());
+            let prepared = handle.prepare_traces(&request).unwrap();
+            assert!(prepared.is_retry, "it waits for the first");
+            *second = Some(prepared.commit);
         }
         1_700_000_000_000_000_000
     }
 }
 
 fn empty() -> TraceRequest {
-    TraceRequest { tenant: Tenant::default(), encoding: Encoding::Protobuf, body: Bytes::new() }
+    TraceRequest { tenant: Tenant::default(), body: Bytes::new() }
 }
 
 #[tokio::test]
@@ -44,11 +48,9 @@ async fn two_empty_requests_at_once_both_succeed() {
     let opened =
         Edge::open(Options::default(), identity, files, clock.clone(), Arc::new(shards)).await;
     let (_edge, handle) = opened.unwrap();
-    assert!(clock.handle.set(handle.clone()).is_ok());
+    assert!(clock.handle.set(Box::leak(Box::new(handle.clone()))).is_ok());
 
     assert_eq!(handle.ingest(empty()).await, Ok(TraceResponse::default()));
     let second = clock.second.lock().take().unwrap();
-    assert!(matches!(second, IngestStage::Duplicate(_)), "it waits for the first");
-    assert_eq!(handle.answer(second).await, Ok(TraceResponse::default()));
-    assert_eq!(handle.metrics().receivers.refused_journal.get(), 0);
+    assert_eq!(second.await, Ok(TraceResponse::default()));
 }

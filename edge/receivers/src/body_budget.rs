@@ -10,36 +10,47 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread::available_parallelism;
 
+use bytes::Bytes;
+use thiserror::Error;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tributary_access::fits_share;
 
 use crate::memory_limits::{LARGE_BYTES, MemoryLimits};
 use crate::metrics::ReceiverMetrics;
-use crate::serving::reject_reason::RejectReason;
 
 /// One part in this many of the budget is reserved for small bodies.
 const RESERVED_FRACTION: usize = 8;
 
-#[derive(Clone)]
-pub(crate) struct BodyBudget {
+#[derive(Clone, Debug)]
+pub struct BodyBudget {
     free: Arc<Semaphore>,
     pub(crate) processing: Arc<Semaphore>,
     metrics: Arc<ReceiverMetrics>,
     memory_limits: MemoryLimits,
     /// The bytes that large bodies must leave free for small ones.
     reserve_bytes: usize,
+    /// The size limit of one request.
+    request_bytes: usize,
     /// The most bytes that one large body can ever get.
     pub(crate) max_body_bytes: usize,
     /// The bytes that all bodies of this tenant hold, if it has to leave room for others.
     share: Option<Arc<AtomicUsize>>,
 }
 
-/// Allows processing of one large body. Released when it is dropped.
-pub(crate) type ProcessingPermit = OwnedSemaphorePermit;
+/// The budget has no room for more bytes at the moment.
+#[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
+#[error("the edge's memory for request bodies is full; try again")]
+pub struct NoMemory;
+
+/// A buffer that counts against the budget until it is dropped.
+struct ChargedBuffer {
+    bytes: Vec<u8>,
+    _permit: BodyPermit,
+}
 
 impl BodyBudget {
     /// `request_bytes` is the size limit of one request.
-    pub(crate) fn new(
+    pub fn new(
         bytes: usize,
         request_bytes: usize,
         metrics: Arc<ReceiverMetrics>,
@@ -50,30 +61,37 @@ impl BodyBudget {
         let reserve_bytes = (bytes / RESERVED_FRACTION).min(bytes.saturating_sub(request_bytes));
         let threads = available_parallelism().map_or(1, NonZero::get);
         let processing = Arc::new(Semaphore::new(threads.div_ceil(2)));
-        let max_body_bytes = bytes - reserve_bytes;
         BodyBudget {
             free,
             processing,
             metrics,
             memory_limits,
             reserve_bytes,
-            max_body_bytes,
+            request_bytes,
+            max_body_bytes: bytes - reserve_bytes,
             share: None,
         }
     }
 
+    /// The size limit of a copy of a body that holds `held_bytes`. A larger one would be too large
+    /// as a request, or would never fit.
+    pub fn largest_beside(&self, held_bytes: usize) -> usize {
+        let usable_bytes = self.max_body_bytes / if self.share.is_some() { 2 } else { 1 };
+        self.request_bytes.min(usable_bytes.saturating_sub(held_bytes))
+    }
+
     /// The same budget for the bodies of one tenant.
-    pub(crate) fn with_share(&self, share: Option<Arc<AtomicUsize>>) -> Self {
+    pub fn with_share(&self, share: Option<Arc<AtomicUsize>>) -> Self {
         BodyBudget { share, ..self.clone() }
     }
 
     /// Waits until a large body may be processed. Hold the permit only while computing, not while
     /// waiting for a client or the disk.
-    pub(crate) async fn processing_permit(&self) -> ProcessingPermit {
+    pub async fn processing_permit(&self) -> OwnedSemaphorePermit {
         self.processing.clone().acquire_owned().await.expect("the semaphore is never closed")
     }
 
-    pub(crate) fn permit(&self) -> BodyPermit {
+    pub fn permit(&self) -> BodyPermit {
         let permits =
             self.free.clone().try_acquire_many_owned(0).expect("the semaphore is never closed");
         let metrics = self.metrics.clone();
@@ -95,7 +113,7 @@ impl BodyBudget {
 
 /// The part of the budget that one body has reserved. Released when it is dropped.
 #[derive(Debug)]
-pub(crate) struct BodyPermit {
+pub struct BodyPermit {
     permits: OwnedSemaphorePermit,
     metrics: Arc<ReceiverMetrics>,
     memory_limits: MemoryLimits,
@@ -104,29 +122,29 @@ pub(crate) struct BodyPermit {
 }
 
 impl BodyPermit {
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.permits.num_permits()
     }
 
     /// Reserves more bytes. Call it before allocating them.
-    pub(crate) fn grow(&mut self, bytes: usize) -> Result<(), RejectReason> {
+    pub fn grow(&mut self, bytes: usize) -> Result<(), NoMemory> {
         if !self.memory_limits.allows(self.bytes(), bytes) {
-            return Err(RejectReason::Busy);
+            return Err(NoMemory);
         }
-        let more = u32::try_from(bytes).map_err(|_| RejectReason::Busy)?;
+        let more = u32::try_from(bytes).map_err(|_| NoMemory)?;
         let budget = self.permits.semaphore().clone();
         let is_large = self.bytes().saturating_add(bytes) > LARGE_BYTES;
         if is_large && budget.available_permits() < self.reserve_bytes.saturating_add(bytes) {
-            return Err(RejectReason::Busy);
+            return Err(NoMemory);
         }
         // The only body of a tenant may be as large as any.
         let left = budget.available_permits().saturating_sub(bytes);
         let held =
             self.share.as_ref().map(|held| held.load(Relaxed)).filter(|held| *held > self.bytes());
         if held.is_some_and(|held| !fits_share((held + bytes) as u64, left as u64)) {
-            return Err(RejectReason::Busy);
+            return Err(NoMemory);
         }
-        self.permits.merge(budget.try_acquire_many_owned(more).map_err(|_| RejectReason::Busy)?);
+        self.permits.merge(budget.try_acquire_many_owned(more).map_err(|_| NoMemory)?);
         self.metrics.buffered_bytes.add(bytes as u64);
         if let Some(held) = &self.share {
             held.fetch_add(bytes, Relaxed);
@@ -134,13 +152,25 @@ impl BodyPermit {
         Ok(())
     }
 
-    pub(crate) fn shrink(&mut self, bytes: usize) {
+    /// Keeps the reservation for a buffer until the last clone of that is dropped.
+    pub fn attach_to(mut self, bytes: Vec<u8>) -> Bytes {
+        self.shrink(self.bytes().saturating_sub(bytes.capacity()));
+        Bytes::from_owner(ChargedBuffer { bytes, _permit: self })
+    }
+
+    pub fn shrink(&mut self, bytes: usize) {
         if let Some(permit) = self.permits.split(bytes) {
             self.metrics.buffered_bytes.sub(permit.num_permits() as u64);
             if let Some(held) = &self.share {
                 held.fetch_sub(permit.num_permits(), Relaxed);
             }
         }
+    }
+}
+
+impl AsRef<[u8]> for ChargedBuffer {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }
 

@@ -1,0 +1,280 @@
+//! Follows the schema of a request through its JSON, and writes each field as protobuf.
+
+use std::mem::take;
+
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::scanner::{Scanner, Text, Token};
+use super::{Converted, JsonError, scalar};
+use crate::fields::{begin_nested, end_nested, put_message};
+use crate::schema::{self, Field, Kind, Schema, Shape};
+
+/// The maximum nesting of an attribute's value. Decoders of protobuf stop at 100 messages, and each
+/// level of a map takes three.
+const MAX_VALUE_LEVELS: usize = 31;
+/// Spare capacity for a scalar field, and for the lengths of all messages that are still open.
+const SPARE_BYTES: usize = 512;
+/// No field has a longer name, even if all of its letters are escaped.
+const MAX_NAME_BYTES: usize = 200;
+const STRING_VALUE: u32 = 1;
+
+type Result<T> = std::result::Result<T, JsonError>;
+
+pub(super) struct Converter<'a> {
+    scanner: Scanner<'a>,
+    out: Vec<u8>,
+    /// The capacity with which `out` begins. Protobuf takes less than half of most JSON.
+    expected_bytes: usize,
+    limit_bytes: usize,
+    reserve: &'a mut dyn FnMut(usize) -> bool,
+    /// The number of values of attributes that contain the current one.
+    value_levels: usize,
+    /// The items in `out`, and those that were removed from it.
+    items: u64,
+    rejected: u64,
+    first_rejection: Option<WrongValue>,
+    first_hashed_id: Option<WrongValue>,
+    first_unknown_field: Option<usize>,
+}
+
+/// A value that does not have the type of its field, and its position in the JSON.
+#[derive(Clone, Copy)]
+struct WrongValue {
+    field: &'static Field,
+    position: usize,
+}
+
+impl<'a> Converter<'a> {
+    pub(super) fn new(
+        json: &'a [u8],
+        limit_bytes: usize,
+        reserve: &'a mut dyn FnMut(usize) -> bool,
+    ) -> Self {
+        Converter {
+            scanner: Scanner::new(json),
+            out: Vec::new(),
+            expected_bytes: json.len() / 2,
+            limit_bytes,
+            reserve,
+            value_levels: 0,
+            items: 0,
+            rejected: 0,
+            first_rejection: None,
+            first_hashed_id: None,
+            first_unknown_field: None,
+        }
+    }
+
+    pub(super) fn convert(mut self, request: Schema) -> Result<Converted> {
+        if !matches!(self.scanner.token()?, Token::Object) {
+            return Err(JsonError::Invalid("the JSON is not an object".into()));
+        }
+        let wrong = self.fields(request)?;
+        self.scanner.expect_end()?;
+        if let Some(wrong) = wrong {
+            return Err(JsonError::Invalid(self.describe(wrong)));
+        }
+        let problem = match self.first_rejection {
+            Some(wrong) if self.items == 0 => return Err(JsonError::Invalid(self.describe(wrong))),
+            Some(wrong) => Some(self.describe(wrong)),
+            None => self.warning(),
+        };
+        Ok(Converted { protobuf: self.out, rejected: self.rejected, problem })
+    }
+
+    /// Writes the fields of an object. Returns the first wrong value that makes it invalid.
+    fn fields(&mut self, schema: Schema) -> Result<Option<WrongValue>> {
+        let is_any_value = std::ptr::eq(schema, &schema::ANY_VALUE[..]);
+        let mut first_wrong = None;
+        let mut is_first = true;
+        while let Some(name) = self.scanner.next_name(take(&mut is_first))? {
+            let position = self.scanner.position();
+            let token = self.scanner.token()?;
+            let before = self.out.len();
+            let wrong = match (find(schema, name), token) {
+                (_, Token::Null) => None,
+                (None, _) => {
+                    self.first_unknown_field.get_or_insert(position);
+                    self.scanner.skip(token).map(|()| None)?
+                }
+                (Some(field), _) if field.shape == Shape::One => {
+                    self.put(field, position, token)?
+                }
+                (Some(field), Token::List) => self.elements(field)?,
+                (Some(field), _) => self.skip_wrong(field, position, token)?,
+            };
+            if wrong.is_some() && is_any_value {
+                self.out.truncate(before);
+                self.put_as_string(position, token)?;
+            } else {
+                first_wrong = first_wrong.or(wrong);
+            }
+        }
+        Ok(first_wrong)
+    }
+
+    /// Writes a field for each element of a list. All decoders accept numbers that are not packed.
+    fn elements(&mut self, field: &'static Field) -> Result<Option<WrongValue>> {
+        let mut first_wrong = None;
+        let mut is_first = true;
+        while self.scanner.has_element(take(&mut is_first))? {
+            let bytes_before = self.out.len();
+            let items_before = self.items;
+            let position = self.scanner.position();
+            let token = self.scanner.token()?;
+            let wrong = self.put(field, position, token)?;
+            self.items += u64::from(field.shape == Shape::Items);
+            if field.shape == Shape::List {
+                first_wrong = first_wrong.or(wrong);
+            } else if wrong.is_some() {
+                self.out.truncate(bytes_before);
+                self.rejected += self.items - items_before;
+                self.items = items_before;
+                self.first_rejection = self.first_rejection.or(wrong);
+            }
+        }
+        Ok(first_wrong)
+    }
+
+    /// Writes the value that begins with `token`.
+    #[inline]
+    fn put(
+        &mut self,
+        field: &'static Field,
+        position: usize,
+        token: Token<'_>,
+    ) -> Result<Option<WrongValue>> {
+        self.make_room(match (field.kind, token) {
+            // Base64 with escapes is copied before it is decoded.
+            (Kind::Base64, Token::Text(text)) if text.has_escapes => 2 * text.written.len(),
+            (Kind::Text | Kind::Base64, Token::Text(text)) => text.written.len(),
+            _ => 0,
+        })?;
+        match (field.kind, token) {
+            (Kind::Message(schema), Token::Object) => self.put_object(field, schema),
+            (Kind::Attribute, Token::Object) => self.put_object(field, &schema::KEY_VALUE),
+            (Kind::Value, _) => self.put_any_value(field, position, token).map(|()| None),
+            _ if scalar::put(&mut self.out, field, token).is_some() => Ok(None),
+            (Kind::Id(bytes), _) => {
+                let wrong = self.skip_wrong(field, position, token)?;
+                self.first_hashed_id = self.first_hashed_id.or(wrong);
+                let hash = xxh3_128(self.scanner.since(position)).to_le_bytes();
+                put_message(&mut self.out, field.number, &hash[..bytes]);
+                Ok(None)
+            }
+            _ => self.skip_wrong(field, position, token),
+        }
+    }
+
+    fn put_object(&mut self, field: &Field, schema: Schema) -> Result<Option<WrongValue>> {
+        let start = begin_nested(&mut self.out, field.number);
+        let wrong = self.fields(schema)?;
+        end_nested(&mut self.out, start);
+        Ok(wrong)
+    }
+
+    fn put_any_value(&mut self, field: &Field, position: usize, token: Token<'_>) -> Result<()> {
+        let start = begin_nested(&mut self.out, field.number);
+        match token {
+            Token::Null => {}
+            Token::Object if self.value_levels < MAX_VALUE_LEVELS => {
+                self.value_levels += 1;
+                self.fields(&schema::ANY_VALUE)?;
+                self.value_levels -= 1;
+            }
+            _ => {
+                self.scanner.skip(token)?;
+                self.put_as_string(position, token)?;
+            }
+        }
+        end_nested(&mut self.out, start);
+        Ok(())
+    }
+
+    /// Writes the value that has just been read as the string of an `AnyValue`.
+    #[cold]
+    fn put_as_string(&mut self, position: usize, token: Token<'_>) -> Result<()> {
+        let text = match token {
+            Token::Text(text) => text,
+            _ => Text { written: self.scanner.since(position), has_escapes: false },
+        };
+        self.make_room(text.written.len())?;
+        scalar::put_text(&mut self.out, STRING_VALUE, text);
+        Ok(())
+    }
+
+    #[cold]
+    fn skip_wrong(
+        &mut self,
+        field: &'static Field,
+        position: usize,
+        token: Token<'_>,
+    ) -> Result<Option<WrongValue>> {
+        self.scanner.skip(token)?;
+        Ok(Some(WrongValue { field, position }))
+    }
+
+    #[inline]
+    fn make_room(&mut self, more_bytes: usize) -> Result<()> {
+        let needed_bytes = self.out.len() + more_bytes;
+        if needed_bytes + SPARE_BYTES <= self.out.capacity() {
+            return Ok(());
+        }
+        self.grow_to(needed_bytes)
+    }
+
+    #[cold]
+    fn grow_to(&mut self, needed_bytes: usize) -> Result<()> {
+        if needed_bytes > self.limit_bytes {
+            return Err(JsonError::TooLarge(self.limit_bytes));
+        }
+        let generous_bytes = (2 * self.out.capacity()).max(self.expected_bytes);
+        let capacity = generous_bytes.clamp(needed_bytes, self.limit_bytes) + SPARE_BYTES;
+        if !(self.reserve)(capacity - self.out.capacity()) {
+            return Err(JsonError::NoMemory);
+        }
+        self.out.reserve_exact(capacity - self.out.len());
+        Ok(())
+    }
+
+    fn describe(&self, WrongValue { field, position }: WrongValue) -> String {
+        let position = self.scanner.describe(position);
+        format!("the value of {} has the wrong type or format, at {position}", field.name)
+    }
+
+    fn warning(&self) -> Option<String> {
+        if let Some(wrong) = self.first_hashed_id {
+            return Some(format!("invalid ids were replaced by hashes: {}", self.describe(wrong)));
+        }
+        match self.first_unknown_field {
+            Some(position) if self.items == 0 => Some(format!(
+                "the request has no items, but an unknown field at {}: check that the URL is that \
+                 of its signal",
+                self.scanner.describe(position)
+            )),
+            _ => None,
+        }
+    }
+}
+
+/// Finds a field by its name in lower camel case, or else in snake case.
+#[inline]
+fn find(schema: Schema, name: Text<'_>) -> Option<&'static Field> {
+    let usual = schema.iter().find(|field| field.name.as_bytes() == name.written);
+    usual.or_else(|| find_unusual(schema, name))
+}
+
+#[cold]
+fn find_unusual(schema: Schema, name: Text<'_>) -> Option<&'static Field> {
+    if name.written.len() > MAX_NAME_BYTES {
+        return None;
+    }
+    let name = name.unescaped();
+    let in_snake_case = |letter: u8| {
+        letter.is_ascii_uppercase().then_some(b'_').into_iter().chain([letter.to_ascii_lowercase()])
+    };
+    schema.iter().find(|field| {
+        *field.name.as_bytes() == *name
+            || field.name.bytes().flat_map(in_snake_case).eq(name.iter().copied())
+    })
+}
