@@ -61,8 +61,9 @@ pub struct Walked {
 /// The maximum number of cells (pairs of group and window) in one request.
 pub(super) const MAX_CELLS: usize = 128 << 10;
 
-/// The maximum size of the encoded groups of all cells in one request, in bytes.
-pub(super) const MAX_GROUP_BYTES: usize = 32 << 20;
+/// The maximum size of the encoded groups of all cells in one request, in bytes. It leaves 6 KiB
+/// for each span of a Collector's default batch.
+pub(super) const MAX_GROUP_BYTES: usize = 48 << 20;
 
 pub(super) fn walk_error(broken: Broken) -> WalkError {
     match broken {

@@ -179,21 +179,6 @@ fn invalid_span_or_resource_costs_only_its_own_spans() {
 }
 
 #[test]
-fn texts_that_are_not_utf8_are_counted_with_replacement_characters() {
-    let config = Config { dimensions: vec!["code".into()], ..Config::default() };
-    let with = |text: &str| {
-        let attributes = vec![attribute("code", Value::StringValue(text.into()))];
-        vec![Span { attributes, ..span(text, NOW, NOW) }; 3]
-    };
-    let bytes = request(with("caf~")).encode_to_vec();
-    let mut broken = bytes.clone();
-    for (at, _) in bytes.windows(4).enumerate().filter(|(_, word)| word == b"caf~") {
-        broken[at + 3] = 0xe9;
-    }
-    assert_eq!(fold(&config, &broken), Ok(folded(&config, with("caf\u{fffd}"))));
-}
-
-#[test]
 fn totals_stay_exact_beyond_the_limit_of_groups() {
     let spans: Vec<_> = (0..10).map(|n| span(&format!("s{n}"), NOW - 5_000_000, NOW)).collect();
     let bytes = request(spans).encode_to_vec();
@@ -284,7 +269,7 @@ fn durations_round_half_up_to_microseconds() {
 }
 
 #[test]
-fn invalid_utf8_is_rejected_only_in_fields_that_are_read() {
+fn bytes_that_are_not_utf8_become_replacement_characters() {
     let config = Config { dimensions: vec!["code".into(), "zone".into()], ..Config::default() };
     let text = |text: &str| Value::StringValue(text.into());
     // All marks have the same length, so that they can be replaced in place.
@@ -317,8 +302,10 @@ fn invalid_utf8_is_rejected_only_in_fields_that_are_read() {
         // Check the request alone, followed by another one, and with warm caches.
         for behind in [vec![], bytes.clone(), bytes.clone()] {
             let all = [bad.clone(), behind].concat();
-            let done = test_walker.fold(&all, &Tenant::default());
-            assert_eq!(done.is_err(), read(mark), "{mark}: {done:?}");
+            let done = test_walker.fold(&all, &Tenant::default()).expect(mark);
+            let replaced = format!("{}\u{fffd}", &mark[..8]);
+            assert_eq!(format!("{:?}", done.content).contains(&replaced), read(mark), "{mark}");
+            assert_eq!(done.invalid, 0, "{mark}");
         }
     }
 }
@@ -334,6 +321,29 @@ fn long_names_are_shortened_at_a_character_boundary() {
 }
 
 #[test]
+fn a_default_batch_of_a_collector_is_never_too_large() {
+    // Each span is a call to a model from a pod of its own, with a name of the greatest length.
+    let of_pod = |number: u64| {
+        let text = |key, text: String| attribute(key, Value::StringValue(text));
+        let count = |kind| attribute(&format!("gen_ai.usage.{kind}_tokens"), Value::IntValue(1));
+        let tokens =
+            ["input", "output", "cache_read.input", "cache_creation.input", "reasoning.output"];
+        let mut call = span(&format!("{number:x<1024}"), NOW - 1, NOW - number * SECOND);
+        call.kind = 3;
+        call.attributes.extend(tokens.map(count));
+        call.attributes.push(text("gen_ai.request.model", format!("{number:m<60}")));
+        let mut block = request(vec![call]).resource_spans.remove(0);
+        let keys = ["k8s.pod.name", "host.name", "service.version", "deployment.environment.name"];
+        let attributes = &mut block.resource.get_or_insert_default().attributes;
+        attributes.extend(keys.map(|key| text(key, format!("{number:p<63}"))));
+        block
+    };
+    let batch = ExportTraceServiceRequest { resource_spans: (0..8192).map(of_pod).collect() };
+    let folded = fold(&Config::default(), &batch.encode_to_vec()).unwrap();
+    assert_eq!((folded.accepted, folded.overflowed), (8192, 0));
+}
+
+#[test]
 fn request_with_too_many_cells_or_bytes_is_rejected() {
     let spans = (0..=MAX_CELLS as u64).map(|n| span("a", 0, NOW - n * 10 * SECOND)).collect();
     let bytes = request(spans).encode_to_vec();
@@ -341,7 +351,7 @@ fn request_with_too_many_cells_or_bytes_is_rejected() {
     let refused = fold(&config, &bytes).expect_err("too many");
     assert!(matches!(refused, WalkError::TooMany { .. }), "{refused}");
     let long = |n: usize| attribute(&format!("d{n}"), Value::StringValue("x".repeat(1024)));
-    let mut wide = request((0..2_000).map(|n| span(&n.to_string(), NOW, NOW)).collect());
+    let mut wide = request((0..3_000).map(|n| span(&n.to_string(), NOW, NOW)).collect());
     let resource = wide.resource_spans[0].resource.get_or_insert_default();
     resource.attributes.extend((0..20).map(long));
     let config =
