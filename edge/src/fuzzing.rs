@@ -31,7 +31,8 @@ pub fn otlp_metrics(request: &[u8]) {
     let layout = Layout::default();
     let now_ms = 1 << 43;
     let checks = SeriesChecks::new(&account, &Limits::default(), now_ms, std::time::Duration::MAX);
-    let tenant = TenantMetrics::new(Default::default(), &Labels::from_pairs([("a", "b")]));
+    let external = Labels::from_pairs([("a", "b")]);
+    let tenant = TenantMetrics::new(Default::default(), &external, Default::default());
     let groups = GroupTable::new(100);
     let Ok(RequestSeries { samples, deltas, .. }) =
         RequestSeries::read(request, &tenant, checks, &groups, &layout, now_ms)
@@ -39,11 +40,13 @@ pub fn otlp_metrics(request: &[u8]) {
         return;
     };
     let mut w = Writer::new();
-    samples.encode(&mut w);
+    samples.iter().for_each(|part| part.encode(&mut w));
     deltas.encode(&mut w);
     let encoded = w.into_bytes();
     let mut r = Reader::new(&encoded);
-    assert_eq!(RequestSamples::decode(&mut r), Ok(samples));
+    for part in samples {
+        assert_eq!(RequestSamples::decode(&mut r), Ok(part));
+    }
     let decoded = RequestDeltas::decode(
         &mut r,
         |_| Some(layout.buckets()),

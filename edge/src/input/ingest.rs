@@ -11,7 +11,7 @@ use tributary_access::Volume;
 use tributary_journal::log::MAX_RECORD_BYTES;
 use tributary_model::{Exemplar, Labels, RequestSamples, RequestSamplesBuilder, Tenant};
 use tributary_otlp::{Config, RequestDeltas};
-use tributary_proto::{Clock, EdgeId, Metric, ProducerId};
+use tributary_proto::{Clock, EdgeId, Metric, ProducerId, off_runtime_if_large};
 use tributary_receivers::{IngestError, MemoryLimits, SourceOffset, SourceOffsets};
 use twox_hash::XxHash3_128;
 use xxhash_rust::xxh3::xxh3_64;
@@ -104,7 +104,14 @@ pub(crate) struct ReservedRecord {
     permit: OwnedSemaphorePermit,
 }
 
-impl ReservedRecord {
+/// The samples of a request in parts, which take turns in the same room of the journal's queue.
+#[must_use = "they are not written yet"]
+pub(crate) struct ReservedParts {
+    parts: Vec<RequestSamples>,
+    permit: OwnedSemaphorePermit,
+}
+
+impl ReservedParts {
     /// The bytes of the queue that it holds.
     pub(crate) fn bytes(&self) -> usize {
         self.permit.num_permits()
@@ -190,10 +197,47 @@ impl EdgeHandle {
         content: RequestSamples,
         delivery: SampleDelivery,
     ) -> Result<ReservedRecord, IngestError> {
+        let (record, payload) = self.encode_samples(content, delivery);
+        self.reserve(record, payload, 0)
+    }
+
+    /// Reserves room for the largest part, which is in memory twice while it is written.
+    pub(crate) fn reserve_parts(
+        &self,
+        parts: Vec<RequestSamples>,
+    ) -> Result<ReservedParts, IngestError> {
+        let bytes = parts.iter().map(|part| COMMAND_BYTES + 2 * part.bytes()).max();
+        Ok(ReservedParts { permit: self.acquire_queue(bytes.unwrap_or(0), 0)?, parts })
+    }
+
+    /// Writes one part after the other, and ends when the last one is synced.
+    pub(crate) async fn write_parts(
+        &self,
+        sender: &EdgeTenant,
+        ReservedParts { parts, mut permit }: ReservedParts,
+        delivery: SampleDelivery,
+    ) -> Result<(), IngestError> {
+        let mut parts = parts.into_iter().peekable();
+        while let Some(part) = parts.next() {
+            let (record, payload) =
+                off_runtime_if_large(part.bytes(), || self.encode_samples(part, delivery));
+            // The last record takes the room along, since it may outlive this future.
+            let bytes = if parts.peek().is_none() { permit.num_permits() } else { 0 };
+            let permit = permit.split(bytes).expect("it has as many");
+            self.write(sender, ReservedRecord { record, payload, permit }).await?;
+        }
+        Ok(())
+    }
+
+    fn encode_samples(
+        &self,
+        content: RequestSamples,
+        delivery: SampleDelivery,
+    ) -> (Bytes, CommandPayload) {
         let record = Record::Samples { producer: self.producer, content };
         let encoded = record.encode().into();
         let Record::Samples { content, .. } = record else { unreachable!("made above") };
-        self.reserve(encoded, CommandPayload::Samples(content, delivery), 0)
+        (encoded, CommandPayload::Samples(content, delivery))
     }
 
     /// Encodes the record of a request with deltas. The request holds `held_bytes` of the queue
@@ -272,14 +316,23 @@ impl EdgeHandle {
             // The samples are in memory twice: in the payload and in the record.
             CommandPayload::Samples(samples, _) => samples.bytes(),
         };
+        let permit =
+            self.acquire_queue(COMMAND_BYTES + record.len() + payload_bytes, held_bytes)?;
+        Ok(ReservedRecord { record, payload, permit })
+    }
+
+    /// Takes room in the queue for a request that already has `held_bytes` of it.
+    fn acquire_queue(
+        &self,
+        bytes: usize,
+        held_bytes: usize,
+    ) -> Result<OwnedSemaphorePermit, IngestError> {
         // A request that is larger than the whole queue is accepted when that is empty.
-        let bytes = (COMMAND_BYTES + record.len() + payload_bytes)
-            .min(self.queue_bytes - held_bytes) as u32;
+        let bytes = bytes.min(self.queue_bytes - held_bytes) as u32;
         let full = |_| IngestError::Overload {
             waiting_bytes: self.queue_bytes - self.queue_permits.available_permits(),
         };
-        let permit = self.queue_permits.clone().try_acquire_many_owned(bytes).map_err(full)?;
-        Ok(ReservedRecord { record, payload, permit })
+        self.queue_permits.clone().try_acquire_many_owned(bytes).map_err(full)
     }
 }
 

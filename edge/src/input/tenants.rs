@@ -16,6 +16,7 @@ use tributary_access::{
 };
 use tributary_model::{HaLabels, Layout, OtlpMetrics, Tenant};
 use tributary_otlp::{Config, GroupTable, TenantLimits};
+use tributary_receivers::MemoryLimits;
 
 use crate::dedup::{Dedup, RunningTime};
 use crate::input::walker_pool::WalkerPool;
@@ -34,6 +35,7 @@ pub(crate) struct Tenants {
     seed: u64,
     known: RwLock<Known>,
     journal_limit_bytes: u64,
+    memory_limits: MemoryLimits,
     /// The bytes that all tenants have added to the journal since the start.
     journal_end: AtomicU64,
     metrics: Arc<EdgeMetrics>,
@@ -57,6 +59,7 @@ pub(crate) struct EdgeTenant {
     /// How long the tenant's data is kept at full resolution.
     pub(crate) retention: Duration,
     pub(crate) ha_labels: HaLabels,
+    memory_limits: MemoryLimits,
     otlp_rules: Option<OtlpMetrics>,
     otlp_metrics: OnceLock<TenantMetrics>,
     /// Whether the tenant has to leave room for others.
@@ -89,6 +92,7 @@ impl Tenants {
             seed,
             known: RwLock::default(),
             journal_limit_bytes: options.journal_limit_bytes,
+            memory_limits: options.memory_limits.clone(),
             journal_end: AtomicU64::new(0),
             metrics,
             running: RunningTime::resume_from(dedup.latest()),
@@ -136,6 +140,7 @@ impl Tenants {
                 .get(tenant)
                 .and_then(|spec| spec.ha_pairs.clone())
                 .unwrap_or_default(),
+            memory_limits: self.memory_limits.clone(),
             otlp_rules: tenant_registry
                 .tenants
                 .get(tenant)
@@ -198,6 +203,7 @@ impl EdgeTenant {
             TenantMetrics::new(
                 self.otlp_rules.clone().unwrap_or_default(),
                 &self.walkers.config.external,
+                self.memory_limits.clone(),
             )
         })
     }

@@ -4,17 +4,16 @@ use futures::FutureExt;
 use tributary_access::Volume;
 use tributary_model::Signal;
 use tributary_otlp::count_items;
-use tributary_otlp::metrics::InvalidMetrics;
 use tributary_receivers::{ExportRequest, IngestError, PartialSuccess, Prepared};
 
 use super::request_series::RequestSeries;
-use crate::input::ingest::{EdgeHandle, PendingRequest, ReservedRecord, SampleDelivery};
+use crate::input::ingest::{EdgeHandle, PendingRequest, SampleDelivery};
 use crate::input::tenants::EdgeTenant;
 use crate::input::traces::NewRequest;
 use crate::remote_write::SeriesChecks;
 
-/// A request that fails has cost work too. It counts against the tenant's rate as if it had
-/// consisted of buckets.
+/// A request that cannot be read has cost work too. It counts against the tenant's rate as if it
+/// had consisted of buckets.
 const BUCKET_BYTES: u64 = 16;
 
 impl EdgeHandle {
@@ -30,13 +29,14 @@ impl EdgeHandle {
             Err(retry) => return Ok(retry.map(|_| None)),
         };
         let sender = self.tenants.get(&request.tenant);
-        let items = count_items(Signal::Metrics, &request.body).map_err(IngestError::BadData)?;
-        let RequestSeries { samples, deltas, rejected, rejected_points } =
-            self.read_metrics(&sender, request)?;
-        let stored = samples.len() + deltas.cells.len();
-        let samples = (!samples.is_empty())
-            .then(|| self.reserve_samples(samples, SampleDelivery::WithWindow))
-            .transpose()?;
+        let items = count_items(Signal::Metrics, &request.body).map_err(|problem| {
+            sender.account.charge(Volume::Samples, request.body.len() as u64 / BUCKET_BYTES);
+            IngestError::BadData(problem)
+        })?;
+        let series = self.read_metrics(&sender, request)?;
+        let stored = series.stored();
+        let RequestSeries { samples, deltas, rejected, rejected_points } = series;
+        let samples = self.reserve_parts(samples)?;
         let (deltas, unrecorded) = if deltas.is_empty() {
             (None, Some(guard))
         } else {
@@ -49,18 +49,19 @@ impl EdgeHandle {
                 registered: guard,
                 offset: request.offset,
             };
-            let held_bytes = samples.as_ref().map_or(0, ReservedRecord::bytes);
+            let held_bytes = samples.bytes();
             let now_ns = self.clock.now_ns();
             (Some(self.reserve_request(&sender, fingerprint, now_ns, pending, held_bytes)?), None)
         };
         let commit = async move {
-            for record in [samples, deltas].into_iter().flatten() {
+            self.write_parts(&sender, samples, SampleDelivery::WithWindow).await?;
+            if let Some(record) = deltas {
                 self.write(&sender, record).await?;
             }
             if let Some(guard) = unrecorded {
                 guard.dismiss(Default::default());
             }
-            sender.account.add(Volume::Samples, stored as u64);
+            sender.account.add(Volume::Samples, stored);
             self.metrics.rejected_data_points.add(rejected_points);
             for (reason, count, problem) in rejected.iter() {
                 sender.account.reject(reason, count, problem);
@@ -86,20 +87,13 @@ impl EdgeHandle {
         let config = &sender.walkers.config;
         let now_ms = self.clock.now_ms();
         let checks = SeriesChecks::new(&sender.account, &sender.limits, now_ms, sender.retention);
-        let series = RequestSeries::read(
+        RequestSeries::read(
             body,
             sender.otlp_metrics(),
             checks,
             &self.tenants.groups,
             &config.layout,
             now_ms,
-        );
-        if series.is_err() {
-            sender.account.add(Volume::Samples, body.len() as u64 / BUCKET_BYTES);
-        }
-        series.map_err(|error| match error {
-            InvalidMetrics::TooLarge(_) => IngestError::TooLarge(error.to_string()),
-            _ => IngestError::BadData(error.to_string()),
-        })
+        )
     }
 }

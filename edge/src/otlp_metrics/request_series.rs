@@ -1,19 +1,32 @@
 //! Collects the samples and the deltas of one request, within the tenant's limits.
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
+use tributary_access::Volume;
 use tributary_model::{
     Layout, Limit, Metadata, RequestSamples, RequestSamplesBuilder, SampleValue, WindowEnd,
 };
-use tributary_otlp::metrics::{InvalidMetrics, PointSeries, SeriesSink, Temporality};
+use tributary_otlp::metrics::{
+    InvalidMetrics, PointSeries, SeriesSink, Temporality, Translated, translate,
+};
 use tributary_otlp::{GroupTable, RequestDeltas};
+use tributary_receivers::IngestError;
 
 use super::delta_groups::DeltaGroups;
 use super::tenant_metrics::TenantMetrics;
 use crate::remote_write::{MAX_NAME_CHARS, Rejected, SeriesChecks};
 
+/// The samples of a request are divided into journal records of about this many bytes. So they fit
+/// into the journal's queue beside other requests, and only one part is in memory twice.
+const PART_BYTES: usize = 8 << 20;
+/// A request counts against its tenant's rate with at least one sample for this many bytes of its
+/// body and of what it was charged, even if it has no samples at all.
+const BYTES_PER_SAMPLE: usize = 4 << 10;
+
 pub(crate) struct RequestSeries {
-    pub(crate) samples: RequestSamples,
+    /// Each part is for a journal record of its own.
+    pub(crate) samples: Vec<RequestSamples>,
     pub(crate) deltas: RequestDeltas,
     pub(crate) rejected: Rejected,
     pub(crate) rejected_points: u64,
@@ -25,14 +38,18 @@ struct Collector<'a> {
     groups: &'a GroupTable,
     layout: &'a Layout,
     now_ms: i64,
+    full_parts: Vec<RequestSamples>,
+    /// The current part, and the size of the points since it began.
     samples: RequestSamplesBuilder,
+    part_bytes: usize,
     deltas: RequestDeltas,
     /// The index of each window in `deltas`.
     windows: BTreeMap<WindowEnd, u32>,
 }
 
 impl RequestSeries {
-    /// Reads a request in protobuf. The counters of its deltas are added to `groups`.
+    /// Reads a request in protobuf. The counters of its deltas are added to `groups`. The work for
+    /// what is not stored counts against the tenant's rate at once.
     pub(crate) fn read(
         request: &[u8],
         tenant: &TenantMetrics,
@@ -40,8 +57,8 @@ impl RequestSeries {
         groups: &GroupTable,
         layout: &Layout,
         now_ms: i64,
-    ) -> Result<Self, InvalidMetrics> {
-        let samples = RequestSamplesBuilder::new(checks.tenant());
+    ) -> Result<Self, IngestError> {
+        let account = checks.account();
         let mut deltas = RequestDeltas::new(layout.id());
         deltas.generation = Some(groups.generation());
         let mut collector = Collector {
@@ -50,52 +67,63 @@ impl RequestSeries {
             groups,
             layout,
             now_ms,
-            samples,
+            full_parts: Vec::new(),
+            samples: RequestSamplesBuilder::new(&account.tenant),
+            part_bytes: 0,
             deltas,
             windows: BTreeMap::new(),
         };
-        let rejected_points = tenant.translator.translate(request, &mut collector)?;
-        let Collector { checks, samples, deltas, .. } = collector;
-        Ok(RequestSeries {
-            samples: samples.finish(),
-            deltas,
-            rejected: checks.finish(),
-            rejected_points,
-        })
+        let translated =
+            translate(&tenant.translator, request, tenant.decoded_limit(), &mut collector);
+        let Translated { rejected_points, decoded_bytes } = match translated {
+            Ok(translated) => translated,
+            Err(InvalidMetrics::NoMemory) => return Err(tenant.memory_error()),
+            Err(broken @ InvalidMetrics::Wire(_)) => {
+                return Err(IngestError::BadData(broken.to_string()));
+            }
+        };
+        collector.end_part();
+        let Collector { checks, full_parts: samples, deltas, .. } = collector;
+        let series = RequestSeries { samples, deltas, rejected: checks.finish(), rejected_points };
+
+        let rejected_samples: u64 = series.rejected.iter().map(|(_, count, _)| count).sum();
+        let least_samples = ((request.len() + decoded_bytes) / BYTES_PER_SAMPLE) as u64;
+        let unaccounted = least_samples.saturating_sub(series.stored());
+        account.charge(Volume::Samples, rejected_samples.max(unaccounted));
+        Ok(series)
+    }
+
+    /// The number of samples and deltas.
+    pub(crate) fn stored(&self) -> u64 {
+        let samples: usize = self.samples.iter().map(RequestSamples::len).sum();
+        (samples + self.deltas.cells.len()) as u64
     }
 }
 
 impl SeriesSink for Collector<'_> {
+    fn has_memory(&self, held: usize, more: usize) -> bool {
+        self.tenant.memory_limits.allows(held, more)
+    }
+
+    fn accepts_time(&mut self, time_ns: u64, series: usize) -> bool {
+        self.checks.is_storable(milliseconds(time_ns), series as u64)
+    }
+
     fn add(
         &mut self,
         time_ns: u64,
         temporality: Temporality,
-        series: Vec<PointSeries<'_>>,
+        series: &[PointSeries<'_>],
+        bytes: usize,
     ) -> bool {
-        let time_ms = (time_ns / 1_000_000) as i64;
-        if !self.checks.is_storable(time_ms, series.len() as u64) {
-            return false;
+        if self.part_bytes + bytes > PART_BYTES {
+            self.end_part();
         }
-        if temporality == Temporality::Delta {
-            let window = self.layout.window(time_ns);
-            let is_added = self.add_deltas(window, &series);
-            if is_added {
-                for PointSeries { labels, exemplars, .. } in &series {
-                    self.checks.add_exemplars(&mut self.samples, labels, exemplars);
-                }
-            }
-            return is_added;
+        self.part_bytes += bytes;
+        match temporality {
+            Temporality::Cumulative => self.add_samples(milliseconds(time_ns), series),
+            Temporality::Delta => self.add_deltas(self.layout.window(time_ns), series),
         }
-        let mut has_all = true;
-        for PointSeries { mut labels, value, exemplars } in series {
-            let sample = (time_ms, value.map_or(SampleValue::STALE, SampleValue::from));
-            if self.checks.add(&mut self.samples, &mut labels, &[sample]) {
-                self.checks.add_exemplars(&mut self.samples, &labels, exemplars);
-            } else {
-                has_all = false;
-            }
-        }
-        has_all
     }
 
     fn describe(&mut self, mut metadata: Metadata) {
@@ -104,21 +132,37 @@ impl SeriesSink for Collector<'_> {
         }
         for text in [&mut metadata.metric, &mut metadata.help, &mut metadata.unit] {
             text.truncate(text.floor_char_boundary(Limit::LABEL_VALUE_LENGTH.allowed));
+            self.part_bytes += text.len();
         }
         self.samples.add(&mut metadata.labels().iter().collect(), &[(self.now_ms, 1.0.into())]);
     }
 
-    fn reject(&mut self, reason: &'static str, problem: &str, metric: &str) {
-        self.checks.rejected.add(reason, 1, || {
-            format!(
-                "{problem}, in the metric {:?}",
-                String::from_iter(metric.chars().take(MAX_NAME_CHARS))
-            )
+    fn reject(&mut self, reason: &'static str, points: u64, problem: &dyn Display, metric: &str) {
+        self.checks.rejected.add(reason, points, || {
+            if metric.is_empty() {
+                return problem.to_string();
+            }
+            let metric = String::from_iter(metric.chars().take(MAX_NAME_CHARS));
+            format!("{problem}, in the metric {metric:?}")
         });
     }
 }
 
 impl Collector<'_> {
+    fn add_samples(&mut self, time_ms: i64, series: &[PointSeries<'_>]) -> bool {
+        let mut has_all = true;
+        for one in series {
+            let mut labels = one.labels();
+            let sample = (time_ms, one.value.map_or(SampleValue::STALE, SampleValue::from));
+            if self.checks.add(&mut self.samples, &mut labels, &[sample]) {
+                self.checks.add_exemplars(&mut self.samples, &labels, one.exemplars);
+            } else {
+                has_all = false;
+            }
+        }
+        has_all
+    }
+
     /// Adds all series of a point or none, because the buckets of a histogram would otherwise
     /// disagree for ever.
     fn add_deltas(&mut self, window: WindowEnd, series: &[PointSeries<'_>]) -> bool {
@@ -126,13 +170,29 @@ impl Collector<'_> {
         for one in series {
             // Other senders may go on adding to the series.
             let Some(value) = one.value else { return true };
-            if !groups.add(one.labels.clone(), value, &mut self.checks) {
+            if !groups.add(one.labels(), value, &mut self.checks) {
                 return false;
             }
         }
         let Some(interned) = groups.intern(self.groups, &mut self.checks) else { return false };
         let window = *self.windows.entry(window).or_insert_with(|| self.deltas.add_window(window));
         groups.write(&interned, window, self.layout, &mut self.deltas);
+        for one in series.iter().filter(|one| !one.exemplars.is_empty()) {
+            self.checks.add_exemplars(&mut self.samples, &one.labels(), one.exemplars);
+        }
         true
     }
+
+    fn end_part(&mut self) {
+        let next = RequestSamplesBuilder::new(self.checks.tenant());
+        let part = std::mem::replace(&mut self.samples, next).finish();
+        if !part.is_empty() {
+            self.full_parts.push(part);
+        }
+        self.part_bytes = 0;
+    }
+}
+
+fn milliseconds(time_ns: u64) -> i64 {
+    (time_ns / 1_000_000) as i64
 }

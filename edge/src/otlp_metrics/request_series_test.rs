@@ -5,7 +5,7 @@ use tributary_access::{Access, Limits};
 use tributary_model::codec::Reader;
 use tributary_model::{Amount, Labels, Layout, SampleValue, Signal, Tenant};
 use tributary_otlp::GroupTable;
-use tributary_otlp::metrics::InvalidMetrics;
+use tributary_receivers::{IngestError, MemoryLimits};
 
 use super::request_series::RequestSeries;
 use super::tenant_metrics::TenantMetrics;
@@ -15,7 +15,7 @@ const NOW_MS: i64 = 10_000_000;
 const NOW_NS: i64 = NOW_MS * 1_000_000;
 
 /// The edge has the region `eu`, and room for four series of deltas.
-fn read(rules: Value, metrics: Value) -> Result<RequestSeries, InvalidMetrics> {
+fn read(rules: Value, metrics: Value) -> Result<RequestSeries, IngestError> {
     let resource = json!({"attributes": attributes(&[("service.name", "cart"), ("service.namespace", "shop"), ("host.name", "a")])});
     let request = json!({"resourceMetrics": [{"resource": resource, "scopeMetrics": [{"metrics": metrics}]}]});
     let request =
@@ -23,6 +23,7 @@ fn read(rules: Value, metrics: Value) -> Result<RequestSeries, InvalidMetrics> {
     let tenant = TenantMetrics::new(
         serde_json::from_value(rules).unwrap(),
         &Labels::from_pairs([("region", "eu")]),
+        MemoryLimits::default(),
     );
     let account = Access::default().account(&Tenant::default());
     let checks = SeriesChecks::new(&account, &Limits::default(), NOW_MS, Duration::from_secs(3600));
@@ -40,7 +41,7 @@ fn sum(name: &str, temporality: u8, points: Value) -> Value {
 #[test]
 fn a_tenant_promotes_and_drops_and_the_edge_adds_its_labels() {
     let rules = json!({"promote_resource_attributes": ["host.name"], "drop_metrics": ["noise_.*"], "drop_labels": ["user_id"]});
-    let points = json!([{"timeUnixNano": NOW_NS, "attributes": attributes(&[("a_b", "2"), ("a.b", "1"), ("user.id", "7"), ("region", "own"), ("job", "x")])}]);
+    let points = json!([{"timeUnixNano": NOW_NS, "asInt": 1, "attributes": attributes(&[("a_b", "2"), ("a.b", "1"), ("user.id", "7"), ("region", "own"), ("job", "x")])}]);
     let series =
         read(rules, json!([sum("orders", 2, points.clone()), sum("noise", 2, points)])).unwrap();
     let text = |labels: Labels| {
@@ -48,8 +49,7 @@ fn a_tenant_promotes_and_drops_and_the_edge_adds_its_labels() {
     };
     assert_eq!(
         Vec::from_iter(
-            series
-                .samples
+            series.samples[0]
                 .rows()
                 .map(|row| text(Labels::decode(&mut Reader::new(row.labels)).unwrap()))
         ),
@@ -68,7 +68,8 @@ fn a_start_time_adds_no_sample_and_an_ended_counter_gets_a_stale_marker() {
     let start_ns = NOW_NS - 60_000_000_000;
     let point = |flags: u32| json!({"startTimeUnixNano": start_ns, "timeUnixNano": NOW_NS, "asDouble": 5e9, "flags": flags});
     let series = read(json!({}), json!([sum("sent", 2, json!([point(0), point(1)]))])).unwrap();
-    let points = Vec::from_iter(series.samples.rows().take(2).flat_map(|row| row.points).cloned());
+    let points =
+        Vec::from_iter(series.samples[0].rows().take(2).flat_map(|row| row.points).cloned());
     assert_eq!(points, [(NOW_MS, 5e9.into()), (NOW_MS, SampleValue::STALE)]);
 }
 
@@ -105,9 +106,16 @@ fn at_the_limit_a_histogram_is_stored_or_rejected_as_a_whole() {
 }
 
 #[test]
-fn a_small_request_cannot_grow_into_gigabytes_of_labels() {
-    for metric in [histogram(&"a".repeat(100_000), 5000), histogram("a", 50_000)] {
-        assert!(matches!(read(json!({}), json!([metric])), Err(InvalidMetrics::TooLarge(_))));
+fn a_point_that_would_grow_into_gigabytes_is_rejected_alone() {
+    let good = sum("good", 2, json!([{"timeUnixNano": NOW_NS, "asInt": 1}]));
+    for (metric, limit) in [
+        (histogram(&"a".repeat(100_000), 5000), "otlp_point_series_bytes"),
+        (histogram("a", 50_000), "otlp_point_bytes"),
+        (histogram(&"a".repeat(200_000), 1), "otlp_point_bytes"),
+    ] {
+        let series = read(json!({}), json!([metric, good])).unwrap();
+        assert_eq!(Vec::from_iter(series.rejected.iter().map(|(reason, ..)| reason)), [limit]);
+        assert_eq!((series.rejected_points, series.samples.len()), (1, 1));
     }
 }
 

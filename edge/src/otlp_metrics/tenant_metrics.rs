@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
-use tributary_model::{Labels, OtlpMetrics};
+use tributary_model::{Labels, Limit, OtlpMetrics};
 use tributary_otlp::metrics::Translator;
+use tributary_receivers::{IngestError, MemoryLimits};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The metadata of a metric is stored once in this time, although each request repeats it.
@@ -14,13 +15,28 @@ const MAX_DESCRIBED: usize = 10_000;
 
 pub(crate) struct TenantMetrics {
     pub(crate) translator: Translator,
+    pub(super) memory_limits: MemoryLimits,
     /// The number of the current period, and the hashes of the names that were described in it.
     described: Mutex<(i64, BTreeSet<u64>)>,
 }
 
 impl TenantMetrics {
-    pub(crate) fn new(rules: OtlpMetrics, external: &Labels) -> Self {
-        TenantMetrics { translator: Translator::new(rules, external), described: Mutex::default() }
+    pub(crate) fn new(rules: OtlpMetrics, external: &Labels, memory_limits: MemoryLimits) -> Self {
+        let translator = Translator::new(rules, external);
+        TenantMetrics { translator, memory_limits, described: Mutex::default() }
+    }
+
+    /// The most that one request may become. On an edge with little memory it is lower, since a
+    /// request that can never fit would be sent again for ever.
+    pub(super) fn decoded_limit(&self) -> Limit {
+        let allowed = Limit::OTLP_DECODED_BYTES.allowed.min(self.memory_limits.soft_bytes / 2);
+        Limit::OTLP_DECODED_BYTES.set_to(Some(allowed as u64))
+    }
+
+    /// The error for a request that does not fit into the memory now.
+    pub(super) fn memory_error(&self) -> IngestError {
+        let used_bytes = (self.memory_limits.used_bytes)();
+        IngestError::Memory { used_bytes, limit_bytes: self.memory_limits.soft_bytes }
     }
 
     /// Whether a metric's metadata needs a sample now. It then counts as having one.

@@ -46,6 +46,10 @@ impl<'a> SeriesChecks<'a> {
         }
     }
 
+    pub(crate) fn account(&self) -> &'a Account {
+        self.account
+    }
+
     pub(crate) fn tenant(&self) -> &Tenant {
         &self.account.tenant
     }

@@ -112,6 +112,11 @@ impl Account {
         self.rate(volume).add(amount);
     }
 
+    /// Counts work that has stored nothing against the tenant's limit, as this much of the volume.
+    pub fn charge(&self, volume: Volume, amount: u64) {
+        self.rate(volume).fill(amount);
+    }
+
     pub(crate) fn current_use(&self) -> TenantUse {
         let now = Instant::now();
         TenantUse {

@@ -51,8 +51,13 @@ impl Rate {
     }
 
     pub(crate) fn add(&mut self, amount: u64) {
-        self.level += amount as f64;
+        self.fill(amount);
         self.total += amount;
+    }
+
+    /// Fills the bucket without changing the measured rate.
+    pub(crate) fn fill(&mut self, amount: u64) {
+        self.level += amount as f64;
     }
 
     /// The rate between two earlier calls that are at least [`MEASURE_FOR`] apart.

@@ -59,8 +59,9 @@ limits! {
     HISTOGRAM_BUCKETS "histogram_buckets" = 1024, "buckets in a native histogram";
     EXEMPLAR_BYTES "exemplar_bytes" = 512, "bytes in the labels of an exemplar";
 
-    OTLP_POINT_BYTES "otlp_point_bytes" = 128 << 10, "bytes in a data point, a resource or the texts of a metric";
-    OTLP_DECODED_BYTES "otlp_decoded_bytes" = 48 << 20, "bytes of series from an OTLP request";
+    OTLP_POINT_BYTES "otlp_point_bytes" = 128 << 10, "bytes in a data point, a resource or the name of a metric";
+    OTLP_POINT_SERIES_BYTES "otlp_point_series_bytes" = 16 << 20, "bytes of series from one data point";
+    OTLP_DECODED_BYTES "otlp_decoded_bytes" = 256 << 20, "bytes of series from an OTLP request";
 
     SAMPLED_TRACES "sampled_traces" = 100_000, "traces that policies single out in one request";
     DECISION_BYTES "decision_bytes" = 256 << 10, "bytes of sampling decisions in one message";

@@ -2,17 +2,23 @@
 //! gives them.
 //!
 //! ```text
-//! request ─reader─▶ one data point at a time ─points─▶ its values ─Translator: names, labels─▶ SeriesSink
+//! request ─reader─▶ one data point at a time ─points─▶ its values ─translation: names, labels─▶ SeriesSink
 //! ```
 //!
 //! Only one resource and one data point are decoded at a time, since a decoded message can take a
-//! hundred times its size.
+//! hundred times its size. A point, a metric or a resource that cannot be stored is rejected alone.
 
 mod names;
 mod points;
+mod problem;
 mod reader;
+mod resource;
+mod sink;
+mod translation;
 mod translator;
 
-pub use points::{Measure, PointSeries, Temporality};
-pub use reader::InvalidMetrics;
-pub use translator::{SeriesSink, Translator};
+pub use points::Measure;
+pub use problem::InvalidMetrics;
+pub use sink::{PointSeries, SeriesSink, Temporality};
+pub use translation::{Translated, translate};
+pub use translator::Translator;

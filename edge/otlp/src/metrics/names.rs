@@ -1,6 +1,14 @@
 //! The names of metrics and labels, by OpenTelemetry's specification for compatibility with
 //! Prometheus.
 
+use std::collections::BTreeMap;
+
+use opentelemetry_proto::tonic::common::v1::KeyValue;
+
+use crate::text::text;
+
+pub(super) type LabelMap = BTreeMap<String, String>;
+
 /// Symbols, each with its word.
 type Words<'a> = &'a [(&'a str, &'a str)];
 
@@ -75,6 +83,24 @@ pub(super) fn label_name(key: &str) -> String {
         [b'_', second, ..] if *second != b'_' => format!("key{name}"),
         _ => name,
     }
+}
+
+/// The values of keys that give the same label are joined with semicolons, in the order of the
+/// keys.
+pub(super) fn labels_of<'a>(attributes: impl IntoIterator<Item = &'a KeyValue>) -> LabelMap {
+    let mut attributes = Vec::from_iter(attributes);
+    let mut labels = LabelMap::new();
+    attributes.sort_by_key(|attribute| &attribute.key);
+    for attribute in attributes {
+        let value = labels.entry(label_name(&attribute.key)).or_default();
+        value.extend((!value.is_empty()).then_some(';'));
+        value.push_str(&text_of(attribute));
+    }
+    labels
+}
+
+pub(super) fn text_of(attribute: &KeyValue) -> String {
+    attribute.value.as_ref().map(text).unwrap_or_default()
 }
 
 /// A part in braces, such as `{request}`, is only a remark.

@@ -9,9 +9,13 @@ use opentelemetry_proto::tonic::metrics::v1::{
     exemplar,
 };
 use tributary_model::codec::hex;
-use tributary_model::{InvalidHistogram, Labels, NativeHistogram, SampleExemplar, SampleValue};
+use tributary_model::{
+    HistogramPart, InvalidHistogram, Labels, NativeHistogram, SampleExemplar, SampleValue, day_of,
+};
 
-use super::reader::{InvalidMetrics, Kind, decode};
+use super::problem::Problem;
+use super::reader::{Kind, decode};
+use super::sink::Temporality;
 use crate::text::text;
 
 /// The flag of a data point whose series has ended.
@@ -19,16 +23,12 @@ const NO_RECORDED_VALUE: u32 = 1;
 /// An exemplar keeps its attributes if all its labels then have at most this many bytes, as in
 /// Prometheus.
 const EXEMPLAR_BYTES: usize = 128;
-
-/// A series of a data point, as a sink gets it.
-pub struct PointSeries<'a> {
-    /// The labels, which are sorted and include the metric name.
-    pub labels: Vec<(&'a str, &'a str)>,
-    /// `None` marks the end of the series.
-    pub value: Option<&'a Measure>,
-    /// Each with its time in milliseconds.
-    pub exemplars: &'a [(i64, SampleExemplar)],
-}
+/// The memory of a series or an exemplar without its labels, in bytes.
+const SERIES_BYTES: usize = 80;
+/// What each attribute is charged for the work of reading it, in bytes.
+const ATTRIBUTE_BYTES: usize = 32;
+/// The memory of an exponential bucket of a delta on its way through the journal, in bytes.
+const DELTA_BUCKET_BYTES: usize = 40;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Measure {
@@ -37,23 +37,11 @@ pub enum Measure {
     Histogram(NativeHistogram),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Temporality {
-    /// The values are states or totals. The start time of a point is ignored, because a total can
-    /// be older than it (decision 0063).
-    Cumulative,
-    /// The values are increments.
-    Delta,
-}
-
 pub(super) struct DataPoint {
     pub(super) attributes: Vec<KeyValue>,
     pub(super) time_ns: u64,
+    pub(super) temporality: Temporality,
     pub(super) has_ended: bool,
-    /// Whether the bounds, the buckets and the count of a histogram fit together.
-    pub(super) is_consistent: bool,
-    /// Why an exponential histogram cannot be stored.
-    pub(super) invalid: Option<InvalidHistogram>,
     pub(super) values: Vec<PointValue>,
 }
 
@@ -66,37 +54,66 @@ pub(super) struct PointValue {
 }
 
 impl PointValue {
-    pub(super) fn plain(suffix: &'static str, number: Measure) -> Self {
+    fn plain(suffix: &'static str, number: Measure) -> Self {
         PointValue { suffix, label: None, number, exemplars: Vec::new() }
     }
 
     fn with_exemplars(self, exemplars: &[Exemplar]) -> Self {
         PointValue { exemplars: exemplars.iter().map(exemplar_of).collect(), ..self }
     }
+
+    /// The memory that its series need, if the point's labels have `label_bytes`.
+    fn bytes(&self, temporality: Temporality, label_bytes: usize) -> usize {
+        let own_bytes = self.label.as_ref().map_or(0, |(_, text)| text.len());
+        let series_bytes = SERIES_BYTES + label_bytes + own_bytes;
+        let value_bytes = match (&self.number, temporality) {
+            (Measure::Histogram(histogram), Temporality::Delta) => {
+                histogram.parts().iter().map(|(_, part)| series_bytes + part_bytes(part)).sum()
+            }
+            (Measure::Histogram(histogram), Temporality::Cumulative) => {
+                series_bytes + histogram.bytes()
+            }
+            _ => series_bytes,
+        };
+        // The index has the labels of the exemplars' series once for each day.
+        let days = self.exemplars.chunk_by(|a, b| day_of(a.0) == day_of(b.0)).count();
+        let exemplars = self.exemplars.iter().map(|(_, one)| SERIES_BYTES + one.labels.bytes());
+        value_bytes + days * series_bytes + exemplars.sum::<usize>()
+    }
+}
+
+/// An open window also has a number for each empty bucket between those of a page.
+fn part_bytes(part: &HistogramPart) -> usize {
+    let HistogramPart::Page(buckets) = part else { return 0 };
+    let width = buckets.last().zip(buckets.first()).map_or(0, |(last, first)| last.0 - first.0);
+    buckets.len() * DELTA_BUCKET_BYTES + width as usize * size_of::<u64>()
 }
 
 /// The messages of all kinds have these fields.
 macro_rules! data_point {
-    ($point:ident, $values:expr) => {
+    ($point:ident, $temporality:ident, $values:expr) => {
         DataPoint {
             values: $values.collect(),
             attributes: $point.attributes,
             time_ns: $point.time_unix_nano,
             has_ended: $point.flags & NO_RECORDED_VALUE != 0,
-            is_consistent: true,
-            invalid: None,
+            temporality: $temporality,
         }
     };
 }
 
 impl DataPoint {
-    pub(super) fn read(kind: Kind, encoded: &[u8]) -> Result<Self, InvalidMetrics> {
+    pub(super) fn read(
+        kind: Kind,
+        temporality: Temporality,
+        encoded: &[u8],
+    ) -> Result<Self, Problem> {
         let plain = PointValue::plain;
         let labelled = |suffix, name, at: f64, number| PointValue {
             label: Some((name, text_of(at))),
             ..plain(suffix, number)
         };
-        Ok(match kind {
+        let point = match kind {
             Kind::Histogram => {
                 let point = decode::<HistogramDataPoint>(encoded)?;
                 let mut below = 0;
@@ -129,17 +146,17 @@ impl DataPoint {
                 let is_consistent = bounds.is_sorted()
                     && point.bucket_counts.len() >= point.explicit_bounds.len()
                     && below <= point.count.into();
-                let values = buckets.chain(sum).chain([plain("_count", count)]);
-                DataPoint { is_consistent, ..data_point!(point, values) }
+                if temporality == Temporality::Delta && !is_consistent {
+                    let problem = "bounds have to ascend, and buckets must not exceed the count";
+                    return Err(Problem::Delta(problem));
+                }
+                data_point!(point, temporality, buckets.chain(sum).chain([plain("_count", count)]))
             }
             Kind::ExponentialHistogram => {
                 let point = decode::<ExponentialHistogramDataPoint>(encoded)?;
-                let histogram = native_of(&point);
-                let invalid = histogram.as_ref().err().copied();
-                let values = histogram.into_iter().map(|histogram| {
-                    plain("", Measure::Histogram(histogram)).with_exemplars(&point.exemplars)
-                });
-                DataPoint { invalid, ..data_point!(point, values) }
+                let histogram = Measure::Histogram(native_of(&point)?);
+                let value = plain("", histogram).with_exemplars(&point.exemplars);
+                data_point!(point, temporality, std::iter::once(value))
             }
             Kind::Summary => {
                 let point = decode::<SummaryDataPoint>(encoded)?;
@@ -151,21 +168,43 @@ impl DataPoint {
                     plain("_sum", Measure::Float(point.sum)),
                     plain("_count", Measure::Integer(point.count.into())),
                 ];
-                data_point!(point, quantiles.chain(totals))
+                data_point!(point, temporality, quantiles.chain(totals))
             }
             _ => {
                 let point = decode::<NumberDataPoint>(encoded)?;
                 let number = match point.value {
                     Some(Value::AsDouble(float)) => Measure::Float(float),
                     Some(Value::AsInt(integer)) => Measure::Integer(integer.into()),
-                    None => Measure::Integer(0),
+                    None if point.flags & NO_RECORDED_VALUE != 0 => Measure::Integer(0),
+                    None => return Err(Problem::Point("a data point has no value")),
                 };
-                data_point!(
-                    point,
-                    std::iter::once(plain("", number).with_exemplars(&point.exemplars))
-                )
+                let value = plain("", number).with_exemplars(&point.exemplars);
+                data_point!(point, temporality, std::iter::once(value))
             }
-        })
+        };
+        Ok(point)
+    }
+
+    /// A point with the value 1, which still needs its time.
+    pub(super) fn info(attributes: Vec<KeyValue>) -> Self {
+        DataPoint {
+            attributes,
+            time_ns: 0,
+            temporality: Temporality::Cumulative,
+            has_ended: false,
+            values: vec![PointValue::plain("", Measure::Integer(1))],
+        }
+    }
+
+    /// What the point is charged for the work of reading it, in bytes.
+    pub(super) fn reading_bytes(&self) -> usize {
+        let exemplars: usize = self.values.iter().map(|value| value.exemplars.len()).sum();
+        self.attributes.len() * ATTRIBUTE_BYTES + (self.values.len() + exemplars) * SERIES_BYTES
+    }
+
+    /// The memory that its series need, if its name and its labels have `label_bytes`.
+    pub(super) fn series_bytes(&self, label_bytes: usize) -> usize {
+        self.values.iter().map(|value| value.bytes(self.temporality, label_bytes)).sum()
     }
 }
 

@@ -1,20 +1,12 @@
 //! Reads a metric without decoding its data points.
 
+use std::borrow::Cow;
+
 use prost::Message;
-use tributary_model::{Limit, LimitExceeded};
+use tributary_model::Limit;
 
-use crate::wire::{BrokenWire, Cursor, Key, LENGTH, VARINT};
-
-/// Why nothing of a request is stored.
-#[derive(Debug, thiserror::Error)]
-pub enum InvalidMetrics {
-    #[error("not an OTLP metrics request: {0}")]
-    Wire(#[from] BrokenWire),
-    #[error("not an OTLP metrics request: {0}")]
-    Decode(#[from] prost::DecodeError),
-    #[error("{0}: send smaller requests")]
-    TooLarge(#[from] LimitExceeded),
-}
+use super::problem::Problem;
+use crate::wire::{BrokenWire, Cursor, Key, LENGTH, VARINT, each_message};
 
 /// The kinds of metrics, by the number of their field.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,25 +21,27 @@ pub(super) enum Kind {
 
 #[derive(Default)]
 pub(super) struct Metric<'a> {
-    pub(super) name: String,
-    pub(super) description: String,
-    pub(super) unit: String,
+    pub(super) name: Cow<'a, str>,
+    pub(super) description: Cow<'a, str>,
+    pub(super) unit: Cow<'a, str>,
+    /// The size of the name and the unit as they were sent.
+    name_bytes: usize,
     pub(super) kind: Kind,
     /// The number of its `AggregationTemporality`.
-    pub(super) temporality: u64,
-    pub(super) is_monotonic: bool,
+    temporality: u64,
+    is_monotonic: bool,
     /// The message whose first field has the data points.
     pub(super) data: &'a [u8],
+    pub(super) points: u64,
 }
 
+const DELTA: u64 = 1;
+const CUMULATIVE: u64 = 2;
+
 impl<'a> Metric<'a> {
-    pub(super) fn read(encoded: &'a [u8]) -> Result<Self, InvalidMetrics> {
+    pub(super) fn read(encoded: &'a [u8]) -> Result<Self, BrokenWire> {
         use Kind::{ExponentialHistogram, Gauge, Histogram, Sum, Summary};
-        let text = |bytes: &[u8]| {
-            Limit::OTLP_POINT_BYTES
-                .check(bytes.len())
-                .map(|()| String::from_utf8_lossy(bytes).into_owned())
-        };
+        let mut texts: [&[u8]; 3] = Default::default();
         let mut metric = Metric::default();
         let mut fields = Cursor::new(encoded);
         while !fields.is_empty() {
@@ -56,9 +50,7 @@ impl<'a> Metric<'a> {
                 .into_iter()
                 .find(|kind| *kind as u32 == key.field());
             match (key == Key::of(key.field(), LENGTH), key.field(), kind) {
-                (true, 1, _) => metric.name = text(fields.bytes()?)?,
-                (true, 2, _) => metric.description = text(fields.bytes()?)?,
-                (true, 3, _) => metric.unit = text(fields.bytes()?)?,
+                (true, field @ 1..=3, _) => texts[field as usize - 1] = fields.bytes()?,
                 (true, _, Some(kind)) => {
                     metric.data = fields.bytes()?;
                     metric.kind = kind;
@@ -66,6 +58,12 @@ impl<'a> Metric<'a> {
                 _ => fields.skip(key)?,
             }
         }
+        let [name, description, unit] = texts;
+        metric.name_bytes = name.len() + unit.len();
+        metric.name = text(name);
+        metric.description = text(description);
+        metric.unit = text(unit);
+
         const TEMPORALITY: Key = Key::of(2, VARINT);
         const IS_MONOTONIC: Key = Key::of(3, VARINT);
         let mut fields = Cursor::new(metric.data);
@@ -76,12 +74,51 @@ impl<'a> Metric<'a> {
                 other => fields.skip(other)?,
             }
         }
+        each_message(metric.data, 1, |_| {
+            metric.points += 1;
+            Ok::<_, BrokenWire>(())
+        })?;
         Ok(metric)
+    }
+
+    /// Its type in Prometheus, and the suffix of its name there.
+    pub(super) fn type_and_suffix(&self) -> (&'static str, Option<&'static str>) {
+        match self.kind {
+            Kind::Sum if self.is_monotonic => ("counter", Some("total")),
+            Kind::Gauge if self.unit == "1" => ("gauge", Some("ratio")),
+            Kind::Gauge | Kind::Sum => ("gauge", None),
+            Kind::Histogram | Kind::ExponentialHistogram => ("histogram", None),
+            Kind::Summary => ("summary", None),
+        }
+    }
+
+    pub(super) fn is_delta(&self) -> bool {
+        self.temporality == DELTA && !matches!(self.kind, Kind::Gauge | Kind::Summary)
+    }
+
+    /// Checks that its points can be stored under this translated name.
+    pub(super) fn check(&self, name: &str) -> Result<(), Problem> {
+        Limit::OTLP_POINT_BYTES.check(self.name_bytes)?;
+        if name.is_empty() {
+            return Err(Problem::Metric("a name needs a letter or a digit"));
+        }
+        match (self.kind, self.temporality) {
+            (Kind::Sum, DELTA) if !self.is_monotonic => {
+                Err(Problem::Delta("a sum that can fall needs cumulative temporality"))
+            }
+            (Kind::Gauge | Kind::Summary, _) | (_, DELTA | CUMULATIVE) => Ok(()),
+            _ => Err(Problem::Metric("the aggregation temporality is missing")),
+        }
     }
 }
 
-/// Decodes a data point or a resource.
-pub(super) fn decode<M: Message + Default>(encoded: &[u8]) -> Result<M, InvalidMetrics> {
+/// Decodes a data point or an attribute.
+pub(super) fn decode<M: Message + Default>(encoded: &[u8]) -> Result<M, Problem> {
     Limit::OTLP_POINT_BYTES.check(encoded.len())?;
     Ok(M::decode(encoded)?)
+}
+
+/// Truncates a text of a metric, and replaces what is not UTF-8.
+fn text(bytes: &[u8]) -> Cow<'_, str> {
+    String::from_utf8_lossy(&bytes[..bytes.len().min(Limit::OTLP_POINT_BYTES.allowed)])
 }

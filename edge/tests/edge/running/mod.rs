@@ -6,6 +6,7 @@ mod full;
 mod memory;
 mod metrics;
 mod offsets;
+mod otlp_metrics;
 mod remote_write;
 mod restart;
 mod totals;

@@ -23,6 +23,7 @@ pub(super) fn requests() -> Vec<Vec<u8>> {
         ..Default::default()
     };
     let histogram = HistogramDataPoint {
+        time_unix_nano: 1 << 35,
         count: 3,
         sum: Some(0.5),
         bucket_counts: vec![1, 2],
@@ -39,6 +40,7 @@ pub(super) fn requests() -> Vec<Vec<u8>> {
         ..Default::default()
     }];
     let exponential = ExponentialHistogramDataPoint {
+        time_unix_nano: 1 << 35,
         count: 6,
         scale: 12,
         positive: buckets.clone(),
@@ -46,8 +48,11 @@ pub(super) fn requests() -> Vec<Vec<u8>> {
         exemplars,
         ..Default::default()
     };
-    let summary =
-        SummaryDataPoint { quantile_values: vec![Default::default()], ..Default::default() };
+    let summary = SummaryDataPoint {
+        time_unix_nano: 1 << 35,
+        quantile_values: vec![Default::default()],
+        ..Default::default()
+    };
     let kinds = [1, 2].into_iter().flat_map(|aggregation_temporality| {
         [
             Data::Sum(Sum {

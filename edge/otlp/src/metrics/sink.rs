@@ -1,0 +1,69 @@
+//! The interface through which the series of a request leave the translation.
+
+use std::fmt::Display;
+
+use tributary_model::{METRIC_NAME, Metadata, SampleExemplar};
+
+use super::points::Measure;
+
+/// Takes the series of a request.
+pub trait SeriesSink {
+    /// Whether a request that has become `held` bytes may take `more`.
+    fn has_memory(&self, held: usize, more: usize) -> bool;
+
+    /// Checks the time of a data point with this many series, before their labels are built.
+    fn accepts_time(&mut self, time_ns: u64, series: usize) -> bool;
+
+    /// Takes the series of one data point, which need at most `bytes` of memory. Returns whether
+    /// all of them are stored.
+    fn add(
+        &mut self,
+        time_ns: u64,
+        temporality: Temporality,
+        series: &[PointSeries<'_>],
+        bytes: usize,
+    ) -> bool;
+
+    /// Takes the metadata of a metric of which a point was stored.
+    fn describe(&mut self, metadata: Metadata);
+
+    /// Notes data points that cannot be translated. `metric` is empty if it is not known.
+    fn reject(&mut self, reason: &'static str, points: u64, problem: &dyn Display, metric: &str);
+}
+
+/// A series of a data point.
+pub struct PointSeries<'a> {
+    /// The sorted labels that all series of the point have.
+    pub(super) shared: &'a [(&'a str, &'a str)],
+    pub(super) name: &'a str,
+    /// The label `le` or `quantile`.
+    pub(super) own: Option<(&'a str, &'a str)>,
+    /// `None` marks the end of the series.
+    pub value: Option<&'a Measure>,
+    /// Each with its time in milliseconds.
+    pub exemplars: &'a [(i64, SampleExemplar)],
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Temporality {
+    /// The values are states or totals. The start time of a point is ignored, because a total can
+    /// be older than it (decision 0063).
+    Cumulative,
+    /// The values are increments.
+    Delta,
+}
+
+impl<'a> PointSeries<'a> {
+    /// Builds the labels, which are sorted and include the metric name.
+    pub fn labels(&self) -> Vec<(&'a str, &'a str)> {
+        let mut labels = Vec::with_capacity(self.shared.len() + 2);
+        labels.extend_from_slice(self.shared);
+        for label in self.own.into_iter().chain([(METRIC_NAME, self.name)]) {
+            match labels.binary_search_by_key(&label.0, |(name, _)| *name) {
+                Ok(at) => labels[at] = label,
+                Err(at) => labels.insert(at, label),
+            }
+        }
+        labels
+    }
+}

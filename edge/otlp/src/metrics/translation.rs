@@ -1,0 +1,276 @@
+//! The translation of one request: gives its data points their names and labels.
+//!
+//! A bucket of 16 bytes becomes a series with all labels, and 66 KB of gzip can hold 30 million
+//! empty points. So each item is charged for the memory and the work that it causes, whether it is
+//! stored or not. Once a request has used up its limit, its other points are only counted.
+
+use std::collections::BTreeSet;
+
+use tributary_model::{Limit, Metadata};
+
+use super::names::{LabelMap, labels_of, metric_name, unit_name};
+use super::points::DataPoint;
+use super::problem::{InvalidMetrics, Problem};
+use super::reader::Metric;
+use super::resource::Resource;
+use super::sink::{PointSeries, SeriesSink, Temporality};
+use super::translator::Translator;
+use crate::wire::each_message;
+
+/// The metric that has the other attributes of a resource.
+const TARGET_INFO: &str = "target_info";
+/// The longest time between two samples of `target_info` while a request has points. It is half of
+/// the time that queries look back.
+const TARGET_INFO_EVERY_NS: u64 = 150_000_000_000;
+/// What each resource, metric and data point is charged for the work of reading it, in bytes.
+const ITEM_BYTES: usize = 256;
+/// The sink is asked for memory in steps of at least this many bytes.
+const MEMORY_STEP_BYTES: usize = 256 << 10;
+
+/// The outcome of a translation.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Translated {
+    pub rejected_points: u64,
+    /// What the request was charged.
+    pub decoded_bytes: usize,
+}
+
+struct Translation<'a, S> {
+    translator: &'a Translator,
+    sink: &'a mut S,
+    limit: Limit,
+    outcome: Translated,
+    /// The sink has memory until the request is charged this much.
+    granted_bytes: usize,
+    /// The times of the current resource's stored points.
+    times_ns: BTreeSet<u64>,
+}
+
+type Result<T> = std::result::Result<T, InvalidMetrics>;
+
+/// Passes the series of a request in protobuf to `sink`, until they have reached `limit`.
+pub fn translate(
+    translator: &Translator,
+    request: &[u8],
+    limit: Limit,
+    sink: &mut impl SeriesSink,
+) -> Result<Translated> {
+    let mut translation = Translation {
+        translator,
+        sink,
+        limit,
+        outcome: Translated::default(),
+        granted_bytes: 0,
+        times_ns: BTreeSet::new(),
+    };
+    translation.each_item(request, 1, Translation::add_resource)?;
+    Ok(translation.outcome)
+}
+
+impl<S: SeriesSink> Translation<'_, S> {
+    /// Adds each message in a field. A message whose own fields cannot be told apart counts as one
+    /// rejected point, and the next one is read.
+    fn each_item(
+        &mut self,
+        message: &[u8],
+        field: u32,
+        mut add: impl FnMut(&mut Self, &[u8]) -> Result<()>,
+    ) -> Result<()> {
+        each_message(message, field, |item| match add(self, item) {
+            Err(InvalidMetrics::Wire(broken)) => {
+                self.reject(1, &broken.into(), "");
+                Ok(())
+            }
+            other => other,
+        })
+    }
+
+    fn add_resource(&mut self, block: &[u8]) -> Result<()> {
+        self.times_ns.clear();
+        let resource = match self.check_limit() {
+            Ok(()) => {
+                self.charge(ITEM_BYTES)?;
+                Resource::read(block, self.translator.promoted())
+            }
+            Err(problem) => Err(problem),
+        };
+        self.each_item(block, 2, |translation, scope| {
+            translation.each_item(scope, 2, |translation, metric| {
+                translation.add_metric(&Metric::read(metric)?, resource.as_ref())
+            })
+        })?;
+        resource.map_or(Ok(()), |resource| self.add_target_info(resource))
+    }
+
+    fn add_metric(
+        &mut self,
+        metric: &Metric<'_>,
+        resource: std::result::Result<&Resource, &Problem>,
+    ) -> Result<()> {
+        if metric.points == 0 {
+            return Ok(());
+        }
+        if let Err(problem) = self.check_limit() {
+            self.reject(metric.points, &problem, &metric.name);
+            return Ok(());
+        }
+        let (kind, suffix) = metric.type_and_suffix();
+        let name = metric_name(&metric.name, &metric.unit, suffix);
+        self.charge(ITEM_BYTES + name.len())?;
+        if self.translator.drops(&name) {
+            return Ok(());
+        }
+        let checked = metric.check(&name).and_then(|()| resource.map_err(Problem::clone));
+        let stored = match checked {
+            Ok(resource) => self.add_points(metric, &name, resource)?,
+            Err(problem) => {
+                self.reject(metric.points, &problem, &metric.name);
+                0
+            }
+        };
+        if stored > 0 {
+            self.sink.describe(Metadata {
+                metric: name,
+                kind: kind.into(),
+                help: metric.description.to_string(),
+                unit: unit_name(&metric.unit),
+            });
+        }
+        Ok(())
+    }
+
+    /// Returns the number of points that are stored.
+    fn add_points(&mut self, metric: &Metric<'_>, name: &str, resource: &Resource) -> Result<u64> {
+        let temporality =
+            if metric.is_delta() { Temporality::Delta } else { Temporality::Cumulative };
+        let mut unread = 0;
+        let mut stored = 0;
+        each_message(metric.data, 1, |encoded| -> Result<()> {
+            if self.outcome.decoded_bytes > self.limit.allowed {
+                unread += 1;
+                return Ok(());
+            }
+            self.charge(ITEM_BYTES)?;
+            match DataPoint::read(metric.kind, temporality, encoded) {
+                Ok(point) => {
+                    if self.add_point(name, &point, &resource.promoted, &resource.identity)? {
+                        self.times_ns.insert(point.time_ns);
+                        stored += 1;
+                    } else {
+                        self.outcome.rejected_points += 1;
+                    }
+                }
+                Err(problem) => self.reject(1, &problem, &metric.name),
+            }
+            Ok(())
+        })?;
+        if unread > 0
+            && let Err(problem) = self.check_limit()
+        {
+            self.reject(unread, &problem, &metric.name);
+        }
+        Ok(stored)
+    }
+
+    /// Returns whether the point is stored.
+    fn add_point(
+        &mut self,
+        name: &str,
+        point: &DataPoint,
+        promoted: &LabelMap,
+        identity: &LabelMap,
+    ) -> Result<bool> {
+        self.charge(point.reading_bytes())?;
+        if point.time_ns == 0 {
+            let problem = Problem::Point("a data point has no time");
+            self.sink.reject(problem.reason(), 1, &problem, name);
+            return Ok(false);
+        }
+        if !self.sink.accepts_time(point.time_ns, point.values.len()) {
+            return Ok(false);
+        }
+        let mut labels = promoted.clone();
+        labels.extend(labels_of(&point.attributes));
+        labels.extend(identity.clone());
+        self.translator.add_external(&mut labels);
+        let label_bytes: usize =
+            labels.iter().map(|(name, value)| 2 + name.len() + value.len()).sum();
+        let bytes = point.series_bytes(name.len() + label_bytes);
+        if let Err(over) = Limit::OTLP_POINT_SERIES_BYTES.check(bytes) {
+            self.charge(label_bytes)?;
+            self.sink.reject(over.limit.name, 1, &over, name);
+            return Ok(false);
+        }
+        self.charge(bytes)?;
+
+        let shared = labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let shared =
+            Vec::from_iter(shared.filter(|(name, value)| self.translator.keeps_label(name, value)));
+        let names = Vec::from_iter(point.values.iter().map(|value| [name, value.suffix].concat()));
+        let series = point.values.iter().zip(&names).map(|(value, name)| PointSeries {
+            shared: &shared,
+            name,
+            own: value.label.as_ref().map(|(name, text)| (*name, text.as_str())),
+            value: (!point.has_ended).then_some(&value.number),
+            exemplars: &value.exemplars,
+        });
+        Ok(self.sink.add(point.time_ns, point.temporality, &Vec::from_iter(series), bytes))
+    }
+
+    /// Adds `target_info`, with samples at the times of the resource's first and last points, and
+    /// often enough between them.
+    fn add_target_info(&mut self, Resource { identity, info, .. }: Resource) -> Result<()> {
+        let times_ns = std::mem::take(&mut self.times_ns);
+        if times_ns.is_empty() || identity.is_empty() || self.translator.drops(TARGET_INFO) {
+            return Ok(());
+        }
+        // The sender has not sent this series, so it is no rejected point.
+        let mut point = match info {
+            Ok(attributes) if attributes.is_empty() => return Ok(()),
+            Ok(attributes) => DataPoint::info(attributes),
+            Err(problem) => {
+                self.sink.reject(problem.reason(), 1, &problem, TARGET_INFO);
+                return Ok(());
+            }
+        };
+        for time_ns in &times_ns {
+            if time_ns - point.time_ns < TARGET_INFO_EVERY_NS && times_ns.last() != Some(time_ns) {
+                continue;
+            }
+            if let Err(problem) = self.check_limit() {
+                self.sink.reject(problem.reason(), 1, &problem, TARGET_INFO);
+                break;
+            }
+            point.time_ns = *time_ns;
+            self.add_point(TARGET_INFO, &point, &LabelMap::new(), &identity)?;
+        }
+        self.sink.describe(Metadata {
+            metric: TARGET_INFO.into(),
+            kind: "gauge".into(),
+            help: "Target metadata".into(),
+            unit: String::new(),
+        });
+        Ok(())
+    }
+
+    fn reject(&mut self, points: u64, problem: &Problem, metric: &str) {
+        self.outcome.rejected_points += points;
+        self.sink.reject(problem.reason(), points, problem, metric);
+    }
+
+    fn check_limit(&self) -> std::result::Result<(), Problem> {
+        Ok(self.limit.check(self.outcome.decoded_bytes)?)
+    }
+
+    fn charge(&mut self, bytes: usize) -> Result<()> {
+        self.outcome.decoded_bytes += bytes;
+        if self.outcome.decoded_bytes > self.granted_bytes {
+            let more = (self.outcome.decoded_bytes - self.granted_bytes).max(MEMORY_STEP_BYTES);
+            if !self.sink.has_memory(self.granted_bytes, more) {
+                return Err(InvalidMetrics::NoMemory);
+            }
+            self.granted_bytes += more;
+        }
+        Ok(())
+    }
+}
