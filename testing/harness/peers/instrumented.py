@@ -38,27 +38,40 @@ public class Shop {
 
 def run_applications(directory, endpoint):
     """Runs both to their end. They export only metrics, as the services `python` and `java`."""
+    commands = {
+        "python": python_command(write_file(directory, "shop.py", PYTHON)),
+        "java": java_command(write_file(directory, "Shop.java", JAVA)),
+    }
+    for service, command in commands.items():
+        processes.run(command, env=environment(service, endpoint, METRIC_EXPORT_INTERVAL="2000"))
 
+
+def python_command(source):
+    programs = tools.venv("instrumented", PYTHON_PACKAGES)
+    return [programs / "opentelemetry-instrument", programs / "python", source]
+
+
+def java_command(source, *options):
+    tools.require(javac="default-jdk-headless")
+    agent = maven_jar("io.opentelemetry.javaagent", "opentelemetry-javaagent", JAVA_AGENT)
+    return ["java", f"-javaagent:{agent}", *options, source]
+
+
+def maven_jar(group, name, version):
     def install(home):
-        artifact = f"-Dartifact=io.opentelemetry.javaagent:opentelemetry-javaagent:{JAVA_AGENT}"
+        tools.require(mvn="maven")
         goal = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy"
+        artifact = f"-Dartifact={group}:{name}:{version}"
         tools.run(["mvn", "-q", "-B", goal, artifact, f"-DoutputDirectory={home}"], cwd=home)
 
-    tools.require(mvn="maven", javac="default-jdk-headless")
-    [agent] = tools.installed(f"java-agent-{JAVA_AGENT}", install).glob("*.jar")
-    programs = tools.venv("instrumented", PYTHON_PACKAGES)
-    commands = {
-        "python": [
-            programs / "opentelemetry-instrument",
-            programs / "python",
-            write_file(directory, "shop.py", PYTHON),
-        ],
-        "java": ["java", f"-javaagent:{agent}", write_file(directory, "Shop.java", JAVA)],
-    }
-    settings = {"EXPORTER_OTLP_ENDPOINT": endpoint, "EXPORTER_OTLP_PROTOCOL": "http/protobuf"}
-    settings |= {"TRACES_EXPORTER": "none", "LOGS_EXPORTER": "none", "METRIC_EXPORT_INTERVAL": "2000"}
+    [jar] = tools.installed(f"{name}-{version}", install).glob("*.jar")
+    return jar
+
+
+def environment(service, endpoint, **more):
+    """The variables that make an SDK export only metrics. `more` has further ones, without their prefix OTEL_."""
+    settings = {"SERVICE_NAME": service, "EXPORTER_OTLP_ENDPOINT": endpoint, "EXPORTER_OTLP_PROTOCOL": "http/protobuf"}
+    settings |= {"TRACES_EXPORTER": "none", "LOGS_EXPORTER": "none"}
     # The Java agent takes a program that is run from its source for a tool of the JDK.
     settings["JAVAAGENT_ENABLED"] = "true"
-    for service, command in commands.items():
-        environment = {f"OTEL_{name}": value for name, value in (settings | {"SERVICE_NAME": service}).items()}
-        processes.run(command, env=os.environ | environment)
+    return os.environ | {f"OTEL_{name}": value for name, value in (settings | more).items()}
