@@ -100,7 +100,7 @@ pub fn queries_bytes() -> usize {
 }
 
 /// Bytes that the process has allocated and not freed.
-fn allocated_bytes() -> usize {
+pub fn allocated_bytes() -> usize {
     usize::try_from(ALLOCATED.load(Relaxed)).unwrap_or(0)
 }
 

@@ -25,6 +25,8 @@ mod servers;
 #[cfg(test)]
 mod drain_test;
 #[cfg(test)]
+mod memory_test;
+#[cfg(test)]
 mod metrics_test;
 #[cfg(test)]
 mod routes_test;

@@ -28,10 +28,10 @@ use crate::{admin, health, remote_write, self_metrics, web};
 /// The listeners of all TCP ports but those for OTLP and health.
 #[derive(Default)]
 pub(super) struct ServerListeners {
-    api: Vec<TcpListener>,
-    self_metrics: Vec<TcpListener>,
-    span_metrics: Vec<TcpListener>,
-    admin: Vec<TcpListener>,
+    pub(super) api: Vec<TcpListener>,
+    pub(super) self_metrics: Vec<TcpListener>,
+    pub(super) span_metrics: Vec<TcpListener>,
+    pub(super) admin: Vec<TcpListener>,
 }
 
 impl ServerListeners {

@@ -1,0 +1,200 @@
+//! The memory of all routes that read, on a node that has extreme data.
+
+use std::net::SocketAddr;
+
+use tributary_access::{Permission, Scope};
+use tributary_http::{Methods, Route};
+use tributary_model::{Signal, Tenant};
+use tributary_prometheus::Version;
+use tributary_receivers::serving::WRITE_PATHS;
+use tributary_rules::FileChange;
+
+use super::meter::{Findings, measure};
+use super::node::{Node, send, until};
+use super::otlp::{self, Protocol, SECOND_NS, Transport, recently_ns};
+use super::remote_write;
+
+/// The native histogram of the spans of one operation, which change it twice an hour.
+const LATENCY: &str = "llm_traces_span_metrics_latency_seconds{service_name='rare'}";
+const CHECKPOINT: &str = "/api/v1/admin/tsdb/checkpoint";
+const DELETE: &str = "/api/v1/admin/tsdb/delete_series";
+
+/// The parameters of a request, and whether it fits into `query.memory`.
+type Case = (String, Outcome);
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Outcome {
+    Answered,
+    Refused,
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_route_takes_no_more_memory_than_is_charged_and_queries_stay_within_their_limit() {
+    Node::run("", async |node| {
+        load(node).await;
+        let first =
+            node.routes.iter().filter(|(_, route)| ![CHECKPOINT, DELETE].contains(&route.path));
+        // After the checkpoint, the queries read the tables in place of the head.
+        let last = [CHECKPOINT, "/api/v1/query", DELETE]
+            .map(|path| node.routes.iter().find(|(_, route)| route.path == path).unwrap());
+        let mut findings = Findings::default();
+        for &(address, route) in first.chain(last) {
+            for case in cases(&route) {
+                check(node, (address, route), &case, &mut findings).await;
+            }
+        }
+        findings.assert_none();
+    })
+    .await;
+}
+
+/// The most extreme requests to a route.
+fn cases(route: &Route) -> Vec<Case> {
+    use Outcome::{Answered, Refused};
+    let answered = |parameters: &str| vec![(parameters.to_owned(), Answered)];
+    let now = recently_ns() / SECOND_NS + 2;
+    // 11,000 steps, in all of which the samples of `load` are current.
+    let steps = format!("start={now}&end={}&step=0.01", now + 109);
+    let day = format!("start={}&end={now}", now - 86_400);
+    match route.path {
+        "/api/v1/query" => vec![
+            ("query=many".into(), Answered),
+            (format!("query={}", ["many"; 4].join(" or ")), Answered),
+            ("query=single".into(), Answered),
+            ("query=count_over_time(wide[1h])".into(), Refused),
+            (format!("query={LATENCY}[1d]"), Refused),
+            (format!("query={LATENCY}[10m]"), Answered),
+            (format!("query=sum_over_time({LATENCY}[1d])"), Answered),
+            ("query=sum_over_time(exponentialHistogram_1[5m])".into(), Answered),
+            ("query=sum_over_time((single * 2)[3s:1ms])".into(), Refused),
+        ],
+        "/api/v1/query_range" => vec![
+            (format!("query=tiny&{steps}"), Answered),
+            (format!("query=many&{steps}"), Refused),
+            (format!("query=single&{steps}"), Refused),
+            (format!("query=-single&{steps}"), Refused),
+            (
+                format!("query=sum(rate({LATENCY}[1d]))&start={}&end={now}&step=1", now - 10_000),
+                Refused,
+            ),
+        ],
+        "/api/v1/query_exemplars" => answered("query=many"),
+        "/api/v1/series" | "/federate" => vec![
+            ("match[]=many".into(), Answered),
+            ("match[]={service_name='busy'}".into(), Refused),
+        ],
+        "/api/v1/labels" | "/api/v1/label/{name}/values" => answered("match[]=many"),
+        "/api/v1/services" | "/api/v1/causes" => answered(""),
+        "/api/v1/heatmap" => answered(&format!("{day}&step=600")),
+        "/api/v1/status/tsdb" => answered("limit=10000"),
+        "/api/v1/format_query" | "/api/v1/parse_query" => {
+            answered(&format!("query={}", ["a{b=~'.*c'}"; 100].join(" or ")))
+        }
+        DELETE => answered("match[]=many"),
+        "/metrics"
+        | "/api/v1/metadata"
+        | "/api/v1/rules"
+        | "/api/v1/alerts"
+        | "/api/v1/alertmanagers"
+        | "/api/v1/slos"
+        | "/api/v1/status/regions"
+        | "/api/v1/status/rejections" => answered(""),
+        path => match route.permission {
+            // The tests of the inputs have these.
+            Some(Permission::Data(Scope::Write)) if WRITE_PATHS.contains(&path) => Vec::new(),
+            Some(Permission::Data(_)) => {
+                panic!("{path} handles the data of tenants: add its most extreme requests here")
+            }
+            _ => answered(""),
+        },
+    }
+}
+
+async fn check(
+    node: &Node,
+    (address, route): (SocketAddr, Route),
+    (parameters, expected): &Case,
+    findings: &mut Findings,
+) {
+    let segment = if route.path.starts_with("/assets") { "editor.js" } else { "id" };
+    let url = format!("http://{address}{}?{parameters}", route.path.replace("{name}", segment));
+    let name = format!("{} {parameters:.100}", route.path);
+    let mut of_head = 0;
+    if route.path == CHECKPOINT {
+        // The head has a limit of its own. A checkpoint builds its rows, its index and one batch.
+        of_head = 4 * node.metric("tributary_store_head_bytes");
+        findings.forbid_repeat();
+    }
+    // The largest responses also pass through compression and the cache of shared responses.
+    let as_browser = [("accept-encoding", "gzip"), ("cache-control", "max-age=1")];
+    let is_read = matches!(route.methods, Methods::Get | Methods::GetOrPost);
+    let variants =
+        if route.path == "/api/v1/query_range" && *expected == Outcome::Answered { 2 } else { 1 };
+    for headers in [&[][..], &as_browser[..]].into_iter().take(variants) {
+        let reply = loop {
+            let mut request = if is_read { node.http1.get(&url) } else { node.http1.post(&url) };
+            for (name, value) in headers {
+                request = request.header(*name, *value);
+            }
+            let (reply, peaks) = measure(send(request)).await;
+            if !findings.needs_repeat(&name, peaks, of_head) {
+                break reply;
+            }
+        };
+        let is_expected = match expected {
+            Outcome::Answered => reply.is_success && !reply.start.contains(r#""result":[]"#),
+            Outcome::Refused => reply.status == 422,
+        };
+        if !is_expected {
+            findings.add(format!("{name} should be {expected:?}: {reply:?}"));
+        }
+    }
+}
+
+/// Gives the node many series, long labels, wide histograms and many alerts.
+async fn load(node: &Node) {
+    // Port 8889 has the totals of the spans since its first scrape.
+    for (address, route) in node.routes.iter().filter(|(_, route)| route.path == "/metrics") {
+        send(node.http1.get(format!("http://{address}{}", route.path))).await;
+    }
+    let now_ns = recently_ns();
+    let rare = (0..200).map(|index| {
+        let duration_ns = (1e6 * 1.1_f64.powi(index)).min(1e12) as u64;
+        otlp::span("call", now_ns - (index as u64 % 48) * 1800 * SECOND_NS, duration_ns)
+    });
+    let busy = (0..1000).map(|index| otlp::span(&format!("{index:-<1000}"), now_ns, 1000));
+    let transport = Transport { protocol: Protocol::Protobuf, is_compressed: false };
+    let write =
+        |content| remote_write::request(node, (node.api, WRITE_PATHS[0]), Version::One, &content);
+    for request in [
+        write(remote_write::wide_histograms("wide", 1500)),
+        write(remote_write::many_series("many")),
+        write(remote_write::tiny_values("tiny")),
+        write(remote_write::wide_histograms("single", 1)),
+        transport.request(node, Signal::Metrics, otlp::long_descriptions("described")),
+        transport.request(node, Signal::Traces, otlp::spans("rare", rare)),
+        transport.request(node, Signal::Traces, otlp::spans("busy", busy)),
+        transport.request(node, Signal::Metrics, otlp::wide_delta("deltas")),
+    ] {
+        let reply = send(request).await;
+        assert!(reply.is_success, "{reply:?}");
+    }
+    node.await_delivery().await;
+
+    // The rule is evaluated once, for the start of its interval, so it names its time itself.
+    let time = recently_ns() / SECOND_NS + 3;
+    let rule = format!(r#"{{ alert: A, expr: 'many{{id=~"[2-5].*"}} @ {time}' }}"#);
+    let text = format!("groups: [{{ name: g, interval: 1h, rules: [{rule}] }}]");
+    let rules = &node.core.rules;
+    let tenant = Tenant::default();
+    rules.apply(&tenant, vec![FileChange { name: "rules.yml".into(), text }]).await.unwrap();
+    let has_alerts = || {
+        let groups = rules.groups(&tenant);
+        groups
+            .iter()
+            .filter_map(|group| group.state.of(group.scheduled.group.rules.first()?))
+            .inspect(|rule| assert_eq!(rule.error, None))
+            .any(|rule| rule.alerts.len() == 444)
+    };
+    until("the alerts", has_alerts).await;
+}
