@@ -35,8 +35,8 @@ pub use ingest_error::IngestError;
 pub use memory_limits::{LARGE_BYTES, MemoryLimits};
 pub use metrics::ReceiverMetrics;
 pub use remote_write::{
-    RemoteWriteMetrics, Reservation, SampleCounts, WriteConsumer, WriteError, WriteFormat,
-    WriteOutcome, WriteRequest,
+    RemoteWriteMetrics, Reservation, SampleCounts, WriteConsumer, WriteFormat, WriteOutcome,
+    WriteRequest,
 };
 pub use source_offsets::{SourceOffset, SourceOffsets};
 

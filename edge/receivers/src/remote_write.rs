@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use thiserror::Error;
 use tributary_model::Tenant;
 use tributary_proto::metrics;
 
@@ -18,7 +17,7 @@ pub trait WriteConsumer: Send + Sync + 'static {
     fn admit(&self, tenant: &Tenant) -> Result<(), IngestError>;
 
     /// Stores the samples of a request, and ends when they are durable.
-    fn write(&self, request: WriteRequest) -> BoxFuture<'_, Result<WriteOutcome, WriteError>>;
+    fn write(&self, request: WriteRequest) -> BoxFuture<'_, Result<WriteOutcome, IngestError>>;
 }
 
 /// A request of remote write 1.0 or 2.0.
@@ -47,12 +46,12 @@ pub struct WriteFormat {
 /// The part of the memory for request bodies that one request holds until this is dropped.
 pub trait Reservation: Send {
     /// Raises the reservation to `total_bytes`, unless it is that large already.
-    fn raise_to(&mut self, total_bytes: usize) -> Result<(), WriteError>;
+    fn raise_to(&mut self, total_bytes: usize) -> Result<(), IngestError>;
 }
 
 /// No limit, for tests and fuzz targets.
 impl Reservation for () {
-    fn raise_to(&mut self, _: usize) -> Result<(), WriteError> {
+    fn raise_to(&mut self, _: usize) -> Result<(), IngestError> {
         Ok(())
     }
 }
@@ -85,15 +84,6 @@ impl SampleCounts {
         self.histograms += other.histograms;
         self.exemplars += other.exemplars;
     }
-}
-
-/// Why a remote write request was rejected as a whole.
-#[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub enum WriteError {
-    #[error("the memory for request bodies is full; try again")]
-    Busy,
-    #[error(transparent)]
-    Ingest(#[from] IngestError),
 }
 
 metrics! {

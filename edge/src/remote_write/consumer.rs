@@ -7,7 +7,7 @@ use tributary_access::{FairSlots, Slot, Volume};
 use tributary_model::{Labels, RequestSamples, Tenant};
 use tributary_proto::{ReplicaElector, off_runtime_if_large};
 use tributary_receivers::{
-    IngestError, Reservation, SampleCounts, WriteConsumer, WriteError, WriteOutcome, WriteRequest,
+    IngestError, Reservation, SampleCounts, WriteConsumer, WriteOutcome, WriteRequest,
 };
 
 use super::checks::SeriesChecks;
@@ -35,7 +35,7 @@ impl WriteConsumer for RemoteWrite {
         Ok(tenants.admit(&tenants.get(tenant), Volume::Samples)?)
     }
 
-    fn write(&self, request: WriteRequest) -> BoxFuture<'_, Result<WriteOutcome, WriteError>> {
+    fn write(&self, request: WriteRequest) -> BoxFuture<'_, Result<WriteOutcome, IngestError>> {
         Box::pin(async move {
             let sender = self.edge.tenants.get(&request.tenant);
             let (decoded, mut memory) = self.decode(&sender, request).await?;
@@ -72,7 +72,7 @@ impl RemoteWrite {
         &self,
         sender: &EdgeTenant,
         request: WriteRequest,
-    ) -> Result<(Decoded, Box<dyn Reservation>), WriteError> {
+    ) -> Result<(Decoded, Box<dyn Reservation>), IngestError> {
         let WriteRequest { tenant, format, is_import, adds_external_labels, body, mut memory } =
             request;
         let mut slot = self.decoding_slot(&tenant).await;

@@ -6,7 +6,7 @@ use tributary_model::{
     HaLabels, Limit, LimitExceeded, METRIC_NAME, Point, RequestSamples, RequestSamplesBuilder,
     day_of,
 };
-use tributary_receivers::{Reservation, SampleCounts, WriteError};
+use tributary_receivers::{IngestError, Reservation, SampleCounts};
 
 use super::checks::{MAX_NAME_CHARS, Rejected, SeriesChecks};
 use super::external_labels::ExternalLabels;
@@ -70,7 +70,7 @@ impl<'a> Decoder<'a> {
         mut self,
         message: &WriteMessage<'a>,
         memory: &mut dyn Reservation,
-    ) -> Result<Decoded, WriteError> {
+    ) -> Result<Decoded, IngestError> {
         let mut reader = message.reader();
         let mut progress = Progress {
             samples: RequestSamplesBuilder::new(self.checks.tenant()),

@@ -4,7 +4,7 @@ use prost::encoding::{bytes, double, int64, uint32};
 use tributary_access::{Access, Account, Limits};
 use tributary_model::{Labels, NativeHistogram, SampleExemplar, Tenant};
 use tributary_proto::DAY_MS;
-use tributary_receivers::{IngestError, WriteFormat};
+use tributary_receivers::WriteFormat;
 
 use super::*;
 use crate::remote_write::decompress;
@@ -18,7 +18,7 @@ const UP: (&str, &str) = ("__name__", "up");
 struct Reserved(usize);
 
 impl Reservation for Reserved {
-    fn raise_to(&mut self, total_bytes: usize) -> Result<(), WriteError> {
+    fn raise_to(&mut self, total_bytes: usize) -> Result<(), IngestError> {
         self.0 = self.0.max(total_bytes);
         Ok(())
     }
@@ -63,7 +63,7 @@ fn decode_for(
     format: WriteFormat,
     message: &[u8],
     memory: &mut dyn Reservation,
-) -> Result<Decoded, WriteError> {
+) -> Result<Decoded, IngestError> {
     let body = if format.is_zstd {
         zstd::bulk::compress(message, 1).unwrap()
     } else {
@@ -91,7 +91,7 @@ fn account() -> std::sync::Arc<Account> {
 }
 
 /// Returns the samples of a tenant that may have two active series, and the rejections.
-fn read(format: WriteFormat, message: &[u8]) -> Result<(RequestSamples, String), WriteError> {
+fn read(format: WriteFormat, message: &[u8]) -> Result<(RequestSamples, String), IngestError> {
     let Decoded { samples, rejected, .. } = decode_for(&account(), 2, format, message, &mut ())?;
     Ok((samples, reasons(&rejected)))
 }
@@ -102,7 +102,7 @@ fn reasons(rejected: &Rejected) -> String {
 
 fn exceeded_limit(format: WriteFormat, message: &[u8]) -> String {
     match read(format, message) {
-        Err(WriteError::Ingest(IngestError::TooLarge(message))) => message,
+        Err(IngestError::TooLarge(message)) => message,
         other => panic!("{other:?}"),
     }
 }

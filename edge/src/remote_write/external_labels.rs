@@ -12,6 +12,7 @@ const PREFIX: &str = "exported_";
 const MAX_RENAMES: usize = 8;
 
 /// The external labels, prepared so that adding them allocates no names.
+#[derive(Default)]
 pub struct ExternalLabels<'a> {
     /// The value of each label, and its name with [`MAX_RENAMES`] prefixes. Each of its other names
     /// is an end of that.

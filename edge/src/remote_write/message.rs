@@ -7,7 +7,7 @@ use memchr::memmem;
 use tributary_model::{HaLabels, Limit, LimitExceeded};
 use tributary_otlp::wire::{BrokenWire, each_message};
 use tributary_proto::off_runtime_if_large;
-use tributary_receivers::{IngestError, Reservation, WriteError, WriteFormat};
+use tributary_receivers::{IngestError, Reservation, WriteFormat};
 
 use super::series_reader::{Replica, SeriesReader};
 
@@ -26,14 +26,14 @@ pub(super) enum BadMessage {
     #[error("{0}: lower max_samples_per_send")]
     TooMuch(#[from] LimitExceeded),
     #[error(transparent)]
-    Memory(#[from] WriteError),
+    Memory(#[from] IngestError),
 }
 
-impl From<BadMessage> for WriteError {
+impl From<BadMessage> for IngestError {
     fn from(error: BadMessage) -> Self {
         match error {
-            BadMessage::Wire(_) => IngestError::BadData(error.to_string()).into(),
-            BadMessage::TooMuch(_) => IngestError::TooLarge(error.to_string()).into(),
+            BadMessage::Wire(_) => IngestError::BadData(error.to_string()),
+            BadMessage::TooMuch(_) => IngestError::TooLarge(error.to_string()),
             BadMessage::Memory(error) => error,
         }
     }
@@ -44,7 +44,7 @@ pub fn decompress(
     format: WriteFormat,
     body: &[u8],
     memory: &mut dyn Reservation,
-) -> Result<Vec<u8>, WriteError> {
+) -> Result<Vec<u8>, IngestError> {
     let no_snappy =
         |error: snap::Error| IngestError::BadData(format!("the body is no snappy block: {error}"));
     let no_zstd = |problem: &str| {
@@ -77,7 +77,7 @@ impl<'a> WriteMessage<'a> {
         format: WriteFormat,
         bytes: &'a [u8],
         memory: &mut dyn Reservation,
-    ) -> Result<Self, WriteError> {
+    ) -> Result<Self, IngestError> {
         if !format.is_version_2 {
             return Ok(WriteMessage { bytes, symbols: None });
         }
@@ -90,7 +90,7 @@ impl<'a> WriteMessage<'a> {
         &self,
         names: &HaLabels,
         memory: &mut dyn Reservation,
-    ) -> Result<BTreeSet<Replica<'a>>, WriteError> {
+    ) -> Result<BTreeSet<Replica<'a>>, IngestError> {
         let mut replicas = BTreeSet::new();
         // Most requests come from no HA pair, and this search is much faster than reading labels.
         let name = names.replica_label.as_bytes();

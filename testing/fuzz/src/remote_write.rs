@@ -10,7 +10,7 @@ use tributary_edge::remote_write::{
 };
 use tributary_model::codec::{Reader, Writer};
 use tributary_model::{HaLabels, Labels, RequestSamples, Tenant};
-use tributary_receivers::{WriteError, WriteFormat};
+use tributary_receivers::{IngestError, WriteFormat};
 
 pub(crate) const NOW_MS: i64 = 1_700_000_000_000;
 
@@ -73,7 +73,7 @@ fn check(is_version_2: bool, data: &[u8], of_prost: Option<Vec<Series>>) {
 
 /// Decodes a body as an edge with an external label does. The label `job` names the HA replica, and
 /// its length decides the election.
-fn decode(format: WriteFormat, body: &[u8]) -> Result<Decoded, WriteError> {
+fn decode(format: WriteFormat, body: &[u8]) -> Result<Decoded, IngestError> {
     let bytes = decompress(format, body, &mut ())?;
     let message = WriteMessage::new(format, &bytes, &mut ())?;
     let ha_labels = HaLabels { cluster_label: "__name__".into(), replica_label: "job".into() };

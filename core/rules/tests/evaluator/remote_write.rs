@@ -9,12 +9,13 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tributary_access::{Access, Limits};
-use tributary_edge::remote_write::{Format, SeriesChecks, decode};
-use tributary_model::{HaLabels, Point, SeriesId, Tenant};
+use tributary_edge::remote_write::{Decoder, SeriesChecks, WriteMessage, decompress};
+use tributary_model::{Point, SeriesId, Tenant};
 use tributary_prometheus::Version;
 use tributary_proto::{Cause, Outcome};
 use tributary_query::parse_selector;
 use tributary_query::source::{Selection, SeriesSource};
+use tributary_receivers::WriteFormat;
 use tributary_rules::{Options, RemoteWriteClient, RemoteWriteTarget};
 
 use crate::world::{START_MS, Spans, World};
@@ -45,14 +46,16 @@ impl RemoteWriteClient for Server {
         let account = Access::default().account(&Tenant::default());
         let checks =
             SeriesChecks::new(&account, &Limits::default(), START_MS + 86_400_000, Duration::MAX);
-        let request = decode(
+        let format = WriteFormat { is_version_2: true, is_zstd: false };
+        let bytes = decompress(format, &body, &mut ()).unwrap();
+        let message = WriteMessage::new(format, &bytes, &mut ()).unwrap();
+        let decoder = Decoder {
             checks,
-            Format { is_version_2: true, is_zstd: false },
-            &HaLabels::default(),
-            &body,
-        )
-        .unwrap()
-        .samples;
+            ha_labels: &Default::default(),
+            verdicts: &Default::default(),
+            external: &Default::default(),
+        };
+        let request = decoder.decode(&message, &mut ()).unwrap().samples;
         let mut samples = self.samples.lock();
         let mut requests = self.requests.lock();
         let last_ms = |id| samples.get(&id).and_then(|points| points.last()).map(|point| point.0);

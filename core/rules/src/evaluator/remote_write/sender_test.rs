@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use tributary_access::{Access, Limits};
-use tributary_edge::remote_write::{Format, SeriesChecks, decode};
-use tributary_model::{HaLabels, Labels, Tenant};
+use tributary_edge::remote_write::{Decoder, SeriesChecks, WriteMessage, decompress};
+use tributary_model::{Labels, Tenant};
 use tributary_prometheus::Version;
+use tributary_receivers::WriteFormat;
 
 use super::*;
 use crate::RemoteWriteClient;
@@ -39,8 +40,16 @@ impl RemoteWriteClient for Receiver {
         *self.requests.lock() += 1;
         let account = Access::default().account(&Tenant::default());
         let checks = SeriesChecks::new(&account, &Limits::default(), NOW_MS, Duration::MAX);
-        let format = Format { is_version_2: false, is_zstd: false };
-        let request = decode(checks, format, &HaLabels::default(), &body).unwrap().samples;
+        let format = WriteFormat { is_version_2: false, is_zstd: false };
+        let bytes = decompress(format, &body, &mut ()).unwrap();
+        let message = WriteMessage::new(format, &bytes, &mut ()).unwrap();
+        let decoder = Decoder {
+            checks,
+            ha_labels: &Default::default(),
+            verdicts: &Default::default(),
+            external: &Default::default(),
+        };
+        let request = decoder.decode(&message, &mut ()).unwrap().samples;
         let mut stored = self.stored.lock();
         let mut good = Vec::new();
         let mut rejected = 0;

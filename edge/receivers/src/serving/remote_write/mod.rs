@@ -159,7 +159,7 @@ impl WriteHandler {
         let adds_external_labels = request.adds_external_labels;
         let request =
             WriteRequest { tenant, format, is_import, adds_external_labels, body, memory };
-        let outcome = self.consumer.write(request).await?;
+        let outcome = self.consumer.write(request).await.map_err(RejectReason::from)?;
         self.count(&outcome);
         Ok(outcome_response(outcome, format.is_version_2 || is_import))
     }

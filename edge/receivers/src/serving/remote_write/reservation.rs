@@ -2,7 +2,7 @@
 
 use crate::body_budget::BodyPermit;
 use crate::ingest_error::IngestError;
-use crate::remote_write::{Reservation, WriteError};
+use crate::remote_write::Reservation;
 
 /// A reservation grows by at least this many bytes, so that most series need not touch the budget.
 const STEP_BYTES: usize = 64 << 10;
@@ -14,20 +14,20 @@ pub(super) struct BodyReservation {
 }
 
 impl Reservation for BodyReservation {
-    fn raise_to(&mut self, total_bytes: usize) -> Result<(), WriteError> {
+    fn raise_to(&mut self, total_bytes: usize) -> Result<(), IngestError> {
         let held = self.permit.bytes();
         if total_bytes <= held {
             return Ok(());
         }
         // After a retryable error, the sender would repeat this request for ever.
         if total_bytes > self.max_bytes {
-            return Err(WriteError::Ingest(IngestError::TooLarge(format!(
+            return Err(IngestError::TooLarge(format!(
                 "the decoded request needs more than the {} bytes of memory that one request can \
                  have: lower max_samples_per_send, or raise receivers.max_buffered",
                 self.max_bytes
-            ))));
+            )));
         }
         let wanted = total_bytes.max(held + STEP_BYTES).min(self.max_bytes);
-        self.permit.grow(wanted - held).map_err(|_| WriteError::Busy)
+        Ok(self.permit.grow(wanted - held)?)
     }
 }

@@ -5,7 +5,7 @@ use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Response, StatusCode};
 use tributary_access::Account;
 
-use crate::remote_write::{WriteError, WriteOutcome};
+use crate::remote_write::WriteOutcome;
 use crate::serving::reject_reason::{RejectReason, reason_of};
 
 /// The error for a request of which nothing is stored.
@@ -48,15 +48,6 @@ impl From<RejectReason> for Refusal {
             status: reason.http_status(),
             message: reason.message(),
             retry_after_s: reason.retry_after_s(),
-        }
-    }
-}
-
-impl From<WriteError> for Refusal {
-    fn from(error: WriteError) -> Self {
-        match error {
-            WriteError::Busy => RejectReason::Busy.into(),
-            WriteError::Ingest(error) => RejectReason::Ingest(error).into(),
         }
     }
 }
