@@ -13,11 +13,13 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tributary_model::{Signal, Tenant};
 use tributary_otlp::pod::{PodKey, PodLookup, add_pod_attributes, missing_pod_bytes};
+use tributary_otlp::{count_items, without_broken_items};
 use tributary_receivers::{Consumer, Context, ExportRequest, IngestError, Prepared};
 
 use crate::entry::{Audience, Entry, MAX_BODY_BYTES};
@@ -30,6 +32,7 @@ use crate::sampling::SamplerHandle;
 const MAX_POD_BYTES: usize = 8 << 20;
 /// The most requests that [`Unfinished`] remembers, in about 3 MiB.
 const MAX_UNFINISHED: usize = 1 << 16;
+const NOT_FORWARDED: &str = "items that are not valid protobuf are not forwarded";
 
 #[derive(Clone)]
 pub struct ForwardingConsumer {
@@ -74,24 +77,31 @@ impl Consumer for ForwardingConsumer {
         }
         let prepared =
             self.next.prepare(ExportRequest { is_forwarded: true, ..request.clone() })?;
-        let Prepared { items, is_retry, fingerprint, .. } = prepared;
+        let Prepared { items, has_invalid_items, is_retry, fingerprint, .. } = prepared;
         if is_retry || items == 0 {
             return Ok(prepared);
         }
+        let (request, intact) =
+            if has_invalid_items { intact_part(request, items)? } else { (request, items) };
+        let tenant = request.tenant.clone();
         let request = match self.next.pods() {
             Some(pods) => with_pod_attributes(request, pods)?,
             None => request,
         };
-        let writes = self.writes(request, items)?;
+        let writes = self.writes(request, intact)?;
         let commit = async move {
             for (target, write) in writes {
                 self.unfinished.write_once(fingerprint, target, write).await?;
             }
             let response = prepared.commit.await?;
             self.unfinished.forget(fingerprint);
+            if intact < items {
+                let account = self.context.access.account(&tenant);
+                account.reject("forward_malformed", items - intact, NOT_FORWARDED);
+            }
             Ok(response)
         };
-        Ok(Prepared { items, is_retry, fingerprint, commit: commit.boxed() })
+        Ok(Prepared { items, has_invalid_items, is_retry, fingerprint, commit: commit.boxed() })
     }
 }
 
@@ -100,6 +110,9 @@ impl ForwardingConsumer {
     /// it rejects requests when it is full and clients wait.
     fn writes(&self, request: ExportRequest, items: u64) -> Result<Vec<Write<'_>>, IngestError> {
         let ExportRequest { signal, tenant, body, gzip, .. } = request;
+        if items == 0 {
+            return Ok(Vec::new());
+        }
         if body.len() > MAX_BODY_BYTES {
             return Err(IngestError::TooLarge(format!(
                 "a request that is forwarded can have at most {MAX_BODY_BYTES} bytes: split it"
@@ -159,8 +172,21 @@ impl Unfinished {
     }
 }
 
-/// Gives the resources of spans and logs the attributes of their pods. A request that arrived with
-/// gzip is compressed again.
+/// Removes the items that would make a destination reject all others, and returns how many are left.
+fn intact_part(request: ExportRequest, items: u64) -> Result<(ExportRequest, u64), IngestError> {
+    let ExportRequest { signal, ref body, .. } = request;
+    if request.largest_copy() < body.len() {
+        return Ok((request, items));
+    }
+    let body = request.charged(body.len(), || without_broken_items(signal, body))?;
+    if body == request.body {
+        return Ok((request, items));
+    }
+    let intact = count_items(signal, &body).map_err(IngestError::BadData)?;
+    Ok((with_body(request, body), intact))
+}
+
+/// Gives the resources of spans and logs the attributes of their pods.
 fn with_pod_attributes(
     request: ExportRequest,
     pods: &dyn PodLookup,
@@ -170,16 +196,24 @@ fn with_pod_attributes(
     }
     let find = |key: PodKey<'_>| pods.find(key, request.sender);
     let own_bytes = request.body.len();
-    let limit_bytes = request.budget.as_ref().map_or(usize::MAX, |it| it.largest_beside(own_bytes));
+    let limit_bytes = request.largest_copy();
     let room_bytes = limit_bytes.min(MAX_BODY_BYTES).saturating_sub(own_bytes).min(MAX_POD_BYTES);
-    let added_bytes = missing_pod_bytes(&request.body, &find).min(room_bytes);
+    let added_bytes = missing_pod_bytes(&request.body, &find, room_bytes);
     if added_bytes == 0 {
         return Ok(request);
     }
     let body = request.charged(own_bytes + added_bytes, || {
         add_pod_attributes(&request.body, &find, added_bytes)
     })?;
-    let compress = |_| request.charged(body.len(), || gzip(&body));
-    let gzip = request.gzip.as_ref().map(compress).transpose()?;
-    Ok(ExportRequest { body, gzip, ..request })
+    Ok(with_body(request, body))
+}
+
+/// Replaces the body of a request. If that arrived with gzip, the new one is compressed too, unless
+/// there is no memory for it.
+fn with_body(mut request: ExportRequest, body: Bytes) -> ExportRequest {
+    request.body = body;
+    if request.gzip.take().is_some() {
+        request.gzip = request.charged(request.body.len(), || gzip(&request.body)).ok();
+    }
+    request
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 use tributary_model::{Encoding, Limit, Signal};
@@ -49,6 +50,9 @@ pub struct SourceReader {
     status: Arc<SourceStatus>,
     sink: SourceSink,
     budget: BodyBudget,
+    /// The end of the messages that the edge has refused for now, by partition. They are joined in
+    /// the same way again, so that forwarding recognises them if it has queued them already.
+    refused_ends: Mutex<BTreeMap<(Signal, i32), u64>>,
 }
 
 /// The edge that takes the messages of a source.
@@ -91,7 +95,7 @@ impl SourceReader {
     ) -> Self {
         let Context { metrics, memory_limits, .. } = sink.context.clone();
         let budget = BodyBudget::new(DECODED_BYTES, DECODED_BYTES / 2, metrics, memory_limits);
-        SourceReader { options, consumer, status, sink, budget }
+        SourceReader { options, consumer, status, sink, budget, refused_ends: Mutex::default() }
     }
 
     pub fn status(&self) -> Arc<SourceStatus> {
@@ -184,9 +188,13 @@ impl SourceReader {
         let mut joins = self.options.encoding == Encoding::Protobuf && signal != Signal::Profiles;
         while !messages.is_empty() {
             let mut bytes = 0;
+            let last = self.refused_ends.lock().remove(&partition).unwrap_or(u64::MAX);
             let fitting = messages.iter().take_while(|message| {
                 bytes += message.body.len();
-                joins && bytes <= JOINED_BYTES && is_whole(&message.body)
+                joins
+                    && message.offset.offset <= last
+                    && bytes <= JOINED_BYTES
+                    && is_whole(&message.body)
             });
             let length = fitting.count().max(1);
             let end = messages
@@ -203,6 +211,7 @@ impl SourceReader {
                 Err(error) if error.is_retryable() => {
                     self.sink.context.metrics.count_error(&error);
                     *status.refusal() = Some(error.to_string());
+                    self.refused_ends.lock().insert(partition, end.offset);
                     break;
                 }
                 // Each is tried alone, so that only those at fault are skipped.

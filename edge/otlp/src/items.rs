@@ -1,19 +1,23 @@
-//! Counts the items of a request: its spans, data points, log records or profiles.
+//! Counts the items of a request: its spans, data points, log records or profiles. It also removes
+//! those that are broken.
 //!
 //! The request is scanned without building it in memory, so a request of many tiny parts costs no
-//! memory. Only the levels above the items are parsed: an error inside an item is not found.
+//! memory.
 
 use tributary_model::Signal;
 
-use crate::fields::{fields, values};
+use crate::fields::{begin_nested, end_nested, fields, values};
+use crate::schema::{self, Kind, Schema, Shape};
 use crate::wire::{BrokenWire, each_message};
 
 /// The fields of a metric that have data points: gauge, sum, histogram, exponential histogram and
 /// summary.
 const METRIC_DATA: [u32; 5] = [5, 7, 9, 10, 11];
+/// The nesting of messages at which decoders give up.
+const MAX_LEVELS: usize = 100;
 
 /// The requests of all signals have the same field numbers down to their spans, metrics, log
-/// records or profiles.
+/// records or profiles. An error inside one of those is not found.
 pub fn count_items(signal: Signal, request: &[u8]) -> Result<u64, String> {
     let mut items = 0;
     let counted = each_message::<BrokenWire>(request, 1, |resource_block| {
@@ -26,6 +30,45 @@ pub fn count_items(signal: Signal, request: &[u8]) -> Result<u64, String> {
     });
     counted.map_err(|error| format!("not an OTLP {} request: {error}", signal.name()))?;
     Ok(items)
+}
+
+/// Copies a request without the items that are not valid protobuf, or whose resource, scope or
+/// metric is not. Other servers would reject the whole request for one of them.
+pub fn without_broken_items(signal: Signal, request: &[u8]) -> Vec<u8> {
+    let Some(schema) = schema::request(signal) else { return request.into() };
+    let mut out = Vec::with_capacity(request.len());
+    put_intact(&mut out, request, schema, MAX_LEVELS);
+    out
+}
+
+/// Copies the fields of a message. Returns false if it is broken elsewhere than in its items.
+fn put_intact(out: &mut Vec<u8>, message: &[u8], schema: Schema, levels: usize) -> bool {
+    for field in fields(message) {
+        let Ok(field) = field else { return false };
+        let known = schema.iter().find(|known| known.number == field.key().field());
+        if known.is_some_and(|known| !known.accepts(field.key())) {
+            return false;
+        }
+        let (known, inner): (_, Schema) = match known.map(|known| (known, known.kind)) {
+            Some((known, Kind::Message(inner))) => (known, inner),
+            Some((known, Kind::Attribute)) => (known, &schema::KEY_VALUE),
+            Some((known, Kind::Value)) => (known, &schema::ANY_VALUE),
+            _ => {
+                out.extend_from_slice(field.whole);
+                continue;
+            }
+        };
+        let before = out.len();
+        let start = begin_nested(out, known.number);
+        if levels > 0 && put_intact(out, field.value, inner, levels - 1) {
+            end_nested(out, start);
+        } else if matches!(known.shape, Shape::Items | Shape::Blocks) {
+            out.truncate(before);
+        } else {
+            return false;
+        }
+    }
+    true
 }
 
 /// Counts up to the first error, since a broken metric does not make its request invalid.

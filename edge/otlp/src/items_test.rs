@@ -43,3 +43,16 @@ fn truncated_messages_are_rejected() {
         assert!(count_items(Signal::Metrics, &protobuf[..end]).is_err(), "cut at {end}");
     }
 }
+
+#[test]
+fn only_broken_items_are_removed() {
+    let intact = metrics().encode_to_vec();
+    let point_with_a_cut_attribute = b"\x0a\x0a\x12\x08\x12\x06\x2a\x04\x0a\x02\x3a\x7f";
+    let request = [&point_with_a_cut_attribute[..], &intact].concat();
+    assert_eq!(count_items(Signal::Metrics, &request), Ok(16));
+    ExportMetricsServiceRequest::decode(&*request).unwrap_err();
+    let repaired = without_broken_items(Signal::Metrics, &request);
+    assert_eq!(count_items(Signal::Metrics, &repaired), Ok(15));
+    ExportMetricsServiceRequest::decode(&*repaired).unwrap();
+    assert!(repaired.ends_with(&intact));
+}

@@ -34,7 +34,7 @@ pub use group_table::{
     Definition, Definitions, Generation, GroupIndex, GroupNumber, GroupTable, Interned,
     TenantLimits,
 };
-pub use items::count_items;
+pub use items::{count_items, without_broken_items};
 pub use json::{Converted, JsonError, convert_json, json_to_protobuf};
 pub use request_deltas::{BucketCount, Cell, Observation, RequestDeltas};
 pub use walker::{MAX_ATTRIBUTE_KEYS, WalkError, Walked, Walker};

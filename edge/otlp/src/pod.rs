@@ -16,6 +16,8 @@ pub const WORKLOAD: &str = "k8s.workload.name";
 
 const REQUEST_BLOCKS: u32 = 1;
 const BLOCK_RESOURCE: u32 = 1;
+const BLOCK_SCOPES: u32 = 2;
+const SCOPE_ITEMS: u32 = 2;
 const RESOURCE_ATTRIBUTES: u32 = 1;
 const KEY_VALUE_KEY: u32 = 1;
 const KEY_VALUE_VALUE: u32 = 2;
@@ -69,11 +71,20 @@ impl Pod {
     }
 }
 
-/// The most bytes that [`add_pod_attributes`] adds to a request. It is 0 if no resource lacks an
-/// attribute of its pod.
-pub fn missing_pod_bytes(request: &[u8], find: FindPod<'_>) -> usize {
-    let missing = values(request, REQUEST_BLOCKS).map(|block| missing_attributes(block, find));
-    missing.filter(|missing| !missing.is_empty()).map(|missing| missing.len() + FRAME_BYTES).sum()
+/// The most bytes that [`add_pod_attributes`] adds to a request, up to `limit_bytes`. It is 0 if no
+/// resource lacks an attribute of its pod.
+pub fn missing_pod_bytes(request: &[u8], find: FindPod<'_>, limit_bytes: usize) -> usize {
+    let mut bytes = 0;
+    for block in values(request, REQUEST_BLOCKS) {
+        let missing = missing_attributes(block, find);
+        if !missing.is_empty() {
+            bytes += missing.len() + FRAME_BYTES;
+        }
+        if bytes >= limit_bytes {
+            return limit_bytes;
+        }
+    }
+    bytes
 }
 
 /// Copies a valid request of any signal, and gives each resource the attributes of its pod that it
@@ -82,13 +93,16 @@ pub fn add_pod_attributes(request: &[u8], find: FindPod<'_>, mut room_bytes: usi
     let mut out = Vec::with_capacity(request.len() + room_bytes);
     for field in fields(request).flatten() {
         let block = field.value;
-        let missing =
-            if field.is(REQUEST_BLOCKS) { missing_attributes(block, find) } else { Vec::new() };
-        if missing.is_empty() || missing.len() + FRAME_BYTES > room_bytes {
+        let is_edited = field.is(REQUEST_BLOCKS) && room_bytes > 0;
+        let missing = if is_edited { missing_attributes(block, find) } else { Vec::new() };
+        let left_bytes = room_bytes.checked_sub(missing.len() + FRAME_BYTES);
+        if !missing.is_empty() {
+            room_bytes = left_bytes.unwrap_or(0);
+        }
+        if missing.is_empty() || left_bytes.is_none() {
             out.extend_from_slice(field.whole);
             continue;
         }
-        room_bytes -= missing.len() + FRAME_BYTES;
         let block_start = begin_nested(&mut out, REQUEST_BLOCKS);
         let resource_start = begin_nested(&mut out, BLOCK_RESOURCE);
         values(block, BLOCK_RESOURCE).for_each(|part| out.extend_from_slice(part));
@@ -101,20 +115,30 @@ pub fn add_pod_attributes(request: &[u8], find: FindPod<'_>, mut room_bytes: usi
     out
 }
 
-/// The attributes that the resource of a block lacks, encoded as its fields.
+/// The attributes that the resource of a block lacks, encoded as its fields. A block without items
+/// needs none.
 fn missing_attributes(block: &[u8], find: FindPod<'_>) -> Vec<u8> {
-    let attribute = |key: &str| {
-        let mut all = values(block, BLOCK_RESOURCE).flat_map(|it| values(it, RESOURCE_ATTRIBUTES));
-        all.find(|attribute| value(attribute, KEY_VALUE_KEY) == key.as_bytes())
-    };
-    let text = |key: &str| {
-        str::from_utf8(value(value(attribute(key)?, KEY_VALUE_VALUE), ANY_VALUE_STRING)).ok()
-    };
     let mut missing = Vec::new();
-    let Some(pod) = Pod::of_resource([POD_UID, POD_IP, POD_NAME].map(text), find) else {
+    if values(block, BLOCK_SCOPES).all(|scope| values(scope, SCOPE_ITEMS).next().is_none()) {
         return missing;
+    }
+    let attributes = || {
+        let all = values(block, BLOCK_RESOURCE).flat_map(|part| values(part, RESOURCE_ATTRIBUTES));
+        all.map(|attribute| (value(attribute, KEY_VALUE_KEY), attribute))
     };
-    for (key, text) in pod.all_attributes().filter(|(key, _)| attribute(key).is_none()) {
+    let mut identity = [None; 3];
+    for (key, attribute) in attributes() {
+        if let Some(at) = [POD_UID, POD_IP, POD_NAME].iter().position(|it| it.as_bytes() == key) {
+            let text = value(value(attribute, KEY_VALUE_VALUE), ANY_VALUE_STRING);
+            identity[at] = identity[at].or(str::from_utf8(text).ok());
+        }
+    }
+    let Some(pod) = Pod::of_resource(identity, find) else { return missing };
+    let mut lacking = Vec::from_iter(pod.all_attributes());
+    for (own, _) in attributes() {
+        lacking.retain(|(key, _)| key.as_bytes() != own);
+    }
+    for (key, text) in lacking {
         let attribute_start = begin_nested(&mut missing, RESOURCE_ATTRIBUTES);
         put_message(&mut missing, KEY_VALUE_KEY, key.as_bytes());
         let value_start = begin_nested(&mut missing, KEY_VALUE_VALUE);

@@ -59,12 +59,14 @@ pub trait Consumer: Send + Sync + 'static {
 }
 
 /// A request that a consumer will accept, and for which it has reserved room. If it is dropped, the
-/// request has not been stored or remembered.
+/// request is not stored, and a retry counts as new.
 #[must_use = "nothing is written until it is committed"]
 pub struct Prepared<'a, T = Option<PartialSuccess>> {
     /// The number of spans, data points, log records or profiles, including those that are not
     /// stored. It is not known for a retry.
     pub items: u64,
+    /// Whether some of them may not be valid protobuf.
+    pub has_invalid_items: bool,
     /// Whether the same request was accepted before, or is being committed. It is not forwarded
     /// again.
     pub is_retry: bool,
@@ -89,12 +91,19 @@ pub struct Context {
 impl<'a, T: Send + 'a> Prepared<'a, T> {
     /// A request of which the consumer writes nothing.
     pub fn unwritten(items: u64, response: T) -> Self {
-        Prepared { items, is_retry: false, fingerprint: None, commit: ready(Ok(response)).boxed() }
+        let commit = ready(Ok(response)).boxed();
+        Prepared { items, has_invalid_items: false, is_retry: false, fingerprint: None, commit }
     }
 
     /// Has `then` change the response, once the request is committed.
     pub fn map<U>(self, then: impl FnOnce(T) -> U + Send + 'a) -> Prepared<'a, U> {
-        let Prepared { items, is_retry, fingerprint, commit } = self;
-        Prepared { items, is_retry, fingerprint, commit: commit.map_ok(then).boxed() }
+        let Prepared { items, has_invalid_items, is_retry, fingerprint, commit } = self;
+        Prepared {
+            items,
+            has_invalid_items,
+            is_retry,
+            fingerprint,
+            commit: commit.map_ok(then).boxed(),
+        }
     }
 }

@@ -86,6 +86,13 @@ impl ExportRequest {
         })
     }
 
+    /// The size limit of a changed copy of the body.
+    pub fn largest_copy(&self) -> usize {
+        // The buffer of a decompressed body may be twice as large as its content.
+        let held_bytes = 2 * (self.body.len() + self.gzip.as_ref().map_or(0, Bytes::len));
+        self.budget.as_ref().map_or(usize::MAX, |budget| budget.largest_beside(held_bytes))
+    }
+
     /// Has `write` make a buffer of at most `bytes`, which counts against the request's budget.
     pub fn charged(
         &self,

@@ -84,6 +84,7 @@ impl EdgeHandle {
         };
         Ok(Prepared {
             items,
+            has_invalid_items: items > answer.spans(),
             is_retry: false,
             fingerprint: Some(fingerprint.0),
             commit: commit.boxed(),
@@ -109,7 +110,11 @@ impl EdgeHandle {
                 first.map(|outcome| outcome.unwrap_or(Err(IngestError::Stopping))).boxed()
             }
         };
-        let retry = Prepared { items: 0, is_retry: true, fingerprint: None, commit: first };
+        let retry = Prepared {
+            is_retry: true,
+            commit: first,
+            ..Prepared::unwritten(0, TraceResponse::default())
+        };
         Err(retry.map(|answer| {
             self.metrics.requests_duplicate.add(1);
             answer

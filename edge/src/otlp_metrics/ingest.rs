@@ -71,6 +71,7 @@ impl EdgeHandle {
         };
         Ok(Prepared {
             items,
+            has_invalid_items: rejected_points > 0,
             is_retry: false,
             fingerprint: Some(fingerprint.0),
             commit: commit.boxed(),

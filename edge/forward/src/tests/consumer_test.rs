@@ -157,14 +157,21 @@ async fn request_above_the_rate_is_forwarded_only_once_it_is_accepted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn request_that_the_edge_finds_invalid_is_not_forwarded() {
+async fn invalid_requests_and_broken_spans_are_not_forwarded() {
     let server = Server::up();
     let node = Node::start(&server, false).await;
     let broken = nested(&[1, 2, 2], b"\x2a\x7f");
-    let refused = node.consumer.consume(ExportRequest::new(Signal::Traces, shop(), broken.into()));
+    let refused =
+        node.consumer.consume(ExportRequest::new(Signal::Traces, shop(), broken.clone().into()));
     assert!(matches!(refused.await, Err(IngestError::BadData(_))));
     settle().await;
     assert_eq!(server.items(), 0);
+
+    let mut request = node.decode(Signal::Traces, &traces(&[span("intact")])).unwrap();
+    request.body = [&broken[..], &request.body].concat().into();
+    assert_eq!(node.consumer.consume(request).await.unwrap().unwrap().rejected, 1);
+    settle().await;
+    assert_eq!((node.counted(), server.items()), (1, 1));
 }
 
 #[tokio::test(start_paused = true)]

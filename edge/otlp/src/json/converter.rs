@@ -34,6 +34,7 @@ pub(super) struct Converter<'a> {
     rejected: u64,
     first_rejection: Option<WrongValue>,
     first_hashed_id: Option<WrongValue>,
+    first_emptied_value: Option<usize>,
     first_unknown_field: Option<usize>,
 }
 
@@ -61,6 +62,7 @@ impl<'a> Converter<'a> {
             rejected: 0,
             first_rejection: None,
             first_hashed_id: None,
+            first_emptied_value: None,
             first_unknown_field: None,
         }
     }
@@ -105,7 +107,7 @@ impl<'a> Converter<'a> {
             };
             if wrong.is_some() && is_any_value {
                 self.out.truncate(before);
-                self.put_as_string(position, token)?;
+                self.replace_value(position, token)?;
             } else {
                 first_wrong = first_wrong.or(wrong);
             }
@@ -184,17 +186,22 @@ impl<'a> Converter<'a> {
             }
             _ => {
                 self.scanner.skip(token)?;
-                self.put_as_string(position, token)?;
+                self.replace_value(position, token)?;
             }
         }
         end_nested(&mut self.out, start);
         Ok(())
     }
 
-    /// Writes the value that has just been read as the string of an `AnyValue`.
+    /// Writes the scalar that has just been read as the string of an `AnyValue`. An object or a list
+    /// is left out, since masks would not find the keys and escaped texts in its JSON.
     #[cold]
-    fn put_as_string(&mut self, position: usize, token: Token<'_>) -> Result<()> {
+    fn replace_value(&mut self, position: usize, token: Token<'_>) -> Result<()> {
         let text = match token {
+            Token::Object | Token::List => {
+                self.first_emptied_value.get_or_insert(position);
+                return Ok(());
+            }
             Token::Text(text) => text,
             _ => Text { written: self.scanner.since(position), has_escapes: false },
         };
@@ -245,6 +252,13 @@ impl<'a> Converter<'a> {
     fn warning(&self) -> Option<String> {
         if let Some(wrong) = self.first_hashed_id {
             return Some(format!("invalid ids were replaced by hashes: {}", self.describe(wrong)));
+        }
+        if let Some(position) = self.first_emptied_value {
+            return Some(format!(
+                "arrays or maps that are invalid or have more than {MAX_VALUE_LEVELS} levels were \
+                 left out of their attributes, at {}",
+                self.scanner.describe(position)
+            ));
         }
         match self.first_unknown_field {
             Some(position) if self.items == 0 => Some(format!(

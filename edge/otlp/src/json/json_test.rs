@@ -74,7 +74,7 @@ fn scalars_are_read_in_all_their_forms() {
 }
 
 #[test]
-fn wrong_value_of_an_attribute_becomes_a_string() {
+fn wrong_scalar_of_an_attribute_becomes_a_string() {
     for (json, text) in [
         (r#"{"intValue":1e+21}"#, "1e+21"),
         (r#"{"intValue":9223372036854775808}"#, "9223372036854775808"),
@@ -82,8 +82,6 @@ fn wrong_value_of_an_attribute_becomes_a_string() {
         (r#"{"stringValue":1}"#, "1"),
         (r#"{"boolValue":"true"}"#, "true"),
         (r#"{"bytesValue":"?"}"#, "?"),
-        (r#"{"arrayValue":[1, 2]}"#, "[1, 2]"),
-        (r#"{"kvlistValue":{"values":{}}}"#, r#"{"values":{}}"#),
         (r#""a\tb""#, "a\tb"),
     ] {
         assert_eq!(value_of(json), string(text), "{json}");
@@ -91,10 +89,16 @@ fn wrong_value_of_an_attribute_becomes_a_string() {
 }
 
 #[test]
-fn deep_value_is_kept_within_the_nesting_that_decoders_accept() {
+fn invalid_or_deep_map_is_left_out_of_its_span_with_a_warning() {
     let open = r#"{"kvlistValue":{"values":[{"value":"#.repeat(100);
     let deep = format!(r#"{open}{{"stringValue":"innermost"}}{}"#, "}]}}".repeat(100));
-    assert!(format!("{:?}", value_of(&deep)).contains("innermost"));
+    let entries = r#"[{"key":"password","value":{"stringValue":"innermost"}},{"key":1}]"#;
+    for value in [deep, format!(r#"{{"kvlistValue":{{"values":{entries}}}}}"#)] {
+        let converted = convert(Signal::Traces, &with_value(&value)).unwrap();
+        let [span] = spans_of(&converted).try_into().unwrap();
+        assert!(span.attributes[0].key == "k" && !format!("{span:?}").contains("innermost"));
+        assert!(converted.problem.unwrap().contains("were left out"));
+    }
     for json in [format!(r#"{{"x":{}"#, "[".repeat(100_000)), with_value(&open.repeat(1000))] {
         assert!(error(&json).ends_with("nested deeper than 500 levels"));
     }
@@ -102,7 +106,7 @@ fn deep_value_is_kept_within_the_nesting_that_decoders_accept() {
 
 #[test]
 fn invalid_ids_become_hashes_that_keep_a_trace_together() {
-    let root = r#"{"traceId":"no hex","spanId":"7","parentSpanId":""}"#;
+    let root = r#"{"traceId":"no hex","spanId":"7","parentSpanId":"0"}"#;
     let child = r#"{"traceId":"no hex","spanId":"5B8efff798038103","parentSpanId":"7"}"#;
     let other = r#"{"traceId":"5b8efff7","spanId":"W47/95gDgQM="}"#;
     let converted = convert(Signal::Traces, &request(&[root, child, other].join(","))).unwrap();

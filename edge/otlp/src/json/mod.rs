@@ -11,7 +11,8 @@
 //!
 //! Only broken syntax fails a whole request. A value of the wrong type costs as little as possible:
 //!
-//! - The value of an attribute, or the body of a log record, becomes a string with its JSON.
+//! - In the value of an attribute or the body of a log record, a scalar becomes a string. An array
+//!   or a map is left out.
 //! - An id is replaced by its hash, so that the spans of a trace stay together.
 //! - Otherwise the span, log record or data point is rejected. If the value belongs to a resource,
 //!   a scope or a metric, all items of that are.
