@@ -16,7 +16,7 @@
 //!
 //! - The `workspace` has what a round needs while it is prepared. It never waits for the network.
 //! - The `scheduler` of each destination has the finished messages, which are charged by their
-//!   size.
+//!   size, and a reserve for small rounds.
 
 mod messages;
 mod reading;

@@ -14,7 +14,7 @@ use tributary_proto::{Backoff, Outcome, off_runtime_if_large};
 
 use super::messages;
 use super::reading::Input;
-use super::scheduler::{Grant, Scheduler};
+use super::scheduler::{Grant, Need, Scheduler};
 use super::step::Step;
 use super::workspace::{SlotSize, Workspace};
 use crate::destination_metrics::DropReason;
@@ -147,10 +147,25 @@ impl Rounds<'_> {
     /// Waits for the tenant's turn, and prepares a round. Returns `None` if its entries are gone.
     async fn next_round(&self, kept: &mut KeptReader) -> Result<Option<Round>, Failure> {
         let tenant = &self.queue.key().tenant;
-        let destination = &self.scheduler.destination;
-        let reserved_bytes = messages::max_bytes(destination);
         let is_shared = self.access.is_shared(tenant);
-        let mut grant = self.scheduler.acquire(tenant, is_shared, reserved_bytes).await;
+        let grant = self.scheduler.acquire(tenant, is_shared, Need::SmallRound).await;
+        let is_small = grant.is_small();
+        let round = self.prepare(grant, kept).await?;
+        if round.is_some() || !is_small {
+            return Ok(round);
+        }
+        let grant = self.scheduler.acquire(tenant, is_shared, Need::AnyRound).await;
+        self.prepare(grant, kept).await
+    }
+
+    /// Returns `None` if the entries are gone, or if the round needs more than a small grant.
+    async fn prepare(
+        &self,
+        mut grant: Grant,
+        kept: &mut KeptReader,
+    ) -> Result<Option<Round>, Failure> {
+        let tenant = &self.queue.key().tenant;
+        let destination = &self.scheduler.destination;
         for size in [SlotSize::Small, SlotSize::Large] {
             let _slot = self.workspace.enter(tenant, size).await;
             let Some(plan) = self.cursor.plan(self.window()) else { break };
@@ -158,14 +173,18 @@ impl Rounds<'_> {
                 self.cursor.report_failure(format!("the queue cannot be read: {error}"), "");
                 Failure::default()
             })?;
-            let Some(input) = input else { continue };
+            let input = match input {
+                Some(input) => input,
+                None if grant.is_small() => break,
+                None => continue,
+            };
             let Some(attempt) = self.cursor.begin(&plan, input.end, input.arrival_ms()) else {
                 break;
             };
             let prepare = || messages::prepare(destination, &plan, &input);
             let steps = off_runtime_if_large(input.plain_bytes(), prepare);
-            grant.set_bytes(steps.iter().map(Step::bytes).sum());
-            return Ok(Some(Round { steps, attempt, grant }));
+            let fits = grant.try_set_bytes(steps.iter().map(Step::bytes).sum());
+            return Ok(fits.then_some(Round { steps, attempt, grant }));
         }
         Ok(None)
     }

@@ -10,12 +10,15 @@ use tributary_access::fits_share;
 use tributary_model::Tenant;
 use tributary_proto::Gauge;
 
+use super::messages;
 use crate::destination::Destination;
 
 /// Memory for the messages in flight to all destinations, and the most that one of them gets. A
 /// destination can exceed its part by one round.
 const ALL_MESSAGES_BYTES: u64 = 64 << 20;
 const DESTINATION_MESSAGES_BYTES: u64 = 16 << 20;
+/// The largest round that the reserve of a destination takes.
+const SMALL_ROUND_BYTES: u64 = 2 << 20;
 /// A message costs its tenant at least this many bytes.
 const MIN_COST_BYTES: u64 = 1 << 10;
 /// The most senders that repeat a request at once, among those that keep failing.
@@ -27,6 +30,10 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 ///
 /// A free slot goes to the waiting tenant that has sent the fewest bytes, which is start-time fair
 /// queueing. `FairSlots` would count requests, whose sizes differ by a factor of 1,000.
+///
+/// A single large round can fill the destination's part of the memory until its request times out.
+/// So the destination has a **reserve** of the same size, from which each tenant that holds no
+/// memory can have one small round.
 pub(crate) struct Scheduler {
     pub(crate) destination: Destination,
     memory: Arc<MessageMemory>,
@@ -51,6 +58,7 @@ pub(super) struct Grant {
 struct Resources {
     slots: u64,
     bytes: u64,
+    reserve_bytes: u64,
 }
 
 #[derive(Default)]
@@ -71,8 +79,18 @@ struct TenantState {
     waiting: VecDeque<Waiter>,
 }
 
+/// The memory that a waiter needs beside its slot.
+#[derive(Clone, Copy)]
+pub(super) enum Need {
+    /// It has its memory already.
+    Nothing,
+    /// The memory for any round, or for a small one while that is not free.
+    SmallRound,
+    AnyRound,
+}
+
 struct Waiter {
-    bytes: u64,
+    need: Need,
     answer: oneshot::Sender<Grant>,
 }
 
@@ -85,18 +103,18 @@ impl Scheduler {
         Arc::new(Scheduler { destination, memory, state: Mutex::default(), probes })
     }
 
-    /// Waits for a slot, and reserves `bytes`.
+    /// Waits for a slot, and for the memory of a round.
     pub(super) async fn acquire(
         self: &Arc<Self>,
         tenant: &Tenant,
         is_shared: bool,
-        bytes: usize,
+        need: Need,
     ) -> Grant {
         let (answer, answered) = oneshot::channel();
         self.change(tenant, |of_tenant, _, virtual_bytes| {
             of_tenant.is_shared = is_shared && self.destination.tenants.len() != 1;
             of_tenant.sent_bytes = of_tenant.sent_bytes.max(virtual_bytes);
-            of_tenant.waiting.push_back(Waiter { bytes: bytes as u64, answer });
+            of_tenant.waiting.push_back(Waiter { need, answer });
         });
         answered.await.expect(ANSWERED)
     }
@@ -123,10 +141,10 @@ impl Scheduler {
 
     fn serve(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
         let part_bytes = ALL_MESSAGES_BYTES / self.memory.schedulers.get();
-        let limit = Resources {
-            slots: self.destination.concurrency as u64,
-            bytes: part_bytes.min(DESTINATION_MESSAGES_BYTES),
-        };
+        let part_bytes = part_bytes.min(DESTINATION_MESSAGES_BYTES);
+        let slots = self.destination.concurrency as u64;
+        let limit = Resources { slots, bytes: part_bytes, reserve_bytes: part_bytes };
+        let round_bytes = messages::max_bytes(&self.destination) as u64;
         let State { used, virtual_bytes, tenants } = &mut *state;
         // A tenant that is ahead of the others is remembered while the destination is busy.
         tenants.retain(|_, of_tenant| {
@@ -134,13 +152,14 @@ impl Scheduler {
             of_tenant.is_active() || (used.slots > 0 && of_tenant.sent_bytes > *virtual_bytes)
         });
         let mut granted = Vec::new();
-        while let Some((tenant, of_tenant)) = tenants
+        while let Some(((position, held), tenant, of_tenant)) = tenants
             .iter_mut()
-            .filter(|(_, of_tenant)| of_tenant.may_take(*used, limit))
-            .min_by_key(|(_, of_tenant)| of_tenant.sent_bytes)
+            .filter_map(|(tenant, of_tenant)| {
+                Some((of_tenant.next_to_serve(*used, limit, round_bytes)?, tenant, of_tenant))
+            })
+            .min_by_key(|(_, _, of_tenant)| of_tenant.sent_bytes)
         {
-            let Waiter { bytes, answer } = of_tenant.waiting.pop_front().expect("it has a waiter");
-            let held = Resources { slots: 1, bytes };
+            let answer = of_tenant.waiting.remove(position).expect("it was just found").answer;
             of_tenant.held.replace(Resources::default(), held);
             used.replace(Resources::default(), held);
             *virtual_bytes = of_tenant.sent_bytes.max(*virtual_bytes);
@@ -159,9 +178,23 @@ impl Drop for Scheduler {
 }
 
 impl Grant {
-    /// Replaces the reserved memory by the size that the messages have.
-    pub(super) fn set_bytes(&mut self, bytes: usize) {
-        self.hold(Resources { bytes: bytes as u64, ..self.held });
+    /// Whether the memory is from the reserve, and so only enough for a small round.
+    pub(super) fn is_small(&self) -> bool {
+        self.held.reserve_bytes > 0
+    }
+
+    /// Replaces the granted memory by the size that the messages have. Returns `false` if they are
+    /// too large for the reserve.
+    pub(super) fn try_set_bytes(&mut self, bytes: usize) -> bool {
+        let bytes = bytes as u64;
+        if !self.is_small() {
+            self.hold(Resources { bytes, ..self.held });
+        } else if bytes <= SMALL_ROUND_BYTES {
+            self.hold(Resources { reserve_bytes: bytes, ..self.held });
+        } else {
+            return false;
+        }
+        true
     }
 
     /// Counts a message against the tenant's share of the destination's throughput.
@@ -175,7 +208,7 @@ impl Grant {
     pub(super) async fn pass(&mut self) {
         let (answer, answered) = oneshot::channel();
         self.scheduler.change(&self.tenant, |of_tenant, _, _| {
-            of_tenant.waiting.push_front(Waiter { bytes: 0, answer });
+            of_tenant.waiting.push_front(Waiter { need: Need::Nothing, answer });
         });
         self.hold(Resources { slots: 0, ..self.held });
         let mut next = answered.await.expect(ANSWERED);
@@ -199,22 +232,45 @@ impl Drop for Grant {
 
 impl TenantState {
     fn is_active(&self) -> bool {
-        self.held.slots > 0 || self.held.bytes > 0 || !self.waiting.is_empty()
+        self.held.slots > 0 || self.holds_memory() || !self.waiting.is_empty()
     }
 
-    /// Whether the first waiter can be served. A tenant whose requests hang leaves half of the
-    /// slots and some of the memory to the others.
-    fn may_take(&self, used: Resources, limit: Resources) -> bool {
-        let Some(waiter) = self.waiting.front() else { return false };
+    fn holds_memory(&self) -> bool {
+        self.held.bytes > 0 || self.held.reserve_bytes > 0
+    }
+
+    /// The position of the first waiter that can be served, and what it gets. A tenant whose
+    /// requests hang leaves half of the slots to the others.
+    fn next_to_serve(
+        &self,
+        used: Resources,
+        limit: Resources,
+        round_bytes: u64,
+    ) -> Option<(usize, Resources)> {
         let free_slots = limit.slots - used.slots;
         let free_bytes = limit.bytes.saturating_sub(used.bytes);
         let has_slot = free_slots > 0
             && (!self.is_shared
                 || self.held.slots == 0
                 || fits_share(self.held.slots + 1, free_slots - 1));
+        if !has_slot {
+            return None;
+        }
         let has_memory =
             free_bytes > 0 && (!self.is_shared || fits_share(self.held.bytes, free_bytes / 2));
-        has_slot && (has_memory || waiter.bytes == 0)
+        let has_reserve = used.reserve_bytes < limit.reserve_bytes && !self.holds_memory();
+        let slot = Resources { slots: 1, ..Resources::default() };
+        self.waiting.iter().enumerate().find_map(|(position, waiter)| {
+            let granted = match waiter.need {
+                Need::Nothing => slot,
+                _ if has_memory => Resources { bytes: round_bytes, ..slot },
+                Need::SmallRound if has_reserve => {
+                    Resources { reserve_bytes: SMALL_ROUND_BYTES, ..slot }
+                }
+                _ => return None,
+            };
+            Some((position, granted))
+        })
     }
 }
 
@@ -223,6 +279,7 @@ impl Resources {
     fn replace(&mut self, old: Resources, new: Resources) {
         self.slots = self.slots - old.slots + new.slots;
         self.bytes = self.bytes - old.bytes + new.bytes;
+        self.reserve_bytes = self.reserve_bytes - old.reserve_bytes + new.reserve_bytes;
     }
 }
 

@@ -31,7 +31,8 @@ async fn requests_that_grow_take_no_memory_during_a_backoff_and_little_in_flight
         running.append(resources("evil", 5000)).await.unwrap();
         sleep(Duration::from_secs(1)).await;
     }
-    assert_eq!((down.received.lock().len(), held_bytes(&down)), (1, 0));
+    assert_eq!(down.received.lock().len(), 1);
+    assert_eq!(held_bytes(&down), 0);
     assert!((1..12 << 20).contains(&held_bytes(&hanging)), "{}", held_bytes(&hanging));
     running.send("shop", "hello").await.unwrap();
     sleep(Duration::from_secs(1)).await;
@@ -64,4 +65,42 @@ async fn what_the_edits_make_of_a_request_beyond_their_limit_is_counted() {
     settle().await;
     assert!((10_000..10_500).contains(&server.items()), "{}", server.items());
     assert_eq!(server.items() + running.dropped("too_large"), 100_000);
+}
+
+/// A destination whose whole part of the memory is held by a request that gets no response.
+async fn filled_by_one_tenant(server: &Arc<Server>) -> Running {
+    let destination = Destination { message_bytes: 32 << 20, concurrency: 64, ..server.named("a") };
+    let running = Running::start_large(vec![destination]).await;
+    running.send("large", &"x".repeat(17 << 20)).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    running
+}
+
+#[tokio::test(start_paused = true)]
+async fn small_requests_go_on_while_a_large_one_holds_the_memory_and_other_large_ones_wait() {
+    let server = Server::new(|sent| match sent.tenant.as_str() {
+        "large" => Response::After(Duration::from_secs(30)),
+        _ => AT_ONCE,
+    });
+    let running = filled_by_one_tenant(&server).await;
+    running.send("medium", &"x".repeat(3 << 20)).await.unwrap();
+    running.send("larger", &"x".repeat(5 << 20)).await.unwrap();
+    for sent in 1..=5 {
+        running.send("shop", "hello").await.unwrap();
+        sleep(Duration::from_secs(1)).await;
+        assert_eq!((server.items_of("shop"), server.items()), (sent, sent));
+    }
+    settle().await;
+    assert_eq!(["large", "medium", "larger"].map(|tenant| server.items_of(tenant)), [1; 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_reserve_for_small_requests_has_a_limit() {
+    let server = Server::new(|_| Response::Never);
+    let running = filled_by_one_tenant(&server).await;
+    for tenant in 0..20 {
+        running.send(&format!("tenant-{tenant}"), &"x".repeat(1 << 20)).await.unwrap();
+    }
+    settle().await;
+    assert_eq!(server.received.lock().len(), 1 + 16);
 }
