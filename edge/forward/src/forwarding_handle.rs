@@ -34,9 +34,15 @@ impl ForwardingHandle {
         }
     }
 
-    /// Replaces the destinations. One that keeps its name keeps its backlog.
-    pub fn set_destinations(&self, destinations: Vec<Destination>) {
+    /// Replaces the destinations. One that keeps its name keeps its backlog. Those that are named
+    /// in `unchanged` go on as they are, with their connections and their backoff.
+    pub fn set_destinations(&self, destinations: Vec<Destination>, unchanged: &[&str]) {
+        let mut kept = self.schedulers.borrow().clone();
+        kept.retain(|scheduler| unchanged.contains(&scheduler.destination.name.as_str()));
         let schedule = |destination: Destination| {
+            if let Some(same) = kept.iter().find(|kept| kept.destination.name == destination.name) {
+                return same.clone();
+            }
             // Its counters exist from now on, so that their first increase is visible.
             self.queues.metrics.of(&destination.name);
             Scheduler::new(destination, self.message_memory.clone())

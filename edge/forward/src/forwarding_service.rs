@@ -78,7 +78,7 @@ impl ForwardingService {
             let (writers_in, new_writers) = mpsc::unbounded_channel();
             let writers = Writers::new(queues.clone(), writers_in);
             let handle = ForwardingHandle::new(queues.clone(), writers);
-            handle.set_destinations(destinations);
+            handle.set_destinations(destinations, &[]);
             let service = ForwardingService {
                 queues,
                 stored,

@@ -93,7 +93,7 @@ impl Settings {
                     let destinations = latest.destinations()?;
                     // A file that is being written may be valid, and lack its end.
                     if earlier.as_ref() == Some(&latest) {
-                        forwarder.set_destinations(destinations);
+                        forwarder.set_destinations(destinations, &latest.unchanged_since(&self));
                         info!(names = ?latest.0.keys(), "the destinations have changed");
                         self = latest.clone();
                     }
@@ -110,6 +110,12 @@ impl Settings {
             }
             logged = error;
         }
+    }
+
+    /// The names of the destinations that have the same settings and secrets in `earlier`.
+    fn unchanged_since(&self, earlier: &Settings) -> Vec<&str> {
+        let same = self.0.iter().filter(|(name, settings)| earlier.0.get(*name) == Some(*settings));
+        same.map(|(name, _)| name.as_str()).collect()
     }
 }
 

@@ -1,13 +1,16 @@
 //! Sends a queue to a destination in rounds, several at a time, and repeats what has failed.
 
+use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tributary_access::Access;
 use tributary_journal::log::LogError;
 use tributary_proto::{Backoff, Outcome, off_runtime_if_large};
@@ -26,6 +29,8 @@ const LINGER: Duration = Duration::from_millis(100);
 /// The retries that a sender makes on its own. For further ones it takes turns with the other
 /// senders that keep failing.
 const FREE_RETRIES: u32 = 2;
+/// How long new settings wait for the responses to requests that were sent with the old ones.
+const FINISH_WITHIN: Duration = Duration::from_secs(10);
 
 /// The work of a sender, for as long as the settings of its destination stay.
 pub(super) struct Rounds<'a> {
@@ -34,7 +39,12 @@ pub(super) struct Rounds<'a> {
     pub(super) scheduler: &'a Arc<Scheduler>,
     pub(super) workspace: &'a Workspace,
     pub(super) access: &'a Access,
+    /// Whether the settings are out of date, so that no further message may be sent with them.
+    pub(super) is_ending: AtomicBool,
 }
+
+/// The rounds that are being sent.
+type InFlight<'a> = FuturesUnordered<BoxFuture<'a, Result<(), Failure>>>;
 
 /// The attempt ends before the grant is freed, so that the next round begins with what is left.
 struct Round {
@@ -54,18 +64,31 @@ struct Failure {
 }
 
 impl Rounds<'_> {
-    /// Never returns.
-    pub(super) async fn run(self) {
+    /// Sends until `end` has a result, and returns that. It first waits for the requests in flight,
+    /// because the destination would otherwise get them twice.
+    pub(super) async fn run_until<T>(&self, end: impl Future<Output = T>) -> T {
+        let mut in_flight = InFlight::new();
+        let result = tokio::select! {
+            biased;
+            result = end => result,
+            never = self.run(&mut in_flight) => match never {},
+        };
+        self.is_ending.store(true, Ordering::Relaxed);
+        let responses = async { while in_flight.next().await.is_some() {} };
+        let _ = timeout(FINISH_WITHIN, responses).await;
+        result
+    }
+
+    async fn run<'a>(&'a self, in_flight: &mut InFlight<'a>) -> Infallible {
         loop {
-            let failure = self.send_until_failure().await;
-            self.retry_until_success(failure).await;
+            let failure = self.send_until_failure(in_flight).await;
+            self.retry_until_success(failure, in_flight).await;
             self.cursor.report_recovery();
         }
     }
 
     /// Returns when a round has failed, and no other is in flight.
-    async fn send_until_failure(&self) -> Failure {
-        let mut in_flight = FuturesUnordered::new();
+    async fn send_until_failure<'a>(&'a self, in_flight: &mut InFlight<'a>) -> Failure {
         let mut reader = None;
         let mut failure: Failure = 'sending: loop {
             let mut next = pin!(async {
@@ -82,7 +105,7 @@ impl Rounds<'_> {
                 }
             };
             match round {
-                Ok(Some(round)) => in_flight.push(self.send(round)),
+                Ok(Some(round)) => in_flight.push(Box::pin(self.send(round))),
                 Ok(None) => {}
                 Err(failure) => break failure,
             }
@@ -97,7 +120,7 @@ impl Rounds<'_> {
     }
 
     /// Sends one round at a time, with a backoff before each, until one succeeds.
-    async fn retry_until_success(&self, mut failure: Failure) {
+    async fn retry_until_success<'a>(&'a self, mut failure: Failure, in_flight: &mut InFlight<'a>) {
         let mut backoff = Backoff::outgoing();
         let mut retries = 0;
         loop {
@@ -109,20 +132,20 @@ impl Rounds<'_> {
             self.await_plan(&mut None).await;
             let probe =
                 if retries < FREE_RETRIES { None } else { Some(self.scheduler.probe().await) };
-            let round = self.next_round(&mut None).await;
-            failure = match round {
-                Ok(Some(round)) => match self.send(round).await {
-                    Ok(()) => return,
-                    Err(failure) => failure,
-                },
-                Ok(None) => Failure::default(),
-                Err(failure) => failure,
-            };
+            let Err(next_failure) = self.retry(in_flight).await else { return };
+            failure = next_failure;
             retries += 1;
             if let Some((_permit, pause)) = probe {
                 sleep(pause).await;
             }
         }
+    }
+
+    /// Sends one round while no other is in flight.
+    async fn retry<'a>(&'a self, in_flight: &mut InFlight<'a>) -> Result<(), Failure> {
+        let Some(round) = self.next_round(&mut None).await? else { return Err(Failure::default()) };
+        in_flight.push(Box::pin(self.send(round)));
+        in_flight.next().await.expect("a round was just added")
     }
 
     async fn await_plan(&self, reader: &mut KeptReader) {
@@ -216,6 +239,9 @@ impl Rounds<'_> {
             if let Some(message) = message {
                 if has_progressed {
                     round.grant.pass().await;
+                }
+                if self.is_ending.load(Ordering::Relaxed) {
+                    return Ok(());
                 }
                 round.grant.charge(message.body.len());
                 let (rejected, reason) = match scheduler.destination.exporter.export(&message).await

@@ -1,6 +1,6 @@
 //! The task that serves one cursor, through all changes of its destination's settings.
 
-use std::future::pending;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,35 +29,40 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
-    /// Runs until the queue or the cursor is removed. When the destinations change, what is in
-    /// flight is sent again.
+    /// Runs until the queue or the cursor is removed.
     pub(crate) async fn run(self, mut schedulers: watch::Receiver<Schedulers>) {
-        let closing = self.queue.closing();
         let mut last = None;
         loop {
             let configured = self.find(&schedulers.borrow_and_update());
             self.cursor.report_change(configured.is_none());
-            let goes_on = if let Some(scheduler) = configured {
-                last = Some(scheduler);
-                tokio::select! {
-                    biased;
-                    () = closing.requested() => false,
-                    changed = schedulers.changed() => changed.is_ok(),
-                    () = self.send(last.as_ref()) => false,
-                }
+            last = configured.clone().or(last);
+            let change = self.await_change(&mut schedulers, configured.as_ref());
+            let goes_on = if configured.is_some() {
+                self.send_until(last.as_ref(), change).await
             } else {
-                let is_back = |all: &Schedulers| self.find(all).is_some();
-                let comes_back = async { schedulers.wait_for(is_back).await.is_ok() };
-                tokio::select! {
-                    biased;
-                    () = closing.requested() => false,
-                    is_back = comes_back => is_back,
-                    () = self.finish(last.take()) => false,
-                }
+                self.finish(last.as_ref(), change).await
             };
             if !goes_on {
                 return;
             }
+        }
+    }
+
+    /// Waits until the cursor's destination is no longer `current`. Returns `false` if the queue is
+    /// removed first.
+    async fn await_change(
+        &self,
+        schedulers: &mut watch::Receiver<Schedulers>,
+        current: Option<&Arc<Scheduler>>,
+    ) -> bool {
+        let closing = self.queue.closing();
+        let has_changed =
+            |all: &Schedulers| self.find(all).as_ref().map(Arc::as_ptr) != current.map(Arc::as_ptr);
+        let change = async { schedulers.wait_for(has_changed).await.is_ok() };
+        tokio::select! {
+            biased;
+            () = closing.requested() => false,
+            goes_on = change => goes_on,
         }
     }
 
@@ -71,18 +76,29 @@ impl Sender {
         schedulers.iter().find(is_it).cloned()
     }
 
-    /// Never returns. Without a destination, it only waits.
-    async fn send(&self, scheduler: Option<&Arc<Scheduler>>) {
-        let Some(scheduler) = scheduler else { return pending().await };
+    /// Returns the result of `end`. Without a destination, it only waits for that.
+    async fn send_until<T>(
+        &self,
+        scheduler: Option<&Arc<Scheduler>>,
+        end: impl Future<Output = T>,
+    ) -> T {
+        let Some(scheduler) = scheduler else { return end.await };
         let Sender { queues, queue, cursor, workspace } = self;
         let access = &queues.options.access;
-        Box::pin(Rounds { queue, cursor, scheduler, workspace, access }.run()).await;
+        let rounds =
+            Rounds { queue, cursor, scheduler, workspace, access, is_ending: false.into() };
+        Box::pin(rounds.run_until(end)).await
     }
 
     /// Ends a backlog that the configuration no longer asks for. It is sent with the `last`
     /// settings that asked for it, since newer ones may name a server that must not get it. What
-    /// cannot be sent is dropped and counted.
-    async fn finish(&self, last: Option<Arc<Scheduler>>) {
+    /// cannot be sent is dropped and counted. Returns the result of `change` if that comes first,
+    /// and otherwise `false`.
+    async fn finish(
+        &self,
+        last: Option<&Arc<Scheduler>>,
+        change: impl Future<Output = bool>,
+    ) -> bool {
         if self.cursor.lacking().is_some() && self.cursor.metrics.removal_warnings.allows() {
             let QueueKey { tenant, signal } = self.queue.key();
             warn!(
@@ -92,12 +108,22 @@ impl Sender {
                 "a destination was removed for data that still waits for it: what cannot be sent is dropped in ten minutes, unless it comes back"
             );
         }
+        let mut change = pin!(change);
+        let end = async {
+            tokio::select! {
+                biased;
+                goes_on = &mut change => Some(goes_on),
+                () = self.await_standstill() => None,
+            }
+        };
+        if let Some(goes_on) = self.send_until(last, end).await {
+            return goes_on;
+        }
         tokio::select! {
             biased;
-            () = self.await_standstill() => {}
-            () = self.send(last.as_ref()) => {}
+            goes_on = change => goes_on,
+            () = self.queues.abandon(&self.queue, &self.cursor) => false,
         }
-        self.queues.abandon(&self.queue, &self.cursor).await;
     }
 
     async fn await_standstill(&self) {

@@ -259,7 +259,7 @@ async fn spans_that_wait_still_reach_a_destination_that_is_no_longer_sampled() {
     let edge = world.start().await;
     edge.send("a", spans(89..91)).await.unwrap();
     let destination = Destination::of_traces("true", world.sampled.clone());
-    edge.forwarding.forwarder.set_destinations(vec![destination]);
+    edge.forwarding.forwarder.set_destinations(vec![destination], &[]);
     assert_eq!(world.arrived_after(3).await, with_state([90], "ot=th:e666"));
 }
 

@@ -15,7 +15,7 @@ async fn a_destination_that_is_down_holds_up_no_other_and_gets_its_backlog_after
     let down = Server::down();
     let running = Running::start(&disk, false, vec![up.named("up")]).await;
     running.send("default", "before the second destination").await.unwrap();
-    running.handle.set_destinations(vec![up.named("up"), down.named("down")]);
+    running.handle.set_destinations(vec![up.named("up"), down.named("down")], &[]);
     settle().await;
     for _ in 0..100 {
         running.send("default", "hello").await.unwrap();
@@ -144,7 +144,7 @@ async fn a_full_queue_drops_the_oldest_and_counts_each_item() {
         sleep(Duration::from_millis(30)).await;
         assert!(disk.used_bytes() < LIMIT_BYTES + 2000);
     }
-    running.handle.set_destinations(vec![server.named("a"), healthy.named("b")]);
+    running.handle.set_destinations(vec![server.named("a"), healthy.named("b")], &[]);
     settle().await;
     server.come_up().await;
     assert!(running.dropped("queue_full") > 800 && healthy.items() >= 1000);
