@@ -20,6 +20,7 @@
 
 mod messages;
 mod reading;
+mod retry_limits;
 mod rounds;
 mod scheduler;
 mod sender;

@@ -10,7 +10,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tributary_access::Access;
 use tributary_journal::log::LogError;
 use tributary_proto::{Backoff, Outcome, off_runtime_if_large};
@@ -29,6 +29,8 @@ const LINGER: Duration = Duration::from_millis(100);
 /// The retries that a sender makes on its own. For further ones it takes turns with the other
 /// senders that keep failing.
 const FREE_RETRIES: u32 = 2;
+/// A request that fails after this time has failed slowly, and its retry may hold a slot as long.
+const SLOW_FAILURE: Duration = Duration::from_secs(1);
 /// How long new settings wait for the responses to requests that were sent with the old ones.
 const FINISH_WITHIN: Duration = Duration::from_secs(10);
 
@@ -61,6 +63,7 @@ struct Failure {
     retry_after: Option<Duration>,
     /// Whether the destination has answered for earlier messages of the round.
     has_progressed: bool,
+    is_slow: bool,
 }
 
 impl Rounds<'_> {
@@ -114,6 +117,7 @@ impl Rounds<'_> {
         while let Some(sent) = in_flight.next().await {
             if let Err(other) = sent {
                 failure.retry_after = failure.retry_after.max(other.retry_after);
+                failure.is_slow |= other.is_slow;
             }
         }
         failure
@@ -130,14 +134,14 @@ impl Rounds<'_> {
             }
             sleep(backoff.next_delay_after(failure.retry_after)).await;
             self.await_plan(&mut None).await;
-            let probe =
-                if retries < FREE_RETRIES { None } else { Some(self.scheduler.probe().await) };
-            let Err(next_failure) = self.retry(in_flight).await else { return };
+            let limits = &self.scheduler.retries;
+            let _permit = if failure.is_slow { Some(limits.permit_slow().await) } else { None };
+            let retry = self.retry(in_flight);
+            let result =
+                if retries < FREE_RETRIES { retry.await } else { limits.pace(retry).await };
+            let Err(next_failure) = result else { return };
             failure = next_failure;
             retries += 1;
-            if let Some((_permit, pause)) = probe {
-                sleep(pause).await;
-            }
         }
     }
 
@@ -244,6 +248,7 @@ impl Rounds<'_> {
                     return Ok(());
                 }
                 round.grant.charge(message.body.len());
+                let began = Instant::now();
                 let (rejected, reason) = match scheduler.destination.exporter.export(&message).await
                 {
                     Outcome::Accepted { rejected, reason } => (rejected.min(items.kept), reason),
@@ -258,7 +263,8 @@ impl Rounds<'_> {
                     Outcome::Unavailable { cause, reason, detail, retry_after } => {
                         cursor.metrics.count_failure(cause);
                         cursor.report_failure(reason, &detail);
-                        return Err(Failure { retry_after, has_progressed });
+                        let is_slow = began.elapsed() >= SLOW_FAILURE;
+                        return Err(Failure { retry_after, has_progressed, is_slow });
                     }
                 };
                 cursor.metrics.count_sent(message.signal, items.kept - rejected);

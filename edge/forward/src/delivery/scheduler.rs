@@ -2,15 +2,15 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 use tributary_access::fits_share;
 use tributary_model::Tenant;
 use tributary_proto::Gauge;
 
 use super::messages;
+use super::retry_limits::RetryLimits;
 use crate::destination::Destination;
 
 /// Memory for the messages in flight to all destinations, and the most that one of them gets. A
@@ -21,10 +21,6 @@ const DESTINATION_MESSAGES_BYTES: u64 = 16 << 20;
 const SMALL_ROUND_BYTES: u64 = 2 << 20;
 /// A message costs its tenant at least this many bytes.
 const MIN_COST_BYTES: u64 = 1 << 10;
-/// The most senders that repeat a request at once, among those that keep failing.
-const MAX_PROBES: usize = 4;
-/// The time between two failures of those senders, on average.
-const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A destination with a slot for each request that may be in flight.
 ///
@@ -38,7 +34,7 @@ pub(crate) struct Scheduler {
     pub(crate) destination: Destination,
     memory: Arc<MessageMemory>,
     state: Mutex<State>,
-    probes: Semaphore,
+    pub(super) retries: RetryLimits,
 }
 
 /// The memory for messages in flight, of which each scheduler has an equal part.
@@ -99,8 +95,8 @@ const ANSWERED: &str = "a waiter stays in its queue until it has a slot";
 impl Scheduler {
     pub(crate) fn new(destination: Destination, memory: Arc<MessageMemory>) -> Arc<Self> {
         memory.schedulers.add(1);
-        let probes = Semaphore::new(probes(&destination));
-        Arc::new(Scheduler { destination, memory, state: Mutex::default(), probes })
+        let retries = RetryLimits::new(destination.concurrency);
+        Arc::new(Scheduler { destination, memory, state: Mutex::default(), retries })
     }
 
     /// Waits for a slot, and for the memory of a round.
@@ -117,14 +113,6 @@ impl Scheduler {
             of_tenant.waiting.push_back(Waiter { need, answer });
         });
         answered.await.expect(ANSWERED)
-    }
-
-    /// Waits until a sender that keeps failing may try again. If that fails too, the sender has to
-    /// keep the permit for the returned time. So a destination that is down gets about ten requests
-    /// a second, however many tenants wait for it.
-    pub(super) async fn probe(&self) -> (SemaphorePermit<'_>, Duration) {
-        let permit = self.probes.acquire().await.expect("the semaphore is never closed");
-        (permit, PROBE_INTERVAL * probes(&self.destination) as u32)
     }
 
     /// Changes the state of a tenant and the sum over all, and then serves those that wait.
@@ -281,8 +269,4 @@ impl Resources {
         self.bytes = self.bytes - old.bytes + new.bytes;
         self.reserve_bytes = self.reserve_bytes - old.reserve_bytes + new.reserve_bytes;
     }
-}
-
-fn probes(destination: &Destination) -> usize {
-    (destination.concurrency / 2).clamp(1, MAX_PROBES)
 }

@@ -142,6 +142,52 @@ async fn a_destination_that_is_down_gets_ten_requests_a_second_and_then_all_data
     assert_eq!(server.items(), 300);
 }
 
+/// Lets the requests of all tenants time out from now on, but gives `shop` this response.
+fn time_out_all_but_shop(server: &Server, response: fn() -> Response) {
+    *server.behaviour.lock() = Box::new(move |sent| match sent.tenant.as_str() {
+        "shop" => response(),
+        _ => Response::Timeout(30 * SECOND),
+    });
+}
+
+/// A forwarder whose destination has been down for 20 tenants and for `shop`.
+async fn after_an_outage(server: &Arc<Server>, concurrency: usize) -> Running {
+    let running =
+        Running::start_large(vec![Destination { concurrency, ..server.named("a") }]).await;
+    for tenant in 0..20 {
+        running.send(&format!("tenant-{tenant}"), "hello").await.unwrap();
+    }
+    running.send("shop", "hello").await.unwrap();
+    settle().await;
+    running
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_an_outage_a_tenant_does_not_wait_for_the_timeouts_of_others_while_slots_are_free() {
+    let server = Server::down();
+    let _running = after_an_outage(&server, 32).await;
+    time_out_all_but_shop(&server, || Response::Down);
+    sleep(11 * SECOND).await;
+    time_out_all_but_shop(&server, || AT_ONCE);
+    sleep(13 * SECOND).await;
+    assert_eq!(server.items_of("shop"), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn tenants_that_keep_timing_out_leave_slots_to_one_that_has_recovered() {
+    let server = Server::down();
+    let running = after_an_outage(&server, 8).await;
+    time_out_all_but_shop(&server, || Response::Down);
+    sleep(300 * SECOND).await;
+    time_out_all_but_shop(&server, || AT_ONCE);
+    sleep(11 * SECOND).await;
+    for sent in 1..=60 {
+        assert_eq!(server.items_of("shop"), sent);
+        running.send("shop", "hello").await.unwrap();
+        sleep(SECOND).await;
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_idle_tenant_has_no_queue_and_its_next_one_ignores_the_old_positions() {
     let disk = MemoryDisk::new();

@@ -45,6 +45,8 @@ enum Response {
     /// The status 429, with `Retry-After`.
     Busy(Duration),
     Down,
+    /// None, until the exporter gives up after this time.
+    Timeout(Duration),
     Never,
 }
 
@@ -68,6 +70,10 @@ impl Exporter for Server {
                 };
             }
             Response::Down => return Outcome::unavailable(Cause::Connection, "it is down"),
+            Response::Timeout(time) => {
+                sleep(time).await;
+                return Outcome::unavailable(Cause::Connection, "it does not respond");
+            }
             Response::Never => pending().await,
         }
         if request.body.len() < 10_000 && request.body.windows(6).any(|word| word == b"poison") {
