@@ -12,7 +12,7 @@ use tributary_access::Account;
 use tributary_model::Signal;
 use tributary_proto::{Cause, Counter, Metric, metric_specs};
 
-/// The least time between two warnings of one kind about one destination.
+/// The least time between two warnings of one kind about one destination, or about the disk.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
 /// Why items did not reach a destination.

@@ -18,6 +18,7 @@ use tributary_proto::Shutdown;
 
 use crate::delivery::{Schedulers, Sender, Workspace};
 use crate::destination::Destination;
+use crate::destination_metrics::Throttle;
 use crate::forwarding_handle::ForwardingHandle;
 use crate::options::Options;
 use crate::queue::{NewCursor, Positions, QueueKey, QueueSet, Writers};
@@ -55,6 +56,7 @@ pub struct ForwardingService {
     queues: Arc<QueueSet>,
     /// The positions that are on disk.
     stored: Positions,
+    store_warnings: Throttle,
     schedulers: watch::Sender<Schedulers>,
     workspace: Arc<Workspace>,
     new_writers: mpsc::UnboundedReceiver<BoxFuture<'static, ()>>,
@@ -82,6 +84,7 @@ impl ForwardingService {
             let service = ForwardingService {
                 queues,
                 stored,
+                store_warnings: Throttle::default(),
                 schedulers: handle.schedulers.clone(),
                 workspace: Arc::default(),
                 new_writers,
@@ -144,7 +147,9 @@ impl ForwardingService {
     }
 
     async fn store_positions(&mut self) {
-        if let Err(error) = self.queues.store_positions(&mut self.stored).await {
+        if let Err(error) = self.queues.store_positions(&mut self.stored).await
+            && self.store_warnings.allows()
+        {
             warn!("the positions in the forwarding queue cannot be stored: {error}");
         }
     }

@@ -22,7 +22,7 @@ use super::cursor::Cursor;
 use super::positions::{Positions, QueuePositions};
 use super::queue_key::{QueueFolder, QueueKey};
 use super::tenant_queue::TenantQueue;
-use crate::destination_metrics::{Backlog, MetricsByDestination};
+use crate::destination_metrics::{Backlog, MetricsByDestination, Throttle};
 use crate::options::Options;
 use crate::record_log::{LogTotals, MAX_SEGMENT_BYTES, RecordLog, TailMemory};
 
@@ -47,6 +47,9 @@ pub(crate) type NewCursor = (Arc<TenantQueue>, Arc<Cursor>);
 pub(crate) struct QueueSet {
     pub(crate) options: Options,
     pub(crate) metrics: Arc<MetricsByDestination>,
+    /// A full disk fails the deletions of all queues, again and again.
+    pub(super) trim_warnings: Throttle,
+    eviction_warnings: Throttle,
     files: Arc<dyn Files>,
     queues: Mutex<BTreeMap<QueueKey, Arc<TenantQueue>>>,
     totals: Arc<LogTotals>,
@@ -72,6 +75,8 @@ impl QueueSet {
         let set = Arc::new(QueueSet {
             options,
             metrics: Arc::default(),
+            trim_warnings: Throttle::default(),
+            eviction_warnings: Throttle::default(),
             files,
             queues: Mutex::default(),
             totals: Arc::new(LogTotals { tails, ..LogTotals::default() }),
@@ -131,7 +136,9 @@ impl QueueSet {
             }
             let Some(queue) = self.largest_queue() else { return };
             let first = queue.log.extent().first;
-            if let Err(error) = queue.evict_oldest_segment().await {
+            if let Err(error) = queue.evict_oldest_segment().await
+                && self.eviction_warnings.allows()
+            {
                 warn!("the forwarding queue cannot be kept within its limit: {error}");
             }
             if queue.log.extent().first == first {

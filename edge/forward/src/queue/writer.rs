@@ -108,7 +108,9 @@ impl Writer {
             tokio::select! {
                 biased;
                 () = sleep_until(next_trim) => {
-                    if let Err(error) = self.tidy().await {
+                    if let Err(error) = self.tidy().await
+                        && self.writers.queues.trim_warnings.allows()
+                    {
                         warn!(tenant = %self.key.tenant, "forwarded requests cannot be deleted: {error}");
                     }
                     if self.retire() {

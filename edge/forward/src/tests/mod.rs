@@ -3,6 +3,7 @@
 mod consumer_test;
 mod delivery_test;
 mod fairness_test;
+mod log_test;
 mod memory_test;
 mod reload_test;
 

@@ -234,7 +234,10 @@ impl SegmentLog {
             written = self.files.sync_dir(&self.dir).await;
         }
         if let Err(error) = written {
-            warn!(path = target.path, %error, records = records.len(), "could not write a batch");
+            // A batch without records is that of `trim`, whose caller reports the error.
+            if !records.is_empty() {
+                warn!(path = target.path, %error, records = records.len(), "could not write a batch");
+            }
             // If this fails, it is repeated before the next write. The error returned here is that
             // of the batch.
             if let Err(error) = self.truncate_unconfirmed().await {
