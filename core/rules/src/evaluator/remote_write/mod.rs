@@ -11,6 +11,7 @@
 
 pub(crate) mod metrics;
 mod sender;
+mod suspects;
 mod task;
 
 pub(super) use self::metrics::TargetMetrics;

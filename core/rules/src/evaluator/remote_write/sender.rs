@@ -6,7 +6,7 @@
 //! does not always say which of the two has happened. So the halving has a budget, and a sample
 //! counts as `unconfirmed` unless it is known whether the target has it.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
-use tributary_model::SeriesId;
 use tributary_prometheus::{SeriesPoints, encode_write_request};
 use tributary_proto::{Backoff, Cause, Counter, Outcome};
 
 use super::metrics::TargetMetrics;
+use super::suspects::{Partition, Suspects};
 use crate::cluster::remote_write_target::RemoteWriteTarget;
 
 /// The most requests that rejections add to one chunk of time. One bad series among 2,000 takes 22.
@@ -26,8 +26,9 @@ const EXTRA_REQUESTS: usize = 1024;
 /// If a target accepts no part of a request, and rejects this many for a new reason, it has stored
 /// the good series, and is now rejecting their repetition.
 const MAX_NEW_REASONS: usize = 32;
-/// The most series that are remembered as rejected. Beyond it, all are forgotten.
-const MAX_SUSPECTS: usize = 100_000;
+/// The most requests that are added to one that may be a repetition. They do not count towards
+/// `EXTRA_REQUESTS`, since a target that has the samples rejects every part.
+const REPETITION_REQUESTS: usize = 32;
 const LOG_EVERY: Duration = Duration::from_secs(60);
 
 pub(super) struct Sender {
@@ -35,9 +36,7 @@ pub(super) struct Sender {
     pub(super) metrics: Arc<TargetMetrics>,
     /// What is left of `EXTRA_REQUESTS`.
     budget: Mutex<usize>,
-    /// The series whose last request was rejected. They are sent apart from the others, so that a
-    /// series that stays bad does not have to be searched for again.
-    suspects: Mutex<BTreeSet<SeriesId>>,
+    suspects: Mutex<Suspects>,
     logged: Mutex<Option<Instant>>,
 }
 
@@ -52,31 +51,47 @@ pub(super) enum Known {
     Part,
 }
 
+/// How a rejected request is halved.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Search {
+    /// The largest parts are sent first, so that the budget saves as many samples as it can.
+    BreadthFirst,
+    /// The smallest parts are sent first, so that each chunk finds some bad series, however many
+    /// there are. Half of the budget is left for series that have only now become bad.
+    DepthFirst,
+    /// It is not halved.
+    None,
+}
+
 impl Sender {
     pub(super) fn new(target: RemoteWriteTarget, metrics: Arc<TargetMetrics>) -> Self {
         let budget = Mutex::new(EXTRA_REQUESTS);
-        Sender { target, metrics, budget, suspects: Mutex::default(), logged: Mutex::default() }
+        let suspects = Mutex::new(Suspects::new(target.tenant.clone()));
+        Sender { target, metrics, budget, suspects, logged: Mutex::default() }
     }
 
     pub(super) fn begin_chunk(&self) {
         *self.budget.lock() = EXTRA_REQUESTS;
+        self.suspects.lock().choose_probes();
     }
 
-    /// Sends series in one request, or in two if some of them were rejected the last time.
+    /// Sends series in one request, or in several if some of them were rejected the last time.
     pub(super) async fn send(&self, series: &[SeriesPoints], known: Known) {
-        let is_suspect = |series: &SeriesPoints| {
-            let suspects = self.suspects.lock();
-            !suspects.is_empty() && suspects.contains(&self.id_of(series))
+        let partition = self.suspects.lock().partition(series);
+        let Some(Partition { good, unconfirmed, bad, probes }) = partition else {
+            self.deliver(series, known, Search::BreadthFirst).await;
+            return;
         };
-        if !series.iter().any(is_suspect) {
-            return self.deliver(series, known, 0).await;
+        self.deliver(&good, known, Search::BreadthFirst).await;
+        self.deliver(&unconfirmed, known, Search::DepthFirst).await;
+        let mut search = Search::None;
+        for probe in probes.chunks(1) {
+            if self.deliver(probe, known, Search::None).await {
+                // Other bad series have probably recovered too.
+                search = Search::DepthFirst;
+            }
         }
-        let (suspects, others): (Vec<_>, Vec<_>) = series.iter().cloned().partition(is_suspect);
-        if !others.is_empty() {
-            self.deliver(&others, known, 0).await;
-        }
-        // Half of the budget is kept for finding series that have only now become bad.
-        self.deliver(&suspects, known, EXTRA_REQUESTS / 2).await;
+        self.deliver(&bad, known, search).await;
     }
 
     pub(super) fn report_failure(&self, reason: &str) {
@@ -84,21 +99,24 @@ impl Sender {
         self.log(&format!("its samples wait: {reason}"));
     }
 
-    /// The largest parts are sent first, so that the budget saves as many samples as it can.
-    /// `reserve` is the part of the budget that this request leaves to others.
-    async fn deliver(&self, request: &[SeriesPoints], known: Known, reserve: usize) {
+    /// Returns whether the target has accepted a part of the request.
+    async fn deliver(&self, request: &[SeriesPoints], known: Known, search: Search) -> bool {
+        if request.is_empty() {
+            return false;
+        }
         let metrics = &self.metrics;
         let mut waiting = VecDeque::from([(request, known)]);
+        let mut repetition_budget = REPETITION_REQUESTS;
         let mut first_reason = None;
         let mut new_reasons = 0;
         let mut has_accepted = false;
-        while let Some((part, mut known)) = waiting.pop_front() {
+        while let Some((part, mut known)) = search.next_part(&mut waiting) {
             let samples = count_samples(part);
             match self.exchange(part, &mut known).await {
                 Outcome::Accepted { rejected: 0, .. } => {
                     has_accepted = true;
                     metrics.sent.add(samples);
-                    self.clear_suspicion(part);
+                    self.suspects.lock().remove_accepted(part);
                 }
                 Outcome::Accepted { rejected, reason } => {
                     metrics.sent.add(samples.saturating_sub(rejected));
@@ -113,12 +131,20 @@ impl Sender {
                         *first_reason.get_or_insert_with(|| reason.clone()) != reason;
                     new_reasons += usize::from(is_new_reason);
                     let may_help = has_accepted || new_reasons < MAX_NEW_REASONS;
-                    if part.len() > 1 && (known == Known::Part || may_help && self.spend(reserve)) {
+                    let mut has_budget = || match (known, search) {
+                        (Known::Part, _) => true,
+                        (_, Search::None) => false,
+                        (Known::All, _) => spend(&mut repetition_budget, 0),
+                        (Known::Nothing, _) => {
+                            may_help && spend(&mut self.budget.lock(), search.reserve())
+                        }
+                    };
+                    if part.len() > 1 && has_budget() {
                         waiting.extend(halves(part, known));
                         continue;
                     }
                     if known == Known::Nothing {
-                        self.suspect(part);
+                        self.suspects.lock().add_rejected(part);
                     }
                     let is_certain = part.len() == 1 && !is_new_reason;
                     let counter = if is_certain { &metrics.rejected } else { &metrics.unconfirmed };
@@ -127,6 +153,7 @@ impl Sender {
                 Outcome::Unavailable { .. } => unreachable!("such a request is repeated"),
             }
         }
+        has_accepted
     }
 
     /// Repeats a request while the target is unavailable.
@@ -144,16 +171,6 @@ impl Sender {
         }
     }
 
-    /// Takes the requests for two halves from the budget. Returns false if it lacks them.
-    fn spend(&self, reserve: usize) -> bool {
-        let mut budget = self.budget.lock();
-        let has_room = *budget >= reserve + 2;
-        if has_room {
-            *budget -= 2;
-        }
-        has_room
-    }
-
     /// Counts samples that are not sent again, as repeated if the target may have had them.
     fn give_up(&self, counter: &Counter, samples: u64, known: Known, reason: &str) {
         if known == Known::Nothing {
@@ -163,27 +180,6 @@ impl Sender {
             self.metrics.repeated.add(samples);
             self.log(&format!("it rejects samples that it may have got before: {reason}"));
         }
-    }
-
-    fn suspect(&self, series: &[SeriesPoints]) {
-        let mut suspects = self.suspects.lock();
-        if suspects.len() + series.len() > MAX_SUSPECTS {
-            suspects.clear();
-        }
-        suspects.extend(series.iter().map(|series| self.id_of(series)));
-    }
-
-    fn clear_suspicion(&self, series: &[SeriesPoints]) {
-        let mut suspects = self.suspects.lock();
-        if !suspects.is_empty() {
-            for series in series {
-                suspects.remove(&self.id_of(series));
-            }
-        }
-    }
-
-    fn id_of(&self, (labels, _): &SeriesPoints) -> SeriesId {
-        SeriesId::of(&self.target.tenant, labels)
     }
 
     fn log(&self, problem: &str) {
@@ -196,6 +192,27 @@ impl Sender {
             );
         }
     }
+}
+
+impl Search {
+    fn next_part<T>(self, waiting: &mut VecDeque<T>) -> Option<T> {
+        if self == Search::DepthFirst { waiting.pop_back() } else { waiting.pop_front() }
+    }
+
+    /// The part of `EXTRA_REQUESTS` that this search leaves to others.
+    fn reserve(self) -> usize {
+        if self == Search::DepthFirst { EXTRA_REQUESTS / 2 } else { 0 }
+    }
+}
+
+/// Takes the requests for two halves from a budget. Returns false if less than `reserve` would
+/// remain.
+fn spend(budget: &mut usize, reserve: usize) -> bool {
+    let has_room = *budget >= reserve + 2;
+    if has_room {
+        *budget -= 2;
+    }
+    has_room
 }
 
 fn count_samples(series: &[SeriesPoints]) -> u64 {

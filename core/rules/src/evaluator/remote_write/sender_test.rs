@@ -1,16 +1,18 @@
 //! Requests with bad series, to the kinds of receivers that exist.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use async_trait::async_trait;
 use tributary_access::{Access, Limits};
 use tributary_edge::remote_write::{Decoder, SeriesChecks, WriteMessage, decompress};
-use tributary_model::{Labels, Tenant};
+use tributary_model::{Labels, SeriesId, Tenant};
 use tributary_prometheus::Version;
 use tributary_receivers::WriteFormat;
 
 use super::*;
 use crate::RemoteWriteClient;
+use crate::evaluator::remote_write::suspects::PROBES;
 
 const SERIES: usize = 1000;
 const NOW_MS: i64 = 20_000 * 86_400_000;
@@ -86,8 +88,18 @@ fn labels(index: usize) -> Labels {
     Labels::from_pairs([("__name__", "level"), ("tank", format!("{index:04}").as_str())])
 }
 
+fn id(index: usize) -> SeriesId {
+    SeriesId::of(&Tenant::default(), &labels(index))
+}
+
+/// Two samples of each series.
+fn request(series: Range<usize>, chunk: i64) -> Vec<SeriesPoints> {
+    let points = [0, 1].map(|index| (NOW_MS - 100 + 2 * chunk + index, 1.0_f64.into()));
+    series.map(|index| (labels(index), points.to_vec())).collect()
+}
+
 fn start(kind: Kind, bad: impl IntoIterator<Item = usize>) -> (Sender, Arc<Receiver>) {
-    let bad = bad.into_iter().map(|index| SeriesId::of(&Tenant::default(), &labels(index)));
+    let bad = bad.into_iter().map(id);
     let receiver =
         Arc::new(Receiver { kind, bad: Mutex::new(bad.collect()), ..Receiver::default() });
     let target = RemoteWriteTarget {
@@ -105,10 +117,8 @@ fn start(kind: Kind, bad: impl IntoIterator<Item = usize>) -> (Sender, Arc<Recei
 
 /// Sends two samples of each series, and returns the number of requests that this took.
 async fn send_chunk(sender: &Sender, receiver: &Receiver, chunk: i64) -> usize {
-    let points = [0, 1].map(|index| (NOW_MS - 100 + 2 * chunk + index, 1.0_f64.into()));
-    let series = Vec::from_iter((0..SERIES).map(|index| (labels(index), points.to_vec())));
     sender.begin_chunk();
-    sender.send(&series, Known::Nothing).await;
+    sender.send(&request(0..SERIES, chunk), Known::Nothing).await;
     std::mem::take(&mut *receiver.requests.lock())
 }
 
@@ -144,9 +154,49 @@ async fn buckets_of_a_bad_histogram_cost_only_themselves_although_they_are_far_a
 async fn target_that_rejects_everything_gets_a_bounded_number_of_requests() {
     let (sender, receiver) = start(Kind::Atomic, 0..SERIES);
     assert_eq!(send_chunk(&sender, &receiver, 0).await, 1 + EXTRA_REQUESTS);
-    assert_eq!(send_chunk(&sender, &receiver, 1).await, 1 + EXTRA_REQUESTS / 2);
+    for chunk in 1..6 {
+        assert!(send_chunk(&sender, &receiver, chunk).await <= 2 + PROBES + EXTRA_REQUESTS / 2);
+    }
+    assert!(send_chunk(&sender, &receiver, 6).await <= 1 + PROBES);
     let [sent, rejected, unconfirmed] = counters(&sender);
-    assert_eq!([sent, rejected + unconfirmed], [0, 4 * 1000]);
+    assert_eq!([sent, rejected + unconfirmed], [0, 14 * 1000]);
+}
+
+#[tokio::test]
+async fn many_bad_series_do_not_keep_the_bad_series_of_a_later_request_from_being_found() {
+    let (sender, receiver) = start(Kind::Atomic, (0..600).chain([1617]));
+    let mut stored = 0;
+    for chunk in 0..4 {
+        let before = receiver.samples();
+        send_chunk(&sender, &receiver, chunk).await;
+        sender.send(&request(SERIES..2 * SERIES, chunk), Known::Nothing).await;
+        stored = receiver.samples() - before;
+    }
+    assert_eq!(stored, 2 * (400 + 999));
+}
+
+#[tokio::test]
+async fn series_that_recovers_among_bad_ones_is_found_by_a_probe() {
+    let bad = 2 * PROBES + 1;
+    for recovered in [0, 1, 2] {
+        let (sender, receiver) = start(Kind::Atomic, 0..bad);
+        send_chunk(&sender, &receiver, 0).await;
+        receiver.bad.lock().remove(&id(recovered));
+        for chunk in 1..=3 {
+            send_chunk(&sender, &receiver, chunk).await;
+        }
+        assert!(receiver.stored.lock().contains_key(&id(recovered)));
+    }
+}
+
+#[tokio::test]
+async fn repetition_of_a_stored_request_leaves_the_budget_to_other_requests() {
+    let (sender, receiver) = start(Kind::Atomic, [1617]);
+    send_chunk(&sender, &receiver, 0).await;
+    sender.send(&request(0..SERIES, 0), Known::All).await;
+    assert_eq!(*receiver.requests.lock(), 1 + REPETITION_REQUESTS);
+    sender.send(&request(SERIES..2 * SERIES, 0), Known::Nothing).await;
+    assert_eq!(receiver.samples(), 2 * 1999);
 }
 
 #[tokio::test]
