@@ -82,6 +82,14 @@ fn outcome_of(response: &Response, version: Version, samples: u64) -> Outcome {
             }
             _ => Outcome::Rejected { reason: response.problem() },
         },
+        // Version 1.0 gives the headers no meaning.
+        (outcome, 200..300) if version == Version::Two => match written {
+            Some(written) if written < samples => Outcome::Accepted {
+                rejected: samples - written,
+                reason: format!("it has written only {written} of {samples} samples of a request"),
+            },
+            _ => outcome,
+        },
         (outcome, _) => outcome,
     }
 }
@@ -111,6 +119,19 @@ mod tests {
         assert!(matches!(outcome(Version::Two, 400, Some(0)), Outcome::Rejected { .. }));
         assert!(matches!(outcome(Version::One, 400, None), Outcome::Rejected { .. }));
         assert!(matches!(outcome(Version::One, 409, None), Outcome::Rejected { .. }));
+    }
+
+    #[test]
+    fn samples_that_a_successful_response_does_not_confirm_count_as_rejected() {
+        assert!(matches!(
+            outcome(Version::Two, 204, Some(7)),
+            Outcome::Accepted { rejected: 3, .. }
+        ));
+        assert!(matches!(
+            outcome(Version::Two, 200, Some(0)),
+            Outcome::Accepted { rejected: 10, .. }
+        ));
+        assert_eq!(outcome(Version::One, 204, Some(0)), Outcome::accepted());
     }
 
     #[test]
