@@ -38,7 +38,12 @@ impl Permits {
         Permits { all, of_slow, slow: Mutex::default() }
     }
 
-    async fn run<T>(&self, tenant: &Tenant, query: &str, running: impl Future<Output = T>) -> T {
+    pub(crate) async fn run<T>(
+        &self,
+        tenant: &Tenant,
+        query: &str,
+        running: impl Future<Output = T>,
+    ) -> T {
         let slow = || self.slow.lock();
         let hash = xxh3_64_with_seed(query.as_bytes(), xxh3_64(tenant.as_str().as_bytes()));
         let was_slow = slow().contains(&hash);

@@ -270,7 +270,7 @@ impl BackfillTask<'_> {
             Selection { tenant: tenant.clone(), matchers, start: chunk.start - 1, end: chunk.end };
         let mut replaced = Vec::new();
         let gaps = context.rules.saved_state(scheduled).unwrap_or_default().gaps;
-        let found = context.memory.run(context.source.select(&selection)).await;
+        let found = context.read(tenant, &rule.name, context.source.select(&selection)).await;
         for stored in found.map_err(Error::from)?.series {
             let old: Points = stored.points().collect();
             let is_shared = namesakes.iter().any(|other| other.may_write(&stored.labels));

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 use tributary_model::Tenant;
+use tributary_query::source::SourceError;
 use tributary_query::span_series::{Freshness, SpanSeries};
 use tributary_query::{Engine, POINT_BYTES};
 
@@ -19,7 +21,8 @@ use crate::cluster::catalogue::Catalogue;
 use crate::cluster::document::Key;
 use crate::evaluation::{OwnMemory, Permits, Querier, Results};
 
-/// The queries of rules that run at the same time. Those of dashboards have a limit of their own.
+/// The queries of rules and the reads of backfills and remote write that run at the same time. The
+/// queries of dashboards have a limit of their own.
 const RUNNING_QUERIES: usize = 4;
 /// The least memory that a query may have, in bytes, however small `query.memory` is.
 const MIN_QUERY_BYTES: usize = 16 << 20;
@@ -40,9 +43,9 @@ pub(super) struct Context {
     pub(super) positions: watch::Sender<BTreeMap<Key, Position>>,
     /// When this core became the evaluator.
     pub(super) began_ms: i64,
-    pub(super) memory: OwnMemory,
     /// The number of points that one query may have.
     pub(super) max_points: usize,
+    memory: OwnMemory,
     engine: Engine,
     permits: Arc<Permits>,
     freshness: Mutex<Option<(Instant, Arc<Freshness>)>>,
@@ -113,6 +116,17 @@ impl Context {
         let freshness = Arc::new(self.source.freshness().await.unwrap_or_default());
         *latest = Some((Instant::now(), freshness.clone()));
         freshness
+    }
+
+    /// Runs a read of `source` in a slot for queries, and with the memory of one. `name`
+    /// identifies it, so that it counts as slow if it was the last time.
+    pub(super) async fn read<T: Send>(
+        &self,
+        tenant: &Tenant,
+        name: &str,
+        read: BoxFuture<'_, Result<T, SourceError>>,
+    ) -> Result<T, SourceError> {
+        self.permits.run(tenant, name, self.memory.run(read)).await
     }
 
     pub(super) fn querier(&self, tenant: &Tenant, absent: &Absent) -> Querier {

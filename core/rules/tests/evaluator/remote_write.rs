@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -76,9 +78,9 @@ impl RemoteWriteClient for Server {
     }
 }
 
-async fn world_with(server: &Arc<Server>, resend: Duration) -> World {
-    let target = RemoteWriteTarget {
-        name: "other".into(),
+fn target(name: String, server: &Arc<Server>, resend: Duration) -> RemoteWriteTarget {
+    RemoteWriteTarget {
+        name,
         tenant: Tenant::default(),
         selectors: vec![parse_selector(SELECTOR).unwrap()],
         version: Version::Two,
@@ -86,7 +88,11 @@ async fn world_with(server: &Arc<Server>, resend: Duration) -> World {
         max_wait: Duration::from_secs(300),
         resend,
         client: server.clone(),
-    };
+    }
+}
+
+async fn world_with(server: &Arc<Server>, resend: Duration) -> World {
+    let target = target("other".into(), server, resend);
     World::with_options(RULES, Options { remote_write: vec![target], ..Options::default() }).await
 }
 
@@ -159,4 +165,30 @@ async fn what_a_crashed_server_has_lost_is_sent_again() {
         }
     }
     assert_all_is_sent(&world, &server, 400).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_reads_of_many_targets_share_the_four_slots_of_rules() {
+    static RUNNING: AtomicUsize = AtomicUsize::new(0);
+    static MOST_RUNNING: AtomicUsize = AtomicUsize::new(0);
+    let server = Arc::new(Server { is_lenient: true, ..Server::default() });
+    let targets = (0..16).map(|number| target(format!("t{number}"), &server, Duration::ZERO));
+    let options = Options {
+        remote_write: targets.collect(),
+        wrap_query: |read, _| {
+            Box::pin(async move {
+                MOST_RUNNING.fetch_max(RUNNING.fetch_add(1, Relaxed) + 1, Relaxed);
+                // Reads take no time otherwise.
+                tokio::time::sleep(Duration::from_millis(500)).await;
+                read.await;
+                RUNNING.fetch_sub(1, Relaxed);
+            })
+        },
+        ..Options::default()
+    };
+    let mut world = World::with_options(RULES, options).await;
+    for end_s in (10..=80).step_by(10) {
+        deliver(&mut world, end_s, end_s).await;
+    }
+    assert_eq!(MOST_RUNNING.load(Relaxed), 4);
 }

@@ -172,7 +172,8 @@ impl TargetTask {
         end: i64,
         late_edges: &BTreeSet<EdgeId>,
     ) -> Result<Vec<SeriesPoints>, SourceError> {
-        self.context.memory.run(Box::pin(self.read_selectors(start, end, late_edges))).await
+        let RemoteWriteTarget { tenant, name, .. } = &self.sender.target;
+        self.context.read(tenant, name, Box::pin(self.read_selectors(start, end, late_edges))).await
     }
 
     async fn read_selectors(
