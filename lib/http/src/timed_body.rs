@@ -11,26 +11,45 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use futures::{Stream, StreamExt, stream};
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// The size that the chunks of such a body should have.
 pub const CHUNK_BYTES: usize = 64 << 10;
 /// How long a client may take to read one chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(20);
+/// How often the owner of a body is asked whether to abort it, while its client does not read.
+const ASK_EVERY: Duration = Duration::from_millis(100);
 
 /// Sends `chunks`, and drops them after the last one, when the client stalls, or after `limit`. The
 /// client sees an incomplete body fail.
+///
+/// `should_abort` can end it earlier. It gets the time for which the body has waited for its client
+/// in total.
 pub fn timed_body(
     chunks: impl Stream<Item = io::Result<Bytes>> + Send + 'static,
     limit: Duration,
+    should_abort: impl Fn(Duration) -> bool + Send + 'static,
 ) -> Body {
     // `None` marks the end of a complete body.
     let (send, receive) = mpsc::channel(1);
     tokio::spawn(timeout(limit, async move {
         let mut chunks = pin!(chunks);
-        while let Ok(Ok(room)) = timeout(CHUNK_TIMEOUT, send.reserve()).await {
-            let Some(chunk) = chunks.next().await else { return room.send(None) };
+        let mut waited = Duration::ZERO;
+        let mut waited_for_chunk = Duration::ZERO;
+        while waited_for_chunk < CHUNK_TIMEOUT && !should_abort(waited) {
+            let began = Instant::now();
+            let room = timeout(ASK_EVERY, send.reserve()).await;
+            waited += began.elapsed();
+            waited_for_chunk += began.elapsed();
+            let Ok(room) = room else { continue };
+            let Ok(room) = room else { return };
+            let Some(chunk) = chunks.next().await else {
+                // What it holds is free before the client sees the end.
+                drop(should_abort);
+                return room.send(None);
+            };
             room.send(Some(chunk));
+            waited_for_chunk = Duration::ZERO;
         }
     }));
     Body::from_stream(stream::try_unfold(receive, |mut receive| async {
@@ -55,7 +74,7 @@ mod tests {
                 let _ = &held;
                 Ok(Bytes::from(text))
             });
-            (timed_body(chunks, Duration::from_secs(3600)), freed)
+            (timed_body(chunks, Duration::from_secs(3600), |_| false), freed)
         };
         assert_eq!(to_bytes(body().0, 3).await.unwrap(), "abc");
         let (unread, freed) = body();

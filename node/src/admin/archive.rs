@@ -92,8 +92,8 @@ async fn send(path: PathBuf, downloads: Arc<Semaphore>) -> Response {
             (file.read_buf(&mut chunk).await? > 0).then(|| (chunk.freeze(), (file, permit))),
         )
     });
-    ([(header::CONTENT_LENGTH, metadata.len())], timed_body(chunks, DOWNLOAD_TIMEOUT))
-        .into_response()
+    let body = timed_body(chunks, DOWNLOAD_TIMEOUT, |_| false);
+    ([(header::CONTENT_LENGTH, metadata.len())], body).into_response()
 }
 
 #[cfg(test)]

@@ -13,7 +13,6 @@ use axum::http::header;
 use axum::response::Response;
 use bytes::Buf;
 use futures::{StreamExt, stream};
-use tokio::time::Instant;
 use tracing::warn;
 use tributary_http::{CHUNK_BYTES, timed_body};
 
@@ -40,36 +39,37 @@ pub(super) async fn send_holding(
     if let Some(bytes) = length {
         head.headers.insert(header::CONTENT_LENGTH, bytes.into());
     }
-    let sending = Sending {
-        pieces: body.into_data_stream(),
-        unsent: Bytes::new(),
-        last_chunk: Instant::now(),
-        waited: Duration::ZERO,
-        slot,
-    };
+    let should_abort = abort_condition(&slot);
+    let sending = Sending { pieces: body.into_data_stream(), unsent: Bytes::new(), slot };
     let chunks = stream::try_unfold(sending, Sending::next_chunk).boxed();
-    Response::from_parts(head, workers.run(async move { timed_body(chunks, limit) }).await)
+    let body = workers.run(async move { timed_body(chunks, limit, should_abort) }).await;
+    Response::from_parts(head, body)
+}
+
+/// Returns the function that decides whether a response has waited for its client for too long.
+fn abort_condition(slot: &QueueSlot) -> impl Fn(Duration) -> bool + Send + use<> {
+    let tenant = slot.tenant.clone();
+    let memory = slot.memory.with(());
+    move |waited| {
+        let should_abort = waited > SLOW_CLIENT && memory.delays_other_tenant();
+        if should_abort {
+            let reason = "its client reads slowly, and another tenant's query needs its memory";
+            warn!(%tenant, "a large response is aborted, because {reason}");
+        }
+        should_abort
+    }
 }
 
 struct Sending {
     pieces: BodyDataStream,
     /// The rest of the current piece.
     unsent: Bytes,
-    last_chunk: Instant,
-    /// How long the client has taken to make room for chunks.
-    waited: Duration,
     /// It is dropped last, so the next query finds the memory free.
     slot: QueueSlot,
 }
 
 impl Sending {
     async fn next_chunk(mut self) -> io::Result<Option<(Bytes, Self)>> {
-        self.waited += self.last_chunk.elapsed();
-        if self.waited > SLOW_CLIENT && self.slot.memory.delays_other_tenant() {
-            let reason = "its client reads slowly, and another tenant's query needs its memory";
-            warn!(tenant = %self.slot.tenant, "a large response is aborted, because {reason}");
-            return Err(io::Error::new(io::ErrorKind::TimedOut, reason));
-        }
         while self.unsent.is_empty() {
             let Sending { pieces, unsent, slot, .. } = &mut self;
             slot.memory.count(|| *unsent = Bytes::new());
@@ -80,7 +80,6 @@ impl Sending {
         // The server frees the chunk outside of the query, so it is allocated outside of it too.
         let chunk = Bytes::copy_from_slice(&self.unsent[..self.unsent.len().min(CHUNK_BYTES)]);
         self.unsent.advance(chunk.len());
-        self.last_chunk = Instant::now();
         Ok(Some((chunk, self)))
     }
 }
@@ -89,7 +88,7 @@ impl Sending {
 mod tests {
     use std::sync::Arc;
 
-    use tokio::time::sleep;
+    use tokio::time::{Instant, sleep};
     use tributary_model::Tenant;
 
     use super::*;
@@ -115,7 +114,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_client_keeps_the_memory_lock_only_until_another_tenant_needs_it() {
+    async fn a_slow_or_stalled_client_keeps_the_memory_lock_only_until_another_tenant_needs_it() {
         let admission = Admission::new(&Options::default(), Arc::default());
         let slot = |name| admission.take_queue_slot(&Tenant::new(name).unwrap()).unwrap();
         let slow = slot("slow");
@@ -133,5 +132,13 @@ mod tests {
         };
         tokio::join!(read_slowly, wait_for_lock);
         assert!((30..35).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
+
+        // The process has one memory lock, so this cannot be a test of its own.
+        let stalled = slot("stalled");
+        stalled.memory.wait_for_lock().await;
+        let _unread = send(stalled, Duration::from_secs(120)).await;
+        let began = Instant::now();
+        slot("other").memory.wait_for_lock().await;
+        assert_eq!(began.elapsed().as_secs(), SLOW_CLIENT.as_secs());
     }
 }
