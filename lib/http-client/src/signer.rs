@@ -7,6 +7,7 @@ use http::HeaderValue;
 use object_store::RetryConfig;
 use object_store::aws::{AmazonS3Builder, AwsAuthorizer, AwsCredentialProvider};
 use object_store::client::HttpRequest;
+use ring::digest::{Context, SHA256};
 use tokio::time::timeout;
 
 use crate::error::SettingsError;
@@ -55,14 +56,17 @@ impl Signer {
         if in_headers.any(|text| HeaderValue::from_str(text).is_err()) {
             return Err("the access key's id or the session token has a line break".into());
         }
-        let body: Vec<u8> = body.concat();
-        let mut signed = HttpRequest::new(body.into());
+        let mut digest = Context::new(&SHA256);
+        for part in body {
+            digest.update(part);
+        }
+        let mut signed = HttpRequest::new(Bytes::new().into());
         *signed.method_mut() = request.method().clone();
         *signed.uri_mut() =
             request.url().as_str().parse().map_err(|_| "the URL is too long".to_owned())?;
         *signed.headers_mut() = std::mem::take(request.headers_mut());
         AwsAuthorizer::new(&credential, &self.settings.service, &self.settings.region)
-            .try_authorize(&mut signed, None)
+            .try_authorize(&mut signed, Some(digest.finish().as_ref()))
             .map_err(without_s3)?;
         *request.headers_mut() = std::mem::take(signed.headers_mut());
         Ok(())
@@ -71,4 +75,27 @@ impl Signer {
 
 fn without_s3(error: object_store::Error) -> String {
     error.to_string().trim_start_matches("Generic S3 error: ").into()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use http::Method;
+    use object_store::StaticCredentialProvider;
+    use object_store::aws::AwsCredential;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_signature_covers_all_parts_of_the_body() {
+        let credential =
+            AwsCredential { key_id: "id".into(), secret_key: "secret".into(), token: None };
+        let credentials = Arc::new(StaticCredentialProvider::new(credential));
+        let signer = Signer { settings: SigV4::default(), credentials };
+        let mut request = reqwest::Request::new(Method::POST, "http://aps/".parse().unwrap());
+        signer.sign(&mut request, &["a".into(), "bc".into()]).await.unwrap();
+        let of_abc = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+        assert_eq!(request.headers()["x-amz-content-sha256"], of_abc);
+    }
 }
