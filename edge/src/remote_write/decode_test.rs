@@ -258,6 +258,17 @@ fn memory_is_reserved_for_what_the_references_of_a_small_message_become() {
 }
 
 #[test]
+fn an_oversized_histogram_is_rejected_before_memory_is_reserved_for_it() {
+    let histogram = field(4, field(12, vec![0; 2_000_000]));
+    let message = version_1(&[UP], &[histogram, sample()].concat());
+    let mut reserved = Reserved(0);
+    let decoded = decode_for(&account(), 9, VERSION_1, &message, &mut reserved).unwrap();
+    assert_eq!(reasons(&decoded.rejected), "1 invalid_histogram");
+    assert_eq!(decoded.samples.len(), 1);
+    assert!(reserved.0 < 2 * message.len(), "{}", reserved.0);
+}
+
+#[test]
 fn a_refused_request_leaves_no_active_series() {
     let account = account();
     let message = [version_1(&[UP], &sample()), vec![0x0a, 9]].concat();

@@ -20,6 +20,9 @@ const MEMORY_PER_BYTE: usize = 6;
 /// The memory for each byte of a histogram while it is converted. A byte can be a bucket, which is
 /// then in three growing vectors.
 const HISTOGRAM_MEMORY_PER_BYTE: usize = 48;
+/// The largest histogram as it is sent, in bytes. It has room for 16 times the buckets that are
+/// stored, as floats.
+const MAX_HISTOGRAM_BYTES: usize = 128 << 10;
 
 /// One of several Prometheus servers that write the same series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -60,7 +63,8 @@ impl<'s, 'a> SeriesReader<'s, 'a> {
         SeriesReader { symbols, ..SeriesReader::default() }
     }
 
-    /// Begins a series. Returns the size of its largest histogram as it was sent.
+    /// Begins a series. Returns the size of its largest histogram as it was sent, without those
+    /// that are too large to be read.
     pub(super) fn read_labels(&mut self, series: &'a [u8]) -> Result<usize, BadSeries> {
         self.labels.clear();
         self.points.clear();
@@ -75,7 +79,10 @@ impl<'s, 'a> SeriesReader<'s, 'a> {
             if key != histogram {
                 return fields.skip(key);
             }
-            histogram_bytes = histogram_bytes.max(fields.bytes()?.len());
+            let bytes = fields.bytes()?.len();
+            if bytes <= MAX_HISTOGRAM_BYTES {
+                histogram_bytes = histogram_bytes.max(bytes);
+            }
             Ok(())
         })?;
         if self.label(METRIC_NAME).is_none() {
@@ -283,6 +290,13 @@ fn float(message: &[u8]) -> Result<Point, BrokenWire> {
 }
 
 fn read_histogram(message: &[u8]) -> Result<Point, String> {
+    if message.len() > MAX_HISTOGRAM_BYTES {
+        return Err(format!(
+            "a native histogram has {} bytes, and may have {MAX_HISTOGRAM_BYTES}: limit its \
+             buckets, for example with native_histogram_bucket_limit",
+            message.len()
+        ));
+    }
     let histogram = Histogram::decode(message);
     let histogram = histogram.map_err(|error| format!("a native histogram is invalid: {error}"))?;
     let counted = histogram.check_count();
