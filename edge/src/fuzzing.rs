@@ -6,6 +6,7 @@ use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::{Labels, Layout, RequestSamples, Tenant};
 use tributary_otlp::{GroupIndex, GroupTable, RequestDeltas};
 
+use crate::input::rate_charge::RateCharge;
 use crate::journal::record::Record;
 use crate::otlp_metrics::request_series::RequestSeries;
 use crate::otlp_metrics::tenant_metrics::TenantMetrics;
@@ -34,8 +35,9 @@ pub fn otlp_metrics(request: &[u8]) {
     let external = Labels::from_pairs([("a", "b")]);
     let tenant = TenantMetrics::new(Default::default(), &external, Default::default());
     let groups = GroupTable::new(100);
+    let mut charge = RateCharge::new(account.clone());
     let Ok(RequestSeries { samples, deltas, .. }) =
-        RequestSeries::read(request, &tenant, checks, &groups, &layout, now_ms)
+        RequestSeries::read(request, &tenant, checks, &groups, &layout, now_ms, &mut charge)
     else {
         return;
     };

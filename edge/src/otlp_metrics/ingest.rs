@@ -8,6 +8,7 @@ use tributary_receivers::{ExportRequest, IngestError, PartialSuccess, Prepared};
 
 use super::request_series::RequestSeries;
 use crate::input::ingest::{EdgeHandle, PendingRequest, SampleDelivery};
+use crate::input::rate_charge::RateCharge;
 use crate::input::tenants::EdgeTenant;
 use crate::input::traces::NewRequest;
 use crate::remote_write::SeriesChecks;
@@ -33,7 +34,8 @@ impl EdgeHandle {
             sender.account.charge(Volume::Samples, request.body.len() as u64 / BUCKET_BYTES);
             IngestError::BadData(problem)
         })?;
-        let series = self.read_metrics(&sender, request)?;
+        let mut charge = RateCharge::new(sender.account.clone());
+        let series = self.read_metrics(&sender, request, &mut charge)?;
         let stored = series.stored();
         let RequestSeries { samples, deltas, rejected, rejected_points } = series;
         let samples = self.reserve_parts(samples)?;
@@ -61,7 +63,7 @@ impl EdgeHandle {
             if let Some(guard) = unrecorded {
                 guard.dismiss(Default::default());
             }
-            sender.account.add(Volume::Samples, stored);
+            charge.add_stored(stored);
             self.metrics.rejected_data_points.add(rejected_points);
             for (reason, count, problem) in rejected.iter() {
                 sender.account.reject(reason, count, problem);
@@ -82,6 +84,7 @@ impl EdgeHandle {
         &self,
         sender: &EdgeTenant,
         request: &ExportRequest,
+        charge: &mut RateCharge,
     ) -> Result<RequestSeries, IngestError> {
         self.check_limits()?;
         let body = &request.body;
@@ -95,6 +98,7 @@ impl EdgeHandle {
             &self.tenants.groups,
             &config.layout,
             now_ms,
+            charge,
         )
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use tributary_access::Volume;
 use tributary_model::{
     Layout, Limit, Metadata, RequestSamples, RequestSamplesBuilder, SampleValue, WindowEnd,
 };
@@ -15,14 +14,12 @@ use tributary_receivers::IngestError;
 
 use super::delta_groups::DeltaGroups;
 use super::tenant_metrics::TenantMetrics;
+use crate::input::rate_charge::RateCharge;
 use crate::remote_write::{MAX_NAME_CHARS, Rejected, SeriesChecks};
 
 /// The samples of a request are divided into journal records of about this many bytes. So they fit
 /// into the journal's queue beside other requests, and only one part is in memory twice.
 const PART_BYTES: usize = 8 << 20;
-/// A request counts against its tenant's rate with at least one sample for this many bytes of its
-/// body and of what it was charged, even if it has no samples at all.
-const BYTES_PER_SAMPLE: usize = 4 << 10;
 
 pub(crate) struct RequestSeries {
     /// Each part is for a journal record of its own.
@@ -48,8 +45,8 @@ struct Collector<'a> {
 }
 
 impl RequestSeries {
-    /// Reads a request in protobuf. The counters of its deltas are added to `groups`. The work for
-    /// what is not stored counts against the tenant's rate at once.
+    /// Reads a request in protobuf. The counters of its deltas are added to `groups`. Its work and
+    /// its rejected samples are added to `charge`.
     pub(crate) fn read(
         request: &[u8],
         tenant: &TenantMetrics,
@@ -57,8 +54,9 @@ impl RequestSeries {
         groups: &GroupTable,
         layout: &Layout,
         now_ms: i64,
+        charge: &mut RateCharge,
     ) -> Result<Self, IngestError> {
-        let account = checks.account();
+        let samples = RequestSamplesBuilder::new(checks.tenant());
         let mut deltas = RequestDeltas::new(layout.id());
         deltas.generation = Some(groups.generation());
         let mut collector = Collector {
@@ -68,7 +66,7 @@ impl RequestSeries {
             layout,
             now_ms,
             full_parts: Vec::new(),
-            samples: RequestSamplesBuilder::new(&account.tenant),
+            samples,
             part_bytes: 0,
             deltas,
             windows: BTreeMap::new(),
@@ -77,20 +75,20 @@ impl RequestSeries {
             translate(&tenant.translator, request, tenant.decoded_limit(), &mut collector);
         let Translated { rejected_points, decoded_bytes } = match translated {
             Ok(translated) => translated,
-            Err(InvalidMetrics::NoMemory) => return Err(tenant.memory_error()),
+            Err(InvalidMetrics::NoMemory { decoded_bytes }) => {
+                charge.raise_work_to(request.len() + decoded_bytes);
+                return Err(tenant.memory_error());
+            }
             Err(broken @ InvalidMetrics::Wire(_)) => {
                 return Err(IngestError::BadData(broken.to_string()));
             }
         };
         collector.end_part();
         let Collector { checks, full_parts: samples, deltas, .. } = collector;
-        let series = RequestSeries { samples, deltas, rejected: checks.finish(), rejected_points };
-
-        let rejected_samples: u64 = series.rejected.iter().map(|(_, count, _)| count).sum();
-        let least_samples = ((request.len() + decoded_bytes) / BYTES_PER_SAMPLE) as u64;
-        let unaccounted = least_samples.saturating_sub(series.stored());
-        account.charge(Volume::Samples, rejected_samples.max(unaccounted));
-        Ok(series)
+        let rejected = checks.finish();
+        charge.raise_work_to(request.len() + decoded_bytes);
+        charge.add_rejected(rejected.total());
+        Ok(RequestSeries { samples, deltas, rejected, rejected_points })
     }
 
     /// The number of samples and deltas.

@@ -9,6 +9,7 @@ use tributary_receivers::{IngestError, MemoryLimits};
 
 use super::request_series::RequestSeries;
 use super::tenant_metrics::TenantMetrics;
+use crate::input::rate_charge::RateCharge;
 use crate::remote_write::SeriesChecks;
 
 const NOW_MS: i64 = 10_000_000;
@@ -27,7 +28,9 @@ fn read(rules: Value, metrics: Value) -> Result<RequestSeries, IngestError> {
     );
     let account = Access::default().account(&Tenant::default());
     let checks = SeriesChecks::new(&account, &Limits::default(), NOW_MS, Duration::from_secs(3600));
-    RequestSeries::read(&request, &tenant, checks, &GroupTable::new(16), &Layout::default(), NOW_MS)
+    let groups = GroupTable::new(16);
+    let mut charge = RateCharge::new(account.clone());
+    RequestSeries::read(&request, &tenant, checks, &groups, &Layout::default(), NOW_MS, &mut charge)
 }
 
 fn attributes(pairs: &[(&str, &str)]) -> Value {

@@ -46,10 +46,6 @@ impl<'a> SeriesChecks<'a> {
         }
     }
 
-    pub(crate) fn account(&self) -> &'a Account {
-        self.account
-    }
-
     pub(crate) fn tenant(&self) -> &Tenant {
         &self.account.tenant
     }
@@ -157,6 +153,10 @@ impl Rejected {
 
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, u64, &str)> {
         self.0.iter().map(|(reason, (count, problem))| (*reason, *count, &problem[..]))
+    }
+
+    pub(crate) fn total(&self) -> u64 {
+        self.0.values().map(|(count, _)| count).sum()
     }
 
     /// Returns the error message for the sender, or `None` if nothing was rejected.

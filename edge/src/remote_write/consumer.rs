@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tributary_access::{FairSlots, Slot, Volume};
-use tributary_model::{Labels, RequestSamples, Tenant};
+use tributary_model::{Labels, Limit, RequestSamples, Tenant};
 use tributary_proto::{ReplicaElector, off_runtime_if_large};
 use tributary_receivers::{
     IngestError, Reservation, SampleCounts, WriteConsumer, WriteOutcome, WriteRequest,
@@ -14,8 +14,9 @@ use super::checks::SeriesChecks;
 use super::decode::{Decoded, Decoder, Verdicts};
 use super::elections::Elections;
 use super::external_labels::ExternalLabels;
-use super::message::{WriteMessage, decompress};
+use super::message::{WriteMessage, decompress, decompressed_bytes};
 use crate::input::ingest::{EdgeHandle, SampleDelivery};
+use crate::input::rate_charge::RateCharge;
 use crate::input::tenants::EdgeTenant;
 
 /// The requests that are decoded at the same time. Further ones wait, and tenants take turns.
@@ -38,8 +39,15 @@ impl WriteConsumer for RemoteWrite {
     fn write(&self, request: WriteRequest) -> BoxFuture<'_, Result<WriteOutcome, IngestError>> {
         Box::pin(async move {
             let sender = self.edge.tenants.get(&request.tenant);
-            let (decoded, mut memory) = self.decode(&sender, request).await?;
-            let Decoded { samples, deduplicated, rejected, memory_bytes } = decoded;
+            let mut charge = RateCharge::new(sender.account.clone());
+            let decoded = self.decode(&sender, request, &mut charge).await;
+            if matches!(decoded, Err(IngestError::TooLarge(_))) {
+                charge.raise_work_to(Limit::WRITE_DECODED_BYTES.allowed);
+            }
+            let (decoded, mut memory) = decoded?;
+            let Decoded { samples, deduplicated, rejected, memory_bytes, decoded_bytes } = decoded;
+            charge.raise_work_to(decoded_bytes);
+            charge.add_rejected(rejected.total());
             let stored = count_by_kind(&samples);
             if !samples.is_empty() {
                 // The journal's record is a copy of the samples.
@@ -50,7 +58,7 @@ impl WriteConsumer for RemoteWrite {
                 })?;
                 // From here on, the journal's queue accounts for both.
                 drop(memory);
-                sender.account.add(Volume::Samples, stored.total());
+                charge.add_stored(stored.total());
                 self.edge.write(&sender, record).await?;
             }
             for (reason, count, problem) in rejected.iter() {
@@ -72,13 +80,21 @@ impl RemoteWrite {
         &self,
         sender: &EdgeTenant,
         request: WriteRequest,
+        charge: &mut RateCharge,
     ) -> Result<(Decoded, Box<dyn Reservation>), IngestError> {
         let WriteRequest { tenant, format, is_import, adds_external_labels, body, mut memory } =
             request;
         let mut slot = self.decoding_slot(&tenant).await;
-        let bytes = decompress(format, &body, &mut *memory)?;
+        let bytes = decompress(format, &body, &mut *memory);
+        if matches!(bytes, Err(IngestError::BadData(_))) {
+            // The error may be at the end of the body.
+            charge.raise_work_to(decompressed_bytes(format, &body)?);
+        }
+        let bytes = bytes?;
         drop(body);
+        charge.raise_work_to(bytes.len());
         let message = WriteMessage::new(format, &bytes, &mut *memory)?;
+        charge.raise_work_to(message.work_bytes());
 
         let replicas = message.ha_replicas(&sender.ha_labels, &mut *memory)?;
         let verdicts = if is_import {

@@ -43,6 +43,8 @@ pub struct Decoded {
     pub samples: RequestSamples,
     /// The most memory that `samples` can have, in bytes.
     pub memory_bytes: usize,
+    /// The size that has counted against `write_decoded_bytes`.
+    pub decoded_bytes: usize,
     pub deduplicated: SampleCounts,
     pub rejected: Rejected,
 }
@@ -106,9 +108,10 @@ impl<'a> Decoder<'a> {
             }
             Ok::<_, BadMessage>(())
         })?;
-        let Progress { samples, deduplicated, memory_bytes, .. } = progress;
+        let Progress { samples, deduplicated, decoded_bytes, memory_bytes } = progress;
         let rejected = self.checks.finish();
-        Ok(Decoded { samples: samples.finish(), memory_bytes, deduplicated, rejected })
+        let samples = samples.finish();
+        Ok(Decoded { samples, memory_bytes, decoded_bytes, deduplicated, rejected })
     }
 
     /// Reads the rest of a series whose labels `reader` has, and gives it the labels with which it

@@ -11,6 +11,9 @@ use tributary_receivers::{IngestError, Reservation, WriteFormat};
 
 use super::series_reader::{Replica, SeriesReader};
 
+/// The work of reading a series, even an empty one, as a number of bytes.
+const SERIES_WORK_BYTES: usize = 64;
+
 /// A decompressed message whose series have not been read yet.
 pub struct WriteMessage<'a> {
     bytes: &'a [u8],
@@ -45,19 +48,7 @@ pub fn decompress(
     body: &[u8],
     memory: &mut dyn Reservation,
 ) -> Result<Vec<u8>, IngestError> {
-    let no_snappy =
-        |error: snap::Error| IngestError::BadData(format!("the body is no snappy block: {error}"));
-    let no_zstd = |problem: &str| {
-        IngestError::BadData(format!("the body is no zstd frame within write_bytes: {problem}"))
-    };
-    let bytes = if format.is_zstd {
-        let stated = zstd::zstd_safe::get_frame_content_size(body);
-        let stated = stated.map_err(|_| no_zstd("its header is invalid"))?;
-        stated.map_or(Limit::WRITE_BYTES.allowed, |bytes| bytes.try_into().unwrap_or(usize::MAX))
-    } else {
-        snap::raw::decompress_len(body).map_err(no_snappy)?
-    };
-    Limit::WRITE_BYTES.check(bytes).map_err(BadMessage::from)?;
+    let bytes = decompressed_bytes(format, body)?;
     memory.raise_to(body.len() + bytes)?;
     let decompressed = off_runtime_if_large(bytes, || {
         if format.is_zstd {
@@ -70,6 +61,27 @@ pub fn decompress(
     // A frame that states no size has got the largest buffer.
     message.shrink_to_fit();
     Ok(message)
+}
+
+/// The size that a body states for its message, or the largest one if it states none.
+pub(super) fn decompressed_bytes(format: WriteFormat, body: &[u8]) -> Result<usize, IngestError> {
+    let bytes = if format.is_zstd {
+        let stated = zstd::zstd_safe::get_frame_content_size(body);
+        let stated = stated.map_err(|_| no_zstd("its header is invalid"))?;
+        stated.map_or(Limit::WRITE_BYTES.allowed, |bytes| bytes.try_into().unwrap_or(usize::MAX))
+    } else {
+        snap::raw::decompress_len(body).map_err(no_snappy)?
+    };
+    Limit::WRITE_BYTES.check(bytes).map_err(BadMessage::from)?;
+    Ok(bytes)
+}
+
+fn no_snappy(error: snap::Error) -> IngestError {
+    IngestError::BadData(format!("the body is no snappy block: {error}"))
+}
+
+fn no_zstd(problem: &str) -> IngestError {
+    IngestError::BadData(format!("the body is no zstd frame within write_bytes: {problem}"))
 }
 
 impl<'a> WriteMessage<'a> {
@@ -113,6 +125,17 @@ impl<'a> WriteMessage<'a> {
             Ok(())
         })?;
         Ok(replicas)
+    }
+
+    /// The work of reading the message, as a number of bytes.
+    pub(super) fn work_bytes(&self) -> usize {
+        let mut bytes = self.bytes.len();
+        // A broken message is reported when it is decoded.
+        let _ = self.each_series(|_| {
+            bytes += SERIES_WORK_BYTES;
+            Ok(())
+        });
+        bytes
     }
 
     pub(super) fn reader(&self) -> SeriesReader<'_, 'a> {

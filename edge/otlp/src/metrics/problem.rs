@@ -12,7 +12,10 @@ pub enum InvalidMetrics {
     #[error("not an OTLP metrics request: {0}")]
     Wire(#[from] BrokenWire),
     #[error("there is no memory for the series of the request")]
-    NoMemory,
+    NoMemory {
+        /// What the request had become until then.
+        decoded_bytes: usize,
+    },
 }
 
 /// Why a data point is rejected, or all points of a metric or of a resource.

@@ -267,7 +267,7 @@ impl<S: SeriesSink> Translation<'_, S> {
         if self.outcome.decoded_bytes > self.granted_bytes {
             let more = (self.outcome.decoded_bytes - self.granted_bytes).max(MEMORY_STEP_BYTES);
             if !self.sink.has_memory(self.granted_bytes, more) {
-                return Err(InvalidMetrics::NoMemory);
+                return Err(InvalidMetrics::NoMemory { decoded_bytes: self.granted_bytes });
             }
             self.granted_bytes += more;
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValue, any_value};
 use opentelemetry_proto::tonic::metrics::v1::exponential_histogram_data_point::Buckets;
@@ -172,6 +173,29 @@ async fn rejected_points_count_against_the_rate_and_are_read_only_up_to_the_limi
     assert!(rejections(&access)["otlp_decoded_bytes"] > 60_000);
     let error = world.edge.admit(Signal::Metrics, &Tenant::default()).expect_err("above the rate");
     assert!(error.to_string().contains("samples a second"), "{error}");
+    world.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_fails_for_memory_counts_against_the_rate_with_the_work_that_was_done() {
+    let used = Arc::new(AtomicUsize::new(0));
+    let read = used.clone();
+    let used_bytes = Arc::new(move || read.fetch_add(1 << 20, Relaxed));
+    let memory_limits = MemoryLimits { soft_bytes: 64 << 20, hard_bytes: 96 << 20, used_bytes };
+    let limits = Limits { samples_per_second: Some(100), ..Limits::default() };
+    let world = World::start(Options { memory_limits, ..options(limits) }).await;
+    let admit = || {
+        used.store(0, Relaxed);
+        world.edge.admit(Signal::Metrics, &Tenant::default())
+    };
+    admit().expect("nothing was sent");
+    let error = send(&world, batch(&explicit_histogram())).await.expect_err("it is full");
+    assert!(matches!(error, IngestError::Memory { .. }), "{error}");
+    let error = admit().expect_err("above the rate");
+    assert!(error.to_string().contains("samples a second"), "{error}");
+    // Storing the request would have used up the rate of 25 minutes.
+    sleep(Duration::from_secs(40)).await;
+    admit().expect("it may try again");
     world.end().await;
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::time::sleep;
+use tributary_access::{Limits, TenantRegistry, TenantSpec};
 use tributary_edge::Options;
 use tributary_edge::remote_write::RemoteWrite;
 use tributary_model::{Labels, Tenant};
@@ -97,4 +98,31 @@ async fn an_import_to_the_api_port_passes_elections_and_gets_no_external_labels(
     let expected = ["cluster=prod", "cluster=prod region=eu"].map(|labels| (labels.to_owned(), 1));
     assert_eq!(stored(&world).await, BTreeMap::from(expected));
     world.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_that_store_nothing_count_against_the_rate() {
+    let zstd = |message: &[u8]| zstd::bulk::compress(message, 1).expect("it can be compressed");
+    let empty_series = [0x0a, 0].repeat(200_000);
+    let broken_message = [&empty_series[..], &[0x0a, 9]].concat();
+    let mut broken_frame = zstd(&vec![0; 16 << 20]);
+    broken_frame.pop();
+    // Each series has no name and one sample.
+    let invalid_samples = [0x0a, 2, 0x12, 0].repeat(2000);
+    for body in [zstd(&empty_series), zstd(&broken_message), broken_frame, zstd(&invalid_samples)] {
+        let limits = Limits { samples_per_second: Some(100), ..Limits::default() };
+        let options = Options::default();
+        options.access.offer(&Arc::new(TenantRegistry {
+            tenants: [(Tenant::default(), TenantSpec { limits, ..TenantSpec::default() })].into(),
+            ..TenantRegistry::first()
+        }));
+        let world = World::start(options).await;
+        let consumer = RemoteWrite::new(world.edge.clone(), Arc::new(NoCores));
+        consumer.admit(&Tenant::default()).expect("nothing was sent");
+        let format = WriteFormat { is_zstd: true, ..WriteFormat::default() };
+        let _ = consumer.write(WriteRequest { format, body: body.into(), ..request(0, &[]) }).await;
+        let error = consumer.admit(&Tenant::default()).expect_err("above the rate");
+        assert!(error.to_string().contains("samples a second"), "{error}");
+        world.end().await;
+    }
 }
