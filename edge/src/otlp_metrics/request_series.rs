@@ -137,11 +137,12 @@ impl SeriesSink for Collector<'_> {
 
     fn reject(&mut self, reason: &'static str, points: u64, problem: &dyn Display, metric: &str) {
         self.checks.rejected.add(reason, points, || {
+            let advice = self.tenant.advice(reason);
             if metric.is_empty() {
-                return problem.to_string();
+                return format!("{problem}{advice}");
             }
             let metric = String::from_iter(metric.chars().take(MAX_NAME_CHARS));
-            format!("{problem}, in the metric {metric:?}")
+            format!("{problem}, in the metric {metric:?}{advice}")
         });
     }
 }

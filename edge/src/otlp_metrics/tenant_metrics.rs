@@ -33,6 +33,17 @@ impl TenantMetrics {
         Limit::OTLP_DECODED_BYTES.set_to(Some(allowed as u64))
     }
 
+    /// The end of the message for points that are rejected for this reason.
+    pub(super) fn advice(&self, reason: &str) -> &'static str {
+        if reason != Limit::OTLP_DECODED_BYTES.name {
+            ""
+        } else if self.decoded_limit() == Limit::OTLP_DECODED_BYTES {
+            ": send smaller batches"
+        } else {
+            ": send smaller batches, or raise edge.memory.soft, of which this limit is half"
+        }
+    }
+
     /// The error for a request that does not fit into the memory now.
     pub(super) fn memory_error(&self) -> IngestError {
         let used_bytes = (self.memory_limits.used_bytes)();

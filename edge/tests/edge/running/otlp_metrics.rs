@@ -49,28 +49,32 @@ const PROMOTED: [&str; 12] = [
 const SPOILED: &str = "SPOILED";
 
 #[tokio::test(start_paused = true)]
-async fn a_default_batch_of_histograms_with_explicit_buckets_is_stored() {
-    let world = World::start(options(Limits::default())).await;
-    assert_eq!(send(&world, batch(&explicit_histogram())).await, Ok(None));
-    let content = flushed(&world).await;
-    assert_eq!(samples_by_name(&content)["wait_bucket"], PODS * ROUTES * 16);
-    world.end().await;
+async fn a_default_batch_of_histograms_is_never_too_large() {
+    let kinds =
+        [explicit_histogram(), exponential_histogram(DELTA), exponential_histogram(CUMULATIVE)];
+    for kind in kinds {
+        let world = World::start(options(Limits::default())).await;
+        // An unoptimised store needs a minute for these series.
+        world.core.set_silent(true);
+        assert_eq!(send(&world, batch(&kind, PODS)).await, Ok(None));
+        world.end().await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
-async fn default_batches_of_exponential_histograms_are_stored() {
+async fn an_exponential_histogram_is_one_sample_or_three_groups() {
     let world = World::start(options(Limits::default())).await;
     for temporality in [DELTA, CUMULATIVE] {
-        assert_eq!(send(&world, batch(&exponential_histogram(temporality))).await, Ok(None));
+        assert_eq!(send(&world, batch(&exponential_histogram(temporality), 1)).await, Ok(None));
     }
     let content = flushed(&world).await;
-    assert_eq!(samples_by_name(&content)["wait"], PODS * ROUTES);
+    assert_eq!(samples_by_name(&content)["wait"], ROUTES);
     let layouts = content.tenants[&Tenant::default()].layouts.values();
     let groups = Vec::from_iter(layouts.flat_map(|layout| layout.groups.values()));
-    assert_eq!(groups.len(), 3 * PODS * ROUTES);
+    assert_eq!(groups.len(), 3 * ROUTES);
     let deltas = groups.iter().flat_map(|group| group.windows.values());
     let pages = Vec::from_iter(deltas.filter(|delta| !delta.buckets.is_empty()));
-    assert_eq!(pages.len(), PODS * ROUTES);
+    assert_eq!(pages.len(), ROUTES);
     assert!(pages.iter().all(|page| (page.buckets.len(), page.spans) == (160, 480)));
     world.end().await;
 }
@@ -84,7 +88,7 @@ async fn a_request_stops_growing_when_the_memory_of_the_process_is_full() {
     let memory_limits = MemoryLimits { soft_bytes: 64 << 20, hard_bytes: 96 << 20, used_bytes };
     let world = World::start(Options { memory_limits, ..options(Limits::default()) }).await;
     used.store(0, Relaxed);
-    let error = send(&world, batch(&explicit_histogram())).await.expect_err("it is full");
+    let error = send(&world, batch(&explicit_histogram(), PODS)).await.expect_err("it is full");
     assert!(matches!(error, IngestError::Memory { .. }), "{error}");
     assert!(used.load(Relaxed) < 64 << 20);
     assert!(flushed(&world).await.tenants.is_empty());
@@ -93,11 +97,13 @@ async fn a_request_stops_growing_when_the_memory_of_the_process_is_full() {
 
 #[tokio::test(start_paused = true)]
 async fn points_beyond_half_of_the_memory_are_rejected_and_the_others_are_stored() {
+    // The samples that fit take two records of the journal.
     let memory_limits =
-        MemoryLimits { soft_bytes: 16 << 20, hard_bytes: 24 << 20, ..MemoryLimits::default() };
+        MemoryLimits { soft_bytes: 24 << 20, hard_bytes: 32 << 20, ..MemoryLimits::default() };
     let world = World::start(Options { memory_limits, ..options(Limits::default()) }).await;
-    let partial = send(&world, batch(&explicit_histogram())).await.unwrap().unwrap();
+    let partial = send(&world, batch(&explicit_histogram(), PODS)).await.unwrap().unwrap();
     assert!(partial.message.contains("otlp_decoded_bytes"), "{}", partial.message);
+    assert!(partial.message.contains("raise edge.memory.soft"), "{}", partial.message);
     let stored = samples_by_name(&flushed(&world).await)["wait_count"];
     assert_eq!(stored + partial.rejected as usize, PODS * ROUTES);
     world.end().await;
@@ -189,7 +195,7 @@ async fn a_request_that_fails_for_memory_counts_against_the_rate_with_the_work_t
         world.edge.admit(Signal::Metrics, &Tenant::default())
     };
     admit().expect("nothing was sent");
-    let error = send(&world, batch(&explicit_histogram())).await.expect_err("it is full");
+    let error = send(&world, batch(&explicit_histogram(), PODS)).await.expect_err("it is full");
     assert!(matches!(error, IngestError::Memory { .. }), "{error}");
     let error = admit().expect_err("above the rate");
     assert!(error.to_string().contains("samples a second"), "{error}");
@@ -220,7 +226,10 @@ async fn send(world: &World, body: Vec<u8>) -> Result<Option<PartialSuccess>, In
 
 async fn flushed(world: &World) -> DeltaSet {
     sleep(FLUSHED).await;
-    world.within(10 * FLUSHED, |world| world.metrics().outbox_messages.get() == 0).await.unwrap();
+    world
+        .within(10 * FLUSHED, |world| world.metrics().outbox_messages.get() == 0)
+        .await
+        .expect("all is sent");
     world.core.content().await
 }
 
@@ -239,7 +248,7 @@ fn rejections(access: &Access) -> BTreeMap<String, u64> {
 }
 
 /// A request in which each pod reports this histogram.
-fn batch(data: &Data) -> Vec<u8> {
+fn batch(data: &Data, pods: usize) -> Vec<u8> {
     let metric = metric("wait", data.clone());
     let of_pod = |pod: usize| {
         let value = format!("checkout-7d9f8b6c5d-{pod:05}");
@@ -247,7 +256,7 @@ fn batch(data: &Data) -> Vec<u8> {
         let keys = PROMOTED.into_iter().chain(identifying);
         block(&resource(&Vec::from_iter(keys.map(|key| (key, value.as_str())))), &metric)
     };
-    (0..PODS).flat_map(of_pod).collect()
+    (0..pods).flat_map(of_pod).collect()
 }
 
 fn explicit_histogram() -> Data {
