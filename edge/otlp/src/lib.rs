@@ -16,6 +16,7 @@
 
 mod config;
 pub mod exception;
+mod external_labels;
 pub mod fields;
 mod group_table;
 mod items;
@@ -30,6 +31,7 @@ mod window_deltas;
 pub mod wire;
 
 pub use config::{Config, ConfigVersion};
+pub use external_labels::{ExternalLabels, TooManyRenames};
 pub use group_table::{
     Definition, Definitions, Generation, GroupIndex, GroupNumber, GroupTable, Interned,
     TenantLimits,

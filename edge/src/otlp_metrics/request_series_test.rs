@@ -66,6 +66,16 @@ fn a_tenant_promotes_and_drops_and_the_edge_adds_its_labels() {
 }
 
 #[test]
+fn an_attribute_that_equals_an_external_label_is_not_exported() {
+    let point =
+        json!({"timeUnixNano": NOW_NS, "asInt": 1, "attributes": attributes(&[("region", "eu")])});
+    let series = read(json!({}), json!([sum("orders", 2, json!([point]))])).unwrap();
+    let row = series.samples[0].rows().next().unwrap();
+    let labels = Labels::decode(&mut Reader::new(row.labels)).unwrap();
+    assert_eq!((labels.get("region"), labels.get("exported_region")), (Some("eu"), None));
+}
+
+#[test]
 fn a_start_time_adds_no_sample_and_an_ended_counter_gets_a_stale_marker() {
     // A process that began a minute ago reports the bytes that its host has sent since its boot.
     let start_ns = NOW_NS - 60_000_000_000;

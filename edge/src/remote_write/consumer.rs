@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use tributary_access::{FairSlots, Slot, Volume};
 use tributary_model::{Labels, Limit, RequestSamples, Tenant};
+use tributary_otlp::ExternalLabels;
 use tributary_proto::{ReplicaElector, off_runtime_if_large};
 use tributary_receivers::{
     IngestError, Reservation, SampleCounts, WriteConsumer, WriteOutcome, WriteRequest,
@@ -13,7 +14,6 @@ use tributary_receivers::{
 use super::checks::SeriesChecks;
 use super::decode::{Decoded, Decoder, Verdicts};
 use super::elections::Elections;
-use super::external_labels::ExternalLabels;
 use super::message::{WriteMessage, decompress, decompressed_bytes};
 use crate::input::ingest::{EdgeHandle, SampleDelivery};
 use crate::input::rate_charge::RateCharge;

@@ -6,10 +6,10 @@ use tributary_model::{
     HaLabels, Limit, LimitExceeded, METRIC_NAME, Point, RequestSamples, RequestSamplesBuilder,
     day_of,
 };
+use tributary_otlp::ExternalLabels;
 use tributary_receivers::{IngestError, Reservation, SampleCounts};
 
 use super::checks::{MAX_NAME_CHARS, Rejected, SeriesChecks};
-use super::external_labels::ExternalLabels;
 use super::message::{BadMessage, WriteMessage};
 use super::series_reader::{BadSeries, Replica, SeriesReader};
 
@@ -21,7 +21,7 @@ pub struct Decoder<'a> {
     pub checks: SeriesChecks<'a>,
     pub ha_labels: &'a HaLabels,
     pub verdicts: &'a Verdicts<'a>,
-    pub external: &'a ExternalLabels<'a>,
+    pub external: &'a ExternalLabels,
 }
 
 /// What happens to the series of each HA replica that a request names.
@@ -150,7 +150,7 @@ impl<'a> Decoder<'a> {
         }
         let reason = match error {
             BadSeries::Limit(over) => over.limit.name,
-            BadSeries::Wire(_) | BadSeries::Labels(_) => "invalid_series",
+            BadSeries::Wire(_) | BadSeries::Labels(_) | BadSeries::External(_) => "invalid_series",
         };
         self.checks.rejected.add(reason, count, || {
             let Some(metric) = reader.label(METRIC_NAME) else {

@@ -11,7 +11,6 @@ mod checks;
 mod consumer;
 mod decode;
 mod elections;
-mod external_labels;
 mod message;
 mod series_reader;
 
@@ -19,6 +18,5 @@ pub(crate) use checks::MAX_NAME_CHARS;
 pub use checks::{Rejected, SeriesChecks};
 pub use consumer::RemoteWrite;
 pub use decode::{Decoded, Decoder, Verdict, Verdicts};
-pub use external_labels::ExternalLabels;
 pub use message::{WriteMessage, decompress};
 pub use series_reader::Replica;

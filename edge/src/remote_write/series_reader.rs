@@ -7,6 +7,7 @@ use tributary_model::{
     HaLabels, Labels, Limit, LimitExceeded, METRIC_NAME, Point, SampleExemplar, SampleValue,
     points_bytes,
 };
+use tributary_otlp::TooManyRenames;
 use tributary_otlp::wire::{BrokenWire, Cursor, FIXED64, Key, LENGTH, VARINT};
 use tributary_prometheus::Histogram;
 use tributary_receivers::SampleCounts;
@@ -39,6 +40,8 @@ pub(super) enum BadSeries {
     Wire(#[from] BrokenWire),
     #[error("{0}")]
     Labels(&'static str),
+    #[error(transparent)]
+    External(#[from] TooManyRenames),
     #[error(transparent)]
     Limit(#[from] LimitExceeded),
 }

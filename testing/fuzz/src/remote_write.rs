@@ -6,10 +6,11 @@ use std::time::Duration;
 use prost::Message;
 use tributary_access::{Access, Limits};
 use tributary_edge::remote_write::{
-    Decoded, Decoder, ExternalLabels, SeriesChecks, Verdict, Verdicts, WriteMessage, decompress,
+    Decoded, Decoder, SeriesChecks, Verdict, Verdicts, WriteMessage, decompress,
 };
 use tributary_model::codec::{Reader, Writer};
 use tributary_model::{HaLabels, Labels, RequestSamples, Tenant};
+use tributary_otlp::ExternalLabels;
 use tributary_receivers::{IngestError, WriteFormat};
 
 pub(crate) const NOW_MS: i64 = 1_700_000_000_000;

@@ -192,9 +192,17 @@ impl<S: SeriesSink> Translation<'_, S> {
         let mut labels = promoted.clone();
         labels.extend(labels_of(&point.attributes));
         labels.extend(identity.clone());
-        self.translator.add_external(&mut labels);
+        let translator = self.translator;
+        let mut shared =
+            Vec::from_iter(labels.iter().map(|(name, value)| (name.as_str(), value.as_str())));
+        let added = translator.external.add_to(&mut shared);
         let label_bytes: usize =
-            labels.iter().map(|(name, value)| 2 + name.len() + value.len()).sum();
+            shared.iter().map(|(name, value)| 2 + name.len() + value.len()).sum();
+        if let Err(problem) = added {
+            self.charge(label_bytes)?;
+            self.sink.reject("invalid_point", 1, &problem, name);
+            return Ok(false);
+        }
         let bytes = point.series_bytes(name.len() + label_bytes);
         if let Err(over) = Limit::OTLP_POINT_SERIES_BYTES.check(bytes) {
             self.charge(label_bytes)?;
@@ -203,9 +211,7 @@ impl<S: SeriesSink> Translation<'_, S> {
         }
         self.charge(bytes)?;
 
-        let shared = labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        let shared =
-            Vec::from_iter(shared.filter(|(name, value)| self.translator.keeps_label(name, value)));
+        shared.retain(|(name, value)| translator.keeps_label(name, value));
         let names = Vec::from_iter(point.values.iter().map(|value| [name, value.suffix].concat()));
         let series = point.values.iter().zip(&names).map(|(value, name)| PointSeries {
             shared: &shared,

@@ -3,13 +3,14 @@
 use regex::Regex;
 use tributary_model::{Labels, OtlpMetrics, SpanProcessing};
 
-use super::names::{LabelMap, label_name};
+use super::names::label_name;
+use crate::external_labels::ExternalLabels;
 
 /// The settings of one tenant on one edge.
 pub struct Translator {
     rules: OtlpMetrics,
     dropped: Vec<Regex>,
-    external: Labels,
+    pub(super) external: ExternalLabels,
 }
 
 impl Translator {
@@ -21,7 +22,7 @@ impl Translator {
             .collect();
         let external =
             Labels::from_pairs(external.iter().map(|(name, value)| (label_name(name), value)));
-        Translator { rules, dropped, external }
+        Translator { rules, dropped, external: ExternalLabels::new(&external) }
     }
 
     /// The attributes of a resource that become labels of all its series.
@@ -31,18 +32,6 @@ impl Translator {
 
     pub(super) fn drops(&self, metric: &str) -> bool {
         self.dropped.iter().any(|pattern| pattern.is_match(metric))
-    }
-
-    /// Adds the edge's external labels. A label that has the name of one is renamed.
-    pub(super) fn add_external(&self, labels: &mut LabelMap) {
-        for (name, value) in self.external.iter() {
-            let mut name = name.to_owned();
-            let mut value = value.to_owned();
-            while let Some(own) = labels.insert(name.clone(), value) {
-                name = format!("exported_{name}");
-                value = own;
-            }
-        }
     }
 
     pub(super) fn keeps_label(&self, name: &str, value: &str) -> bool {

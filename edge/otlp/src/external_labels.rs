@@ -1,11 +1,11 @@
-//! Adds the edge's external labels to a series.
+//! Adds the edge's external labels to a series of OTLP metrics or of remote write.
 //!
-//! The external label wins, as for spans and OTLP metrics. A different value that the series has
-//! under that name is kept as `exported_NAME`, so that two series never become one.
+//! The external label wins. A different value that the series has under that name is kept as
+//! `exported_NAME`. An equal value is not, since senders often have their site's labels already. So
+//! `up` and `up{region="eu"}` become the same series at an edge in the region `eu`.
 
+use thiserror::Error;
 use tributary_model::Labels;
-
-use super::series_reader::BadSeries;
 
 const PREFIX: &str = "exported_";
 /// The most times that a label is renamed, because its new name is taken too.
@@ -13,34 +13,37 @@ const MAX_RENAMES: usize = 8;
 
 /// The external labels, prepared so that adding them allocates no names.
 #[derive(Default)]
-pub struct ExternalLabels<'a> {
+pub struct ExternalLabels {
     /// The value of each label, and its name with [`MAX_RENAMES`] prefixes. Each of its other names
     /// is an end of that.
-    labels: Vec<(String, &'a str)>,
+    labels: Vec<(String, String)>,
 }
 
-impl<'a> ExternalLabels<'a> {
-    pub fn new(labels: &'a Labels) -> Self {
-        let prefixed = |(name, value): (&str, &'a str)| (PREFIX.repeat(MAX_RENAMES) + name, value);
+/// All names to which a label of a series could be renamed are taken.
+#[derive(Clone, Copy, Debug, Error)]
+#[error("the series has too many labels with the prefix exported_ to get an external label")]
+pub struct TooManyRenames;
+
+impl ExternalLabels {
+    pub fn new(labels: &Labels) -> Self {
+        let prefixed =
+            |(name, value): (&str, &str)| (PREFIX.repeat(MAX_RENAMES) + name, value.to_owned());
         ExternalLabels { labels: labels.iter().map(prefixed).collect() }
     }
 
     /// Labels that were sorted stay sorted.
-    pub(super) fn add_to<'b>(
+    pub fn add_to<'b>(
         &'b self,
         labels: &mut Vec<(&'b str, &'b str)>,
-    ) -> Result<(), BadSeries> {
+    ) -> Result<(), TooManyRenames> {
         for (longest_name, external) in &self.labels {
             let mut names =
                 (0..=MAX_RENAMES).rev().map(|skip| &longest_name[skip * PREFIX.len()..]);
             let mut value: &'b str = external;
             let mut is_external = true;
             while !value.is_empty() {
-                let name = names.next().ok_or(BadSeries::Labels(
-                    "it has too many labels with the prefix exported_ to get an external label",
-                ))?;
+                let name = names.next().ok_or(TooManyRenames)?;
                 let own = replace(labels, name, value);
-                // A Prometheus often has the same external label as the edge of its site.
                 value = if is_external && own == value { "" } else { own };
                 is_external = false;
             }
