@@ -108,13 +108,15 @@ impl Walker {
             RequestDeltas::new(self.layout),
             arrival_ns,
         );
-        match walk.request(bytes, pods) {
+        let walked = match walk.request(bytes, pods) {
             Ok(()) => Ok(walk.finish(&self.groups, generation)),
             Err(error) => {
                 self.cache.known.truncate(known_before);
                 Err(walk_error(error))
             }
-        }
+        };
+        self.cache.end();
+        walked
     }
 }
 

@@ -28,6 +28,8 @@ pub(super) enum Broken {
     TooMany,
     #[error("too many bytes of groups")]
     TooManyBytes,
+    #[error("too many bytes of resources")]
+    TooManyResources,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -65,11 +67,18 @@ pub(super) const MAX_CELLS: usize = 128 << 10;
 /// for each span of a Collector's default batch.
 pub(super) const MAX_GROUP_BYTES: usize = 48 << 20;
 
+/// The maximum memory of the different resources of one request, in bytes. A resource of 6 bytes
+/// takes ten times as much, even if it has no spans.
+pub(super) const MAX_RESOURCE_BYTES: usize = 32 << 20;
+
 pub(super) fn walk_error(broken: Broken) -> WalkError {
     match broken {
         Broken::TooMany => WalkError::TooMany { what: "groups and windows", limit: MAX_CELLS },
         Broken::TooManyBytes => {
             WalkError::TooMany { what: "bytes of groups", limit: MAX_GROUP_BYTES }
+        }
+        Broken::TooManyResources => {
+            WalkError::TooMany { what: "bytes of different resources", limit: MAX_RESOURCE_BYTES }
         }
         broken => WalkError::BadSpans(broken.to_string()),
     }

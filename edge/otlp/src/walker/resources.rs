@@ -1,9 +1,11 @@
-//! A cache of resources by their encoded bytes: the attributes that groups take
-//! from them.
+//! A cache of the attributes that groups take from resources.
+//!
+//! Its key is a 128-bit hash of the encoded resource, with a secret seed. The resource itself can
+//! be as large as its request, so it is not kept.
 
 use hashbrown::HashTable;
 use opentelemetry_proto::tonic::common::v1::AnyValue;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::text_limit::TextLimit;
 use crate::pod::Pod;
@@ -50,6 +52,12 @@ impl Resource {
         self
     }
 
+    /// The memory of its attributes, in bytes.
+    fn bytes(&self) -> usize {
+        let texts: usize = self.attributes.iter().map(|attribute| attribute.text.capacity()).sum();
+        texts + self.attributes.capacity() * size_of::<ResourceAttribute>()
+    }
+
     /// The text of an attribute, and whether it was shortened.
     pub(super) fn get(&self, key: usize) -> Option<(&str, bool)> {
         let attribute = self.attributes.iter().find(|attribute| attribute.key == key)?;
@@ -68,8 +76,7 @@ pub(super) struct Resources {
 #[derive(Debug)]
 struct CachedResource {
     tenant: u32,
-    bytes: Box<[u8]>,
-    hash: u64,
+    hash: u128,
     resource: Resource,
 }
 
@@ -88,20 +95,21 @@ impl Resources {
     }
 
     pub(super) fn find(&self, tenant: u32, bytes: &[u8]) -> Option<u32> {
+        let hash = self.hash(bytes);
         let is_it = |&at: &u32| {
             let cached = &self.cached[at as usize];
-            cached.tenant == tenant && *cached.bytes == *bytes
+            cached.tenant == tenant && cached.hash == hash
         };
-        self.by_bytes.find(self.hash(bytes), is_it).copied()
+        self.by_bytes.find(hash as u64, is_it).copied()
     }
 
     pub(super) fn add(&mut self, tenant: u32, bytes: &[u8], resource: Resource) -> u32 {
         let at = self.cached.len() as u32;
         let hash = self.hash(bytes);
-        self.bytes += 2 * bytes.len() + 200;
-        self.cached.push(CachedResource { tenant, bytes: bytes.into(), hash, resource });
+        self.bytes += resource.bytes();
+        self.cached.push(CachedResource { tenant, hash, resource });
         let cached = &self.cached;
-        self.by_bytes.insert_unique(hash, at, |&at| cached[at as usize].hash);
+        self.by_bytes.insert_unique(hash as u64, at, |&at| cached[at as usize].hash as u64);
         at
     }
 
@@ -120,8 +128,8 @@ impl Resources {
         &self.cached[at as usize].resource
     }
 
-    fn hash(&self, bytes: &[u8]) -> u64 {
-        xxh3_64_with_seed(bytes, self.seed)
+    fn hash(&self, bytes: &[u8]) -> u128 {
+        xxh3_128_with_seed(bytes, self.seed)
     }
 }
 

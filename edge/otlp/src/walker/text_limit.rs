@@ -19,6 +19,7 @@ impl TextLimit {
                 end -= 1;
             }
             text.truncate(end);
+            text.shrink_to_fit();
         }
         text
     }

@@ -359,3 +359,14 @@ fn request_with_too_many_cells_or_bytes_is_rejected() {
     let refused = fold(&config, &wide.encode_to_vec()).expect_err("too many");
     assert!(refused.to_string().contains("bytes of groups"), "{refused}");
 }
+
+#[test]
+fn many_different_resources_are_rejected_and_leave_no_memory_behind() {
+    // Each resource has only a `dropped_attributes_count`, of three bytes.
+    let block = |n: u32| [10, 6, 10, 4, 16, n as u8 | 128, (n >> 7) as u8 | 128, (n >> 14) as u8];
+    let bytes = Vec::from_iter((0..600_000).flat_map(block));
+    let mut walker = TestWalker::new(&Config::default()).walker;
+    let refused = walker.walk(&bytes, &Tenant::default(), NOW).expect_err("too many");
+    assert!(refused.to_string().contains("different resources"), "{refused}");
+    assert_eq!(walker.cache.resources.bytes(), 0);
+}

@@ -16,6 +16,7 @@ use self::counting::CurrentWindow;
 use super::found_values::FoundValues;
 use super::grouping::{Grouping, SpanFields, SpanGroups};
 use super::known::{Derived, KnownGroups, SignatureEntry};
+use super::outcome::MAX_RESOURCE_BYTES;
 use super::padded::{PaddedBytes, WINDOW_BYTES};
 use super::pending::{MAX_PENDING, Measured, PendingSpan, PendingSpans};
 use super::resources::{Resource, Resources};
@@ -132,12 +133,16 @@ impl Walk<'_> {
         pods: Option<FindPod<'_>>,
     ) -> Result<(), Broken> {
         let mut values = FoundValues::default();
+        let max_cached_bytes = self.cache.resources.bytes() + MAX_RESOURCE_BYTES;
         each_message_range(bytes, 0..bytes.len(), REQUEST_RESOURCE_SPANS, |range| {
             let mut resource = match self.resource(&bytes[range.clone()]) {
                 Ok(resource) => resource,
                 Err(problem) => return self.drop_block(&bytes[range], problem),
             };
             let resources = &mut self.cache.resources;
+            if resources.bytes() > max_cached_bytes {
+                return Err(Broken::TooManyResources);
+            }
             if let Some(pod) =
                 pods.and_then(|find| self.grouping.pod_of(resources.get(resource), find))
             {
@@ -612,17 +617,26 @@ pub(super) struct WalkerCache {
 
 impl WalkerCache {
     pub(super) fn begin(&mut self, generation: &Generation) {
-        let held = self.known.bytes() + self.resources.bytes();
-        let is_past = self.generation != *generation;
-        if is_past || held > MAX_CACHE_BYTES || self.request == u32::MAX {
-            self.known.clear();
-            self.resources.clear();
-            self.tenants.clear();
+        if self.generation != *generation || self.request == u32::MAX {
+            self.clear();
             self.generation = generation.past();
-            self.request = 0;
         }
         self.request += 1;
         self.pending.clear();
+    }
+
+    /// Frees the cache if a request has made it too large. The walker may stay idle for long.
+    pub(super) fn end(&mut self) {
+        if self.known.bytes() + self.resources.bytes() > MAX_CACHE_BYTES {
+            self.clear();
+        }
+    }
+
+    fn clear(&mut self) {
+        self.known.clear();
+        self.resources.clear();
+        self.tenants.clear();
+        self.request = 0;
     }
 
     pub(super) fn tenant(&mut self, tenant: &Tenant) -> u32 {
@@ -631,6 +645,6 @@ impl WalkerCache {
     }
 }
 
-/// The maximum size of a walker's cache, in bytes. If it is exceeded, the cache is cleared before
-/// the next request.
+/// The maximum size of a walker's cache, in bytes. If it is exceeded, the cache is cleared after
+/// the request.
 pub(super) const MAX_CACHE_BYTES: usize = 16 << 20;
