@@ -1,11 +1,12 @@
 """Forwarding over real connections. The crate `forward` and the simulator test the queue and the edits."""
 
 import gzip
+import re
 import ssl
 
 import grpc
 
-from testing.harness import otlp, ports, tools, write_file
+from testing.harness import ROOT, otlp, ports, tools, write_file
 from testing.harness.client import CALLS
 from testing.harness.cluster import Cluster
 from testing.harness.server import Server, quick
@@ -104,3 +105,21 @@ def test_an_error_or_an_exemplar_on_a_core_releases_the_spans_that_wait_on_an_ed
             eventually(lambda: len(sink.spans()) >= 4)
             arrived = sorted((span.trace_id[-1], span.trace_state) for span in sink.spans())
             assert arrived == [(2, "ot=th:0")] * 2 + [(3, "")] * 2
+
+
+def test_the_masks_of_the_guide_apply_to_a_span_that_fits_into_a_message_only_when_it_is_truncated(tmp_path):
+    example = re.search(r"```yaml\n(.*?)```", (ROOT / "docs/guides/masking.md").read_text(), re.S)[1]
+    with Sink() as sink, Server(tmp_path, config=quick()) as node:
+        node.start()
+        example = example.replace('"https://otlp.example.com"', f'"{sink.url}"\n    max_message: 64KiB')
+        write_file(tmp_path, "config.yaml", example)
+        eventually(lambda: "the destinations have changed" in node.log.read_text())
+        prompt = "Refund 4111 1111 1111 1111 and tell ann@example.com"
+        attributes = {"gen_ai.prompt": prompt + " ü" * 100_000, "header": "bearer abc", "password": "two\nlines"}
+        body = otlp.as_json(otlp.spans(1, "shop", "mail to ann@example.com"), attributes)
+        assert otlp.post(node, body, otlp.JSON).status == 200
+
+        [span] = eventually(sink.spans)
+        masked = ("Refund **** and tell [email]" + " ü" * 100_000).encode()[: 16 << 10].decode(errors="ignore")
+        assert span.name == "mail to [email]"
+        assert [attribute.value.string_value for attribute in span.attributes] == [masked, "Bearer ****", "****"]
