@@ -164,9 +164,9 @@ groups:
           runbook: docs/guides/operations.md#tributarytenantatlimit
 
       # OTLP logs are left out: many SDKs send them by default. The web UI and the log name them.
-      # Whole requests and spans have alerts of their own.
+      # Whole requests, spans and forwarded data have alerts of their own.
       - alert: TributarySamplesRejected
-        expr: sum by (tenant, reason) (increase(tributary_tenant_rejected_total{reason!~"otlp_.*|kafka_message|request_.*|span_.*"}[2m])) > 0
+        expr: sum by (tenant, reason) (increase(tributary_tenant_rejected_total{reason!~"otlp_.*|kafka_message|request_.*|span_.*|forward_.*"}[2m])) > 0
         for: 5m
         labels:
           severity: warning

@@ -23,7 +23,8 @@ metric_specs! {
     /// Requests that were refused because the tenant exceeded a limit or its share of a resource.
     Counter "tributary_tenant_requests_refused_total" ["tenant"] => REFUSED;
     /// Samples, OTLP data points and log records that were not stored. The reason is a [limit or
-    /// another reason](limits.md#remote-write), `kafka_message` or `otlp_logs`.
+    /// another reason](limits.md#remote-write), `kafka_message` or `otlp_logs`. The reasons
+    /// `forward_*` count items that [did not reach a destination](limits.md#forwarding).
     Counter "tributary_tenant_rejected_total" ["tenant", "reason"] => REJECTED;
     /// Series that received a sample on this core in the last 20 minutes. Only for tenants with the
     /// limit `active_series`.

@@ -28,6 +28,9 @@ function describe(reason: string, count: number): string {
     case "span_too_far_ahead":
       return `${plural(count, "span")} not counted for the reason ${reason}, which docs/reference/limits.md explains.`;
     default:
+      if (reason.startsWith("forward_")) {
+        return `${plural(count, "item")} not forwarded to a destination for the reason ${reason}, which docs/reference/limits.md explains.`;
+      }
       return `${plural(count, "sample")} rejected for the reason ${reason}, which docs/reference/limits.md explains.`;
   }
 }
