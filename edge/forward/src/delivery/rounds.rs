@@ -83,6 +83,8 @@ impl Rounds<'_> {
     }
 
     async fn run<'a>(&'a self, in_flight: &mut InFlight<'a>) -> Infallible {
+        // A new sender has its first entry already, which others may join.
+        sleep(LINGER).await;
         loop {
             let failure = self.send_until_failure(in_flight).await;
             self.retry_until_success(failure, in_flight).await;
