@@ -292,3 +292,17 @@ fn profiles_do_not_pass_a_mask() {
     let edited = edits.apply(Signal::Profiles, &nested(&[1, 2, 2], ADDRESS), usize::MAX).unwrap();
     assert_eq!((count_items(Signal::Profiles, &edited.request), edited.failed), (Ok(0), 1));
 }
+
+#[test]
+fn masks_see_through_the_escapes_of_json_and_leave_it_valid() {
+    let edits = masking(json!([{"pattern": r"[\w.%+-]+@[\w-]+(\.[\w-]+)+", "replacement": "E"}]));
+    for (prompt, masked) in [
+        (r#"["jo@b\u00fccher.de", "ok"]"#, r#"["E", "ok"]"#),
+        (r#"["\t\"jos\u00e9\u0040example.com\" \u00e9"]"#, r#"["\t\"E\" \u00e9"]"#),
+        (r#"["Hi,\nann@example.com\nBye"]"#, r#"["Hi,E\nBye"]"#),
+        (r#"["{\"to\": \"jos\\u00e9@example.com\"}"]"#, r#"["{\"to\": \"E\"}"]"#),
+        (r"CORP\ann@example.com \", r"CORP\E \"),
+    ] {
+        assert_eq!(edited_body(&edits, 1, prompt.as_bytes()), masked.as_bytes(), "{prompt}");
+    }
+}

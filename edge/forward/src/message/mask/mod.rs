@@ -2,15 +2,18 @@
 //!
 //! All masks search the text as it arrived, and matches that overlap or touch become one
 //! replacement. If each mask searched the result of the one before, a mask for digits would break
-//! up an e-mail address, and the mask for addresses would then miss the rest of it.
+//! up an e-mail address, and the mask for addresses would then miss the rest of it. A text with
+//! the escapes of JSON is searched a second time without them.
 
 use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
+use self::escapes::{Positions, unescaped};
 use self::pattern::{MAX_READS_PER_BYTE, MaskPattern};
 use super::keys::{is_valid_name, selects};
 
+mod escapes;
 mod pattern;
 
 /// The most masks of a destination. Each has one bit in a [`MaskSelection`].
@@ -141,20 +144,27 @@ impl MaskSelection<'_> {
         max_end: usize,
     ) -> Result<bool, MaskError> {
         let searched = if self.is_empty() { Cow::Borrowed(text) } else { with_substitutes(text) };
-        // Each mask that has another match, with that match and the search for those after it.
+        let unescaped = if self.is_empty() { None } else { unescaped(&searched) };
+        let views = [(Some(&*searched), false), (unescaped.as_deref(), true)];
+        // Each search that has another match, with that match and its mask.
         let mut pending = Vec::new();
         for (at, mask) in self.masks.iter().enumerate() {
-            if self.active() & (1 << at) != 0 {
-                let mut matches = mask.pattern.matches(&searched);
-                if let Some(found) = matches.next_match()? {
-                    pending.push((found, mask, matches));
+            for (view, is_unescaped) in views {
+                if let Some(view) = view
+                    && self.active() & (1 << at) != 0
+                {
+                    let mut matches = mask.pattern.matches(view);
+                    if let Some(found) = matches.next_match()? {
+                        let mut positions = Positions::new(text, is_unescaped);
+                        pending.push((positions.of(found), mask, matches, positions));
+                    }
                 }
             }
         }
         let start = out.len();
         let mut masked_to: Option<usize> = None;
         while let Some(first) = (0..pending.len()).min_by_key(|at| pending[*at].0.start) {
-            let (found, mask, matches) = &mut pending[first];
+            let (found, mask, matches, positions) = &mut pending[first];
             if masked_to.is_none_or(|end| found.start > end) {
                 out.extend_from_slice(&text[masked_to.unwrap_or(0)..found.start]);
                 out.extend_from_slice(mask.replacement.as_bytes());
@@ -167,7 +177,7 @@ impl MaskSelection<'_> {
             }
             masked_to = masked_to.max(Some(found.end));
             match matches.next_match()? {
-                Some(next) => *found = next,
+                Some(next) => *found = positions.of(next),
                 None => {
                     pending.remove(first);
                 }
