@@ -1,8 +1,10 @@
 //! Signs requests for AWS with Signature Version 4.
 
+use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
 use http::HeaderValue;
 use object_store::RetryConfig;
 use object_store::aws::{AmazonS3Builder, AwsAuthorizer, AwsCredentialProvider};
@@ -15,6 +17,8 @@ use crate::settings::SigV4;
 
 /// How long a request waits for credentials.
 const CREDENTIALS_TIMEOUT: Duration = Duration::from_secs(15);
+const INVALID_TOKEN: &str = "the token for the server of credentials is no valid header: remove \
+                             line breaks from the file in AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
 
 pub(crate) struct Signer {
     settings: SigV4,
@@ -47,9 +51,12 @@ impl Signer {
         request: &mut reqwest::Request,
         body: &[Bytes],
     ) -> Result<(), String> {
-        let credential = timeout(CREDENTIALS_TIMEOUT, self.credentials.get_credential())
+        // object_store panics if it cannot put the content of a token file into a header.
+        let credential = AssertUnwindSafe(self.credentials.get_credential()).catch_unwind();
+        let credential = timeout(CREDENTIALS_TIMEOUT, credential)
             .await
             .map_err(|_| "the server for credentials does not answer".to_owned())?
+            .map_err(|_| INVALID_TOKEN.to_owned())?
             .map_err(without_s3)?;
         // The authorizer would panic.
         let mut in_headers = credential.token.iter().chain([&credential.key_id]);
@@ -97,5 +104,21 @@ mod tests {
         signer.sign(&mut request, &["a".into(), "bc".into()]).await.unwrap();
         let of_abc = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
         assert_eq!(request.headers()["x-amz-content-sha256"], of_abc);
+    }
+
+    #[tokio::test]
+    async fn a_token_file_with_a_line_break_fails_only_the_request() {
+        use object_store::aws::AmazonS3ConfigKey as Key;
+
+        let _ = tributary_link::provider().as_ref().clone().install_default();
+        let has_line_breaks = concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml");
+        let s3 = AmazonS3Builder::new()
+            .with_bucket_name("unused")
+            .with_config(Key::ContainerCredentialsFullUri, "http://127.0.0.1:1")
+            .with_config(Key::ContainerAuthorizationTokenFile, has_line_breaks);
+        let credentials = s3.build().unwrap().credentials().clone();
+        let signer = Signer { settings: SigV4::default(), credentials };
+        let mut request = reqwest::Request::new(Method::POST, "http://aps/".parse().unwrap());
+        assert_eq!(signer.sign(&mut request, &[]).await, Err(INVALID_TOKEN.into()));
     }
 }
