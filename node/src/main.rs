@@ -73,7 +73,7 @@ enum Command {
     /// Internal commands that install.sh uses to talk to the cluster
     #[command(hide = true)]
     Installer(local::installer::InstallerArgs),
-    /// Checks a configuration file and prints all errors
+    /// Checks a configuration file and prints all errors. It does not read secrets or certificates
     Check {
         #[arg(value_name = "FILE")]
         file: PathBuf,

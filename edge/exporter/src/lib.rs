@@ -105,7 +105,8 @@ fn of_http(mut response: Response) -> Outcome {
 /// tonic's own reading of the status panics if its details are malformed.
 fn of_grpc(mut response: Response) -> Outcome {
     let Ok(code) = response.header("grpc-status").parse().map(Code::from_i32) else {
-        let what = format!("{} without a status of gRPC", response.status);
+        let what =
+            format!("{} without a status of gRPC, so it may need protocol: http", response.status);
         return match response.status.as_u16() {
             401 | 403 | 413 | 429 | 502..=504 => of_http(response),
             _ => response.unavailable(Cause::Address, &what, None),

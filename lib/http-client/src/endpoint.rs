@@ -218,7 +218,7 @@ fn body_of(mut parts: Vec<Bytes>, may_send: Option<BoxFuture<'static, bool>>) ->
 }
 
 fn unreachable_server(error: reqwest::Error) -> Outcome {
-    Outcome::unavailable(Cause::Connection, describe(error) + "; check its URL and proxy")
+    Outcome::unavailable(Cause::Connection, describe(error) + "; check its URL, protocol and proxy")
 }
 
 fn lacks_credentials(reason: &str, detail: String) -> Outcome {

@@ -246,7 +246,21 @@ impl<'a> Converter<'a> {
 
     fn describe(&self, WrongValue { field, position }: WrongValue) -> String {
         let position = self.scanner.describe(position);
-        format!("the value of {} has the wrong type or format, at {position}", field.name)
+        let wanted = match field.kind {
+            Kind::Message(_) | Kind::Attribute | Kind::Value => "an object",
+            Kind::Text => "a string",
+            Kind::Id(16) => "32 hexadecimal digits",
+            Kind::Id(_) => "16 hexadecimal digits",
+            Kind::Base64 => "base64",
+            Kind::Bool => "true or false",
+            Kind::Enum => "the number of an enum",
+            Kind::Double => "a number",
+            Kind::SignedVarint | Kind::ZigZag | Kind::SignedFixed64 => "an integer",
+            Kind::Varint | Kind::Fixed32 | Kind::Fixed64 => "an integer that is not negative",
+        };
+        let list = if field.shape == Shape::One { "" } else { "a list in which each element is " };
+        let name = field.name;
+        format!("the value of {name} has the wrong type, at {position}: give {list}{wanted}")
     }
 
     fn warning(&self) -> Option<String> {
