@@ -16,7 +16,7 @@ use tributary_otlp::wire::BrokenWire;
 
 use super::edits::{Edits, hash_of};
 use super::filter::ResourceFilter;
-use super::keys::BODY;
+use super::keys::{BODY, KeyLengths};
 use super::mask::MaskSelection;
 use super::value::{ENTRY_KEY, ENTRY_VALUE, ItemError, ValueEdits, max_end, put_fields};
 
@@ -49,6 +49,7 @@ struct Editor<'a> {
     edits: &'a Edits,
     masks: MaskSelection<'a>,
     has_masks: bool,
+    edited_keys: KeyLengths,
     max_bytes: usize,
     failed: Cell<u64>,
     failure: Cell<Option<ItemError>>,
@@ -75,6 +76,7 @@ impl Edits {
             edits: self,
             masks: self.masks.selection(),
             has_masks: !self.masks.is_empty(),
+            edited_keys: self.edited_keys(),
             max_bytes,
             failed: Cell::new(0),
             failure: Cell::new(None),
@@ -176,9 +178,10 @@ impl<'a> Editor<'a> {
             match known.map(|known| (known.number, known.kind)) {
                 Some((number, Kind::Attribute)) => {
                     let key = value(field.value, ENTRY_KEY);
-                    let is_replaced = edits.is_new_key(key)
-                        && renamed_to.get_or_init(|| edits.new_keys(message, number)).contains(key);
-                    if !is_replaced {
+                    let new_keys = || renamed_to.get_or_init(|| edits.new_keys(message, number));
+                    if !(self.has_masks || is_resource || self.edited_keys.may_select(key)) {
+                        out.extend_from_slice(field.whole);
+                    } else if !(edits.is_new_key(key) && new_keys().contains(key)) {
                         self.put_attribute(out, field, key, is_resource)?;
                     }
                 }

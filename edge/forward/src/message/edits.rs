@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tributary_otlp::fields::{value, values};
 
 use super::filter::{Filter, with_text};
-use super::keys::{is_plain_key, is_valid_name, selects};
+use super::keys::{KeyLengths, is_plain_key, is_valid_name, selects};
 use super::mask::Masks;
 
 /// The filters see the attributes as they arrived. Profiles are not edited, so with masks they are
@@ -50,6 +50,13 @@ impl Edits {
     /// The keys of `truncate` that look like a pattern which is not supported.
     pub fn invalid_truncated_keys(&self) -> impl Iterator<Item = &str> {
         self.truncate.keys().map(String::as_str).filter(|name| !is_valid_name(name))
+    }
+
+    /// The lengths of the keys whose attributes may change outside a resource, apart from masks.
+    pub(super) fn edited_keys(&self) -> KeyLengths {
+        let AttributeEdits { remove, hash, rename, .. } = &self.attributes;
+        let renamed = rename.keys().chain(rename.values());
+        KeyLengths::of(remove.iter().chain(hash).chain(renamed).chain(self.truncate.keys()))
     }
 
     /// The size to which the value with these keys is truncated.
