@@ -210,7 +210,7 @@ async fn violations_of_the_protocol_are_reported_and_failures_of_a_node_are_not(
     let clock = Arc::new(ManualClock::at_ms(T));
     let source = SpanSeries::new(World::new().await.store, Options::default(), clock);
     let selection = Selection { tenant: Tenant::default(), matchers: Vec::new(), start: 0, end: 1 };
-    let encoded = |kind| proto::Answer { kind: Some(kind) }.encode_to_vec();
+    let encoded = |kind| proto::Answer { kind: Some(kind), report: None }.encode_to_vec();
     for (answer, expected, violations) in [
         (vec![0xff], "failed to decode", 1),
         (Vec::new(), "no known kind", 1),

@@ -21,7 +21,7 @@ fn sent<M: Message + Default>(message: M) -> M {
 }
 
 fn answered(kind: answer::Kind) -> answer::Kind {
-    sent(proto::Answer { kind: Some(kind) }).kind.unwrap()
+    sent(proto::Answer { kind: Some(kind), report: None }).kind.unwrap()
 }
 
 fn labels(service: &str) -> Labels {

@@ -41,7 +41,7 @@ impl SpanSeries {
             }
             Err(error) => return Err(error.to_string()),
         };
-        let mut answer = proto::Answer { kind: Some(kind) };
+        let mut answer = proto::Answer { kind: Some(kind), report: None };
         let bytes = answer.encoded_len();
         // Some bytes are left for the envelope.
         if bytes > MAX_RESPONSE_BYTES - 1024 {
