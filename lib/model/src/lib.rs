@@ -3,6 +3,7 @@
 //!
 //! - A [`Group`] is one label set of a metric [`Family`]. A [`Delta`] is what its spans add in one
 //!   window, and a [`Layout`] gives the length of the windows and the buckets of the histogram.
+//! - An [aggregate](Group::aggregate) is a group that adds up the groups of one service.
 //! - [`DeltaSet`] holds deltas by tenant, layout, group and window. Merging two sets adds them up,
 //!   in any order. [`sections`] reads an encoded set without copying it.
 //! - [`Exemplars`] are the slowest spans of each group. They add nothing to the counters.

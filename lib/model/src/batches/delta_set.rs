@@ -180,12 +180,7 @@ impl TenantContent {
         for (id, theirs) in other.layouts {
             let mine = self.layout(id, &theirs.layout);
             for (id, theirs) in theirs.groups {
-                match mine.groups.entry(id) {
-                    Entry::Vacant(slot) => {
-                        slot.insert(theirs);
-                    }
-                    Entry::Occupied(mut slot) => slot.get_mut().merge(theirs),
-                }
+                mine.add(id, theirs);
             }
         }
         for (id, theirs) in other.samples {
@@ -224,6 +219,18 @@ impl TenantContent {
                 w.signed(*time_ms);
                 value.encode(w);
             }
+        }
+    }
+}
+
+impl LayoutContent {
+    /// Adds the windows of a group to those that it already has.
+    pub fn add(&mut self, id: GroupId, content: GroupContent) {
+        match self.groups.entry(id) {
+            Entry::Vacant(slot) => {
+                slot.insert(content);
+            }
+            Entry::Occupied(mut slot) => slot.get_mut().merge(content),
         }
     }
 }

@@ -29,6 +29,10 @@ pub enum Family {
     /// dimensions are all labels of that, with `__name__` and `le`. Or it is one
     /// [part](crate::HistogramPart) of an exponential histogram.
     Otlp,
+    /// The [aggregates](crate::Group::aggregate) of `Spans`. No metric name selects them.
+    Services,
+    /// The aggregates of `Dependencies`, which also keep the peer. No metric name selects them.
+    Peers,
 }
 
 /// The aspect of a group's deltas that a metric shows.
@@ -107,10 +111,12 @@ const SUM: u8 = 2;
 const DEPENDENCIES: u8 = 3;
 const INBOUND: u8 = 4;
 const OTLP: u8 = 5;
+const SERVICES: u8 = 6;
+const PEERS: u8 = 7;
 
 impl Family {
     pub const MAX_NAME_BYTES: usize = 64;
-    /// All families of spans but the sums, whose names tenants choose.
+    /// All families of spans that have metrics, but for the sums, whose names tenants choose.
     pub const BUILT_IN: [Family; 4] =
         [Family::Spans, Family::Instances, Family::Dependencies, Family::Inbound];
 
@@ -141,13 +147,19 @@ impl Family {
             }
             Family::Inbound => &[Metric::Calls],
             Family::Sum(_) => &[Metric::Total],
-            Family::Otlp => &[],
+            Family::Otlp | Family::Services | Family::Peers => &[],
         }
     }
 
     /// The metrics that only a query with their exact name gets.
     pub fn unlisted_metrics(&self) -> &'static [Metric] {
-        if self.has_histogram() { &[Metric::Seen, Metric::Native] } else { &[Metric::Seen] }
+        if self.is_aggregate() {
+            &[]
+        } else if self.has_histogram() {
+            &[Metric::Seen, Metric::Native]
+        } else {
+            &[Metric::Seen]
+        }
     }
 
     pub fn has_histogram(&self) -> bool {
@@ -165,9 +177,9 @@ impl Family {
     /// Returns the part of this family's metric names that follows the prefix of all families.
     pub(crate) fn infix(&self) -> &'static str {
         match self {
-            Family::Spans | Family::Sum(_) | Family::Otlp => "",
+            Family::Spans | Family::Sum(_) | Family::Otlp | Family::Services => "",
             Family::Instances => "instance_",
-            Family::Dependencies => "dependency_",
+            Family::Dependencies | Family::Peers => "dependency_",
             Family::Inbound => "inbound_",
         }
     }
@@ -181,6 +193,8 @@ impl Family {
             Family::Dependencies => "Dependencies",
             Family::Inbound => "Inbound",
             Family::Otlp => "Otlp",
+            Family::Services => "Services",
+            Family::Peers => "Peers",
             Family::Sum(name) => name,
         }
     }
@@ -188,7 +202,7 @@ impl Family {
     pub fn of_key(key: &str) -> Option<Self> {
         Self::BUILT_IN
             .into_iter()
-            .chain([Family::Otlp])
+            .chain([Family::Otlp, Family::Services, Family::Peers])
             .find(|family| family.key() == key)
             .or_else(|| Family::sum(key))
     }
@@ -198,17 +212,24 @@ impl Family {
         Family::decode(&mut Reader::new(group)).ok()
     }
 
-    pub(crate) fn encode(&self, w: &mut Writer) {
+    /// The first byte of the family's encoded groups. All sums have the same one.
+    pub fn tag(&self) -> u8 {
         match self {
-            Family::Spans => w.u8(SPANS),
-            Family::Instances => w.u8(INSTANCES),
-            Family::Dependencies => w.u8(DEPENDENCIES),
-            Family::Inbound => w.u8(INBOUND),
-            Family::Otlp => w.u8(OTLP),
-            Family::Sum(name) => {
-                w.u8(SUM);
-                w.str(name);
-            }
+            Family::Spans => SPANS,
+            Family::Instances => INSTANCES,
+            Family::Dependencies => DEPENDENCIES,
+            Family::Inbound => INBOUND,
+            Family::Sum(_) => SUM,
+            Family::Otlp => OTLP,
+            Family::Services => SERVICES,
+            Family::Peers => PEERS,
+        }
+    }
+
+    pub(crate) fn encode(&self, w: &mut Writer) {
+        w.u8(self.tag());
+        if let Family::Sum(name) = self {
+            w.str(name);
         }
     }
 
@@ -219,6 +240,8 @@ impl Family {
             DEPENDENCIES => Ok(Family::Dependencies),
             INBOUND => Ok(Family::Inbound),
             OTLP => Ok(Family::Otlp),
+            SERVICES => Ok(Family::Services),
+            PEERS => Ok(Family::Peers),
             SUM => Family::sum(r.str()?).ok_or(DecodeError::Bad("the name of a sum")),
             _ => Err(DecodeError::Bad("metric family")),
         }

@@ -94,7 +94,7 @@ impl Group {
     }
 
     /// Reads what comes before the labels. The texts are the service and the span name.
-    fn read_head<'a>(
+    pub(crate) fn read_head<'a>(
         r: &mut Reader<'a>,
     ) -> Result<(Family, [&'a str; 2], SpanKind, StatusCode), DecodeError> {
         let family = Family::decode(r)?;
@@ -105,6 +105,16 @@ impl Group {
             Default::default()
         };
         Ok((family, texts, kind, status))
+    }
+
+    /// Passes the name of each dimension of an encoded group to `take`, without allocating.
+    pub fn read_dimension_names<'a>(
+        encoded: &'a [u8],
+        mut take: impl FnMut(&'a str),
+    ) -> Result<(), DecodeError> {
+        let r = &mut Reader::new(encoded);
+        Self::read_head(r)?;
+        Labels::read(r, |name, _| take(name))
     }
 
     /// Skips an encoded group, with the checks of `decode`.

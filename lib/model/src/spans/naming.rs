@@ -254,10 +254,7 @@ fn add(labels: &mut Labels, mut name: String, value: &str) {
 /// Turns an attribute's name into a Prometheus label name: dots and other special characters become
 /// underscores.
 fn label_name(attribute: &str) -> String {
-    let mut name: String = attribute
-        .chars()
-        .map(|c| if c.is_ascii_alphanumeric() || c == '_' { c } else { '_' })
-        .collect();
+    let mut name: String = attribute.chars().map(label_char).collect();
     if name.starts_with(|c: char| c.is_ascii_digit()) {
         name.insert(0, '_');
     }
@@ -266,6 +263,11 @@ fn label_name(attribute: &str) -> String {
         name.insert_str(0, EXPORTED_PREFIX);
     }
     name
+}
+
+/// The character that stands in a label name for one of an attribute's name.
+pub(crate) fn label_char(c: char) -> char {
+    if c.is_ascii_alphanumeric() { c } else { '_' }
 }
 
 #[cfg(test)]
