@@ -38,7 +38,7 @@ pub use scrub::{Progress, ScrubHandle, Scrubber};
 pub use shard::{
     Answer, Cardinality, Completeness, Consensus, DeltaColumns, EntryContent, FieldValues,
     GroupHistory, HistoryVisitor, LayoutHistory, LogEntry, Members, Precision, Projection,
-    ReadBudget, Replica, ReplicaState, ShardFailure, View,
+    ReadBudget, ReadCounters, ReadCounts, Replica, ReplicaState, ShardFailure, View,
 };
 pub use store::{Options, Store};
 pub use store_handle::StoreHandle;

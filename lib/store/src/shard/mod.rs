@@ -49,6 +49,7 @@ mod writer;
 pub use apply::log_entry::{Answer, EntryContent, LogEntry};
 pub(crate) use model::options::ShardOptions;
 pub use model::producers::Completeness;
+pub use model::read_counters::{ReadCounters, ReadCounts};
 pub(crate) use model::scrub_page::{ScrubCursor, ScrubPage};
 pub use model::view::{ReadBudget, View};
 pub use read::cardinality::{Cardinality, FieldValues, Members};

@@ -12,6 +12,7 @@ pub(crate) mod ingested_samples;
 pub(crate) mod options;
 pub(crate) mod presence;
 pub(crate) mod producers;
+pub(crate) mod read_counters;
 pub(crate) mod scrub_page;
 pub(crate) mod tombstones;
 pub(crate) mod view;

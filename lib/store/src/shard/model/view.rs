@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tributary_journal::disk::{self, ColumnFamilyId, DiskError, ErrorKind, Snapshot};
+use tributary_journal::disk::{
+    self, ColumnFamilyId, DiskError, ErrorKind, KeyRange, KeyValue, Snapshot,
+};
 use tributary_model::codec::hex;
 use tributary_model::{GroupId, Layout, LayoutId, Tenant};
 use tributary_proto::{ProducerMessage, Seq, ShardId};
@@ -19,6 +21,7 @@ use crate::shard::model::damage::Damage;
 use crate::shard::model::head::Head;
 use crate::shard::model::ingested_samples::IngestedSamples;
 use crate::shard::model::producers::{Completeness, Producers};
+use crate::shard::model::read_counters::{ReadCounters, ReadCounts};
 use crate::shard::model::tombstones::TombstoneSet;
 
 pub(crate) type Layouts = BTreeMap<(Tenant, LayoutId), Arc<Layout>>;
@@ -46,6 +49,7 @@ pub struct View {
     pub(crate) dir: Arc<str>,
     pub(crate) damage: Damage,
     pub(crate) budget: Option<ReadBudget>,
+    pub(crate) counters: Option<Arc<ReadCounters>>,
 }
 
 /// Gets the number of bytes whenever a read has loaded labels or samples. An error is the reason
@@ -72,6 +76,37 @@ impl View {
         let charged = self.budget.as_ref().map_or(Ok(()), |budget| budget(bytes));
         charged
             .map_err(|reason| DiskError::new(ErrorKind::OverBudget, &*self.dir, "reading", reason))
+    }
+
+    /// Lets this view's reads add what they load and decode to `counters`.
+    pub fn set_counters(&mut self, counters: Arc<ReadCounters>) {
+        self.counters = Some(counters);
+    }
+
+    pub(crate) fn count(&self, counts: ReadCounts) {
+        if let Some(counters) = &self.counters {
+            counters.add(counts);
+        }
+    }
+
+    /// Reads the rows of each range, and counts them. Without ranges, it does not call the
+    /// database.
+    pub(crate) async fn scan(
+        &self,
+        family: ColumnFamilyId,
+        ranges: Vec<KeyRange>,
+    ) -> disk::Result<Vec<Vec<KeyValue>>> {
+        if ranges.is_empty() {
+            return Ok(Vec::new());
+        }
+        let found = self.snapshot.scan(family, ranges).await?;
+        let mut counts = ReadCounts::default();
+        for (key, value) in found.iter().flatten() {
+            counts.rows += 1;
+            counts.bytes += (key.len() + value.len()) as u64;
+        }
+        self.count(counts);
+        Ok(found)
     }
 
     /// The number of log entries that the shard had applied.

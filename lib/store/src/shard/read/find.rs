@@ -22,6 +22,7 @@ use crate::family::{self, DAY_MS, Day, one};
 use crate::index::{Condition, Search};
 use crate::matcher::{MatchOp, Matcher};
 use crate::metric_selector::MetricSelector;
+use crate::shard::model::read_counters::ReadCounts;
 use crate::shard::model::view::View;
 
 /// Number of index parts whose ids are read into memory together.
@@ -261,6 +262,7 @@ impl View {
             head_bytes += entry.definition.len();
         }
         self.charge(head_bytes)?;
+        self.count(ReadCounts { head_bytes: head_bytes as u64, ..ReadCounts::default() });
         in_head.sort_unstable();
         let mut ids = self.search_index(tenant, of, matchers, carries, days).await?;
         ids.retain(|id| in_head.binary_search(id).is_err());
@@ -270,8 +272,7 @@ impl View {
             left.split_off(..at_once.min(left.len())).filter(|ids| !ids.is_empty())
         {
             let key = |id: &u128| one(of.series_ref(*id).key(tenant));
-            let rows =
-                self.snapshot.scan(family::DICTIONARY, ids.iter().map(key).collect()).await?;
+            let rows = self.scan(family::DICTIONARY, ids.iter().map(key).collect()).await?;
             let bytes: usize = rows.iter().flatten().map(|(_, value)| value.len()).sum();
             self.charge(bytes)?;
             at_once = (DEFINITION_BYTES_PER_READ * ids.len() / bytes.max(1))
@@ -346,10 +347,7 @@ impl View {
     }
 
     async fn index_rows(&self, ranges: Vec<KeyRange>) -> disk::Result<Vec<Vec<KeyValue>>> {
-        if ranges.is_empty() {
-            return Ok(Vec::new());
-        }
-        self.snapshot.scan(family::INDEX, ranges).await
+        self.scan(family::INDEX, ranges).await
     }
 
     fn index_row<T>(

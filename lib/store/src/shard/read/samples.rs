@@ -11,6 +11,7 @@ use crate::family::dictionary::SeriesRef;
 use crate::family::recent::{Kind, RecentRows};
 use crate::family::samples::{self, SampleKey};
 use crate::family::{self, OF_SAMPLES, TimePartition, all_of};
+use crate::shard::model::read_counters::ReadCounts;
 use crate::shard::model::tombstones::{SeriesTombstones, WriteVersion};
 use crate::shard::model::view::View;
 
@@ -62,34 +63,41 @@ impl View {
             self.add_samples(family::RECENT, rows.collect(), &times, &tombstones, &mut histories)
                 .await?;
         }
+        let mut counts = ReadCounts::default();
         for (entry, head_batch) in self.head.by_entry(tenant) {
             for ((history, id), tombstones) in histories.iter_mut().zip(series).zip(&tombstones) {
                 let Some(later) = head_batch.samples.get(*id) else { continue };
                 let wanted = later.filter(|(time_ms, _)| times.contains(time_ms));
                 let visible = tombstones.visible_points(WriteVersion::Entry(entry), wanted);
-                self.add_from_head(visible, history)?;
+                counts.head_bytes += self.add_from_head(visible, history)? as u64;
             }
         }
         for history in &mut histories {
             keep_first_values(history);
+            counts.samples += history.len() as u64;
         }
+        self.count(counts);
         Ok(histories)
     }
 
+    /// Returns the size of the points in bytes.
     fn add_from_head(
         &self,
         points: impl Iterator<Item = Point>,
         history: &mut Vec<Point>,
-    ) -> disk::Result<()> {
+    ) -> disk::Result<usize> {
+        let mut charged = 0;
         let mut uncharged = 0;
         for point in points {
             uncharged += FLOAT_BYTES + point.1.heap_bytes();
             history.push(point);
             if uncharged >= CHARGED_AT_ONCE_BYTES {
+                charged += uncharged;
                 self.charge(std::mem::take(&mut uncharged))?;
             }
         }
-        self.charge(uncharged)
+        self.charge(uncharged)?;
+        Ok(charged + uncharged)
     }
 
     async fn add_samples(
@@ -100,7 +108,7 @@ impl View {
         tombstones: &[SeriesTombstones<'_>],
         histories: &mut [Vec<Point>],
     ) -> disk::Result<()> {
-        let scanned = self.snapshot.scan(family, ranges).await?;
+        let scanned = self.scan(family, ranges).await?;
         let mut later = Vec::new();
         for ((history, tombstones), rows) in histories.iter_mut().zip(tombstones).zip(&scanned) {
             for (key, value) in rows {

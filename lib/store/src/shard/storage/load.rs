@@ -93,6 +93,7 @@ pub(crate) async fn load(
         dir,
         damage: database.damage.clone(),
         budget: None,
+        counters: None,
     };
     Ok(LoadedShard { written, cleared, view, deletes: all_deletes })
 }
