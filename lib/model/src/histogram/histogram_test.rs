@@ -89,6 +89,50 @@ fn buckets_on_both_sides_of_the_end_of_a_page_keep_their_indexes() {
 }
 
 #[test]
+fn pages_without_observations_do_not_lower_the_schema() {
+    let parts = [
+        ("+3/0", HistogramPart::Page(vec![(-24, 100.0), (-23, 0.0)])),
+        ("+1/0", HistogramPart::Page(vec![(-113, 0.0), (-7, 0.0)])),
+        ("-0/0", HistogramPart::Page(Vec::new())),
+        ("zero", HistogramPart::Total(0.0)),
+    ];
+    let found = NativeHistogram::from_parts(parts.into_iter());
+    assert_eq!((found.schema, found.count, found.positive), (3, 100.0, vec![(-24, 100.0)]));
+}
+
+#[test]
+fn the_smallest_and_the_largest_floats_lie_in_named_parts() {
+    let names = NativeHistogram::part_names();
+    assert!(names.len() < 300, "{}", names.len());
+    for schema in -4..=8 {
+        let index = |power: f64| (power * 2f64.powi(schema)).ceil() as i32;
+        let buckets = vec![(index(-1074.0), 1.0), (index(1024.0), 1.0)];
+        let extreme = NativeHistogram {
+            schema,
+            zero_count: 1.0,
+            positive: buckets.clone(),
+            negative: buckets,
+            ..Default::default()
+        };
+        assert!(extreme.parts().iter().all(|(name, _)| names.contains(name)), "{schema}");
+    }
+}
+
+#[test]
+fn any_missing_part_is_noticed() {
+    let sent = histogram("{{schema:3 count:7 sum:2 z_bucket:1 buckets:[1 2] n_buckets:[3]}}");
+    let named = sent.parts();
+    let mut all = Vec::from_iter(named.iter().map(|(name, part)| (name.as_str(), part.clone())));
+    all.push(("-sum", HistogramPart::Total(1.0)));
+    assert!(NativeHistogram::are_all_parts(&all));
+    for missing in 0..all.len() {
+        let mut others = all.clone();
+        others.remove(missing);
+        assert!(!NativeHistogram::are_all_parts(&others), "{}", all[missing].0);
+    }
+}
+
+#[test]
 fn invalid_histograms_are_refused() {
     let valid = NativeHistogram::default;
     let custom = |custom_bounds| NativeHistogram {

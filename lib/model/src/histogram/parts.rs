@@ -5,7 +5,7 @@
 //! buckets of a [`Delta`](crate::Delta). Page 0 has the indexes from -128 to 127. With schema 3,
 //! these are the values from 0.000014 to 60,000, so most histograms have only one page.
 
-use super::{MAX_INDEX, MIN_SCHEMA, NativeHistogram};
+use super::{MAX_INDEX, MAX_SCHEMA, MIN_SCHEMA, NativeHistogram};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum HistogramPart {
@@ -50,11 +50,41 @@ impl NativeHistogram {
                 let page = page_of(of_page[0].0);
                 let moved =
                     of_page.iter().map(|(index, count)| (index - page * PAGE_BUCKETS, *count));
-                parts
-                    .push((format!("{sign}{schema}/{page}"), HistogramPart::Page(moved.collect())));
+                parts.push((page_name(sign, schema, page), HistogramPart::Page(moved.collect())));
             }
         }
         parts
+    }
+
+    /// The names of all parts that a histogram of 64-bit floats can have. There are about 300.
+    pub fn part_names() -> Vec<String> {
+        let mut names = Vec::from([Self::COUNT_PART, SUM, NEGATIVE_SUM, ZERO].map(String::from));
+        for schema in MIN_SCHEMA..=PART_SCHEMA {
+            let last_index = MAX_INDEX >> (MAX_SCHEMA - schema);
+            for page in page_of(-last_index)..=page_of(last_index) {
+                names.extend(['+', '-'].map(|sign| page_name(sign, schema, page)));
+            }
+        }
+        names
+    }
+
+    /// Whether these are all parts of their histogram: its buckets account for its count, and it
+    /// has the sums that such buckets can have.
+    pub fn are_all_parts(parts: &[(&str, HistogramPart)]) -> bool {
+        let mut uncounted = 0.0;
+        for (name, part) in parts {
+            match (*name, part) {
+                (Self::COUNT_PART, HistogramPart::Total(count)) => uncounted += count,
+                (ZERO, HistogramPart::Total(count)) => uncounted -= count,
+                (_, HistogramPart::Page(buckets)) => {
+                    uncounted -= buckets.iter().map(|(_, count)| count).sum::<f64>();
+                }
+                (_, HistogramPart::Total(_)) => {}
+            }
+        }
+        let has = |wanted: &str| parts.iter().any(|(name, _)| *name == wanted);
+        let has_negative_values = parts.iter().any(|(name, _)| name.starts_with('-'));
+        uncounted == 0.0 && has(SUM) && (has(NEGATIVE_SUM) || !has_negative_values)
     }
 
     /// Whether the part with this name is a page of buckets.
@@ -62,8 +92,8 @@ impl NativeHistogram {
         parse_page(name).is_some()
     }
 
-    /// The histogram with the lowest schema among the pages that are not empty. Its count is that
-    /// of its buckets.
+    /// The histogram with the lowest schema among the pages that have observations. Its count is
+    /// that of its buckets.
     pub fn from_parts<'a>(parts: impl Iterator<Item = (&'a str, HistogramPart)>) -> Self {
         let empty = |schema| NativeHistogram {
             schema,
@@ -80,10 +110,13 @@ impl NativeHistogram {
                     totals.zero_count = count;
                     totals.count = count;
                 }
-                (_, HistogramPart::Page(mut buckets)) if !buckets.is_empty() => {
+                (_, HistogramPart::Page(mut buckets)) => {
                     let Some((schema, page)) = parse_page(name) else { continue };
                     buckets.iter_mut().for_each(|(index, _)| *index += page * PAGE_BUCKETS);
-                    buckets.retain(|(index, _)| index.abs() <= MAX_INDEX);
+                    buckets.retain(|(index, count)| index.abs() <= MAX_INDEX && *count != 0.0);
+                    if buckets.is_empty() {
+                        continue;
+                    }
                     let mut histogram = empty(schema);
                     histogram.count = buckets.iter().map(|(_, count)| count).sum();
                     if name.starts_with('-') {
@@ -103,6 +136,10 @@ impl NativeHistogram {
 
 fn page_of(index: i32) -> i32 {
     (index + PAGE_BUCKETS / 2).div_euclid(PAGE_BUCKETS)
+}
+
+fn page_name(sign: char, schema: i32, page: i32) -> String {
+    format!("{sign}{schema}/{page}")
 }
 
 /// The schema and the number in the name of a page.

@@ -152,6 +152,12 @@ impl Naming {
         label.starts_with(EXPORTED_PREFIX)
     }
 
+    /// The label without the prefixes that conflicts add. Fields can only conflict if their labels
+    /// are equal in this form.
+    pub fn unexported_label(label: &str) -> &str {
+        label.trim_start_matches(EXPORTED_PREFIX)
+    }
+
     /// The name of a field's label, if no other label conflicts with it.
     pub fn label(&self, field: Field<'_>) -> String {
         match field {
