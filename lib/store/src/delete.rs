@@ -79,6 +79,9 @@ pub struct DeleteCommand {
     /// Sorted, as `series` is.
     pub groups: Vec<GroupId>,
     pub series: Vec<SeriesId>,
+    /// The services of those `groups` that are aggregates or members of one. In the range, queries
+    /// do not read the aggregates of these services.
+    pub services: Vec<String>,
     pub range: TimeRange,
 }
 
@@ -117,6 +120,12 @@ impl DeleteCommand {
         self.groups.len() + self.series.len()
     }
 
+    /// The approximate size of its encoding.
+    pub(crate) fn bytes(&self) -> usize {
+        self.series_refs() * size_of::<u128>()
+            + self.services.iter().map(String::len).sum::<usize>()
+    }
+
     pub(crate) fn encode(&self, w: &mut Writer) {
         w.fixed(self.id.0.to_le_bytes());
         w.str(self.tenant.as_str());
@@ -126,6 +135,8 @@ impl DeleteCommand {
         self.groups.iter().for_each(|id| w.fixed(id.0.to_le_bytes()));
         w.varint(self.series.len() as u64);
         self.series.iter().for_each(|id| w.fixed(id.0.to_le_bytes()));
+        w.varint(self.services.len() as u64);
+        self.services.iter().for_each(|service| w.str(service));
     }
 
     pub(crate) fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -134,7 +145,9 @@ impl DeleteCommand {
         let range = TimeRange { from_ms: r.signed()?, to_ms: r.signed()? };
         let groups = ids(r)?.into_iter().map(GroupId).collect();
         let series = ids(r)?.into_iter().map(SeriesId).collect();
-        Ok(DeleteCommand { id, tenant, groups, series, range })
+        let services = (0..r.varint()?).map(|_| r.str().map(str::to_owned));
+        let services = services.collect::<Result<_, _>>()?;
+        Ok(DeleteCommand { id, tenant, groups, series, services, range })
     }
 }
 

@@ -56,6 +56,13 @@ impl<'a> MetricSelector<'a> {
         self.naming.parse(self.names.iter().find(|matcher| matcher.op() == MatchOp::Equal)?.value())
     }
 
+    /// The families that may have selected metrics. One sum stands for all of them.
+    pub(crate) fn families(&self) -> Vec<Family> {
+        let built_in = Family::BUILT_IN.into_iter();
+        let selected = built_in.filter(|family| !self.metrics(family).is_empty());
+        selected.chain(self.may_select_sums().then(|| Family::Sum(String::new()))).collect()
+    }
+
     /// Matchers on the key of a group's family, which all selected groups pass. `None` if no group
     /// is selected.
     pub(crate) fn family_matchers(&self) -> Option<Vec<Matcher>> {

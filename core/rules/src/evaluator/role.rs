@@ -160,8 +160,14 @@ impl Role {
         ));
         let of_shard = |shard| {
             let series = Vec::from_iter(ids.iter().copied().filter(|id| id.shard(shards) == shard));
-            let delete =
-                DeleteCommand { id, tenant: tenant.clone(), groups: Vec::new(), series, range };
+            let delete = DeleteCommand {
+                id,
+                tenant: tenant.clone(),
+                groups: Vec::new(),
+                series,
+                services: Vec::new(),
+                range,
+            };
             (!delete.series.is_empty()).then_some((shard, RuleWrite::Delete(delete)))
         };
         self.write((0..shards).filter_map(of_shard)).await

@@ -55,6 +55,13 @@ impl SeriesRef {
 }
 
 impl Definition {
+    pub(crate) fn id(&self) -> u128 {
+        match self {
+            Definition::Group(id, _) => id.0,
+            Definition::Series(id, _) => id.0,
+        }
+    }
+
     pub(crate) fn of_tenant(tenant: &Tenant) -> KeyWriter {
         KeyWriter::tenant(tenant)
     }

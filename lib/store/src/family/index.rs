@@ -3,14 +3,27 @@
 
 use tributary_model::Tenant;
 
-use super::{Day, KeyReader, KeyWriter};
+use super::{Day, KeyReader, KeyWriter, RetentionCutoffs};
 
-/// Whether a part indexes groups or stored series.
+/// What a part indexes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub(crate) enum SeriesKind {
+    /// All groups but the aggregates.
     Groups = 1,
+    /// Stored series.
     Series = 2,
+    Aggregates = 3,
+}
+
+impl SeriesKind {
+    /// The time up to which the data of this kind has expired.
+    pub(crate) fn expired_ms(self, cutoffs: RetentionCutoffs) -> i64 {
+        match self {
+            SeriesKind::Groups | SeriesKind::Aggregates => cutoffs.hours_ms,
+            SeriesKind::Series => cutoffs.raw_ms,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,6 +50,7 @@ impl PartKey {
         let of = match r.u8()? {
             1 => SeriesKind::Groups,
             2 => SeriesKind::Series,
+            3 => SeriesKind::Aggregates,
             _ => return None,
         };
         let day = Day((r.u32()? ^ (1 << 31)) as i32);

@@ -12,12 +12,13 @@ use crate::expire_series::ExpireSeries;
 use crate::family::RetentionCutoffs;
 
 const SET_RETENTION: u8 = 4;
-const DELETE: u8 = 5;
 const SUSPEND_PRODUCERS: u8 = 7;
 const EXPIRE_SERIES: u8 = 8;
 const EXPIRE_PRODUCERS: u8 = 9;
 const RULE_SAMPLES: u8 = 11;
-const RULE_DELETE: u8 = 12;
+/// Numbers 5 and 12 are retired. They were used for deletes without services.
+const DELETE: u8 = 14;
+const RULE_DELETE: u8 = 15;
 
 pub(crate) fn encode(command: &TimestampedCommand) -> Bytes {
     let mut w = Writer::new();
@@ -144,6 +145,7 @@ mod tests {
                 tenant: Tenant::new("shop").expect("valid"),
                 groups: vec![GroupId(1)],
                 series: vec![SeriesId(2)],
+                services: vec!["cart".into()],
                 range: TimeRange { from_ms: i64::MIN, to_ms: 3 },
             }
             .into(),
@@ -202,7 +204,7 @@ mod tests {
         "010a producer 07",
         "0106 producer 7370616e73",
         "01040473686f7006010002",
-        "0105070000000000000000000000000000000473686f70ffffffffffffffffff010601010000000000000000000000000000000102000000000000000000000000000000",
+        "010e070000000000000000000000000000000473686f70ffffffffffffffffff010601010000000000000000000000000000000102000000000000000000000000000000010463617274",
         "010703030303030303030303030303030303",
         "01080473686f70060101010000000000000000000000000000000102000000000000000000000000000000",
         "010901",

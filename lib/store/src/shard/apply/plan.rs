@@ -232,7 +232,9 @@ impl StateChange {
         // Tombstones of expired series are never looked up by id.
         let id = DeleteId(0);
         let range = TimeRange { from_ms: i64::MIN, to_ms };
-        let delete = Arc::new(DeleteCommand { id, tenant: tenant.clone(), groups, series, range });
+        let tenant = tenant.clone();
+        let services = Vec::new();
+        let delete = Arc::new(DeleteCommand { id, tenant, groups, series, services, range });
         let at = context.applied;
         self.tombstones.push(Tombstone {
             delete,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use tributary_journal::disk::{self, ColumnFamilyId, Snapshot};
-use tributary_model::Tenant;
+use tributary_model::{Field, Tenant};
 
 use crate::family::blocks::BlockKey;
 use crate::family::commit::checkpoint_of;
@@ -25,8 +25,31 @@ pub(crate) struct Catalogue {
     pub(crate) months: BTreeSet<(Tenant, Tier, i64)>,
     pub(crate) months_of_samples: BTreeSet<(Tenant, i64)>,
     pub(crate) days_of_exemplars: BTreeSet<(Tenant, i64)>,
-    /// The parts of the label index, with the number of series in each.
-    pub(crate) parts: BTreeMap<PartKey, u32>,
+    /// The parts of the label index.
+    pub(crate) parts: BTreeMap<PartKey, PartSummary>,
+}
+
+/// What is known of an index part without reading it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PartSummary {
+    /// Number of groups or series in it.
+    pub(crate) series_refs: u32,
+    /// Whether it may have groups of OTLP delta metrics. Every selector searches for them, and most
+    /// tenants have none.
+    pub(crate) has_otlp_counters: bool,
+}
+
+impl PartSummary {
+    /// `directory` is the part's first row. If it is damaged, the query that searches the part
+    /// reports that.
+    pub(crate) fn of(directory: &[u8]) -> Self {
+        let Ok(directory) = Directory::decode(directory) else {
+            return PartSummary { series_refs: 0, has_otlp_counters: true };
+        };
+        let is_label = |name: &str| matches!(Field::of_name(name), Some(Field::Label(_)));
+        let has_otlp_counters = directory.fields().iter().any(|field| is_label(&field.name));
+        PartSummary { series_refs: directory.series_refs(), has_otlp_counters }
+    }
 }
 
 /// How many rows lie in one set of recent rows.
@@ -82,10 +105,7 @@ impl Catalogue {
         visit_prefixes(snapshot, family::INDEX, |key, value| {
             let part = PartKey::decode(key)?;
             let prefix = part.prefix().done();
-            // A damaged part is reported when a query searches it.
-            let series_refs =
-                Directory::decode(value).map_or(0, |directory| directory.series_refs());
-            catalogue.parts.insert(part, series_refs);
+            catalogue.parts.insert(part, PartSummary::of(value));
             Some(prefix)
         })
         .await?;
@@ -148,7 +168,7 @@ impl Catalogue {
         let is_later = |part: &PartKey| part.tenant == *tenant && part.commit > commit;
         let parts = self.parts.iter().filter(|(part, _)| is_later(part));
         Catalogue {
-            parts: parts.map(|(part, series_refs)| (part.clone(), *series_refs)).collect(),
+            parts: parts.map(|(part, summary)| (part.clone(), *summary)).collect(),
             ..Catalogue::default()
         }
     }

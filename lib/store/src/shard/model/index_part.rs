@@ -7,13 +7,13 @@ use tributary_model::{Group, GroupId, Labels, SeriesId, Tenant};
 use crate::family::Day;
 use crate::family::dictionary::Definition;
 use crate::family::index::{PartKey, SeriesKind};
-use crate::index::{self, Directory};
+use crate::index;
+use crate::shard::model::catalogue::PartSummary;
 use crate::shard::model::head::Head;
 
 /// A part of the index that is to be written.
 pub(crate) struct IndexPart {
-    /// Number of groups or series in it.
-    pub(crate) series_refs: u32,
+    pub(crate) summary: PartSummary,
     pub(crate) rows: Vec<Vec<u8>>,
 }
 
@@ -22,6 +22,7 @@ pub(crate) struct IndexPart {
 struct DayEntries {
     groups: Vec<(GroupId, Group)>,
     series: Vec<(SeriesId, Labels)>,
+    aggregates: Vec<(GroupId, Group)>,
 }
 
 /// Returns the index parts for all groups and series of a tenant that the head has seen on days
@@ -39,14 +40,18 @@ pub(crate) fn new_index_parts<'a>(
         let mut of_day = DayEntries::default();
         entries.iter().for_each(|entry| of_day.add(entry.definition()));
         let key = |of| PartKey { tenant: tenant.clone(), of, day, commit };
-        let parts = [SeriesKind::Groups, SeriesKind::Series].map(|of| (key(of), of_day.part(of)));
-        parts.into_iter().filter(|(_, part)| part.series_refs > 0)
+        let kinds = [SeriesKind::Groups, SeriesKind::Series, SeriesKind::Aggregates];
+        let parts = kinds.map(|of| (key(of), of_day.part(of)));
+        parts.into_iter().filter(|(_, part)| part.summary.series_refs > 0)
     })
 }
 
 impl DayEntries {
     fn add(&mut self, definition: Definition) {
         match definition {
+            Definition::Group(id, group) if group.family.is_aggregate() => {
+                self.aggregates.push((id, group));
+            }
             Definition::Group(id, group) => self.groups.push((id, group)),
             Definition::Series(id, labels) => self.series.push((id, labels)),
         }
@@ -56,6 +61,7 @@ impl DayEntries {
         match of {
             SeriesKind::Groups => index_groups(&self.groups),
             SeriesKind::Series => index_series(&self.series),
+            SeriesKind::Aggregates => index_groups(&self.aggregates),
         }
     }
 }
@@ -76,6 +82,5 @@ fn index_series(series: &[(SeriesId, Labels)]) -> IndexPart {
 }
 
 pub(crate) fn index_part(rows: Vec<Vec<u8>>) -> IndexPart {
-    let directory = rows.first().and_then(|first| Directory::decode(first).ok());
-    IndexPart { series_refs: directory.map_or(0, |directory| directory.series_refs()), rows }
+    IndexPart { summary: PartSummary::of(rows.first().map_or(&[], Vec::as_slice)), rows }
 }

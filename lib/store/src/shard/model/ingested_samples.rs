@@ -3,11 +3,12 @@
 //! The count of a month is kept until a scan has expired every series without later data.
 //!
 //! A window of a group counts as the samples that Prometheus would hold for it: its buckets, sum
-//! and count.
+//! and count. That of an aggregate counts as none, but its month still gets an entry, which starts
+//! the scan for expired series.
 
 use std::collections::BTreeMap;
 
-use tributary_model::{Layout, Tenant};
+use tributary_model::{Family, Layout, Tenant};
 
 use crate::family::{DAY_MS, Day, TimePartition};
 
@@ -18,8 +19,15 @@ pub(crate) type IngestedSamples = BTreeMap<(Tenant, i64), u64>;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SamplesByDay(BTreeMap<Day, u64>);
 
-pub(crate) fn samples_of(layout: &Layout) -> u64 {
-    layout.bounds_ns().len() as u64 + 3
+/// The number of samples that one window of a group counts as.
+pub(crate) fn samples_of(family: &Family, layout: &Layout) -> u64 {
+    if family.is_aggregate() {
+        0
+    } else if family.has_histogram() {
+        layout.bounds_ns().len() as u64 + 3
+    } else {
+        1
+    }
 }
 
 impl SamplesByDay {

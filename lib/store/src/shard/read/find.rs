@@ -26,11 +26,21 @@ use crate::shard::model::read_counters::ReadCounts;
 use crate::shard::model::view::View;
 
 /// Number of index parts whose ids are read into memory together.
-const PARTS_PER_READ: usize = 32;
+pub(super) const PARTS_PER_READ: usize = 32;
 /// Number of definitions that are read from the dictionary together: at first, and at most. In
 /// between, as many are read as probably have `DEFINITION_BYTES_PER_READ`.
 const DEFINITIONS_PER_READ: RangeInclusive<usize> = 256..=4096;
 const DEFINITION_BYTES_PER_READ: usize = 1 << 20;
+
+/// What a search looks for. The head's entries of anything else are not decoded.
+#[derive(Clone, Copy)]
+pub(super) struct Wanted<'a> {
+    pub(super) kind: SeriesKind,
+    /// The families of the groups. There are none in a search for stored series.
+    pub(super) families: &'a [Family],
+    /// A text that the definitions of all wanted groups contain.
+    pub(super) text: &'a str,
+}
 
 /// The groups and series that match a delete request, as found in an earlier view of the shard.
 pub(crate) struct DeleteCandidates {
@@ -44,7 +54,7 @@ pub(crate) struct DeleteCandidates {
 impl View {
     /// Returns the groups that may match and may have windows that end in the range. `naming` maps
     /// label names to the fields of a group. Matchers on the metric name select the families of
-    /// which they match a metric.
+    /// which they match a metric. Aggregates are never returned.
     pub async fn find_groups(
         &self,
         tenant: &Tenant,
@@ -53,38 +63,45 @@ impl View {
         from_ms: i64,
         to_ms: i64,
     ) -> disk::Result<BTreeMap<GroupId, Group>> {
-        // Whether a group has an `exported_…` label depends on its other labels. So a matcher on
-        // such a label that also accepts a missing one excludes no group here.
-        let is_usable =
-            |matcher: &&Matcher| !Naming::is_exported_label(matcher.name()) || !matcher.matches("");
         let selector = MetricSelector::new(matchers.iter().copied(), naming);
         let Some(of_family) = selector.family_matchers() else { return Ok(BTreeMap::new()) };
         let of_labels = matchers.iter().copied().filter(|matcher| matcher.name() != METRIC_NAME);
-        let matchers: Vec<_> = of_labels.filter(is_usable).chain(&of_family).collect();
-        let carries = |matcher: &Matcher, field: &str| {
-            let of_spans = Field::of_name(field).filter(|field| !matches!(field, Field::Label(_)));
-            of_spans.is_some_and(|field| naming.carries(matcher.name(), field))
-        };
-        let is_service = |matcher: &&&Matcher| {
-            matcher.name() == naming.service && matcher.op() == MatchOp::Equal
-        };
+        let matchers: Vec<_> = of_labels.chain(&of_family).collect();
         // A sum is much rarer than a service.
         let sum = selector
             .named()
             .map(|(family, _)| family)
             .filter(|family| matches!(family, Family::Sum(_)));
-        let service = matchers.iter().find(is_service).map_or("", |matcher| matcher.value());
-        let text = sum.as_ref().map_or(service, Family::key);
-        let found = self
-            .find(tenant, SeriesKind::Groups, &matchers, text, carries, (from_ms, to_ms))
-            .await?;
-        let groups = found.into_iter().filter_map(|definition| match definition {
-            Definition::Group(id, group) => {
-                (!selector.metrics(&group.family).is_empty()).then_some((id, group))
-            }
-            Definition::Series(..) => None,
-        });
-        Ok(groups.collect())
+        let text = sum.as_ref().map_or(service_of(&matchers, naming), Family::key);
+        let families = selector.families();
+        let wanted = Wanted { kind: SeriesKind::Groups, families: &families, text };
+        let found =
+            self.find_by_fields(tenant, wanted, &matchers, naming, (from_ms, to_ms)).await?;
+        let mut groups = groups_of(found);
+        groups.retain(|_, group| !selector.metrics(&group.family).is_empty());
+        Ok(groups)
+    }
+
+    /// Finds groups of spans by the labels that `naming` gives their fields. A matcher on the
+    /// metric name is compared with the key of the family.
+    pub(super) async fn find_by_fields(
+        &self,
+        tenant: &Tenant,
+        wanted: Wanted<'_>,
+        matchers: &[&Matcher],
+        naming: &Naming,
+        range: (i64, i64),
+    ) -> disk::Result<Vec<Definition>> {
+        // Whether a group has an `exported_…` label depends on its other labels. So a matcher on
+        // such a label that also accepts a missing one excludes no group here.
+        let is_usable =
+            |matcher: &&Matcher| !Naming::is_exported_label(matcher.name()) || !matcher.matches("");
+        let matchers: Vec<_> = matchers.iter().copied().filter(is_usable).collect();
+        let carries = |matcher: &Matcher, field: &str| {
+            let of_spans = Field::of_name(field).filter(|field| !matches!(field, Field::Label(_)));
+            of_spans.is_some_and(|field| naming.carries(matcher.name(), field))
+        };
+        self.find(tenant, wanted, &matchers, carries, range).await
     }
 
     /// Returns the counters of OTLP's delta metrics that match, and may have windows that end in
@@ -104,7 +121,9 @@ impl View {
             Field::of_name(field) == Some(Field::Label(matcher.name()))
         };
         let text = name.unwrap_or(METRIC_NAME);
-        let found = self.find(tenant, SeriesKind::Groups, &matchers, text, carries, range).await?;
+        let families = [Family::Otlp];
+        let wanted = Wanted { kind: SeriesKind::Groups, families: &families, text };
+        let found = self.find(tenant, wanted, &matchers, carries, range).await?;
         let counters = found.into_iter().filter_map(|definition| match definition {
             Definition::Group(id, Group { family: Family::Otlp, dimensions, .. }) => {
                 Matcher::all_match(matchers.iter().copied(), &dimensions)
@@ -135,8 +154,8 @@ impl View {
         to_ms: i64,
     ) -> disk::Result<BTreeMap<SeriesId, Labels>> {
         let carries = |matcher: &Matcher, field: &str| matcher.name() == field;
-        let found =
-            self.find(tenant, SeriesKind::Series, matchers, "", carries, (from_ms, to_ms)).await?;
+        let wanted = Wanted { kind: SeriesKind::Series, families: &[], text: "" };
+        let found = self.find(tenant, wanted, matchers, carries, (from_ms, to_ms)).await?;
         let series = found.into_iter().filter_map(|definition| match definition {
             Definition::Series(id, labels) => Some((id, labels)),
             Definition::Group(..) => None,
@@ -175,6 +194,7 @@ impl View {
             View { catalogue: Arc::new(later), ..self.clone() }.matching(deletion).await?;
         merge_ids(&mut found.groups, candidates.found.groups);
         merge_ids(&mut found.series, candidates.found.series);
+        merge_ids(&mut found.services, candidates.found.services);
         Ok(found)
     }
 
@@ -185,20 +205,22 @@ impl View {
         Box::pin(async move {
             let DeleteRequest { id, tenant, groups, naming, series, range } = deletion;
             let TimeRange { from_ms, to_ms } = *range;
-            let mut of_groups = Vec::new();
+            let mut of_spans = BTreeMap::new();
             // A group without data since the day before may still have samples in the range.
             let day_before_ms = from_ms.saturating_sub(DAY_MS);
             if let Some(matchers) = groups {
-                let matchers: Vec<_> = matchers.iter().collect();
-                let found =
-                    self.find_groups(tenant, &matchers, naming, day_before_ms, to_ms).await?;
+                let all: Vec<_> = matchers.iter().collect();
+                of_spans = self.find_groups(tenant, &all, naming, day_before_ms, to_ms).await?;
                 let of_labels =
-                    matchers.iter().copied().filter(|matcher| matcher.name() != METRIC_NAME);
-                let matches =
-                    |group: &Group| Matcher::all_match(of_labels.clone(), &naming.labels(group));
-                of_groups
-                    .extend(found.iter().filter(|(_, group)| matches(group)).map(|(id, _)| *id));
+                    Vec::from_iter(matchers.iter().filter(|one| one.name() != METRIC_NAME));
+                of_spans.retain(|_, group| {
+                    Matcher::all_match(of_labels.iter().copied(), &naming.labels(group))
+                });
+                let range = (day_before_ms, to_ms);
+                of_spans.extend(self.aggregates_to_delete(tenant, matchers, naming, range).await?);
             }
+            let services = aggregated_services(of_spans.values());
+            let mut of_groups = Vec::from_iter(of_spans.into_keys());
             let matchers: Vec<_> = series.iter().collect();
             let counters =
                 self.find_otlp_counters(tenant, &matchers, (day_before_ms, to_ms)).await?;
@@ -210,68 +232,50 @@ impl View {
                 tenant: tenant.clone(),
                 groups: of_groups,
                 series,
+                services,
                 range: *range,
             })
         })
     }
 
-    /// `text` is a text that all wanted groups have.
+    /// The days of a range that have not expired. Index parts of expired days may still exist, and
+    /// contain series that have been removed.
+    pub(super) fn retained_days(
+        &self,
+        tenant: &Tenant,
+        kind: SeriesKind,
+        (from_ms, to_ms): (i64, i64),
+    ) -> Option<RangeInclusive<Day>> {
+        let from_ms = from_ms.max(kind.expired_ms(self.cutoffs(tenant)));
+        (from_ms < to_ms).then(|| Day::of(from_ms.saturating_add(1))..=Day::of(to_ms))
+    }
+
     async fn find(
         &self,
         tenant: &Tenant,
-        of: SeriesKind,
+        wanted: Wanted<'_>,
         matchers: &[&Matcher],
-        text: &str,
         carries: impl Fn(&Matcher, &str) -> bool + Send + Sync,
-        (from_ms, to_ms): (i64, i64),
+        range: (i64, i64),
     ) -> disk::Result<Vec<Definition>> {
-        // Index parts of expired days may still exist, and contain series that have been removed.
-        let cutoffs = self.cutoffs(tenant);
-        let expired_ms = if of == SeriesKind::Groups { cutoffs.hours_ms } else { cutoffs.raw_ms };
-        let from_ms = from_ms.max(expired_ms);
-        if from_ms >= to_ms {
+        let Some(days) = self.retained_days(tenant, wanted.kind, range) else {
             return Ok(Vec::new());
-        }
-        let first = Day::of(from_ms.saturating_add(1));
-        let last = Day::of(to_ms);
-        let days = first..=last;
-        let mut found = Vec::new();
-        let mut in_head = Vec::new();
-        let mut labels = Labels::default();
-        let mut previous = None;
-        let mut head_bytes = 0;
-        let metric = metric_name(matchers);
-        let batches = self.head.of_tenant(tenant);
-        for entry in batches.flat_map(|head_batch| head_batch.pending_index.candidates(of, metric))
-        {
-            if !days.contains(&entry.day) {
-                continue;
-            }
-            // The entries for several days of a series follow each other.
-            if previous.replace(entry.series_ref) == Some(entry.series_ref) {
-                continue;
-            }
-            found.push(match entry.series_ref {
-                SeriesRef::Group(_) if entry.contains(text) => entry.definition(),
-                SeriesRef::Series(id) if entry.matches(matchers, &mut labels) => {
-                    Definition::Series(id, labels.clone())
-                }
-                SeriesRef::Group(_) | SeriesRef::Series(_) => continue,
-            });
-            in_head.push(entry.series_ref.id());
-            head_bytes += entry.definition.len();
-        }
-        self.charge(head_bytes)?;
-        self.count(ReadCounts { head_bytes: head_bytes as u64, ..ReadCounts::default() });
+        };
+        let mut found = self.find_in_head(tenant, wanted, matchers, &days)?;
+        let mut in_head = Vec::from_iter(found.iter().map(Definition::id));
         in_head.sort_unstable();
-        let mut ids = self.search_index(tenant, of, matchers, carries, days).await?;
+        let mut parts = Vec::from_iter(self.catalogue.parts_of(tenant, wanted.kind, days));
+        if matches!(wanted.families, [Family::Otlp]) {
+            parts.retain(|part| self.catalogue.parts[part].has_otlp_counters);
+        }
+        let mut ids = self.search_index(&parts, matchers, carries).await?;
         ids.retain(|id| in_head.binary_search(id).is_err());
         let mut left = &ids[..];
         let mut at_once = *DEFINITIONS_PER_READ.start();
         while let Some(ids) =
             left.split_off(..at_once.min(left.len())).filter(|ids| !ids.is_empty())
         {
-            let key = |id: &u128| one(of.series_ref(*id).key(tenant));
+            let key = |id: &u128| one(wanted.kind.series_ref(*id).key(tenant));
             let rows = self.scan(family::DICTIONARY, ids.iter().map(key).collect()).await?;
             let bytes: usize = rows.iter().flatten().map(|(_, value)| value.len()).sum();
             self.charge(bytes)?;
@@ -288,18 +292,53 @@ impl View {
         Ok(found)
     }
 
-    /// Searches the index parts of some days, and returns the ids that may match. It reads first
-    /// the directories of all parts, then the rows for the matchers' values, and last the ids,
-    /// `PARTS_PER_READ` parts at a time.
-    async fn search_index(
+    fn find_in_head(
         &self,
         tenant: &Tenant,
-        of: SeriesKind,
+        wanted: Wanted<'_>,
+        matchers: &[&Matcher],
+        days: &RangeInclusive<Day>,
+    ) -> disk::Result<Vec<Definition>> {
+        let mut found = Vec::new();
+        let mut labels = Labels::default();
+        let mut previous = None;
+        let mut bytes = 0;
+        let metric = metric_name(matchers);
+        for head_batch in self.head.of_tenant(tenant) {
+            let index = &head_batch.pending_index;
+            let groups = wanted.families.iter().flat_map(|family| index.groups(family));
+            let series = (wanted.kind == SeriesKind::Series).then(|| index.series(metric));
+            for entry in groups.chain(series.into_iter().flatten()) {
+                // The entries for several days of a series follow each other.
+                if !days.contains(&entry.day)
+                    || previous.replace(entry.series_ref) == Some(entry.series_ref)
+                {
+                    continue;
+                }
+                found.push(match entry.series_ref {
+                    SeriesRef::Group(_) if entry.contains(wanted.text) => entry.definition(),
+                    SeriesRef::Series(id) if entry.matches(matchers, &mut labels) => {
+                        Definition::Series(id, labels.clone())
+                    }
+                    SeriesRef::Group(_) | SeriesRef::Series(_) => continue,
+                });
+                bytes += entry.definition.len();
+            }
+        }
+        self.charge(bytes)?;
+        self.count(ReadCounts { head_bytes: bytes as u64, ..ReadCounts::default() });
+        Ok(found)
+    }
+
+    /// Searches index parts, and returns the ids that may match. It reads first the directories of
+    /// all parts, then the rows for the matchers' values, and last the ids, `PARTS_PER_READ` parts
+    /// at a time.
+    async fn search_index(
+        &self,
+        parts: &[PartKey],
         matchers: &[&Matcher],
         carries: impl Fn(&Matcher, &str) -> bool + Send + Sync,
-        days: RangeInclusive<Day>,
     ) -> disk::Result<Vec<u128>> {
-        let parts: Vec<PartKey> = self.catalogue.parts_of(tenant, of, days).collect();
         let first = parts.iter().map(|part| one(part.row(0))).collect();
         let directories = self.index_rows(first).await?;
         let carries = &carries;
@@ -346,11 +385,14 @@ impl View {
         Ok(ids)
     }
 
-    async fn index_rows(&self, ranges: Vec<KeyRange>) -> disk::Result<Vec<Vec<KeyValue>>> {
+    pub(super) async fn index_rows(
+        &self,
+        ranges: Vec<KeyRange>,
+    ) -> disk::Result<Vec<Vec<KeyValue>>> {
         self.scan(family::INDEX, ranges).await
     }
 
-    fn index_row<T>(
+    pub(super) fn index_row<T>(
         &self,
         part: &PartKey,
         rows: &[KeyValue],
@@ -363,6 +405,30 @@ impl View {
     fn damaged_part(&self, part: &PartKey, damage: family::Damaged) -> DiskError {
         self.damaged(family::INDEX, &part.row(0), damage)
     }
+}
+
+/// The groups among some definitions.
+pub(super) fn groups_of(found: Vec<Definition>) -> BTreeMap<GroupId, Group> {
+    let groups = found.into_iter().filter_map(|definition| match definition {
+        Definition::Group(id, group) => Some((id, group)),
+        Definition::Series(..) => None,
+    });
+    groups.collect()
+}
+
+/// The one service that the matchers select by its name, or an empty text.
+pub(super) fn service_of<'a>(matchers: &[&'a Matcher], naming: &Naming) -> &'a str {
+    let named =
+        matchers.iter().find(|one| one.name() == naming.service && one.op() == MatchOp::Equal);
+    named.map_or("", |matcher| matcher.value())
+}
+
+/// The sorted services of those groups that are aggregates or members of one.
+fn aggregated_services<'a>(groups: impl Iterator<Item = &'a Group>) -> Vec<String> {
+    let aggregated =
+        groups.filter(|group| group.family.is_aggregate() || group.family.aggregate().is_some());
+    let services = BTreeSet::from_iter(aggregated.map(|group| &group.service));
+    services.into_iter().cloned().collect()
 }
 
 /// The one metric that the matchers select by its name.
@@ -392,7 +458,7 @@ fn values(rows: &[Vec<KeyValue>]) -> Vec<&[u8]> {
 impl SeriesKind {
     pub(crate) fn series_ref(self, id: u128) -> SeriesRef {
         match self {
-            SeriesKind::Groups => SeriesRef::Group(GroupId(id)),
+            SeriesKind::Groups | SeriesKind::Aggregates => SeriesRef::Group(GroupId(id)),
             SeriesKind::Series => SeriesRef::Series(SeriesId(id)),
         }
     }

@@ -1,5 +1,6 @@
 //! The queries on a view of a shard.
 
+mod aggregates;
 pub(crate) mod cardinality;
 pub(crate) mod delta_columns;
 mod dictionary;

@@ -80,9 +80,7 @@ pub(crate) fn payload_bytes(command: &ShardCommand) -> usize {
         ShardCommand::FromEdge(message) => message.payload_bytes(),
         ShardCommand::FromEvaluator { write: RuleWrite::Samples(payload), .. } => payload.len(),
         ShardCommand::DeleteCommand(delete)
-        | ShardCommand::FromEvaluator { write: RuleWrite::Delete(delete), .. } => {
-            delete.series_refs() * size_of::<u128>()
-        }
+        | ShardCommand::FromEvaluator { write: RuleWrite::Delete(delete), .. } => delete.bytes(),
         ShardCommand::ExpireSeries(expired) => expired.series_refs() * size_of::<u128>(),
         ShardCommand::SetRetention(_)
         | ShardCommand::SuspendProducers { .. }

@@ -19,6 +19,7 @@ use crate::family::recent::{Kind, RecentRows};
 use crate::family::samples::{self, Points};
 use crate::family::tombstone::Tombstone;
 use crate::family::{self, OF_SAMPLES, Tier, TimePartition};
+use crate::shard::model::catalogue::PartSummary;
 use crate::shard::model::checkpoint::{CheckpointInput, WrittenCheckpoint};
 use crate::shard::model::error::ShardError;
 use crate::shard::model::head::{Head, HeadPoints};
@@ -116,8 +117,8 @@ struct CheckpointBatch {
     series_refs: usize,
     /// Number of samples that are dropped because there is another value for the same time.
     conflicts: u64,
-    /// New parts of the index, each with its number of groups or series.
-    parts: Vec<(PartKey, u32)>,
+    /// New parts of the index.
+    parts: Vec<(PartKey, PartSummary)>,
 }
 
 impl CheckpointBatch {
@@ -142,7 +143,7 @@ impl CheckpointBatch {
             }
         }
         for (part, rows) in new_index_parts(tenant, self.commit, head) {
-            self.parts.push((part.clone(), rows.series_refs));
+            self.parts.push((part.clone(), rows.summary));
             for (number, row) in (0..).zip(rows.rows) {
                 self.batch.put(family::INDEX, part.row(number), row);
             }

@@ -11,7 +11,7 @@ use tributary_model::Tenant;
 use super::Writer;
 use super::merge::{MergePolicy, first_to_merge};
 use crate::family::index::{PartKey, SeriesKind};
-use crate::family::{self, Day, RetentionCutoffs, after_prefix, all_of};
+use crate::family::{self, Day, after_prefix, all_of};
 use crate::index;
 use crate::shard::model::error::ShardError;
 use crate::shard::model::index_part::index_part;
@@ -20,8 +20,10 @@ impl Writer {
     /// Returns for each day the index parts that are due to be merged, the oldest first.
     pub(super) fn parts_to_merge(&self) -> impl Iterator<Item = Vec<PartKey>> {
         let mut days = BTreeMap::<_, Vec<_>>::new();
-        for (part, series_refs) in &self.catalogue.parts {
-            days.entry((&part.tenant, part.of, part.day)).or_default().push((part, *series_refs));
+        for (part, summary) in &self.catalogue.parts {
+            days.entry((&part.tenant, part.of, part.day))
+                .or_default()
+                .push((part, summary.series_refs));
         }
         days.into_values().filter_map(|parts| {
             let series_refs: Vec<u64> =
@@ -42,8 +44,7 @@ impl Writer {
     }
 
     fn is_day_expired(&self, tenant: &Tenant, of: SeriesKind, day: Day) -> bool {
-        let RetentionCutoffs { raw_ms, hours_ms, .. } = self.cutoffs_of(tenant);
-        let expired_ms = if of == SeriesKind::Groups { hours_ms } else { raw_ms };
+        let expired_ms = of.expired_ms(self.cutoffs_of(tenant));
         Day::of(expired_ms) >= day && expired_ms > i64::MIN
     }
 
@@ -65,7 +66,7 @@ impl Writer {
         self.database.write(batch).await?;
         let catalogue = &mut Arc::make_mut(&mut self.catalogue).parts;
         catalogue.retain(|part, _| !parts.contains(part));
-        catalogue.insert(last, merged.series_refs);
+        catalogue.insert(last, merged.summary);
         Ok(true)
     }
 

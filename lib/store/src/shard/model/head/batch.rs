@@ -112,9 +112,8 @@ impl HeadBatch {
                     has_strays |= !is_home(id.0);
                     let of_layout =
                         of_tenant.layouts.last_mut().expect("a layout section precedes its groups");
-                    let has_histogram =
-                        Family::of_encoded(definition).is_some_and(|family| family.has_histogram());
-                    let samples = if has_histogram { samples_of(&of_layout.layout) } else { 1 };
+                    let family = Family::of_encoded(definition).unwrap_or_default();
+                    let samples = samples_of(&family, &of_layout.layout);
                     let (days, windows) =
                         days_of(deltas, samples, &mut of_tenant.ingested, &mut of_layout.last_end)?;
                     let decoded_bytes = windows * 2 * size_of::<Delta>()

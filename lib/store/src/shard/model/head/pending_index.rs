@@ -2,11 +2,10 @@
 //! had data.
 
 use tributary_model::codec::Reader;
-use tributary_model::{Labels, METRIC_NAME};
+use tributary_model::{Family, Group, Labels, METRIC_NAME};
 
 use crate::family::Day;
 use crate::family::dictionary::{Definition, SeriesRef};
-use crate::family::index::SeriesKind;
 use crate::matcher::Matcher;
 use crate::shard::model::active_series::ActiveSeriesCache;
 
@@ -23,8 +22,8 @@ pub(crate) struct PendingIndex {
 
 #[derive(Clone, Copy, Debug)]
 struct PackedEntry {
-    /// Zero for a group, and the [`key_of`] its metric name for a series. So a query looks only at
-    /// a few of the entries.
+    /// The [tag](Family::tag) of its family for a group, and the [`key_of`] its metric name for a
+    /// series. So a query looks only at a few of the entries.
     key: u16,
     series_ref: SeriesRef,
     day: Day,
@@ -55,6 +54,11 @@ impl IndexEntry<'_> {
         text.is_empty() || self.definition.windows(text.len()).any(|part| part == text.as_bytes())
     }
 
+    /// Passes the name of each dimension of a group's entry to `take`.
+    pub(crate) fn dimension_names(&self, take: impl FnMut(&str)) {
+        Group::read_dimension_names(self.definition, take).expect(CHECKED);
+    }
+
     /// Whether the entry of a stored series passes all matchers. If so, `labels` are its labels.
     pub(crate) fn matches(&self, matchers: &[&Matcher], labels: &mut Labels) -> bool {
         labels.decode_over(&mut Reader::new(self.definition)).expect(CHECKED);
@@ -75,9 +79,15 @@ fn metric_name(labels: &[u8]) -> &[u8] {
         .map_or(&[], |(_, value)| value)
 }
 
-/// A hash of a metric's name that is not zero.
+/// The keys below this one are the tags of families.
+const FIRST_SERIES_KEY: u16 = 1 << u8::BITS;
+
+/// A hash of a metric's name that is not the key of any group.
 fn key_of(metric: &[u8]) -> u16 {
-    metric.iter().fold(0u16, |hash, byte| hash.wrapping_mul(31).wrapping_add((*byte).into())).max(1)
+    metric
+        .iter()
+        .fold(0u16, |hash, byte| hash.wrapping_mul(31).wrapping_add((*byte).into()))
+        .max(FIRST_SERIES_KEY)
 }
 
 impl PendingIndex {
@@ -97,7 +107,7 @@ impl PendingIndex {
         let (begin, end) = self.push_definitions(definition);
         self.indexed_bytes += days.len() * definition.len();
         let key = match series_ref {
-            SeriesRef::Group(_) => 0,
+            SeriesRef::Group(_) => Family::of_encoded(definition).expect(CHECKED).tag().into(),
             SeriesRef::Series(_) => key_of(metric_name(definition)),
         };
         self.entries.extend(days.into_iter().map(|day| PackedEntry {
@@ -130,18 +140,26 @@ impl PendingIndex {
         self.entries.iter().map(|entry| self.unpack(entry))
     }
 
-    /// The entries of one kind. With the name of a metric, most series of other metrics are left
-    /// out.
-    pub(crate) fn candidates(
-        &self,
-        kind: SeriesKind,
+    /// The entries of a family's groups. For a sum, they are those of all sums.
+    pub(crate) fn groups<'a>(
+        &'a self,
+        family: &Family,
+    ) -> impl Iterator<Item = IndexEntry<'a>> + use<'a> {
+        let key = u16::from(family.tag());
+        self.with_keys(key, key)
+    }
+
+    /// The entries of stored series. With the name of a metric, most series of other metrics are
+    /// left out.
+    pub(crate) fn series<'a>(
+        &'a self,
         metric: Option<&str>,
-    ) -> impl Iterator<Item = IndexEntry<'_>> {
-        let (first, last) = match (kind, metric.map(|name| key_of(name.as_bytes()))) {
-            (SeriesKind::Groups, _) => (0, 0),
-            (SeriesKind::Series, Some(key)) => (key, key),
-            (SeriesKind::Series, None) => (1, u16::MAX),
-        };
+    ) -> impl Iterator<Item = IndexEntry<'a>> + use<'a> {
+        let key = metric.map(|name| key_of(name.as_bytes()));
+        self.with_keys(key.unwrap_or(FIRST_SERIES_KEY), key.unwrap_or(u16::MAX))
+    }
+
+    fn with_keys(&self, first: u16, last: u16) -> impl Iterator<Item = IndexEntry<'_>> {
         let from = self.entries.partition_point(|entry| entry.key < first);
         let wanted = self.entries[from..].iter().take_while(move |entry| entry.key <= last);
         wanted.map(|entry| self.unpack(entry))

@@ -218,6 +218,7 @@ impl Proposal {
             tenant: names.tenants[deletes.tenant].clone(),
             groups: deletes.groups.iter().map(|group| groups[*group].0).collect(),
             series: deletes.series.iter().map(|series_of| series[*series_of].0).collect(),
+            services: Vec::new(),
             range: TimeRange { from_ms: deletes.from, to_ms: deletes.to },
         };
         Proposal { deletes: Arc::new(deletes.clone()), ..Proposal::of(shard, delete.into()) }

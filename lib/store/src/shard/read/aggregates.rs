@@ -1,0 +1,133 @@
+//! Finds aggregates, and tells a query where they cannot replace their members.
+//!
+//! Aggregates have index parts of their own. So a search for them reads nothing about other groups,
+//! and no search for other groups, and no statistic, can come across them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tributary_journal::disk;
+use tributary_model::{Family, Field, Group, GroupId, METRIC_NAME, Naming, Tenant};
+
+use super::find::{PARTS_PER_READ, Wanted, groups_of, service_of};
+use crate::delete::TimeRange;
+use crate::family::index::SeriesKind;
+use crate::family::one;
+use crate::index::Directory;
+use crate::matcher::{MatchOp, Matcher};
+use crate::metric_selector::MetricSelector;
+use crate::shard::model::view::View;
+
+impl View {
+    /// Returns the aggregates of a family that may match and may have windows that end in the
+    /// range. The matchers must not be on the metric name or on `le`.
+    pub async fn find_aggregates(
+        &self,
+        tenant: &Tenant,
+        family: &Family,
+        matchers: &[&Matcher],
+        naming: &Naming,
+        range: (i64, i64),
+    ) -> disk::Result<BTreeMap<GroupId, Group>> {
+        let of_family =
+            Matcher::new(METRIC_NAME, MatchOp::Equal, family.key()).expect("it is no pattern");
+        let matchers = Vec::from_iter(matchers.iter().copied().chain([&of_family]));
+        let wanted = Wanted {
+            kind: SeriesKind::Aggregates,
+            families: std::slice::from_ref(family),
+            text: service_of(&matchers, naming),
+        };
+        Ok(groups_of(self.find_by_fields(tenant, wanted, &matchers, naming, range).await?))
+    }
+
+    /// Returns the attribute names of the dimensions that the tenant's groups have on the days of
+    /// the range. There may be too many.
+    pub async fn dimensions(
+        &self,
+        tenant: &Tenant,
+        range: (i64, i64),
+    ) -> disk::Result<BTreeSet<String>> {
+        let Some(days) = self.retained_days(tenant, SeriesKind::Groups, range) else {
+            return Ok(BTreeSet::new());
+        };
+        let mut names = BTreeSet::<String>::new();
+        let mut add = |name: &str| {
+            if !names.contains(name) {
+                names.insert(name.to_owned());
+            }
+        };
+        for head_batch in self.head.of_tenant(tenant) {
+            for family in Family::BUILT_IN.iter().chain([&Family::Sum(String::new())]) {
+                let entries = head_batch.pending_index.groups(family);
+                for entry in entries.filter(|entry| days.contains(&entry.day)) {
+                    entry.dimension_names(&mut add);
+                }
+            }
+        }
+        let parts = Vec::from_iter(self.catalogue.parts_of(tenant, SeriesKind::Groups, days));
+        for parts in parts.chunks(PARTS_PER_READ) {
+            let first_rows = parts.iter().map(|part| one(part.row(0))).collect();
+            for (part, rows) in parts.iter().zip(self.index_rows(first_rows).await?) {
+                for field in self.index_row(part, &rows, Directory::decode)?.fields() {
+                    if let Some(Field::Dimension(name)) = Field::of_name(&field.name) {
+                        add(name);
+                    }
+                }
+            }
+        }
+        self.charge(names.iter().map(String::len).sum())?;
+        Ok(names)
+    }
+
+    /// The range and the services of each delete that hides aggregates or their members in this
+    /// shard. There, the aggregates of these services may differ from the sums of their members.
+    pub fn deleted_services(
+        &self,
+        tenant: &Tenant,
+    ) -> impl Iterator<Item = (TimeRange, &[String])> {
+        let deletes = self.deletes.iter().map(|tombstone| &tombstone.delete);
+        deletes
+            .filter(move |delete| delete.tenant == *tenant && !delete.services.is_empty())
+            .map(|delete| (delete.range, delete.services.as_slice()))
+    }
+
+    /// Returns the aggregates all of whose members match. Their members are in other shards, so
+    /// that can only be told from the labels that an aggregate shares with them.
+    pub(super) async fn aggregates_to_delete(
+        &self,
+        tenant: &Tenant,
+        matchers: &[Matcher],
+        naming: &Naming,
+        range: (i64, i64),
+    ) -> disk::Result<BTreeMap<GroupId, Group>> {
+        let selector = MetricSelector::new(matchers, naming);
+        let narrows = |matcher: &&Matcher| {
+            let matches_all = matcher.op() == MatchOp::Regex && matcher.value() == ".*";
+            matcher.name() != METRIC_NAME && !matches_all
+        };
+        let of_labels = Vec::from_iter(matchers.iter().filter(narrows));
+        let mut aggregates = BTreeMap::new();
+        for members in Family::BUILT_IN {
+            if let Some(family) = members.aggregate()
+                && !selector.metrics(&members).is_empty()
+            {
+                aggregates.extend(
+                    self.find_aggregates(tenant, &family, &of_labels, naming, range).await?,
+                );
+            }
+        }
+        aggregates.retain(|_, aggregate| {
+            of_labels.iter().all(|matcher| shares_label(aggregate, matcher.name(), naming))
+                && Matcher::all_match(of_labels.iter().copied(), &naming.labels(aggregate))
+        });
+        Ok(aggregates)
+    }
+}
+
+/// Whether a label has the same value in an aggregate as in each of its members.
+fn shares_label(aggregate: &Group, label: &str, naming: &Naming) -> bool {
+    let is_own_label = |(field, _): (Field<'_>, &str)| {
+        !matches!(field, Field::Dimension(_)) && naming.label(field) == label
+    };
+    aggregate.family.keeps_label(label)
+        || (!Naming::is_exported_label(label) && aggregate.fields().any(is_own_label))
+}
