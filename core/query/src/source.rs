@@ -288,4 +288,12 @@ pub trait SeriesSource: Send + Sync {
     async fn exemplars(&self, _selection: &Selection) -> Result<ExemplarSet, SourceError> {
         Ok(ExemplarSet::default())
     }
+
+    /// Returns the exemplars of both ends of calls, for a time range of up to two hours. There is a
+    /// series with the label of the service for the inbound calls of each service, even without
+    /// exemplars. The series of calls to addresses also have `peer`, which is the only label that
+    /// the matchers may name. An info says why some exemplars are missing.
+    async fn call_exemplars(&self, _selection: &Selection) -> Result<ExemplarSet, SourceError> {
+        Ok(ExemplarSet::default())
+    }
 }

@@ -22,6 +22,7 @@
 //! compensate for.
 
 mod aggregate;
+mod call_exemplars;
 mod columns;
 mod delta_histograms;
 mod exemplars;
@@ -255,6 +256,10 @@ impl SeriesSource for SpanSeries {
 
     async fn exemplars(&self, selection: &Selection) -> Result<ExemplarSet, SourceError> {
         with_retries(|| Box::pin(self.read_exemplars(selection))).await
+    }
+
+    async fn call_exemplars(&self, selection: &Selection) -> Result<ExemplarSet, SourceError> {
+        with_retries(|| Box::pin(self.read_call_exemplars(selection))).await
     }
 }
 

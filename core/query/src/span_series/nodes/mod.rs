@@ -145,6 +145,16 @@ impl SpanSeries {
         }
     }
 
+    pub(super) async fn call_exemplars_of_others(
+        &self,
+        parts: &[NodePart],
+        request: ReadRequest,
+    ) -> Result<Vec<ExemplarSet>, SourceError> {
+        let request = request::Kind::CallExemplars(request.into());
+        let read = |answer| answers::read_exemplars(answer, &self.options.memory);
+        self.ask_parts(parts, request, read).await
+    }
+
     pub(super) async fn exemplars_of_others(
         &self,
         parts: &[NodePart],

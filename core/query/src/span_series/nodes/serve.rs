@@ -13,6 +13,7 @@ use super::answers::{self, ShardState};
 use super::requests::read_tenant;
 use crate::source::SourceError;
 use crate::span_series::aggregate::run_node_request;
+use crate::span_series::call_exemplars::call_exemplars_in;
 use crate::span_series::exemplars::exemplars_in;
 use crate::span_series::reading::recent_bounds;
 use crate::span_series::statistics::statistics_in;
@@ -79,6 +80,10 @@ impl SpanSeries {
                 let mut part = self.read_views(&views, &request, Some(&visit)).await?;
                 part.labels = labels.into_inner();
                 answers::write_labels(&part)
+            }
+            request::Kind::CallExemplars(request) => {
+                let request = request.try_into().map_err(invalid)?;
+                answers::write_exemplars(&call_exemplars_in(&views, &request).await?)
             }
             request::Kind::Exemplars(request) => {
                 let request = request.try_into().map_err(invalid)?;
