@@ -5,16 +5,20 @@
 //!
 //! A `tracing` span that the filter enables logs its busy and idle time when it closes. Tributary's
 //! spans have the level `debug`. In JSON, a line inside a span also has `span` and `spans`.
+//!
+//! The filter applies only to the log. The reports of queries get their spans at every level.
 
 use std::io::{self, IsTerminal};
 
 use anyhow::{Result, anyhow};
 use tracing::Dispatch;
-use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::FmtSpan;
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
+use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer, fmt, registry};
 use tributary_config::{Format, Level, Log};
+use tributary_query::report;
 
 /// The environment variable that overrides the configured level.
 const FILTER_VARIABLE: &str = "RUST_LOG";
@@ -41,14 +45,12 @@ fn subscriber(
     writer: BoxMakeWriter,
     has_colours: bool,
 ) -> Dispatch {
-    let lines = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(writer)
-        .with_span_events(FmtSpan::CLOSE);
-    match format {
-        Format::Text => lines.with_ansi(has_colours).into(),
-        Format::Json => lines.json().flatten_event(true).into(),
-    }
+    let lines = fmt::layer().with_writer(writer).with_span_events(FmtSpan::CLOSE);
+    let lines = match format {
+        Format::Text => lines.with_ansi(has_colours).boxed(),
+        Format::Json => lines.json().flatten_event(true).boxed(),
+    };
+    registry().with(lines.with_filter(filter)).with(report::layer()).into()
 }
 
 fn filter(log: &Log, from_env: Option<&str>) -> Result<EnvFilter> {
@@ -78,6 +80,7 @@ fn filter_text(level: Level) -> String {
 #[cfg(test)]
 mod tests {
     use tracing::{debug_span, dispatcher};
+    use tributary_query::report::{Phase, Recording, TARGET, current_report};
 
     use super::*;
 
@@ -109,6 +112,22 @@ mod tests {
         assert_eq!(inner["span"]["name"], "evaluate", "{json}");
         assert_eq!(inner["spans"][0]["tenant"], "shop", "{json}");
         assert!(inner["time.busy"].is_string() && inner["time.idle"].is_string(), "{json}");
+    }
+
+    #[test]
+    fn queries_have_reports_at_every_level_of_the_log() {
+        for level in [Level::Error, Level::Info, Level::Trace] {
+            let filter = EnvFilter::new(filter_text(level));
+            let subscriber = subscriber(Format::Text, filter, BoxMakeWriter::new(io::sink), false);
+            let phases = dispatcher::with_default(&subscriber, || {
+                let recording = Recording::start(debug_span!(target: TARGET, "request"));
+                let _query = recording.span().entered();
+                let _other = debug_span!(target: "tributary::batch", "send").entered();
+                drop(debug_span!(target: TARGET, "parse"));
+                current_report().phases
+            });
+            assert_eq!(Vec::from_iter(phases.into_keys()), [Phase::Parse], "{level:?}");
+        }
     }
 
     #[test]

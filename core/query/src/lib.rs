@@ -17,7 +17,8 @@
 //!   engine yields to other tasks (`eval`).
 //!
 //! Storage is behind the interface in [`source`]; [`span_series`] implements it. HTTP is in another
-//! crate: [`json`] writes the `data` object of a response.
+//! crate: [`json`] writes the `data` object of a response. All stages run in spans of `tracing`,
+//! from which [`report`] tells what a query has read and where its time went.
 
 mod annotations;
 mod answer;
@@ -33,6 +34,7 @@ pub mod notation;
 mod options;
 mod parse;
 mod plan;
+pub mod report;
 mod shared_histogram;
 pub mod source;
 pub mod span_series;

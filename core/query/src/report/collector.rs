@@ -1,0 +1,168 @@
+//! Adds up the spans of one query.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tracing::field::{Field, Visit};
+use tributary_proto::query as proto;
+use tributary_store::ReadCounters;
+
+use super::phase::PhaseTimes;
+use super::{CoreReport, Counts, Phase, QueryReport, ReadReport, abbreviated, seconds};
+
+/// The number of reads that a report lists.
+pub(super) const MAX_READS: usize = 10;
+/// The length of a selector, a reason or a label in a report, in bytes.
+const MAX_TEXT_BYTES: usize = 300;
+
+/// The number of a read within its query.
+pub(super) type ReadId = usize;
+
+pub(super) struct Collector {
+    began: Instant,
+    phases: PhaseTimes,
+    /// The number of reads that have begun.
+    reads: usize,
+    running: BTreeMap<ReadId, RunningRead>,
+    /// The slowest of the reads that have ended, beginning with the slowest.
+    slowest: Vec<ReadReport>,
+    /// The sums of the reads that have ended.
+    counts: Counts,
+}
+
+/// A read whose span is open. It takes the fields of that span, and of the spans and events in it.
+pub(super) struct RunningRead {
+    began: Instant,
+    phases: PhaseTimes,
+    /// The shards of this core count here.
+    pub(super) counters: Arc<ReadCounters>,
+    label_sets: u64,
+    /// The texts, and what other cores have reported.
+    report: ReadReport,
+}
+
+impl Collector {
+    pub(super) fn new(began: Instant) -> Self {
+        Collector {
+            began,
+            phases: PhaseTimes::default(),
+            reads: 0,
+            running: BTreeMap::new(),
+            slowest: Vec::new(),
+            counts: Counts::default(),
+        }
+    }
+
+    pub(super) fn begin_read(&mut self, now: Instant) -> ReadId {
+        let read = RunningRead {
+            began: now,
+            phases: PhaseTimes::default(),
+            counters: Arc::default(),
+            label_sets: 0,
+            report: ReadReport::default(),
+        };
+        self.reads += 1;
+        self.running.insert(self.reads, read);
+        self.phases.open(Phase::Select, now);
+        self.reads
+    }
+
+    pub(super) fn end_read(&mut self, id: ReadId, now: Instant) {
+        let Some(read) = self.running.remove(&id) else { return };
+        let report = read.report(now);
+        self.phases.close(Phase::Select, now);
+        self.counts = self.counts.plus(report.counts);
+        keep_if_slowest(&mut self.slowest, report);
+    }
+
+    pub(super) fn read(&mut self, id: Option<ReadId>) -> Option<&mut RunningRead> {
+        self.running.get_mut(&id?)
+    }
+
+    /// The phases of a read, or with `None` those of the query.
+    pub(super) fn phases(&mut self, id: Option<ReadId>) -> Option<&mut PhaseTimes> {
+        match id {
+            Some(id) => self.running.get_mut(&id).map(|read| &mut read.phases),
+            None => Some(&mut self.phases),
+        }
+    }
+
+    pub(super) fn elapsed(&self) -> Duration {
+        self.began.elapsed()
+    }
+
+    pub(super) fn report(&self, now: Instant) -> QueryReport {
+        let mut counts = self.counts;
+        let mut reads = self.slowest.clone();
+        for read in self.running.values() {
+            let report = read.report(now);
+            counts = counts.plus(report.counts);
+            keep_if_slowest(&mut reads, report);
+        }
+        QueryReport {
+            seconds: seconds(now - self.began),
+            phases: self.phases.until(now),
+            counts,
+            omitted_reads: self.reads - reads.len(),
+            reads,
+        }
+    }
+}
+
+impl RunningRead {
+    pub(super) fn add_other_core(&mut self, core: u64, read: &proto::ReadReport) {
+        self.report.counts = self.report.counts.plus(Counts::of_message(read));
+        let core = format!("{core:016x}");
+        let cores = &mut self.report.other_cores;
+        let index = cores.iter().position(|known| known.core == core).unwrap_or(cores.len());
+        if index == cores.len() {
+            cores.push(CoreReport { core, ..CoreReport::default() });
+        }
+        let sums = &mut cores[index];
+        sums.seconds = ((sums.seconds * 1e6).round() + read.duration_us as f64) / 1e6;
+        sums.rows = sums.rows.saturating_add(read.rows);
+        sums.bytes = sums.bytes.saturating_add(read.bytes);
+    }
+
+    fn report(&self, now: Instant) -> ReadReport {
+        let own = Counts::of_store(self.counters.get(), self.label_sets);
+        ReadReport {
+            seconds: seconds(now - self.began),
+            phases: self.phases.until(now),
+            counts: self.report.counts.plus(own),
+            ..self.report.clone()
+        }
+    }
+}
+
+impl Visit for RunningRead {
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        if field.name() == "label_sets" {
+            self.label_sets = self.label_sets.saturating_add(value);
+        }
+    }
+
+    fn record_str(&mut self, field: &Field, value: &str) {
+        self.record_debug(field, &format_args!("{value}"));
+    }
+
+    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
+        let text = || abbreviated(format_args!("{value:?}"), MAX_TEXT_BYTES);
+        match field.name() {
+            "selector" => self.report.selector = text(),
+            "source" => self.report.source = Some(text()),
+            "reason" => self.report.reason = Some(text()),
+            "label" => self.report.label = Some(text()),
+            _ => {}
+        }
+    }
+}
+
+fn keep_if_slowest(slowest: &mut Vec<ReadReport>, read: ReadReport) {
+    let position = slowest.partition_point(|other| other.seconds >= read.seconds);
+    slowest.insert(position, read);
+    slowest.truncate(MAX_READS);
+}

@@ -1,0 +1,91 @@
+//! The phases of a query, and the time that each has taken.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::Serialize;
+use tokio::time::Instant;
+use ts_rs::TS;
+
+use super::seconds;
+
+/// A kind of work or waiting. Its spans have its name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, TS)]
+#[serde(rename_all = "snake_case")]
+pub enum Phase {
+    WaitForSlot,
+    WaitForMemory,
+    Parse,
+    /// Reading the data of selectors. The next five phases are its parts.
+    Select,
+    Open,
+    Find,
+    Read,
+    ReadFromCore,
+    Merge,
+    Evaluate,
+    Sort,
+    Encode,
+    Send,
+}
+
+impl Phase {
+    pub(super) fn of_span(name: &str) -> Option<Phase> {
+        Some(match name {
+            "wait_for_slot" => Phase::WaitForSlot,
+            "wait_for_memory" => Phase::WaitForMemory,
+            "parse" => Phase::Parse,
+            "select" => Phase::Select,
+            "open" => Phase::Open,
+            "find" => Phase::Find,
+            "read" => Phase::Read,
+            "read_from_core" => Phase::ReadFromCore,
+            "merge" => Phase::Merge,
+            "evaluate" => Phase::Evaluate,
+            "sort" => Phase::Sort,
+            "encode" => Phase::Encode,
+            "send" => Phase::Send,
+            _ => return None,
+        })
+    }
+}
+
+/// For each phase, the time in which at least one of its spans was open. Eight tasks that read side
+/// by side for a second count as one second.
+#[derive(Default)]
+pub(super) struct PhaseTimes(BTreeMap<Phase, Stopwatch>);
+
+struct Stopwatch {
+    open_spans: usize,
+    /// When the number of open spans last rose from zero.
+    started: Instant,
+    before: Duration,
+}
+
+impl PhaseTimes {
+    pub(super) fn open(&mut self, phase: Phase, now: Instant) {
+        let stopped = Stopwatch { open_spans: 0, started: now, before: Duration::ZERO };
+        let watch = self.0.entry(phase).or_insert(stopped);
+        if watch.open_spans == 0 {
+            watch.started = now;
+        }
+        watch.open_spans += 1;
+    }
+
+    pub(super) fn close(&mut self, phase: Phase, now: Instant) {
+        let Some(watch) = self.0.get_mut(&phase) else { return };
+        watch.open_spans -= 1;
+        if watch.open_spans == 0 {
+            watch.before += now - watch.started;
+        }
+    }
+
+    /// The times in seconds, with the spans that are still open.
+    pub(super) fn until(&self, now: Instant) -> BTreeMap<Phase, f64> {
+        let total = |watch: &Stopwatch| match watch.open_spans {
+            0 => watch.before,
+            _ => watch.before + (now - watch.started),
+        };
+        self.0.iter().map(|(phase, watch)| (*phase, seconds(total(watch)))).collect()
+    }
+}

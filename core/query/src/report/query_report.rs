@@ -1,0 +1,58 @@
+//! The report of a query, as the API and the log show it.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use ts_rs::TS;
+
+use super::{Counts, Phase};
+
+/// What a query has read, and where its time went. All times are in seconds.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, TS)]
+#[serde(rename_all = "camelCase")]
+pub struct QueryReport {
+    pub seconds: f64,
+    pub phases: BTreeMap<Phase, f64>,
+    /// The sums of all reads, including the omitted ones.
+    pub counts: Counts,
+    /// The slowest reads, beginning with the slowest.
+    pub reads: Vec<ReadReport>,
+    /// The number of further reads.
+    pub omitted_reads: usize,
+}
+
+/// The read of one selector.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, TS)]
+#[serde(rename_all = "camelCase")]
+#[ts(optional_fields)]
+pub struct ReadReport {
+    /// The selector, with the function and the aggregation that the store computes for it.
+    pub selector: String,
+    /// What span metrics were read from: "aggregates", "label sets" or "aggregates and label sets".
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
+    /// Why label sets were read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// The label that the query needs and the aggregates lack, if that is the reason.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub label: Option<String>,
+    pub seconds: f64,
+    /// These phases run in several tasks, so they may overlap.
+    pub phases: BTreeMap<Phase, f64>,
+    pub counts: Counts,
+    /// The parts that other cores have read. They are included in `counts`.
+    pub other_cores: Vec<CoreReport>,
+}
+
+/// The work of another core for one read.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, TS)]
+#[serde(rename_all = "camelCase")]
+pub struct CoreReport {
+    /// The core's id, as in the cluster status.
+    pub core: String,
+    /// The time that the core has measured itself, which excludes the network.
+    pub seconds: f64,
+    pub rows: u64,
+    pub bytes: u64,
+}

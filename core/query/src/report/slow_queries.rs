@@ -1,0 +1,220 @@
+//! The log of slow queries, and the latest of them for each tenant.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::Serialize;
+use tokio::time::Instant;
+use tracing::{Span, warn};
+use tributary_model::Tenant;
+use ts_rs::TS;
+
+use super::{QueryReport, Recording, abbreviated};
+
+/// The number of slow queries that are kept for one tenant, and for all. The oldest are dropped.
+pub(super) const KEPT_OF_TENANT: usize = 20;
+pub(super) const KEPT: usize = 500;
+/// The number of lines in each interval, for one tenant and for all. Further slow queries are
+/// counted in the next line.
+pub(super) const LINES_OF_TENANT: usize = 10;
+pub(super) const LINES: usize = 100;
+pub(super) const LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// The lengths of the texts of a slow query, in bytes.
+const MAX_QUERY_BYTES: usize = 2_000;
+const MAX_ORIGIN_BYTES: usize = 300;
+
+/// The slow queries of one core. Clones share them. The default considers no query slow.
+#[derive(Clone, Default)]
+pub struct SlowQueries {
+    threshold: Option<Duration>,
+    state: Arc<Mutex<State>>,
+}
+
+/// What was asked, and by whom.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, TS)]
+#[serde(rename_all = "camelCase")]
+#[ts(optional_fields)]
+pub struct QueryDescription {
+    /// The path of the request, or the work of the evaluator, such as a rule group.
+    pub origin: String,
+    /// The PromQL, or what else selects the data. It may be empty.
+    pub query: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub start_ms: Option<i64>,
+    /// The end of the range, or the time of an instant query.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub end_ms: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub step_ms: Option<i64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, TS)]
+#[serde(rename_all = "camelCase")]
+pub struct SlowQuery {
+    pub ended_ms: i64,
+    #[serde(flatten)]
+    pub description: QueryDescription,
+    /// "success", "cancelled", or the kind of error, such as "timeout".
+    pub outcome: &'static str,
+    pub report: QueryReport,
+}
+
+/// A running query. It ends when this is dropped, and is then logged if it was slow.
+pub struct WatchedQuery {
+    slow_queries: SlowQueries,
+    recording: Recording,
+    tenant: Tenant,
+    description: QueryDescription,
+    outcome: &'static str,
+}
+
+#[derive(Default)]
+struct State {
+    /// The oldest is the first.
+    kept: VecDeque<Kept>,
+    interval_began: Option<Instant>,
+    /// The lines that were logged in this interval.
+    lines: BTreeMap<Tenant, usize>,
+    /// The slow queries since the last line.
+    not_logged: u64,
+}
+
+struct Kept {
+    tenant: Tenant,
+    ended: Instant,
+    description: QueryDescription,
+    outcome: &'static str,
+    report: QueryReport,
+}
+
+impl SlowQueries {
+    /// A query is slow if it takes at least `threshold`, including the time that it waits.
+    pub fn new(threshold: Option<Duration>) -> Self {
+        SlowQueries { threshold, state: Arc::default() }
+    }
+
+    pub fn threshold(&self) -> Option<Duration> {
+        self.threshold
+    }
+
+    /// Starts the [`Recording`] of a query whose root is `span`.
+    pub fn watch(
+        &self,
+        span: Span,
+        tenant: &Tenant,
+        description: QueryDescription,
+    ) -> WatchedQuery {
+        WatchedQuery {
+            slow_queries: self.clone(),
+            recording: Recording::start(span),
+            tenant: tenant.clone(),
+            description,
+            outcome: "cancelled",
+        }
+    }
+
+    /// The latest slow queries of a tenant, beginning with the last.
+    pub fn latest(&self, tenant: &Tenant, now_ms: i64) -> Vec<SlowQuery> {
+        let state = self.state.lock();
+        let of_tenant = state.kept.iter().rev().filter(|kept| kept.tenant == *tenant);
+        let listed = of_tenant.map(|kept| SlowQuery {
+            ended_ms: now_ms - kept.ended.elapsed().as_millis() as i64,
+            description: kept.description.clone(),
+            outcome: kept.outcome,
+            report: kept.report.clone(),
+        });
+        listed.collect()
+    }
+
+    fn add(&self, slow: Kept) {
+        let not_logged = self.state.lock().take_line(&slow.tenant, slow.ended);
+        if let Some(not_logged) = not_logged {
+            let report = serde_json::to_string(&slow.report).expect("its keys are strings");
+            warn!(
+                parent: None,
+                tenant = %slow.tenant,
+                origin = slow.description.origin,
+                query = slow.description.query,
+                start_ms = slow.description.start_ms,
+                end_ms = slow.description.end_ms,
+                step_ms = slow.description.step_ms,
+                seconds = slow.report.seconds,
+                outcome = slow.outcome,
+                not_logged = (not_logged > 0).then_some(not_logged),
+                %report,
+                "slow query"
+            );
+        }
+        self.state.lock().keep(slow);
+    }
+}
+
+impl QueryDescription {
+    /// Abbreviates long texts.
+    pub fn new(origin: &str, query: &str) -> Self {
+        QueryDescription {
+            origin: abbreviated(origin, MAX_ORIGIN_BYTES),
+            query: abbreviated(query, MAX_QUERY_BYTES),
+            ..QueryDescription::default()
+        }
+    }
+}
+
+impl WatchedQuery {
+    /// The span in which the query has to run.
+    pub fn span(&self) -> Span {
+        self.recording.span()
+    }
+
+    /// Sets the kind of the query's error, or `None` for success. Without a call, the query counts
+    /// as cancelled.
+    pub fn set_outcome(&mut self, error: Option<&'static str>) {
+        self.outcome = error.unwrap_or("success");
+    }
+}
+
+impl Drop for WatchedQuery {
+    fn drop(&mut self) {
+        let threshold = self.slow_queries.threshold;
+        if threshold.is_some_and(|threshold| self.recording.elapsed() >= threshold) {
+            self.slow_queries.add(Kept {
+                tenant: self.tenant.clone(),
+                ended: Instant::now(),
+                description: std::mem::take(&mut self.description),
+                outcome: self.outcome,
+                report: self.recording.report(),
+            });
+        }
+    }
+}
+
+impl State {
+    /// Returns `None` if no further line may be logged now, and otherwise the number of slow
+    /// queries that have got none since the last line.
+    fn take_line(&mut self, tenant: &Tenant, now: Instant) -> Option<u64> {
+        if self.interval_began.is_none_or(|began| now - began >= LOG_INTERVAL) {
+            self.interval_began = Some(now);
+            self.lines.clear();
+        }
+        let of_tenant = self.lines.get(tenant).copied().unwrap_or(0);
+        if of_tenant >= LINES_OF_TENANT || self.lines.values().sum::<usize>() >= LINES {
+            self.not_logged += 1;
+            return None;
+        }
+        self.lines.insert(tenant.clone(), of_tenant + 1);
+        Some(std::mem::take(&mut self.not_logged))
+    }
+
+    fn keep(&mut self, slow: Kept) {
+        let is_own = |kept: &Kept| kept.tenant == slow.tenant;
+        if self.kept.iter().filter(|kept| is_own(kept)).count() >= KEPT_OF_TENANT {
+            let oldest = self.kept.iter().position(is_own).expect("the tenant has some");
+            self.kept.remove(oldest);
+        } else if self.kept.len() >= KEPT {
+            self.kept.pop_front();
+        }
+        self.kept.push_back(slow);
+    }
+}
