@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
 use tributary_access::Caller;
 use tributary_control::Control;
 use tributary_edge::{Sample, SampleDelivery};
@@ -17,6 +19,7 @@ use tributary_model::{Labels, Metadata, Naming, Tenant};
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{Clock, Shutdown, SystemClock};
 use tributary_query::Engine;
+use tributary_query::report::{self, SlowQueries};
 use tributary_query::source::{Selection, SeriesSet, SeriesSource, SourceError};
 use tributary_store::Scrubber;
 
@@ -64,6 +67,8 @@ impl World {
     /// Starts an API with two series: `sold{shop="a"}` is 3, and `sold{shop="b"}` is 4. It also has
     /// `up` and its metadata.
     async fn start() -> Self {
+        // Another test of this process may have been first.
+        let _ = tracing_subscriber::registry().with(report::layer()).try_init();
         let rig = Rig::start().await;
         let now_ms = SystemClock.now_ms();
         let sample = |shop, value| Sample {
@@ -105,10 +110,11 @@ impl World {
         World { rig, api, at, now_ms }
     }
 
-    /// Starts another API, which reads from `source`.
+    /// Starts another API, which reads from `source`, and considers every query slow.
     async fn read_from(&mut self, source: Arc<dyn SeriesSource>) {
         let storage = storage(&self.rig);
-        let options = Options::default();
+        let slow_queries = SlowQueries::new(Some(Duration::ZERO));
+        let options = Options { slow_queries, ..Options::default() };
         let engine = Engine::default();
         let clock = Arc::new(SystemClock);
         let api = Api::new(options, engine, source, storage, Arc::default(), clock);
@@ -538,6 +544,38 @@ async fn stats_are_added_on_request() {
     assert_eq!(stats["samples"]["totalQueryableSamples"], 2, "{stats}");
     assert!(stats["samples"]["peakSamples"].as_u64() >= Some(2), "{stats}");
     assert!(stats["timings"]["execTotalTime"].as_f64() > Some(0.0), "{stats}");
+}
+
+#[tokio::test]
+async fn slow_queries_are_listed_with_their_outcomes_for_their_own_tenant() {
+    struct Hangs;
+    #[async_trait::async_trait]
+    impl SeriesSource for Hangs {
+        async fn select(&self, _: &Selection) -> Result<SeriesSet, SourceError> {
+            std::future::pending().await
+        }
+    }
+    let mut world = World::start().await;
+    world.read_from(Arc::new(Hangs)).await;
+    world.data("/api/v1/query?query=1&time=5").await;
+    world.get("/api/v1/query?query=(").await;
+    world.post("/api/v1/query_range", "query=up&start=1&end=2&step=1&timeout=50ms").await;
+
+    let listed = world.data("/api/v1/status/slow_queries").await;
+    let names = ["origin", "query", "startMs", "endMs", "stepMs", "outcome"];
+    let fields = |slow: &Value| json!(names.map(|name| &slow[name]));
+    let expected = [
+        json!(["/api/v1/query_range", "up", 1000, 2000, 1000, "timeout"]),
+        json!(["/api/v1/query", "(", null, null, null, "bad_data"]),
+        json!(["/api/v1/query", "1", null, 5000, null, "success"]),
+    ];
+    assert_eq!(Vec::from_iter(listed["queries"].as_array().unwrap().iter().map(fields)), expected);
+    assert!(listed["queries"][0]["report"]["seconds"].as_f64() >= Some(0.05), "{listed}");
+
+    let other = Caller { tenant: Tenant::new("other").unwrap(), is_operator: false };
+    let router = routes(world.api.clone()).into_unguarded().layer(Extension(other));
+    world.at = world.rig.serve(router).await;
+    assert_eq!(world.data("/api/v1/status/slow_queries").await["queries"], json!([]));
 }
 
 #[tokio::test]

@@ -13,6 +13,8 @@
 //! * Without `start` and `end`, `labels`, `label/…/values` and `series` search all stored data, as
 //!   in Prometheus.
 //! * `latency_offset=0` returns the latest data, which may not be complete yet.
+//! * Each admitted request has a report of its reads and its time. `stats=all` returns it, and
+//!   `status/slow_queries` lists those of slow requests.
 //! * `status/tsdb` returns the number of series, and how much memory and disk space the store uses.
 //! * `services` and `causes` say what has changed, and why. Browser tabs share their responses.
 //! * `admin/…` has operations on the store. Browsers can only use them from this port's own web UI.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tributary_model::Labels;
+use tributary_query::report::SlowQueries;
 
 use crate::workers::Workers;
 
@@ -19,6 +20,7 @@ pub struct Options {
     /// The threads that run queries. There must be more of them than `max_running`, or a small
     /// query may wait for a thread.
     pub workers: Workers,
+    pub slow_queries: SlowQueries,
     /// Time in which a client has to send its form.
     pub form_timeout: Duration,
     /// The server's configuration as YAML, for `status/config`.
@@ -65,6 +67,7 @@ impl Default for Options {
             max_waiting: 64,
             memory_bytes: usize::MAX,
             workers: Workers::default(),
+            slow_queries: SlowQueries::default(),
             form_timeout: Duration::from_secs(10),
             configuration: String::new(),
             alertmanagers: Vec::new(),

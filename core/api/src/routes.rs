@@ -14,7 +14,7 @@ use tributary_access::Scope;
 use tributary_http::Methods::{Get, GetOrPost, Post, PostOrPut};
 use tributary_http::Routes;
 
-use crate::extensions::{admin, changes, cluster, regions, rejections, slos};
+use crate::extensions::{admin, changes, cluster, regions, rejections, slos, slow_queries};
 use crate::prometheus::{
     delete, discover, exemplars, federate, metadata, query, rules, status, syntax, targets, tsdb,
 };
@@ -97,6 +97,7 @@ fn statuses() -> Routes<Api> {
         .route(Get, "/api/v1/scrape_pools", Observe, targets::scrape_pools, "Lists the jobs of these targets.")
         .route(Get, "/api/v1/status/cluster", Observe, cluster::status, "Returns the cluster status, with all cores and shards.")
         .route(Get, "/api/v1/status/edges", Observe, cluster::edges, "Lists the edges.")
+        .route(Get, "/api/v1/status/slow_queries", READ, slow_queries::list, "Lists the tenant's latest slow queries on this core, with their reports.")
         .route(Get, "/api/v1/status/config", Observe, status::config, "Returns the node's configuration as YAML.")
         .route(Get, "/api/v1/status/runtimeinfo", Observe, status::runtime_info, "Returns the node's start time and its retention.")
         .route(Get, "/api/v1/status/buildinfo", AnyKey, status::build_info, "Returns the version, from which Grafana learns what the API supports.")

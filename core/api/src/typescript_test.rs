@@ -8,7 +8,7 @@ use tributary_admin_proto::json::ClusterSummary;
 use tributary_explain::{Explanation, Heatmap, Overview};
 use ts_rs::{Config, TS, TypeVisitor};
 
-use crate::extensions::{cluster, regions, slos};
+use crate::extensions::{cluster, regions, slos, slow_queries};
 use crate::prometheus::{rules_json, status, targets};
 
 const HEADER: &str =
@@ -25,6 +25,7 @@ fn types_of_the_web_ui_are_up_to_date() {
     types.visit::<regions::Completeness>();
     types.visit::<rules_json::RuleGroupList>();
     types.visit::<slos::ErrorBudgets>();
+    types.visit::<slow_queries::SlowQueryList>();
     types.visit::<status::ServerSettings>();
     types.visit::<targets::Targets>();
     let text = HEADER.to_owned() + &String::from_iter(types.0.into_values());

@@ -7,6 +7,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tributary_http::Routes;
 use tributary_memory::{CountedQuery, QueryBudget};
 use tributary_model::Labels;
+use tributary_query::report::SlowQueries;
 use tributary_rules::{External, Options, Rules};
 
 use crate::process::Process;
@@ -28,6 +29,7 @@ pub(super) fn options(process: &Process) -> Result<Options> {
     let targets = config.remote_write.iter().map(|(name, target)| {
         remote_write_target(name, target).with_context(|| format!("remote_write.{name}"))
     });
+    let slow_from = Some(config.query.log_slower_than.get()).filter(|time| !time.is_zero());
     Ok(Options {
         alertmanagers: alertmanagers.collect::<Result<_>>()?,
         remote_write: targets.collect::<Result<_>>()?,
@@ -36,6 +38,7 @@ pub(super) fn options(process: &Process) -> Result<Options> {
         own_alerts: config.rules.own_alerts.then(|| (process.endpoints().own_tenant(), OWN_ALERTS)),
         max_points: config.query.max_points(),
         fine_quantiles: config.query.fine_quantiles,
+        slow_queries: SlowQueries::new(slow_from),
         wrap_query: |query, bytes| {
             Box::pin(CountedQuery::start(QueryBudget::Own { bytes }).with(query))
         },

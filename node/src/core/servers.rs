@@ -154,6 +154,7 @@ impl CoreProcess {
         let options = api::Options {
             memory_bytes: config.query.memory.in_memory(),
             workers: self.query_workers.clone(),
+            slow_queries: storage.rules.slow_queries().clone(),
             targets: Arc::new(move || probes.report()),
             web_ui: api::WebUiSettings {
                 otlp_http_port: ports.otlp_http.port,

@@ -2,10 +2,12 @@
 //! which labels account for the change.
 
 use axum::response::Response;
+use tracing::{Instrument, debug_span};
 use tributary_access::Caller;
 use tributary_explain::{Explanation, Period, Reader};
 use tributary_model::{METRIC_NAME, Tenant};
 use tributary_proto::DAY_MS;
+use tributary_query::report::{QueryDescription, TARGET};
 use tributary_query::{Error as QueryError, parse_selector};
 use tributary_store::Matcher;
 
@@ -70,8 +72,13 @@ impl Api {
             let parameters = Parameters(parameters.clone());
             async move { explain(&api, &parameters).await }
         };
-        let explained = self.run_admitted(&slot, self.engine().options().timeout, work).await;
-        let (explanation, _warnings) = explained.flatten().map_err(|error| error.message)?;
+        let span = debug_span!(target: TARGET, "request", %tenant);
+        let description = QueryDescription::new("ctl explain", "");
+        let mut query = self.options().slow_queries.watch(span, &tenant, description);
+        let running = self.run_admitted(&slot, self.engine().options().timeout, work);
+        let explained = running.instrument(query.span()).await.flatten();
+        query.set_outcome(explained.as_ref().err().map(|error| error.kind.reason()));
+        let (explanation, _warnings) = explained.map_err(|error| error.message)?;
         Ok(explanation)
     }
 }

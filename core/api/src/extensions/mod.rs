@@ -6,3 +6,4 @@ pub(crate) mod cluster;
 pub(crate) mod regions;
 pub(crate) mod rejections;
 pub(crate) mod slos;
+pub(crate) mod slow_queries;

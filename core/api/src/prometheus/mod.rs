@@ -10,6 +10,7 @@ pub(crate) mod metadata;
 pub(crate) mod query;
 pub(crate) mod rules;
 pub(crate) mod rules_json;
+mod stats;
 pub(crate) mod status;
 pub(crate) mod syntax;
 pub(crate) mod targets;

@@ -1,17 +1,15 @@
 //! `query` and `query_range`: evaluate PromQL.
 
-use std::time::Duration;
-
 use axum::Extension;
 use axum::response::Response;
-use serde::Serialize;
-use tokio::time::Instant;
 use tracing::{Instrument, debug_span};
 use tributary_model::Naming;
+use tributary_query::report::{TARGET, current_report};
 use tributary_query::{
     Engine, Error as QueryError, OnLarge, Params, QueryResult, Steps, Value, json,
 };
 
+use super::stats::Stats;
 use crate::request::admission::Admitted;
 use crate::request::envelope::{success_in_pieces, truncate};
 use crate::request::error::ApiError;
@@ -64,35 +62,9 @@ struct QueryRequest {
     params: Params,
     /// The query engine, with the timeout and the lookback of this request.
     engine: Engine,
-    queued: Duration,
     /// Zero: no limit.
     max_series: usize,
     has_stats: bool,
-}
-
-/// The statistics that the parameter `stats` adds to a response.
-#[derive(Serialize)]
-struct Stats {
-    timings: Timings,
-    samples: Samples,
-}
-
-/// The durations of a query's phases, in seconds.
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Timings {
-    eval_total_time: f64,
-    exec_queue_time: f64,
-    exec_total_time: f64,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct Samples {
-    total_queryable_samples: usize,
-    /// The number of samples that the limit applies to, whether or not they were in memory at the
-    /// same time.
-    peak_samples: usize,
 }
 
 /// The prefix of the metric names for each value of `names` in the configuration.
@@ -132,12 +104,10 @@ impl QueryRequest {
                 "only 0 is supported: it includes the latest data, which may not be complete yet";
             return Err(ApiError::bad_parameter("latency_offset", problem));
         }
-        let queued = admitted.queued;
         options.on_large = OnLarge::new(move || admitted.release_slot());
         Ok(QueryRequest {
             query: query.to_owned(),
             params: Params { latency_offset_zero: latency_offset.is_some() },
-            queued,
             engine: Engine::new(options),
             max_series: parameters.limit()?,
             has_stats: parameters.get("stats").is_some(),
@@ -150,11 +120,8 @@ impl QueryRequest {
         api: &TenantApi,
         work: impl Future<Output = Result<QueryResult, QueryError>>,
     ) -> Result<Response, ApiError> {
-        let began = Instant::now();
-        let span = debug_span!(target: "tributary::query", "evaluate", query = self.query);
+        let span = debug_span!(target: TARGET, "query", query = self.query);
         let answer = work.instrument(span).await?;
-        let queued = self.queued;
-        let total = self.queued + began.elapsed();
         let QueryResult { mut value, mut warnings, mut infos, samples } = answer;
         let is_empty = match &mut value {
             Value::Vector(samples) => {
@@ -170,19 +137,12 @@ impl QueryRequest {
         if is_empty {
             infos.extend(names_of_others(&self.query, &api.storage().naming));
         }
-        let stats = self.has_stats.then(|| Stats {
-            timings: Timings {
-                eval_total_time: (total - queued).as_secs_f64(),
-                exec_queue_time: queued.as_secs_f64(),
-                exec_total_time: total.as_secs_f64(),
-            },
-            samples: Samples { total_queryable_samples: samples.read, peak_samples: samples.all },
-        });
-        let _span = debug_span!(target: "tributary::query", "encode").entered();
-        let close = match stats {
-            Some(stats) => format!(r#","stats":{}}}"#, serde_json::json!(stats)),
-            None => "}".into(),
-        };
+        let mut close = String::from("}");
+        if self.has_stats {
+            let stats = serde_json::to_string(&Stats::new(current_report(), samples));
+            close = format!(r#","stats":{}}}"#, stats.expect("its keys are strings"));
+        }
+        let _span = debug_span!(target: TARGET, "encode").entered();
         let fragments = json::result_fragments(value);
         Ok(success_in_pieces(("{", &close), fragments, json::Fragment::write, &warnings, &infos))
     }

@@ -11,10 +11,8 @@
 //! responses that clients do not read.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::Instant;
 use tributary_access::Access;
 use tributary_access::Account;
 use tributary_access::FairSlots;
@@ -45,11 +43,9 @@ pub(crate) struct QueueSlot {
     _held: Slot,
 }
 
-/// A handler's view of its admission: the time in the queue, and the running slot.
+/// A handler's view of its admission: the running slot.
 #[derive(Clone)]
 pub(crate) struct Admitted {
-    /// How long the request has waited.
-    pub(crate) queued: Duration,
     running: Arc<Mutex<Option<Slot>>>,
 }
 
@@ -104,7 +100,7 @@ impl Admission {
 
     /// A request with the memory lock goes ahead of its tenant's others, since other tenants may be
     /// waiting for the lock.
-    pub(super) async fn wait_to_run(&self, slot: &QueueSlot, began: Instant) -> Running {
+    pub(super) async fn wait_to_run(&self, slot: &QueueSlot) -> Running {
         let tenant = &slot.tenant;
         let acquire = async |slots: &FairSlots, share| {
             if slot.memory.has_lock() {
@@ -120,7 +116,7 @@ impl Admission {
         let running = Arc::new(Mutex::new(Some(acquire(&self.running, share).await)));
         let account = self.access.account(tenant);
         account.running_queries.add(1);
-        let admitted = Admitted { queued: began.elapsed(), running };
+        let admitted = Admitted { running };
         Running { admitted, account, _of_tenant: of_tenant }
     }
 }
@@ -141,7 +137,7 @@ mod tests {
     ) -> Result<(QueueSlot, Running), ApiErrorKind> {
         let tenant = Tenant::new(tenant).unwrap();
         let slot = admission.take_queue_slot(&tenant).map_err(|error| error.kind)?;
-        let running = admission.wait_to_run(&slot, Instant::now()).await;
+        let running = admission.wait_to_run(&slot).await;
         Ok((slot, running))
     }
 

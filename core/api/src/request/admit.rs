@@ -4,14 +4,15 @@ use std::time::Duration;
 
 use axum::extract::{Request, State};
 use axum::middleware::Next;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use tokio::time::{Instant, timeout};
 use tracing::{Instrument, debug_span};
 use tributary_access::Caller;
 use tributary_query::Error as QueryError;
+use tributary_query::report::TARGET;
 
 use super::error::{ApiError, ApiErrorKind};
-use super::params::{asked_timeout, read_form};
+use super::params::{asked_timeout, describe, read_form};
 use crate::request::admission::{Admitted, QueueSlot};
 use crate::request::sending::send_holding;
 use crate::state::Api;
@@ -29,13 +30,11 @@ impl Api {
     where
         F: Future<Output: Send> + Send + 'static,
     {
-        let began = Instant::now();
         let attempts = async {
             loop {
-                let waiting = self.admission().wait_to_run(slot, began);
-                let running = waiting
-                    .instrument(debug_span!(target: "tributary::query", "wait_for_slot"))
-                    .await;
+                let waiting = self.admission().wait_to_run(slot);
+                let running =
+                    waiting.instrument(debug_span!(target: TARGET, "wait_for_slot")).await;
                 let work = work(running.admitted.clone());
                 let memory = self.engine().options().memory.clone();
                 let work = slot.memory.with(async move { memory.watch(work).await });
@@ -52,9 +51,7 @@ impl Api {
                 }
                 slot.memory.count(|| drop(outcome));
                 let waiting = slot.memory.wait_for_lock();
-                waiting
-                    .instrument(debug_span!(target: "tributary::query", "wait_for_memory"))
-                    .await;
+                waiting.instrument(debug_span!(target: TARGET, "wait_for_memory")).await;
             }
         };
         Ok(timeout(limit, attempts).await.unwrap_or(Err(QueryError::Timeout))?)
@@ -75,20 +72,24 @@ pub(crate) async fn admit(
     };
     let slot = api.admission().take_queue_slot(&caller.tenant)?;
     let span = debug_span!(
-        target: "tributary::query",
+        target: TARGET,
         "request",
         tenant = %caller.tenant,
         path = request.uri().path(),
     );
+    let tenant = caller.tenant.clone();
     let (head, body) = request.into_parts();
     let form = read_form(&head, body, api.options().form_timeout).await?;
     let longest = api.engine().options().timeout;
     let limit = asked_timeout(&head, &form).map_or(longest, |asked| asked.min(longest));
+    let mut query = api.options().slow_queries.watch(span, &tenant, describe(&head, &form));
     let handle = move |admitted| {
         let mut request = Request::from_parts(head.clone(), form.clone().into());
         request.extensions_mut().insert(admitted);
         next.clone().run(request)
     };
-    let response = api.run_admitted(&slot, limit, handle).instrument(span).await?;
-    Ok(send_holding(slot, response, &api.options().workers, longest).await)
+    let response = api.run_admitted(&slot, limit, handle).instrument(query.span()).await;
+    let response = response.into_response();
+    query.set_outcome(response.extensions().get::<ApiErrorKind>().map(|kind| kind.reason()));
+    Ok(send_holding(slot, query, response, &api.options().workers, longest).await)
 }

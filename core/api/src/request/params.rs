@@ -1,6 +1,7 @@
 //! The parameters of a request, from its form and its URL. Those of the form have priority, as in
 //! Prometheus.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -10,6 +11,7 @@ use axum::http::{Method, header};
 use tokio::time::timeout;
 use tributary_http::{BodyError, read_body};
 use tributary_model::Limit;
+use tributary_query::report::QueryDescription;
 use tributary_query::source::TimeMs;
 
 use super::error::{ApiError, ApiErrorKind};
@@ -59,13 +61,37 @@ impl FromRequest<Api> for Parameters {
 }
 
 /// The parameter `timeout`, which also limits the wait for admission. The handler reports an
-/// invalid one. A form that is larger than any query is not searched.
+/// invalid one.
 pub(crate) fn asked_timeout(head: &Parts, form: &[u8]) -> Option<Duration> {
+    let (_, text) = pairs_before_admission(head, form).find(|(name, _)| name == "timeout")?;
+    units::positive_duration("timeout", &text).ok()
+}
+
+/// Describes a request for the log of slow queries. Invalid parameters are left out.
+pub(crate) fn describe(head: &Parts, form: &[u8]) -> QueryDescription {
+    let pairs = Vec::from_iter(pairs_before_admission(head, form).take(Limit::PARAMETERS.allowed));
+    let first_of = |names: &[&str]| {
+        pairs.iter().find(|(name, _)| names.contains(&&**name)).map(|(_, value)| &**value)
+    };
+    let query = first_of(&["query", "match[]", "match", "service"]).unwrap_or_default();
+    QueryDescription {
+        start_ms: first_of(&["start"]).and_then(|text| units::time("start", text).ok()),
+        end_ms: first_of(&["end", "time"]).and_then(|text| units::time("end", text).ok()),
+        step_ms: first_of(&["step"]).and_then(|text| units::duration_ms("step", text).ok()),
+        ..QueryDescription::new(head.uri.path(), query)
+    }
+}
+
+/// The parameters that are read outside of the workers. A form that is larger than any query is not
+/// searched.
+fn pairs_before_admission<'a>(
+    head: &'a Parts,
+    form: &'a [u8],
+) -> impl Iterator<Item = (Cow<'a, str>, Cow<'a, str>)> {
     let texts = [form, head.uri.query().unwrap_or_default().as_bytes()].into_iter();
-    let mut pairs = texts
+    texts
         .filter(|text| text.len() <= 4 * Limit::QUERY_BYTES.allowed)
-        .flat_map(form_urlencoded::parse);
-    units::positive_duration("timeout", &pairs.find(|(name, _)| name == "timeout")?.1).ok()
+        .flat_map(form_urlencoded::parse)
 }
 
 /// The bytes of a request's form. Bodies of other types are ignored.

@@ -13,8 +13,9 @@ use axum::http::header;
 use axum::response::Response;
 use bytes::Buf;
 use futures::{StreamExt, stream};
-use tracing::warn;
+use tracing::{Span, debug_span, warn};
 use tributary_http::{CHUNK_BYTES, timed_body};
+use tributary_query::report::{TARGET, WatchedQuery};
 
 use super::admission::QueueSlot;
 use super::pieces::WHOLE_BYTES;
@@ -24,9 +25,11 @@ use crate::workers::Workers;
 /// aborted as soon as another tenant needs the lock.
 const SLOW_CLIENT: Duration = Duration::from_secs(10);
 
-/// The pieces of the body are written on the `workers`. `limit` is the time for all of them.
+/// The pieces of the body are written on the `workers`. `limit` is the time for all of them. The
+/// query ends with the last piece.
 pub(super) async fn send_holding(
     slot: QueueSlot,
+    query: WatchedQuery,
     response: Response,
     workers: &Workers,
     limit: Duration,
@@ -40,7 +43,13 @@ pub(super) async fn send_holding(
         head.headers.insert(header::CONTENT_LENGTH, bytes.into());
     }
     let should_abort = abort_condition(&slot);
-    let sending = Sending { pieces: body.into_data_stream(), unsent: Bytes::new(), slot };
+    let sending = Sending {
+        pieces: body.into_data_stream(),
+        unsent: Bytes::new(),
+        _span: debug_span!(target: TARGET, parent: &query.span(), "send"),
+        _query: query,
+        slot,
+    };
     let chunks = stream::try_unfold(sending, Sending::next_chunk).boxed();
     let body = workers.run(async move { timed_body(chunks, limit, should_abort) }).await;
     Response::from_parts(head, body)
@@ -64,6 +73,8 @@ struct Sending {
     pieces: BodyDataStream,
     /// The rest of the current piece.
     unsent: Bytes,
+    _span: Span,
+    _query: WatchedQuery,
     /// It is dropped last, so the next query finds the memory free.
     slot: QueueSlot,
 }
@@ -90,6 +101,7 @@ mod tests {
 
     use tokio::time::{Instant, sleep};
     use tributary_model::Tenant;
+    use tributary_query::report::SlowQueries;
 
     use super::*;
     use crate::options::Options;
@@ -97,7 +109,8 @@ mod tests {
 
     async fn send(slot: QueueSlot, limit: Duration) -> BodyDataStream {
         let response = Response::new(vec![0; 100 * CHUNK_BYTES].into());
-        let response = send_holding(slot, response, &Workers::default(), limit).await;
+        let query = SlowQueries::default().watch(Span::none(), &slot.tenant, Default::default());
+        let response = send_holding(slot, query, response, &Workers::default(), limit).await;
         response.into_body().into_data_stream()
     }
 

@@ -17,6 +17,7 @@ use tracing::error;
 use tributary_metadata::{DocumentChanges, Documents, MetadataCommand, RuleChange};
 use tributary_model::{Naming, Tenant};
 use tributary_proto::{Clock, off_runtime};
+use tributary_query::report::SlowQueries;
 use tributary_raft::{ChangeError, Cluster};
 
 use self::alertmanager_target::AlertmanagerTarget;
@@ -49,6 +50,7 @@ pub struct Options {
     /// Whether `histogram_quantile` and `histogram_fraction` use the fine buckets of span metrics.
     pub fine_quantiles: bool,
     pub wrap_query: WrapQuery,
+    pub slow_queries: SlowQueries,
     /// The servers to which the evaluator sends alerts.
     pub alertmanagers: Vec<AlertmanagerTarget>,
     /// The servers to which the evaluator sends series.
@@ -64,6 +66,7 @@ impl Default for Options {
             max_points: 25_000_000,
             fine_quantiles: true,
             wrap_query: |query, _| query,
+            slow_queries: SlowQueries::default(),
             alertmanagers: Vec::new(),
             remote_write: Vec::new(),
         }
@@ -128,6 +131,11 @@ struct CatalogueInputs {
 impl Rules {
     pub fn new(cluster: Cluster, options: Options, clock: Arc<dyn Clock>) -> Arc<Self> {
         Arc::new(Rules { cluster, options, clock, catalogue: Mutex::default() })
+    }
+
+    /// The slow queries of this core, to which the evaluator adds its own.
+    pub fn slow_queries(&self) -> &SlowQueries {
+        &self.options.slow_queries
     }
 
     /// Adds or replaces rule files: all of them, or none.

@@ -7,7 +7,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
+use tracing::{Instrument, debug_span};
 use tributary_model::{Labels, Tenant};
+use tributary_query::report::{QueryDescription, SlowQueries, TARGET};
 use tributary_query::source::{SeriesSource, SourceError};
 use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Error, Params, QueryResult, Sample, Steps, Value};
@@ -47,8 +49,10 @@ impl Permits {
         let slow = || self.slow.lock();
         let hash = xxh3_64_with_seed(query.as_bytes(), xxh3_64(tenant.as_str().as_bytes()));
         let was_slow = slow().contains(&hash);
+        let waiting = debug_span!(target: TARGET, "wait_for_slot");
         let _of_slow = if was_slow { Some(self.of_slow.acquire().await) } else { None };
         let _slot = self.all.acquire().await;
+        drop(waiting);
         let began = Instant::now();
         let outcome = running.await;
         if began.elapsed() > SLOW_QUERY {
@@ -72,6 +76,9 @@ pub(crate) struct Querier {
     pub(crate) memory: OwnMemory,
     /// The deadline for retrying a query that fails because a shard cannot be read.
     pub(crate) retry_until: Instant,
+    pub(crate) slow_queries: SlowQueries,
+    /// What the log of slow queries names as the origin of these queries.
+    pub(crate) origin: String,
 }
 
 impl Querier {
@@ -98,6 +105,27 @@ impl Querier {
     }
 
     async fn run(
+        &self,
+        results: &Results,
+        query: &str,
+        time_ms: i64,
+        steps: Option<Steps>,
+    ) -> Result<QueryResult, Error> {
+        let description = QueryDescription {
+            start_ms: steps.map(|steps| steps.start),
+            end_ms: Some(steps.map_or(time_ms, |steps| steps.end)),
+            step_ms: steps.map(|steps| steps.step),
+            ..QueryDescription::new(&self.origin, query)
+        };
+        let span = debug_span!(target: TARGET, "rule_query", query);
+        let mut watched = self.slow_queries.watch(span, &self.tenant, description);
+        let running = self.run_with_retries(results, query, time_ms, steps);
+        let answer = running.instrument(watched.span()).await;
+        watched.set_outcome(answer.as_ref().err().map(|error| error.error_type().as_str()));
+        answer
+    }
+
+    async fn run_with_retries(
         &self,
         results: &Results,
         query: &str,

@@ -245,7 +245,8 @@ impl BackfillTask<'_> {
         let tenant = &self.tenant;
         // The timestamp before shows which series end at the first one.
         let steps = Steps { start: chunk.start - chunk.step, ..chunk };
-        let answer = context.querier(tenant, &Absent::default()).range(&rule.query, steps).await?;
+        let querier = context.querier(tenant, &Absent::default(), "backfill".into());
+        let answer = querier.range(&rule.query, steps).await?;
         self.check(scheduled, rule, chunk.end).await?;
         let Value::Matrix(computed) = answer.value else {
             unreachable!("a range query returns a matrix")

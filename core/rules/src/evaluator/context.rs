@@ -129,7 +129,8 @@ impl Context {
         self.permits.run(tenant, name, self.memory.run(read)).await
     }
 
-    pub(super) fn querier(&self, tenant: &Tenant, absent: &Absent) -> Querier {
+    /// `origin` says in the log of slow queries for what the queries run.
+    pub(super) fn querier(&self, tenant: &Tenant, absent: &Absent, origin: String) -> Querier {
         Querier {
             engine: self.engine.clone(),
             tenant: tenant.clone(),
@@ -139,6 +140,8 @@ impl Context {
             memory: self.memory.clone(),
             retry_until: Instant::now()
                 + if absent.lacks_shards { Duration::ZERO } else { RETRY_TIME },
+            slow_queries: self.rules.slow_queries().clone(),
+            origin,
         }
     }
 }

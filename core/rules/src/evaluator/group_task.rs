@@ -129,7 +129,8 @@ impl GroupTask {
     async fn find_series(&mut self) {
         let state = self.evaluation.state.clone();
         let Some(time_ms) = state.evaluated_ms else { return };
-        let querier = self.context.querier(&self.scheduled.tenant, &Absent::default());
+        let querier =
+            self.context.querier(&self.scheduled.tenant, &Absent::default(), self.origin());
         let held = MissingData { holds_alerts: true, ..MissingData::default() };
         let missing =
             (0..self.scheduled.group.rules.len()).map(|index| (index, held.clone())).collect();
@@ -230,6 +231,11 @@ impl GroupTask {
         }
     }
 
+    /// The name of the rule group in the log of slow queries.
+    fn origin(&self) -> String {
+        format!("rule group {} in {}", self.scheduled.group.name, self.scheduled.file)
+    }
+
     fn due_ms(&self, time_ms: i64) -> i64 {
         time_ms + self.scheduled.group.query_offset_ms
     }
@@ -265,7 +271,7 @@ impl GroupTask {
         let since_ms = absent.lacks_shards.then(|| before.lacks_shards_since_ms.unwrap_or(time_ms));
         let querier = Querier {
             recent: self.recent_results(),
-            ..context.querier(&scheduled.tenant, &absent)
+            ..context.querier(&scheduled.tenant, &absent, self.origin())
         };
         let external = &context.rules.options.external;
         let missing: BTreeMap<_, _> = absent.by_rule(&scheduled, time_ms, since_ms);

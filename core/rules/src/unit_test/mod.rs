@@ -139,6 +139,8 @@ impl TestFile {
             permits: Arc::new(Permits::new(1)),
             memory: OwnMemory::unlimited(),
             retry_until: Instant::now(),
+            slow_queries: Default::default(),
+            origin: String::new(),
         };
         let mut outcomes = Vec::new();
         for (number, test) in (1..).zip(&self.tests) {

@@ -4,12 +4,15 @@ mod own_alerts;
 mod remote_write;
 mod world;
 
+use std::time::Duration;
+
 use tributary_metadata::{MetadataCommand, RuleChange};
 use tributary_model::{
     DeltaSet, Labels, Naming, NativeHistogram, RequestSamplesBuilder, SampleValue, Tenant,
 };
 use tributary_proto::{Ack, ShardId};
-use tributary_rules::{RuleFilter, slo};
+use tributary_query::report::SlowQueries;
+use tributary_rules::{Options, RuleFilter, slo};
 use tributary_store::{RuleWrite, ShardCommand};
 
 use self::world::{START_MS, Spans, World, seconds};
@@ -49,6 +52,22 @@ async fn alert_is_pending_fires_keeps_firing_and_is_resolved() {
     assert_eq!(world.notified().len(), 1, "the end is repeated");
     world.until(1200).await;
     assert_eq!(world.notified(), [], "but only for 15 minutes");
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_query_of_a_rule_names_its_group_and_its_outcome() {
+    let slow_queries = SlowQueries::new(Some(Duration::ZERO));
+    let options = Options { slow_queries: slow_queries.clone(), ..Options::default() };
+    let fails = r#"vector(1) + on () (vector(1) or label_replace(vector(1), "a", "b", "", ""))"#;
+    let rules = format!("[{{ record: one, expr: '1' }}, {{ record: two, expr: '{fails}' }}]");
+    let group = format!("{{ name: g, interval: 10s, rules: {rules} }}");
+    let world = World::with_options(&group, options).await;
+    world.until(25).await;
+    let latest = slow_queries.latest(&Tenant::default(), 0);
+    let of = |query| latest.iter().find(|slow| slow.description.query == query).unwrap();
+    assert_eq!(of("1").description.origin, "rule group g in rules.yml");
+    assert_eq!(of("1").description.end_ms, Some(START_MS + 20_000));
+    assert_eq!([of("1").outcome, of(fails).outcome], ["success", "execution"]);
 }
 
 #[tokio::test(start_paused = true)]

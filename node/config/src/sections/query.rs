@@ -1,5 +1,6 @@
 //! The section `query`: the limits of queries.
 
+use tributary_model::Duration;
 use tributary_query::POINT_BYTES;
 
 use crate::checks::Checks;
@@ -13,6 +14,9 @@ section! {
         /// to stay within it. The samples of one may take half of it. Those of rules always get up
         /// to half of it, however much other queries use.
         pub memory: Size = Size::gib(1),
+        /// A query or a rule's query that takes this long, including its wait for a slot, is logged
+        /// with what it has read, and listed in the web UI. `0s` turns this off.
+        pub log_slower_than: Duration = Duration::seconds(2),
         /// Whether `histogram_quantile` and `histogram_fraction` use the fine buckets of span
         /// metrics. If not, they give the same answers as Prometheus, which interpolates between
         /// the `le` values.
@@ -23,6 +27,7 @@ section! {
 impl Query {
     pub(crate) fn check(&self, checks: &mut Checks) {
         checks.within("memory", self.memory, Size::mib(16)..=Size::gib(16 << 10));
+        checks.within("log_slower_than", self.log_slower_than, Duration::ZERO..=Duration::days(1));
     }
 }
 

@@ -98,6 +98,7 @@ fn cases(route: &Route) -> Vec<Case> {
         | "/api/v1/alertmanagers"
         | "/api/v1/slos"
         | "/api/v1/status/regions"
+        | "/api/v1/status/slow_queries"
         | "/api/v1/status/rejections" => answered(""),
         path => match route.permission {
             // The tests of the inputs have these.
