@@ -14,7 +14,10 @@ const PAYMENT = '.incident a[href$="name=payment"]';
 const search = (parameters) => `?${new URLSearchParams(parameters)}`;
 const parameter = (url, name) => new URL(url).searchParams.get(name);
 
-const server = await startServer({ web_ui: { trace_url: "http://traces.test/trace/{trace}?uiFind={span}" } }, "--demo");
+const server = await startServer(
+  { web_ui: { trace_url: "http://traces.test/trace/{trace}?uiFind={span}" }, query: { log_slower_than: "1ns" } },
+  "--demo",
+);
 after(() => server.stop());
 await until("the past hour has arrived", async () => {
   const query = `count(sum by (region) (increase(${CALLS}{service_name="payment"}[1m] offset 1m)) > 0) == 2`;
@@ -209,6 +212,31 @@ test("the editor completes names, marks errors and formats; the result can be sa
     page.getByRole("button", { name: "CSV" }).click(),
   ]);
   assert.match(await readFile(await download.path(), "utf8"), /^time,\{\}\r\n[^]*Z,1\r\n/);
+});
+
+test("a query says what it read, and which label kept it from the aggregates", async () => {
+  const query = `sum by (span_name) (rate(${CALLS}[2m]))`;
+  // This server considers every query slow, so those of its rules soon displace any other.
+  let kept;
+  await until("the query is listed as slow", async () => {
+    const end = Math.floor(Date.now() / 1000);
+    await fetch(`${server.url}api/v1/query_range${search({ query, start: end - 3600, end, step: 60 })}`);
+    const { data } = await (await fetch(`${server.url}api/v1/status/slow_queries`)).json();
+    return (kept = data.queries.find((slow) => slow.query === query));
+  });
+  await rewrite("status/slow_queries", (data) => (data.queries = [kept]));
+
+  await open(`query${search({ "g0.expr": RATE, "g1.expr": query })}`);
+  const result = page.getByRole("region", { name: "Result" });
+  await result.getByText(/^What query A read/).click();
+  await result.getByText(/answered from aggregates, of which \d+ matched.*decoded [\d,]+ windows/).waitFor();
+  await result.getByText(/^What query B read/).click();
+  await result.getByText(/The label span_name kept this selector from the aggregates/).waitFor();
+
+  const slow = page.locator(".slow-query");
+  await slow.locator("summary").click();
+  await slow.getByText(/It came from \/api\/v1\/query_range, for a range of 60\smin/).waitFor();
+  await assertAccessible();
 });
 
 test("a lagging region is named, and sums end instead of dropping", async () => {

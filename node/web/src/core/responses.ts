@@ -50,6 +50,16 @@ badAtLeast?: number, badAtMost?: number, };
 
 export type ErrorBudgets = { from: string, to: string, objectives: Array<ErrorBudget>, };
 
+export type SlowQueryList = {
+/**
+ * The duration from which a query is slow. It is null if slow queries are not recorded.
+ */
+thresholdSeconds: number | null,
+/**
+ * The last is listed first.
+ */
+queries: Array<SlowQuery>, };
+
 export type AlertSummary = { labels: Labels, annotations: Labels, state: "firing" | "pending", activeAt: string, value: string, keepFiringSince?: string, };
 
 export type RuleGroupList = { groups: Array<RuleGroupSummary>, groupNextToken?: string, };
@@ -210,3 +220,114 @@ export type Labels = Record<string, string>;
  * What is at one end of a call.
  */
 export type PeerKind = "service" | "database" | "queue" | "model" | "host";
+
+/**
+ * The amount of data that was read, on all cores together.
+ */
+export type ReadCounts = {
+/**
+ * The label sets or aggregates that were found in the index.
+ */
+labelSets: number,
+/**
+ * The rows that were read from the tables.
+ */
+rows: number,
+/**
+ * The size of these rows.
+ */
+bytes: number,
+/**
+ * The size of the recent data that was read from memory.
+ */
+headBytes: number,
+/**
+ * The windows that were read at full resolution.
+ */
+windows: number, fiveMinuteSums: number, hourSums: number, minuteRollups: number, hourRollups: number,
+/**
+ * The samples of stored series.
+ */
+samples: number, };
+
+/**
+ * A kind of work or waiting. Its spans have its name.
+ */
+export type Phase = "wait_for_slot" | "wait_for_memory" | "parse" | "select" | "open" | "find" | "read" | "read_from_core" | "merge" | "evaluate" | "sort" | "encode" | "send";
+
+/**
+ * The work of another core for one read.
+ */
+export type CoreReport = {
+/**
+ * The core's id, as in the cluster status.
+ */
+core: string,
+/**
+ * The time that the core has measured itself, which excludes the network.
+ */
+seconds: number, rows: number, bytes: number, };
+
+/**
+ * What a query has read, and where its time went. All times are in seconds.
+ */
+export type QueryReport = { seconds: number, phases: { [key in Phase]?: number },
+/**
+ * The sums of all reads, including the omitted ones.
+ */
+counts: ReadCounts,
+/**
+ * The slowest reads, beginning with the slowest.
+ */
+reads: Array<ReadReport>,
+/**
+ * The number of further reads.
+ */
+omittedReads: number, };
+
+/**
+ * The read of one selector.
+ */
+export type ReadReport = {
+/**
+ * The selector, with the function and the aggregation that the store computes for it.
+ */
+selector: string,
+/**
+ * What span metrics were read from: "aggregates", "label sets" or "aggregates and label sets".
+ */
+source?: string,
+/**
+ * Why label sets were read.
+ */
+reason?: string,
+/**
+ * The label that the query needs and the aggregates lack, if that is the reason.
+ */
+label?: string, seconds: number,
+/**
+ * These phases run in several tasks, so they may overlap.
+ */
+phases: { [key in Phase]?: number }, counts: ReadCounts,
+/**
+ * The parts that other cores have read. They are included in `counts`.
+ */
+otherCores: Array<CoreReport>, };
+
+export type SlowQuery = { endedMs: number,
+/**
+ * "success", "cancelled", or the kind of error, such as "timeout".
+ */
+outcome: string, report: QueryReport,
+/**
+ * The path of the request, or the work of the evaluator, such as a rule group.
+ */
+origin: string,
+/**
+ * The PromQL, or what else selects the data. It may be empty.
+ */
+query: string, startMs?: number,
+/**
+ * The end of the range, or the time of an instant query.
+ */
+endMs?: number, stepMs?: number, };

@@ -7,6 +7,7 @@ import { parameters } from "../core/url";
 import { Card } from "../ui/Card";
 import { QueryInput } from "./QueryInput";
 import { ResultCard } from "./ResultCard";
+import { SlowQueries } from "./SlowQueries";
 import { Suggestions } from "./Suggestions";
 import { remember } from "./history";
 import { adoptPrometheusLink, queries, setQueries, showsTable } from "./links";
@@ -74,6 +75,7 @@ export function QueryView() {
       </Card>
       {asked.length > 0 && <ResultCard loaded={loaded} />}
       <Suggestions />
+      <SlowQueries />
     </>
   );
 }

@@ -5,15 +5,17 @@ import { update } from "../core/url";
 import { Graph } from "../graph/Graph";
 import { Card } from "../ui/Card";
 import { Table } from "../ui/Table";
+import { Report } from "./Report";
 import { downloadCsv } from "./csv";
 import { showsTable } from "./links";
-import type { Results, Row } from "./results";
+import { type Results, type Row, letterOf } from "./results";
+import { seconds } from "./sentences";
 
 const MAX_ROWS = 300;
 const MAX_SAMPLES = 20;
 
 export function ResultCard({ loaded }: { loaded: Loaded<Results> }) {
-  const { chart, rows, warnings = [], tookMs = 0 } = loaded.data ?? {};
+  const { chart, rows, warnings = [], reports = [], tookMs = 0 } = loaded.data ?? {};
   const found = (chart?.lines ?? rows)?.length;
   const tools = (
     <>
@@ -49,6 +51,17 @@ export function ResultCard({ loaded }: { loaded: Loaded<Results> }) {
         />
       )}
       {rows && <LastValues rows={rows} />}
+      {reports.map(
+        (report, i) =>
+          report && (
+            <details>
+              <summary>
+                What {reports.length > 1 ? `query ${letterOf(i)}` : "the query"} read in {seconds(report.seconds)}
+              </summary>
+              <Report report={report} />
+            </details>
+          ),
+      )}
     </Card>
   );
 }

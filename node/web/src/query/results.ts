@@ -1,10 +1,11 @@
-import { type HistogramSample, type Labels, type RequestOptions, api } from "../core/api";
+import { type Answer, type HistogramSample, type Labels, type Parameters, type RequestOptions, api } from "../core/api";
 import { seriesName } from "../core/format";
 import { regionMatchers } from "../core/promql";
+import type { QueryReport } from "../core/responses";
 import { settings } from "../core/status";
 import { period } from "../core/time";
 import { region } from "../core/url";
-import { type Chart, loadChart, mergeCharts } from "../graph/chart";
+import { type Chart, type Matrix, loadLines, mergeCharts } from "../graph/chart";
 
 type Sample = [seconds: number, value: string];
 type Series = {
@@ -16,6 +17,10 @@ type Series = {
 };
 type Instant =
   { resultType: "vector" | "matrix"; result: Series[] } | { resultType: "scalar" | "string"; result: Sample };
+
+type WithStats<T> = T & { stats: { report: QueryReport } };
+/** Asks `path` for the result of one query at some times. */
+type Ask = <T>(path: string, times: Parameters) => Promise<Answer<T>>;
 
 export interface Row {
   name: string;
@@ -29,6 +34,8 @@ export interface Results {
   warnings: string[];
   /** The errors by the text of their query. The other queries are shown nevertheless. */
   errors: Map<string, string>;
+  /** The reports in the order of the queries. A query that has failed has none. */
+  reports: (QueryReport | undefined)[];
   tookMs: number;
 }
 
@@ -38,36 +45,41 @@ export const isNarrowed = (query: string) => regionMatchers().every((matcher) =>
 export async function loadResults(queries: string[], asTable: boolean, options: RequestOptions): Promise<Results> {
   const began = performance.now();
   const errors = new Map<string, string>();
-  async function loadEach<T>(
-    load: (query: string, name: (labels: Labels) => string, options: RequestOptions) => Promise<T>,
-  ) {
+  const reports: Results["reports"] = queries.map(() => undefined);
+  async function loadEach<T>(load: (ask: Ask, name: (labels: Labels) => string, query: string) => Promise<T>) {
     const answers = queries.map((query, i) => {
       const name = (labels: Labels) => (queries.length > 1 ? `${letterOf(i)}: ` : "") + seriesName(labels);
-      return load(query, name, options).catch((error) => void errors.set(query, plainMessage(error)));
+      async function ask<Data>(path: string, times: Parameters) {
+        const answer = await api<WithStats<Data>>(path, { query, ...times, stats: "all" }, options);
+        reports[i] = answer.data.stats.report;
+        return answer;
+      }
+      return load(ask, name, query).catch((error) => void errors.set(query, plainMessage(error)));
     });
     return (await Promise.all(answers)).filter((answer) => answer !== undefined);
   }
   const tables = asTable ? await loadEach(loadRows) : [];
-  const charts = asTable ? [] : await loadEach(loadLines);
+  const charts = asTable ? [] : await loadEach(loadChart);
   return {
     chart: charts.length ? mergeCharts(charts) : undefined,
     rows: tables.length ? tables.flatMap((table) => table.rows) : undefined,
     warnings: [...new Set([...tables, ...charts].flatMap((part) => part.warnings))],
     errors,
+    reports,
     tookMs: performance.now() - began,
   };
 }
 
 export const plainMessage = (error: Error) => error.message.replace('invalid parameter "query": ', "");
 
-function loadLines(query: string, name: (labels: Labels) => string, options: RequestOptions) {
+function loadChart(ask: Ask, name: (labels: Labels) => string, query: string) {
   const ofSpans = [settings.names.calls, settings.names.latency].some((metric) => query.includes(metric));
   const regions = region.value && isNarrowed(query) ? [region.value] : undefined;
-  return loadChart(query, { ...options, name, ofSpans, regions });
+  return loadLines((times) => ask<Matrix>("query_range", times), { name, ofSpans, regions });
 }
 
-async function loadRows(query: string, name: (labels: Labels) => string, options: RequestOptions) {
-  const { data, warnings = [], infos = [] } = await api<Instant>("query", { query, time: period.value.end }, options);
+async function loadRows(ask: Ask, name: (labels: Labels) => string) {
+  const { data, warnings = [], infos = [] } = await ask<Instant>("query", { time: period.value.end });
   const isSeries = data.resultType === "vector" || data.resultType === "matrix";
   const series = isSeries ? data.result : [{ metric: { __name__: data.resultType }, value: data.result as Sample }];
   const rows = (series as Series[]).map((one) => ({ name: name(one.metric), samples: samplesOf(one) }));
