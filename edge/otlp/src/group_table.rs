@@ -4,11 +4,11 @@
 //! into tables, and in the journal by a [`GroupNumber`]. Indexes are reused. Numbers are never
 //! reused within a process, so a number in a journal record always means the same group.
 //!
-//! **Limit.** Once the table or a tenant is full, new groups are counted in overflow groups, which
-//! keep the service, the kind and the status. So the rate, errors and durations of each service
-//! stay exact, and only names and dimensions are lost. Instances and the addresses of dependencies
-//! come and go in any number, so each of these gets at most a quarter of the room. Groups that are
-//! no longer used are retired, which makes room again.
+//! **Limit.** Once the table or a tenant is full, new groups are counted in
+//! [overflow groups](crate::overflow). So the rate, errors and durations of each service stay
+//! exact, and only span names and most dimensions are lost. Instances and the addresses of
+//! dependencies come and go in any number, so each of these gets at most a quarter of the room.
+//! Groups that are no longer used are retired, which makes room again.
 //!
 //! **Retiring while requests are in progress.** A request that was read before a group was retired
 //! may still refer to its index. So the index is not reused until the last request of its
@@ -22,7 +22,9 @@ use std::sync::{Arc, Weak};
 use hashbrown::HashTable;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tributary_model::codec::{Reader, Writer};
-use tributary_model::{Family, Group, GroupId, Labels, NESTED, Tenant};
+use tributary_model::{Family, Group, GroupId, Tenant};
+
+use crate::overflow::{OverflowLevel, overflow_group, overflow_weight};
 
 /// A group's index in this process's tables. It may be reused once the group is retired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -69,11 +71,6 @@ pub struct Interned {
     pub overflowed: bool,
 }
 
-/// The attribute that marks an overflow group; OpenTelemetry's SDKs use the same name.
-const OVERFLOW: &str = "otel.metric.overflow";
-/// A tenant with this many overflow groups gets further ones without a service: clients choose the
-/// names of services too.
-const MAX_OVERFLOW_GROUPS: usize = 5_000;
 /// The reserves of all tenants together are this fraction of the memory for groups, which they can
 /// exceed by as much.
 const RESERVE_FRACTION: usize = 16;
@@ -122,7 +119,8 @@ struct Table {
 #[derive(Clone, Copy, Debug, Default)]
 struct TenantUsage {
     groups: usize,
-    overflow_groups: usize,
+    /// The number of the tenant's overflow groups at each level.
+    overflow_groups: [usize; OverflowLevel::COUNT],
     /// The number of the tenant's groups in each volatile family.
     volatile_groups: [usize; Family::VOLATILE.len()],
     /// The part of `encoded_bytes` that each of these families has.
@@ -146,7 +144,7 @@ struct GroupEntry {
     tenant: u32,
     number: GroupNumber,
     state: SlotState,
-    is_overflow: bool,
+    overflow: Option<OverflowLevel>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -377,7 +375,7 @@ impl Table {
         match self.find(id) {
             Some(slot) => self.interned(slot, false),
             None if self.has_room(tenant, volatile_family(encoded), capacity) => {
-                let slot = self.add(tenant, id, encoded, false);
+                let slot = self.add(tenant, id, encoded, None);
                 self.interned(slot, false)
             }
             None => {
@@ -388,7 +386,7 @@ impl Table {
     }
 
     fn find_or_add(&mut self, tenant: u32, id: GroupId, encoded: &[u8]) -> Interned {
-        let slot = self.find(id).unwrap_or_else(|| self.add(tenant, id, encoded, false));
+        let slot = self.find(id).unwrap_or_else(|| self.add(tenant, id, encoded, None));
         self.interned(slot, false)
     }
 
@@ -432,23 +430,20 @@ impl Table {
     /// Finds or adds the overflow group that stands for an encoded group.
     fn overflow_slot(&mut self, tenant: u32, encoded: &[u8]) -> u32 {
         let group = Group::decode(&mut Reader::new(encoded)).expect("a walker has encoded it");
-        let dimensions = Labels::from_pairs([
-            (OVERFLOW, "true"),
-            (NESTED, group.dimensions.get(NESTED).unwrap_or_default()),
-        ]);
-        let mut overflow = Group { span_name: String::new(), dimensions, ..group };
-        let name = &self.tenants[tenant as usize];
-        let TenantUsage { overflow_groups, .. } = self.usage[tenant as usize];
-        let mut id = overflow.id(name);
-        if overflow_groups >= MAX_OVERFLOW_GROUPS && self.find(id).is_none() {
-            overflow.service.clear();
-            id = overflow.id(name);
+        let mut overflow = overflow_group(group);
+        loop {
+            let id = overflow.id(&self.tenants[tenant as usize]);
+            if let Some(slot) = self.find(id) {
+                return slot;
+            }
+            let level = OverflowLevel::of(&overflow);
+            if self.usage[tenant as usize].overflow_groups[level as usize] < level.limit() {
+                let mut w = Writer::new();
+                overflow.encode(&mut w);
+                return self.add(tenant, id, &w.into_bytes(), Some(level));
+            }
+            level.give_up(&mut overflow);
         }
-        self.find(id).unwrap_or_else(|| {
-            let mut w = Writer::new();
-            overflow.encode(&mut w);
-            self.add(tenant, id, &w.into_bytes(), true)
-        })
     }
 
     fn interned(&self, slot: u32, overflowed: bool) -> Interned {
@@ -456,7 +451,13 @@ impl Table {
         Interned { slot: GroupIndex(slot), number, overflowed }
     }
 
-    fn add(&mut self, tenant: u32, id: GroupId, encoded: &[u8], is_overflow: bool) -> u32 {
+    fn add(
+        &mut self,
+        tenant: u32,
+        id: GroupId,
+        encoded: &[u8],
+        overflow: Option<OverflowLevel>,
+    ) -> u32 {
         let number = GroupNumber(self.next_number);
         self.next_number = self.next_number.checked_add(1).expect("fewer than 2^32 groups a start");
         let entry = GroupEntry {
@@ -465,7 +466,7 @@ impl Table {
             tenant,
             number,
             state: SlotState::Active,
-            is_overflow,
+            overflow,
         };
         self.encoded_bytes += encoded.len();
         let slot = match self.free.pop() {
@@ -484,14 +485,9 @@ impl Table {
 
     fn index(&mut self, slot: u32) {
         let entries = &self.entries;
-        let GroupEntry { id, tenant, is_overflow, ref encoded, .. } = entries[slot as usize];
-        let usage = &mut self.usage[tenant as usize];
-        *usage.count(is_overflow) += 1;
-        if !is_overflow && let Some(family) = volatile_family(encoded) {
-            usage.volatile_groups[family] += 1;
-            usage.volatile_bytes[family] += encoded.len();
-        }
-        usage.encoded_bytes += encoded.len();
+        let entry = &entries[slot as usize];
+        let id = entry.id;
+        self.usage[entry.tenant as usize].update(entry, |count, by| *count += by);
         self.by_id.insert_unique(hash(id), slot, |&slot| hash(entries[slot as usize].id));
     }
 
@@ -517,15 +513,9 @@ impl Table {
             {
                 self.entries[slot as usize].state = SlotState::Retired;
                 let entries = &self.entries;
-                let GroupEntry { id, tenant, is_overflow, ref encoded, .. } =
-                    entries[slot as usize];
-                let usage = &mut self.usage[tenant as usize];
-                *usage.count(is_overflow) -= 1;
-                if !is_overflow && let Some(family) = volatile_family(encoded) {
-                    usage.volatile_groups[family] -= 1;
-                    usage.volatile_bytes[family] -= encoded.len();
-                }
-                usage.encoded_bytes -= encoded.len();
+                let entry = &entries[slot as usize];
+                let id = entry.id;
+                self.usage[entry.tenant as usize].update(entry, |count, by| *count -= by);
                 if let Ok(found) =
                     self.by_id.find_entry(hash(id), |&slot| entries[slot as usize].id == id)
                 {
@@ -557,8 +547,19 @@ impl Table {
 }
 
 impl TenantUsage {
-    fn count(&mut self, is_overflow: bool) -> &mut usize {
-        if is_overflow { &mut self.overflow_groups } else { &mut self.groups }
+    /// Adds a group to the counts that it belongs to, or removes it from them.
+    fn update(&mut self, entry: &GroupEntry, change: impl Fn(&mut usize, usize)) {
+        let encoded = &*entry.encoded;
+        change(&mut self.encoded_bytes, encoded.len());
+        if let Some(level) = entry.overflow {
+            change(&mut self.overflow_groups[level as usize], overflow_weight(encoded));
+            return;
+        }
+        change(&mut self.groups, 1);
+        if let Some(family) = volatile_family(encoded) {
+            change(&mut self.volatile_groups[family], 1);
+            change(&mut self.volatile_bytes[family], encoded.len());
+        }
     }
 }
 
@@ -575,6 +576,8 @@ fn hash(id: GroupId) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use tributary_model::{Labels, PEER, PEER_KIND};
+
     use super::*;
 
     fn intern(groups: &GroupTable, name: &str) -> Interned {
@@ -639,13 +642,68 @@ mod tests {
         assert_eq!(own_groups("small", 10), 3);
     }
 
+    /// The service and the dimensions of the group in which the spans of `group` count.
+    fn counted_in(groups: &GroupTable, group: Group) -> String {
+        let slot = intern_of(groups, "default", group).slot;
+        let counted = Group::decode(&mut Reader::new(groups.read().get(slot).encoded)).unwrap();
+        let labels = counted.dimensions.iter().filter(|(name, _)| !name.starts_with("otel."));
+        let values = labels.map(|(_, value)| value);
+        Vec::from_iter([counted.service.as_str()].into_iter().chain(values)).join(" ")
+    }
+
+    fn call(service: &str, environment: &str, peer: &str, peer_kind: &str) -> Group {
+        let dimensions = Labels::from_pairs([
+            ("deployment.environment.name", environment),
+            ("service.version", "1.2"),
+            (PEER, peer),
+            (PEER_KIND, peer_kind),
+        ]);
+        let service = service.into();
+        Group { family: Family::Dependencies, service, dimensions, ..of_service(0) }
+    }
+
     #[test]
-    fn overflow_groups_are_limited_too() {
+    fn addresses_that_come_and_go_cost_overflow_groups_no_other_label() {
         let groups = GroupTable::new(0);
-        for number in 0..2 * MAX_OVERFLOW_GROUPS {
-            intern_of(&groups, "default", of_service(number));
+        let counted = |group| counted_in(&groups, group);
+        assert_eq!(counted(call("cart", "prod", "10.0.0.1", "")), "cart prod 10.0.0.1");
+        for number in 0..20_000 {
+            counted(call("cart", "prod", &format!("host-{number}"), ""));
         }
-        assert_eq!(groups.len(), MAX_OVERFLOW_GROUPS + 1);
+        assert_eq!(groups.len(), OverflowLevel::Address.limit() + 1);
+        assert_eq!(counted(call("cart", "prod", "10.0.0.1", "")), "cart prod 10.0.0.1");
+        assert_eq!(counted(call("pay", "test", "10.0.0.2", "")), "pay test");
+        assert_eq!(counted(call("pay", "test", "orders", "database")), "pay test orders database");
+        assert_eq!(
+            counted(Group { family: Family::Spans, ..call("mail", "dev", "x", "") }),
+            "mail dev"
+        );
+        groups.retire(|_| false);
+        assert_eq!(counted(call("pay", "test", "10.0.0.2", "")), "pay test 10.0.0.2");
+    }
+
+    #[test]
+    fn overflow_groups_give_up_the_peer_then_the_environment_then_the_service() {
+        let groups = GroupTable::new(0);
+        let mut number = 0;
+        let mut labels_of_next = || {
+            number += 1;
+            let counted = counted_in(&groups, call(&number.to_string(), "prod", "jobs", "queue"));
+            counted.split_whitespace().count()
+        };
+        for (groups, labels) in [(2_000, 4), (5_000, 2), (5_000, 1), (100, 0)] {
+            assert!((0..groups).all(|_| labels_of_next() == labels), "{labels} labels");
+        }
+        assert_eq!(groups.len(), 12_001);
+    }
+
+    #[test]
+    fn overflow_groups_with_long_labels_count_several_times() {
+        let groups = GroupTable::new(0);
+        for number in 0..2_000 {
+            counted_in(&groups, call("cart", "prod", &format!("{number:1800}"), ""));
+        }
+        assert_eq!(groups.len(), 500 + 1);
     }
 
     #[test]

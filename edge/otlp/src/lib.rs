@@ -22,6 +22,7 @@ mod group_table;
 mod items;
 mod json;
 pub mod metrics;
+mod overflow;
 pub mod pod;
 mod request_deltas;
 pub mod schema;

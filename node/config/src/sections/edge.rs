@@ -82,7 +82,7 @@ section! {
     /// Limits of the label sets that are counted.
     pub struct GroupLimits {
         /// Maximum number of groups. Spans of further ones count in overflow groups, which keep
-        /// only service, kind and status.
+        /// only service, kind, status, environment, namespace and peer.
         pub limit: u64 = 1_000_000,
         /// Maximum memory of the groups. If it is full, spans of new groups count in overflow
         /// groups too.

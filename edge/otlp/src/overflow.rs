@@ -1,0 +1,92 @@
+//! Overflow groups, in which the spans of a group count if the table has no room for it.
+//!
+//! An overflow group keeps the labels that aggregates have, so that the totals of each service,
+//! environment and peer stay exact. Clients choose the values of these labels too, so the number of
+//! overflow groups is limited as well. Each [`OverflowLevel`] has its own limit, and a group that
+//! finds its level full gives up the label that put it there. So addresses that come and go can use
+//! up only the room for addresses.
+
+use tributary_model::{Family, Group, NESTED, PEER, PEER_KIND};
+
+/// The attribute that marks an overflow group; OpenTelemetry's SDKs use the same name.
+const OVERFLOW: &str = "otel.metric.overflow";
+/// An overflow group counts once for each so many bytes of its labels.
+const WEIGHT_BYTES: usize = 512;
+
+/// The most specific label that an overflow group has, in the order in which they are given up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OverflowLevel {
+    /// A peer that is an address.
+    Address,
+    /// Any other peer, such as a database or a queue.
+    NamedPeer,
+    /// An environment or a namespace.
+    Environment,
+    Service,
+    /// Only labels whose values clients do not choose freely, such as the kind and the status.
+    Tenant,
+}
+
+impl OverflowLevel {
+    pub(crate) const COUNT: usize = OverflowLevel::Tenant as usize + 1;
+
+    pub(crate) fn of(overflow: &Group) -> Self {
+        let has = |name| overflow.dimensions.get(name).is_some();
+        if has(PEER_KIND) {
+            OverflowLevel::NamedPeer
+        } else if has(PEER) {
+            OverflowLevel::Address
+        } else if overflow.dimensions.iter().any(|(name, _)| !is_always_kept(name)) {
+            OverflowLevel::Environment
+        } else if overflow.service.is_empty() {
+            OverflowLevel::Tenant
+        } else {
+            OverflowLevel::Service
+        }
+    }
+
+    /// The maximum number of a tenant's overflow groups at this level, as [`overflow_weight`]
+    /// counts them.
+    pub(crate) fn limit(self) -> usize {
+        match self {
+            OverflowLevel::Address | OverflowLevel::NamedPeer => 2_000,
+            OverflowLevel::Environment | OverflowLevel::Service => 5_000,
+            OverflowLevel::Tenant => usize::MAX,
+        }
+    }
+
+    /// Removes the labels that put an overflow group at this level.
+    pub(crate) fn give_up(self, overflow: &mut Group) {
+        match self {
+            OverflowLevel::Address | OverflowLevel::NamedPeer => {
+                overflow.dimensions.retain(|name| name != PEER && name != PEER_KIND);
+            }
+            OverflowLevel::Environment => overflow.dimensions.retain(is_always_kept),
+            OverflowLevel::Service | OverflowLevel::Tenant => overflow.service.clear(),
+        }
+    }
+}
+
+/// The most specific overflow group that can stand for a group.
+pub(crate) fn overflow_group(mut group: Group) -> Group {
+    let has_peer = group.family == Family::Dependencies;
+    group.span_name.clear();
+    group.dimensions.retain(|name| {
+        Family::Services.keeps_dimension(name) || (has_peer && (name == PEER || name == PEER_KIND))
+    });
+    // A dimension with this name could have any value, and no level would limit it.
+    if group.dimensions.get(NESTED).is_some_and(|value| value != "true") {
+        group.dimensions.remove(NESTED);
+    }
+    group.dimensions.set(OVERFLOW, "true");
+    group
+}
+
+/// As how many groups an encoded overflow group counts, so that the limits also bound the memory.
+pub(crate) fn overflow_weight(encoded: &[u8]) -> usize {
+    encoded.len().div_ceil(WEIGHT_BYTES)
+}
+
+fn is_always_kept(dimension: &str) -> bool {
+    dimension == OVERFLOW || dimension == NESTED
+}
