@@ -1,5 +1,6 @@
 //! Tests of whole stores. They are one binary, so that they are linked once.
 
+mod aggregates;
 mod cardinality;
 mod compaction;
 mod disk_space;

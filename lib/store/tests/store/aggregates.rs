@@ -1,0 +1,247 @@
+//! Aggregates are found only by those who ask for them, and follow deletes and retention.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_model::{
+    Delta, DeltaSet, Family, Group, GroupContent, Labels, Layout, METRIC_NAME, Metric, Naming,
+    Tenant, WindowEnd,
+};
+use tributary_proto::{Ack, DAY_MS, ShardId};
+use tributary_store::MatchOp::{Equal, NotEqual, Regex};
+use tributary_store::{
+    DeleteId, DeleteRequest, MatchOp, Matcher, Options, RetentionCutoffs, SetRetention, TimeRange,
+    View,
+};
+
+use crate::support::{RunningStore, batch_of};
+
+const NOON_MS: i64 = DAY_MS + DAY_MS / 2;
+const ALWAYS: (i64, i64) = (i64::MIN, i64::MAX);
+const DELETED: TimeRange = TimeRange { from_ms: DAY_MS, to_ms: 2 * DAY_MS };
+
+fn member(family: Family, service: &str, version: &str) -> Group {
+    Group {
+        family,
+        service: service.into(),
+        span_name: "GET /".into(),
+        dimensions: Labels::from_pairs([("service.version", version), ("service.namespace", "eu")]),
+        external: Labels::from_pairs([("region", "north")]),
+        ..Group::default()
+    }
+}
+
+/// Two versions of `cart` and one of `pay`, which also makes calls.
+fn members() -> DeltaSet {
+    let tenant = Tenant::default();
+    let layout = Layout::default();
+    let mut content = DeltaSet::default();
+    for group in [
+        member(Family::Spans, "cart", "1"),
+        member(Family::Spans, "cart", "2"),
+        member(Family::Spans, "pay", "1"),
+        member(Family::Dependencies, "pay", "1"),
+    ] {
+        let mut delta = Delta::default();
+        delta.observe(&layout, 1_000_000);
+        let id = group.id(&tenant);
+        let windows = BTreeMap::from([(WindowEnd(NOON_MS), delta)]);
+        let of_layout = content.tenant(&tenant).layout(layout.id(), &layout);
+        of_layout.add(id, GroupContent { group, windows });
+    }
+    content
+}
+
+/// What a shard holds that has the aggregates, but none of their members.
+fn only_aggregates() -> DeltaSet {
+    let mut content = members().with_aggregates();
+    for of_layout in content.tenant(&Tenant::default()).layouts.values_mut() {
+        of_layout.groups.retain(|_, content| content.group.family.is_aggregate());
+    }
+    content
+}
+
+async fn open(disk: &MemoryDisk) -> RunningStore {
+    RunningStore::start(disk, Options { shards: 1, ..Options::default() }).await.expect("opens")
+}
+
+async fn store_with(disk: &MemoryDisk, content: &DeltaSet) -> RunningStore {
+    let store = open(disk).await;
+    let batch = batch_of(ShardId(0), 1, NOON_MS, content);
+    assert_eq!(store.propose(ShardId(0), batch).await, Ok(Ack::Applied));
+    store
+}
+
+/// Views of the content in the head, and on disk after a restart.
+async fn views_of(content: &DeltaSet) -> [View; 2] {
+    // A view keeps its database open, so each one needs a disk of its own.
+    let store = store_with(&MemoryDisk::new(), content).await;
+    let in_head = store.views().remove(0);
+    store.stop().await;
+    let disk = MemoryDisk::new();
+    let store = store_with(&disk, content).await;
+    store.checkpoint().await.expect("writes");
+    store.stop().await;
+    [in_head, open(&disk.reopen()).await.views().remove(0)]
+}
+
+fn matcher(label: &str, op: MatchOp, value: &str) -> Matcher {
+    Matcher::new(label, op, value).expect("valid")
+}
+
+fn names<'a>(groups: impl Iterator<Item = &'a Group>) -> String {
+    let names = groups.map(|group| format!("{:?}/{}", group.family, group.service));
+    Vec::from_iter(BTreeSet::from_iter(names)).join(" ")
+}
+
+async fn found(view: &View, family: Family, matchers: &[&Matcher], range: (i64, i64)) -> String {
+    let tenant = Tenant::default();
+    let found = view.find_aggregates(&tenant, &family, matchers, &Naming::default(), range).await;
+    names(found.expect("it can be read").values())
+}
+
+#[tokio::test]
+async fn aggregates_are_found_by_family_labels_and_day() {
+    let cart = matcher("service_name", Equal, "cart");
+    let any_name = matcher("span_name", Regex, ".*");
+    for view in views_of(&members().with_aggregates()).await {
+        assert_eq!(found(&view, Family::Services, &[], ALWAYS).await, "Services/cart Services/pay");
+        assert_eq!(found(&view, Family::Peers, &[], ALWAYS).await, "Peers/pay");
+        assert_eq!(
+            found(&view, Family::Services, &[&cart, &any_name], ALWAYS).await,
+            "Services/cart"
+        );
+        assert_eq!(found(&view, Family::Services, &[], (0, DAY_MS)).await, "");
+    }
+}
+
+#[tokio::test]
+async fn the_dimensions_are_those_of_the_days_in_the_range() {
+    let tenant = Tenant::default();
+    for view in views_of(&members().with_aggregates()).await {
+        let dimensions = view.dimensions(&tenant, ALWAYS).await.unwrap();
+        assert_eq!(Vec::from_iter(dimensions), ["service.namespace", "service.version"]);
+        assert!(view.dimensions(&tenant, (0, DAY_MS)).await.unwrap().is_empty());
+    }
+}
+
+#[tokio::test]
+async fn aggregates_change_no_search_and_no_statistic() {
+    let tenant = Tenant::default();
+    let naming = Naming::default();
+    let any_metric = matcher(METRIC_NAME, Regex, ".+");
+    let observe = async |view: &View| {
+        (
+            view.find_groups(&tenant, &[], &naming, i64::MIN, i64::MAX).await.unwrap(),
+            view.find_groups(&tenant, &[&any_metric], &naming, i64::MIN, i64::MAX).await.unwrap(),
+            view.find_otlp_counters(&tenant, &[], ALWAYS).await.unwrap(),
+            view.cardinality(&tenant, 10).await.unwrap(),
+            view.groups_today(&tenant, NOON_MS).await.unwrap(),
+            view.samples_ingested(&tenant),
+        )
+    };
+    let without = views_of(&members()).await;
+    for (with, without) in views_of(&members().with_aggregates()).await.iter().zip(&without) {
+        let expected = observe(without).await;
+        assert_eq!((expected.0.len(), expected.4), (4, 3));
+        assert_eq!(observe(with).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_search_loads_no_definitions_of_other_families() {
+    let tenant = Tenant::default();
+    let naming = Naming::default();
+    let of_instances =
+        matcher(METRIC_NAME, Equal, &naming.metric(&Family::Instances, Metric::Calls));
+    for mut view in views_of(&members()).await {
+        view.set_budget(Arc::new(|bytes| if bytes > 0 { Err("loaded".into()) } else { Ok(()) }));
+        assert_eq!(found(&view, Family::Services, &[], ALWAYS).await, "");
+        assert!(view.find_otlp_counters(&tenant, &[], ALWAYS).await.unwrap().is_empty());
+        let instances = view.find_groups(&tenant, &[&of_instances], &naming, 0, i64::MAX).await;
+        assert!(instances.unwrap().is_empty());
+        assert!(view.find_groups(&tenant, &[], &naming, 0, i64::MAX).await.is_err());
+    }
+}
+
+/// Deletes from a shard with this content. Returns the groups that are left and the services that
+/// the shard reports, after a restart.
+async fn after_delete(content: &DeltaSet, matchers: &[Matcher]) -> (String, String) {
+    let tenant = Tenant::default();
+    let disk = MemoryDisk::new();
+    let store = store_with(&disk, content).await;
+    let request = DeleteRequest {
+        id: DeleteId(1),
+        tenant: tenant.clone(),
+        groups: Some(matchers.to_vec()),
+        naming: Naming::default(),
+        series: matchers.to_vec(),
+        range: DELETED,
+    };
+    store.delete(request).await.expect("the shard answers");
+    store.checkpoint().await.expect("writes");
+    store.stop().await;
+    let view = open(&disk.reopen()).await.views().remove(0);
+    assert_eq!(view.deleted_services(&Tenant::new("other").unwrap()).count(), 0);
+    let services = view.deleted_services(&tenant).map(|(range, services)| {
+        assert_eq!(range, DELETED);
+        services.join(" ")
+    });
+    let services = services.collect();
+    let left = view.content().await.expect("it can be read");
+    let layouts = left.tenants.values().flat_map(|of_tenant| of_tenant.layouts.values());
+    let groups = layouts.flat_map(|of_layout| of_layout.groups.values());
+    (names(groups.map(|content| &content.group)), services)
+}
+
+#[tokio::test]
+async fn a_delete_hides_the_aggregates_all_of_whose_members_match() {
+    let all = "Peers/pay Services/cart Services/pay";
+    let pay = matcher("service_name", Equal, "pay");
+    let of_spans = matcher(METRIC_NAME, Equal, &Naming::default().calls);
+    for (matchers, left, services) in [
+        (vec![], "", "cart pay"),
+        (vec![pay.clone()], "Services/cart", "pay"),
+        (vec![pay.clone(), matcher("span_name", Regex, ".*")], "Services/cart", "pay"),
+        (vec![pay.clone(), of_spans], "Peers/pay Services/cart", "pay"),
+        (vec![matcher("region", Equal, "north")], "", "cart pay"),
+        (vec![matcher("service_namespace", Equal, "eu")], "", "cart pay"),
+        (vec![matcher("service_namespace", Equal, "us")], all, ""),
+        // An aggregate has neither of these labels, but its members may.
+        (vec![pay.clone(), matcher("service_version", NotEqual, "1")], all, ""),
+        (vec![matcher("zone", Equal, "")], all, ""),
+        (vec![pay, matcher("peer", Equal, "")], "Services/cart Services/pay", "pay"),
+    ] {
+        let expected = (left.to_owned(), services.to_owned());
+        assert_eq!(after_delete(&only_aggregates(), &matchers).await, expected, "{matchers:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_delete_of_members_reports_their_services() {
+    let (_, services) = after_delete(&members(), &[matcher("service_version", Equal, "2")]).await;
+    assert_eq!(services, "cart");
+}
+
+#[tokio::test]
+async fn aggregates_expire_also_in_a_shard_that_has_nothing_else() {
+    let tenant = Tenant::default();
+    let store = store_with(&MemoryDisk::new(), &only_aggregates()).await;
+    store.checkpoint().await.expect("writes");
+    let keep_from = async |raw_ms: i64, hours_ms: i64| {
+        let cutoffs =
+            RetentionCutoffs { raw_ms, minutes_ms: raw_ms, hours_ms, exemplars_ms: raw_ms };
+        let retention = SetRetention { tenant: tenant.to_string(), cutoffs };
+        assert_eq!(store.propose(ShardId(0), retention).await, Ok(Ack::Applied));
+        store.expire_series(&tenant).await.expect("the shard answers");
+        store.checkpoint().await.expect("writes");
+        store.views().remove(0)
+    };
+    let march_ms = 59 * DAY_MS;
+    let downsampled = keep_from(march_ms, 0).await;
+    assert_eq!(found(&downsampled, Family::Peers, &[], ALWAYS).await, "Peers/pay");
+    let expired = keep_from(march_ms, march_ms).await;
+    assert_eq!(found(&expired, Family::Peers, &[], ALWAYS).await, "");
+    assert!(expired.groups(&tenant).await.unwrap().is_empty());
+}
