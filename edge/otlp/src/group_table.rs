@@ -139,6 +139,9 @@ struct Capacity {
 #[derive(Debug)]
 struct GroupEntry {
     id: GroupId,
+    /// The id of the group's aggregate, or its own if it has none. An `Option` would take twice the
+    /// memory.
+    aggregate: GroupId,
     /// The encoded [`Group`].
     encoded: Box<[u8]>,
     tenant: u32,
@@ -165,6 +168,8 @@ struct RetiredGroups {
 #[derive(Clone, Copy, Debug)]
 pub struct Definition<'a> {
     pub id: GroupId,
+    /// The id of the group's aggregate, which is not in the table itself.
+    pub aggregate: Option<GroupId>,
     pub number: GroupNumber,
     pub tenant: &'a Tenant,
     /// The tenant's index, which never changes.
@@ -318,10 +323,11 @@ pub struct Definitions<'a>(RwLockReadGuard<'a, Table>);
 
 impl Definitions<'_> {
     pub fn get(&self, slot: GroupIndex) -> Definition<'_> {
-        let &GroupEntry { id, number, tenant: tenant_at, ref encoded, .. } =
+        let &GroupEntry { id, aggregate, number, tenant: tenant_at, ref encoded, .. } =
             &self.0.entries[slot.0 as usize];
         let tenant = &self.0.tenants[tenant_at as usize];
-        Definition { id, number, tenant, tenant_at, encoded }
+        let aggregate = (aggregate != id).then_some(aggregate);
+        Definition { id, aggregate, number, tenant, tenant_at, encoded }
     }
 
     /// All tenants. They are never removed.
@@ -462,6 +468,7 @@ impl Table {
         self.next_number = self.next_number.checked_add(1).expect("fewer than 2^32 groups a start");
         let entry = GroupEntry {
             id,
+            aggregate: Group::aggregate_id(&self.tenants[tenant as usize], encoded).unwrap_or(id),
             encoded: encoded.into(),
             tenant,
             number,

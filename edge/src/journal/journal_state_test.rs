@@ -228,10 +228,10 @@ const SCRIPT: &str = "\
 2 request 1: cart@10 pay@10 mail@20
 3 request 1: cart@10 pay@20
 - crash, replay from 1
-4 flush 1 to 10: 3#1
+4 flush 1 to 10: 2#1 3#1
 - crash, replay from 1
 5 request 1: cart@10 search@20
-6 flush 1 to 20: 0#1 2#1 3#2
+6 flush 1 to 20: 0#1 1#1 2#2 3#2
 - flush 1 to 30: nothing to take
 - crash, replay from 1
 7 stored 4, needed from 2
@@ -239,18 +239,18 @@ const SCRIPT: &str = "\
 8 stored 6, needed from 8
 - crash, replay from 8
 9 request 1: cart@30 pay@30 mail@30 search@40
-10 flush 1 to 30: 2#2 3#3
+10 flush 1 to 30: 1#2 2#3 3#3
 - crash, replay from 8
 11 boot 2
 12 request 2: cart@40
-13 flush 1 whole: 0#2
+13 flush 1 whole: 0#2 2#4
 - crash, replay from 8
 14 stored 13, needed from 9
 - crash, replay from 9
 15 stored 10, needed from 12
 16 closed 1
 - crash, replay from 12
-17 flush 2 to 40: 3#1
+17 flush 2 to 40: 2#1 3#1
 - crash, replay from 12
 ";
 
@@ -358,16 +358,16 @@ fn large_groups_of_one_shard_are_cut_into_small_batches_and_the_last_one_has_the
     let again = replayed.apply(Index(3), Record::Flush(flush.record.clone())).unwrap();
     let batches = live.flush(Index(3), flush);
     assert!(again.as_ref() == Some(&batches));
+    let mut sum = DeltaSet::default();
+    batches.iter().for_each(|batch| sum.merge(DeltaSet::decode(&batch.payload).unwrap()));
+    let groups = sum.tenants[&tenant].layouts.values().map(|of| of.groups.len());
+    assert_eq!(groups.sum::<usize>(), 2001, "the groups and their aggregate");
+    assert!(sum.clone().with_aggregates() == sum);
+    let batches = Vec::from_iter(batches.into_iter().filter(|batch| batch.shard == ShardId(0)));
     let numbers = batches.iter().map(|batch| (batch.shard.0, batch.seq.0, batch.watermark_ms));
     let none = i64::MIN;
     assert_eq!(Vec::from_iter(numbers), [(0, 1, none), (0, 2, none), (0, 3, none), (0, 4, 10_000)]);
     assert!(batches.iter().all(|batch| batch.payload.len() < BATCH_TARGET_BYTES + 2000));
-    let mut sum = DeltaSet::default();
-    batches.iter().for_each(|batch| sum.merge(DeltaSet::decode(&batch.payload).unwrap()));
-    assert_eq!(
-        sum.tenants[&tenant].layouts.values().map(|of| of.groups.len()).sum::<usize>(),
-        2000
-    );
     assert_eq!(replayed.last_seq(producer(1), ShardId(0)), Seq(4));
 }
 
@@ -461,7 +461,9 @@ fn replay_without(
 
 /// The services and window ends (in seconds) that batches contain.
 fn spans(batches: &[DeltaBatch]) -> Vec<(String, i64)> {
-    let contents = batches.iter().map(|batch| DeltaSet::decode(&batch.payload).expect("its own"));
+    let contents = batches
+        .iter()
+        .map(|batch| DeltaSet::decode(&batch.payload).expect("its own").without_aggregates());
     let mut spans = Vec::new();
     for tenant in contents.flat_map(|content| content.tenants.into_values()) {
         let groups = tenant.layouts.into_values().flat_map(|layout| layout.groups.into_values());

@@ -25,6 +25,7 @@ pub(crate) use raft_is_safe::RaftHistory;
 pub(crate) use registries_agree::{Entry, registries_agree};
 pub(crate) use rules_run_once::{Delivered, RULES, rules_run_once};
 pub(crate) use shards::acked_batches_stay::acked_batches_stay;
+pub(crate) use shards::aggregates_are_sums::aggregates_are_sums;
 pub(crate) use shards::closed_refuses_batches::closed_refuses_batches;
 pub(crate) use shards::closed_stays_closed::closed_is_not_live;
 pub(crate) use shards::completeness_covers::completeness_covers;

@@ -11,6 +11,7 @@ pub(crate) type Tally = tributary_oracle::Tally<Arc<Series>>;
 pub(crate) const OF_INSTANCE: &str = "(instance) ";
 pub(crate) const OF_TOKENS: &str = "(tokens)";
 
+/// Leaves out the aggregates, which are compared with their members instead.
 pub(crate) fn tally_of(content: &DeltaSet) -> Tally {
     let mut tally = Tally::default();
     for (tenant, content) in &content.tenants {
@@ -18,7 +19,8 @@ pub(crate) fn tally_of(content: &DeltaSet) -> Tally {
             .layouts
             .values()
             .flat_map(|of| of.groups.values().map(|group| (&of.layout, group)));
-        for (layout, GroupContent { group, windows }) in groups {
+        let members = groups.filter(|(_, content)| !content.group.family.is_aggregate());
+        for (layout, GroupContent { group, windows }) in members {
             let series = series_of(tenant, group);
             for (end, delta) in windows {
                 // The oracle takes tokens for seconds. They are so many that they all lie in its
@@ -54,6 +56,7 @@ pub(super) fn series_of(tenant: &Tenant, group: &Group) -> Arc<Series> {
             }
             Family::Sum(_) | Family::Inbound => OF_TOKENS.into(),
             Family::Otlp => unreachable!("the clients send no metrics"),
+            Family::Services | Family::Peers => unreachable!("the oracle counts no aggregates"),
         },
         kind: if group.family.has_histogram() { group.kind.name() } else { "" }.into(),
         status: if group.family.has_histogram() { group.status.name() } else { "" }.into(),

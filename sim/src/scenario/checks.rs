@@ -131,6 +131,7 @@ impl World {
                 self.check_views(|| Some(replicas(&stores, replica))).await?.expect("all are up");
             if !self.observed.is_damage_told() {
                 invariants::exactly_once(&held, &oracle.borrow())?;
+                invariants::aggregates_are_sums(&replicas(&stores, replica)).await?;
             }
         }
         let exact = if self.plan.has(Fault::JournalDamage) {

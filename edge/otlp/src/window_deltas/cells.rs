@@ -3,6 +3,8 @@
 //! A row has a number for each bucket from its lowest to its highest, so that adding a span needs
 //! no search.
 
+use std::ops::Range;
+
 use hashbrown::HashTable;
 use tributary_model::Delta;
 
@@ -26,6 +28,18 @@ struct Row {
     /// The bucket to which the first of `units` belongs.
     first: u16,
     units: Box<[u64]>,
+}
+
+/// Adds up rows of one layout. Its memory is reused from one sum to the next.
+#[derive(Debug, Default)]
+pub(super) struct RowSum {
+    count: u64,
+    spans: u64,
+    sum: u128,
+    /// The weight of each bucket, from the layout's first one on.
+    units: Vec<u64>,
+    /// The part of `units` to which rows have been added.
+    used: Option<Range<usize>>,
 }
 
 /// A row grows by a multiple of this number of buckets.
@@ -133,6 +147,39 @@ impl Cells {
         let rows = &self.rows;
         self.by_slot.insert_unique(hash(slot), at as u32, |row| hash(rows[*row as usize].slot));
         at
+    }
+}
+
+impl RowSum {
+    /// Adds a group's row.
+    pub(super) fn add(&mut self, cells: &Cells, slot: GroupIndex) {
+        let Some(row) = cells.find(slot).map(|at| &cells.rows[at]) else { return };
+        self.count = self.count.wrapping_add(row.count);
+        self.spans = self.spans.wrapping_add(row.spans);
+        self.sum = self.sum.wrapping_add(row.sum);
+        let start = usize::from(row.first);
+        let end = start + row.units.len();
+        if self.units.len() < end {
+            self.units.resize(end, 0);
+        }
+        for (sum, units) in self.units[start..end].iter_mut().zip(&row.units) {
+            *sum = sum.wrapping_add(*units);
+        }
+        let used = self.used.get_or_insert(start..end);
+        *used = used.start.min(start)..used.end.max(end);
+    }
+
+    /// Moves the sum into an empty delta, and begins the next one.
+    pub(super) fn move_to(&mut self, delta: &mut Delta) {
+        delta.count = std::mem::take(&mut self.count);
+        delta.spans = std::mem::take(&mut self.spans);
+        delta.sum = std::mem::take(&mut self.sum);
+        for bucket in self.used.take().unwrap_or_default() {
+            let units = std::mem::take(&mut self.units[bucket]);
+            if units > 0 {
+                delta.buckets.push((bucket as u16, units));
+            }
+        }
     }
 }
 

@@ -3,7 +3,11 @@
 //! They hold the same deltas as a [`DeltaSet`](tributary_model::DeltaSet), in flat tables: adding a
 //! request takes one hash lookup and one addition for each cell. A flush encodes them as batches
 //! for each shard, in `DeltaSet`'s canonical encoding.
+//!
+//! A flush also derives the [aggregates](Group::aggregate) of its rows. They exist only in its
+//! batches, so counting a span costs nothing more, and a replay of the journal derives them again.
 
+use std::cmp::Ordering;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,9 +15,11 @@ use std::collections::{BTreeMap, BTreeSet};
 mod batches_test;
 mod cells;
 
-use cells::Cells;
+use cells::{Cells, RowSum};
+use tributary_model::codec::Writer;
 use tributary_model::{
-    BatchWriter, Delta, GroupId, Layout, LayoutId, RequestSamples, SampleRow, Tenant, WindowEnd,
+    BatchWriter, Delta, Group, GroupId, Layout, LayoutId, RequestSamples, SampleRow, Tenant,
+    WindowEnd,
 };
 
 use crate::group_table::{Definition, GroupIndex, GroupTable};
@@ -114,10 +120,10 @@ impl WindowDeltas {
         self.by_window.values().flat_map(Cells::slots)
     }
 
-    /// Encodes `samples` and the windows for which `passes` returns true as batches of about
-    /// [`BATCH_TARGET_BYTES`](tributary_model::BATCH_TARGET_BYTES), by shard. Shards without data
-    /// are absent. `max_batches` limits the batches of a shard, of which the last one may then be
-    /// larger. The requests must be in the order of their arrival.
+    /// Encodes `samples`, the windows for which `passes` returns true and their aggregates as
+    /// batches of about [`BATCH_TARGET_BYTES`](tributary_model::BATCH_TARGET_BYTES), by shard.
+    /// Shards without data are absent. `max_batches` limits the batches of a shard, of which the
+    /// last one may then be larger. The requests must be in the order of their arrival.
     ///
     /// The group table is locked for a short time only and then released again: it may have a
     /// million groups, and requests with new groups wait for it.
@@ -131,7 +137,7 @@ impl WindowDeltas {
     ) -> BTreeMap<u16, Vec<Vec<u8>>> {
         let tenants = groups.read().tenants().to_vec();
         let mut rows = self.rows(passes, shards, groups);
-        rows.sort_unstable_by(|a, b| a.key(&tenants).cmp(&b.key(&tenants)));
+        rows.sort_unstable_by(|a, b| a.compare(b, &tenants));
         let mut rows: BTreeMap<u16, &[BatchRow<'_>]> =
             rows.chunk_by(|a, b| a.shard == b.shard).map(|rows| (rows[0].shard, rows)).collect();
         let mut by_shard = vec![Vec::new(); shards.into()];
@@ -160,18 +166,29 @@ impl WindowDeltas {
         groups: &GroupTable,
     ) -> Vec<BatchRow<'_>> {
         let windows = self.by_window.iter().filter(|((end, _), _)| passes(*end));
-        let mut rows = Vec::with_capacity(windows.clone().map(|(_, cells)| cells.len()).sum());
+        let deltas: usize = windows.clone().map(|(_, cells)| cells.len()).sum();
+        // Most deltas are added to an aggregate as well.
+        let mut rows = Vec::with_capacity(2 * deltas);
         for ((end, layout), cells) in windows {
             let mut slots = cells.slots();
             loop {
                 let before = rows.len();
                 let definitions = groups.read();
-                rows.extend(slots.by_ref().take(GROUPS_PER_LOCK).map(|slot| {
-                    let Definition { id, tenant_at, .. } = definitions.get(slot);
-                    let end = *end;
-                    let layout = *layout;
-                    BatchRow { shard: id.shard(shards), tenant_at, layout, id, end, slot, cells }
-                }));
+                for slot in slots.by_ref().take(GROUPS_PER_LOCK) {
+                    let Definition { id, aggregate, tenant_at, .. } = definitions.get(slot);
+                    let row = |id: GroupId, is_aggregate| BatchRow {
+                        shard: id.shard(shards),
+                        tenant_at,
+                        layout: *layout,
+                        id,
+                        end: *end,
+                        is_aggregate,
+                        slot,
+                        cells,
+                    };
+                    rows.push(row(id, false));
+                    rows.extend(aggregate.map(|id| row(id, true)));
+                }
                 if rows.len() == before {
                     break;
                 }
@@ -218,17 +235,32 @@ impl WindowDeltas {
         let layout = &self.layouts[&rows[0].layout];
         writer.begin_layout(Some(layout));
         let mut delta = Delta::default();
-        let mut definitions = of.read();
-        for (at, rows) in rows.chunk_by(|a, b| a.id == b.id).enumerate() {
-            if at % GROUPS_PER_LOCK == GROUPS_PER_LOCK - 1 {
-                drop(definitions);
-                definitions = of.read();
+        let mut sum = RowSum::default();
+        let mut definitions = None;
+        let mut rows_under_lock = 0;
+        for rows in rows.chunk_by(|a, b| a.id == b.id) {
+            let encoded = definitions.get_or_insert_with(|| of.read()).get(rows[0].slot).encoded;
+            if rows[0].is_aggregate {
+                let mut w = Writer::onto(Vec::with_capacity(encoded.len()));
+                Group::encode_aggregate(encoded, &mut w).expect("the table has derived its id");
+                writer.begin_definition(&w.into_bytes());
+            } else {
+                writer.begin_definition(encoded);
             }
-            writer.begin_definition(definitions.get(rows[0].slot).encoded);
-            // One group may have had several indexes.
+            rows_under_lock += rows.len();
+            if rows_under_lock >= GROUPS_PER_LOCK {
+                definitions = None;
+                rows_under_lock = 0;
+            }
+            // An aggregate has a row for each member, and one group may have had several indexes.
             for rows in rows.chunk_by(|a, b| a.end == b.end) {
                 delta.clear();
-                rows.iter().for_each(|row| row.cells.add_to(row.slot, &mut delta));
+                if let [only] = rows {
+                    only.cells.add_to(only.slot, &mut delta);
+                } else {
+                    rows.iter().for_each(|row| sum.add(row.cells, row.slot));
+                    sum.move_to(&mut delta);
+                }
                 writer.add_window(rows[0].end, &delta);
             }
         }
@@ -246,6 +278,8 @@ struct BatchRow<'a> {
     layout: LayoutId,
     id: GroupId,
     end: WindowEnd,
+    /// Whether `id` is not that of the group in `slot`, but that of its aggregate.
+    is_aggregate: bool,
     slot: GroupIndex,
     cells: &'a Cells,
 }
@@ -254,9 +288,18 @@ struct BatchRow<'a> {
 /// again.
 const GROUPS_PER_LOCK: usize = 1024;
 
-impl<'a> BatchRow<'a> {
-    fn key<'d>(&self, tenants: &'d [Tenant]) -> impl Ord + use<'d, 'a> {
-        (self.shard, &tenants[self.tenant_at as usize], self.layout, self.id, self.end)
+impl BatchRow<'_> {
+    /// Orders rows by shard, and then as the canonical encoding does.
+    fn compare(&self, other: &Self, tenants: &[Tenant]) -> Ordering {
+        let by_tenant = || {
+            if self.tenant_at == other.tenant_at {
+                Ordering::Equal
+            } else {
+                tenants[self.tenant_at as usize].cmp(&tenants[other.tenant_at as usize])
+            }
+        };
+        let rest = |row: &Self| (row.layout, row.id, row.end);
+        self.shard.cmp(&other.shard).then_with(by_tenant).then_with(|| rest(self).cmp(&rest(other)))
     }
 }
 
@@ -322,8 +365,7 @@ mod tests {
     use std::sync::Arc;
 
     use proptest::prelude::*;
-    use tributary_model::codec::Writer;
-    use tributary_model::{DeltaSet, Group, GroupContent, Labels, SpanKind, StatusCode};
+    use tributary_model::{DeltaSet, Family, GroupContent, Labels, SpanKind, StatusCode};
 
     use super::*;
     use crate::group_table::Interned;
@@ -331,8 +373,14 @@ mod tests {
 
     fn group(number: u8) -> Group {
         Group {
-            service: format!("s{number}"),
-            span_name: String::new(),
+            family: [Family::Spans, Family::Dependencies, Family::Instances]
+                [usize::from(number / 6)]
+            .clone(),
+            service: format!("s{}", number % 2),
+            dimensions: Labels::from_pairs([
+                ("service.version", number.to_string()),
+                ("service.namespace", "shop".into()),
+            ]),
             kind: SpanKind::Server,
             status: StatusCode::Ok,
             ..Group::default()
@@ -354,9 +402,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn batches_hold_the_deltas_that_were_added(
+        fn batches_hold_the_deltas_that_were_added_and_their_aggregates(
             requests in proptest::collection::vec(
-                proptest::collection::vec((0..2u8, 0..6u8, 0..4i64, any::<u64>()), 0..20), 0..8),
+                proptest::collection::vec((0..2u8, 0..14u8, 0..4i64, prop_oneof![0..9_000_000u64, any::<u64>()]), 0..20), 0..8),
             shards in 1..5u16,
         ) {
             let layout = Layout::default();
@@ -377,8 +425,10 @@ mod tests {
             let batches = window_deltas.batches(|_| true, &[samples.finish()], shards, |_| 1, &groups);
             let batches: BTreeMap<_, _> = batches.into_iter().map(|(shard, only)| (shard, only.concat())).collect();
             let by_shard: BTreeMap<u16, Vec<u8>> =
-                expected.by_shard(shards).into_iter().map(|(s, part)| (s, part.encode())).collect();
+                expected.with_aggregates().by_shard(shards).into_iter().map(|(s, part)| (s, part.encode())).collect();
             prop_assert_eq!(batches, by_shard);
+            let members = BTreeSet::from_iter(requests.iter().flatten().map(|span| (span.0, span.1)));
+            prop_assert_eq!(groups.len(), members.len(), "aggregates are not in the table");
         }
     }
 

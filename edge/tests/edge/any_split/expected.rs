@@ -51,7 +51,8 @@ impl Sums {
                 .layouts
                 .values()
                 .flat_map(|of| of.groups.values().map(|group| (&of.layout, group)));
-            for (layout, GroupContent { group, windows }) in groups {
+            let members = groups.filter(|(_, content)| !content.group.family.is_aggregate());
+            for (layout, GroupContent { group, windows }) in members {
                 let series = Series {
                     tenant: tenant.as_str().into(),
                     service: group.service.clone(),

@@ -33,6 +33,9 @@ fn compare(place: &Place, sent: &Sent, splits: [u64; 2]) -> Result<(), String> {
     naive
         .differs_from(&Sums::of(&one.content))
         .map_or(Ok(()), |what| Err(format!("from the naive sum: {what}")))?;
+    if one.content.clone().with_aggregates() != one.content {
+        return Err("the aggregates are not the sums of their members".into());
+    }
     if one.content != other.content || one.content.encode() != other.content.encode() {
         let what = Sums::of(&one.content).differs_from(&Sums::of(&other.content));
         return Err(format!("two splits: {}", what.unwrap_or_default()));

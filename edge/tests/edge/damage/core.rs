@@ -125,7 +125,7 @@ impl CoreState {
                 known.digests.push(batch.digest);
                 let content = DeltaSet::decode(&batch.payload).expect("a batch can be read");
                 assert_eq!(content.digest(), batch.digest.0);
-                self.count(&content);
+                self.count(&content.without_aggregates());
                 Ack::Applied
             }
         }

@@ -61,7 +61,7 @@ impl World {
 
     /// The number of spans in the store.
     pub(crate) async fn counted(&self) -> u64 {
-        let content = self.core.content().await;
+        let content = self.core.content().await.without_aggregates();
         let layouts = content.tenants.values().flat_map(|tenant| tenant.layouts.values());
         let groups = layouts.flat_map(|layout| layout.groups.values());
         let deltas = groups.flat_map(|group| group.windows.values());

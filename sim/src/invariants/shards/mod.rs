@@ -1,6 +1,7 @@
 //! The guarantees that shards give to edges and to queries.
 
 pub(super) mod acked_batches_stay;
+pub(super) mod aggregates_are_sums;
 pub(super) mod closed_refuses_batches;
 pub(super) mod closed_stays_closed;
 pub(super) mod completeness_covers;

@@ -76,7 +76,9 @@ impl TestWalker {
         let batches = window_deltas.batches(|_| true, &[], 1, |_| 1, &self.groups);
         let content = batches.get(&0).map(|batch| DeltaSet::decode(&batch[0]).expect("canonical"));
         let Walked { accepted, late, future, invalid, shortened, clamped, overflowed, .. } = walked;
-        let content = content.unwrap_or_default();
+        let with_aggregates = content.unwrap_or_default();
+        let content = with_aggregates.clone().without_aggregates();
+        assert!(content.clone().with_aggregates() == with_aggregates, "aggregates are sums");
         Ok(Folded { content, accepted, late, future, invalid, shortened, clamped, overflowed })
     }
 }

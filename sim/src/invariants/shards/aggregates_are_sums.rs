@@ -1,0 +1,45 @@
+//! Once the cluster is idle, each aggregate equals the sum of its members in every window, although
+//! they have reached different shards in different batches.
+
+use std::collections::BTreeMap;
+
+use tributary_model::{Delta, DeltaSet, Group, LayoutId, Tenant, WindowEnd};
+use tributary_store::View;
+
+use crate::invariants::{Violation, stays_readable, violated};
+
+/// `views` has one replica of each shard.
+pub(crate) async fn aggregates_are_sums(views: &[View]) -> Result<(), Violation> {
+    let mut content = DeltaSet::default();
+    for view in views {
+        content.merge(view.content().await.map_err(|error| stays_readable(view.shard(), &error))?);
+    }
+    let summed = content.clone().with_aggregates();
+    let held = windows_of(&content);
+    let expected = windows_of(&summed);
+    match held.keys().chain(expected.keys()).find(|key| held.get(*key) != expected.get(*key)) {
+        None => Ok(()),
+        Some(key) => violated(
+            "aggregates are the sums of their members",
+            format!(
+                "{key:?} has {:?}, and its members have {:?}",
+                held.get(key),
+                expected.get(key)
+            ),
+        ),
+    }
+}
+
+fn windows_of(content: &DeltaSet) -> BTreeMap<(&Tenant, LayoutId, &Group, WindowEnd), &Delta> {
+    let mut windows = BTreeMap::new();
+    for (tenant, of_tenant) in &content.tenants {
+        for (layout, of_layout) in &of_tenant.layouts {
+            for of_group in of_layout.groups.values() {
+                for (end, delta) in &of_group.windows {
+                    windows.insert((tenant, *layout, &of_group.group, *end), delta);
+                }
+            }
+        }
+    }
+    windows
+}
