@@ -4,10 +4,12 @@
 //! - [`spans`] generates OTLP trace requests, with the counts that are expected of them.
 //! - [`load`] sends them over loopback and counts what was acknowledged.
 //! - [`series`] generates span metrics for stores, with the results that are expected of them.
+//! - [`company`] generates the traffic of a company with many services, for any period.
 //! - [`cpu`] measures CPU time, and [`folder`] disk usage.
 //!
 //! This library uses none of the code under test, so that a bug cannot be in both.
 
+pub mod company;
 pub mod cpu;
 pub mod folder;
 pub mod load;

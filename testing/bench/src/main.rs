@@ -3,11 +3,13 @@
 //! - `tributary-bench series`: writes remote-write requests to its standard output, each preceded
 //!   by its length as four bytes, the most significant first; then a length of 0 and one line of
 //!   JSON on what was in them.
+//! - `tributary-bench company`: generates the traffic of a company, for an edge or for a peer.
 
 use std::io::{BufWriter, Write};
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
+use tributary_bench::company::{self, Company, SendOptions, Traffic};
 use tributary_bench::load::{Options, prepare};
 use tributary_bench::series::{self, Requests};
 
@@ -24,6 +26,39 @@ enum Command {
     Load(Box<Options>),
     /// Writes what a store of span metrics gets as Prometheus remote-write requests
     Series(SeriesOptions),
+    /// Generates the traffic of a company with many services
+    Company {
+        #[command(flatten)]
+        company: Company,
+        #[command(subcommand)]
+        form: CompanyForm,
+    },
+}
+
+#[derive(Subcommand)]
+enum CompanyForm {
+    /// Sends its spans over OTLP/HTTP until SIGTERM: those of the past, then those of the present
+    Spans(SendOptions),
+    /// Writes its calls as counters, for VictoriaMetrics's /api/v1/import
+    Counters {
+        /// The second in which the company's first spans ended
+        #[arg(long)]
+        origin: u32,
+        #[command(flatten)]
+        period: Period,
+    },
+    /// Writes a row for each span, in ClickHouse's format RowBinary
+    Rows(Period),
+}
+
+#[derive(Args)]
+struct Period {
+    /// The start of the period, in seconds since 1970
+    #[arg(long)]
+    from: u32,
+    /// The end of the period
+    #[arg(long)]
+    until: u32,
 }
 
 #[derive(Args)]
@@ -39,7 +74,26 @@ fn main() -> anyhow::Result<ExitCode> {
     match Arguments::parse().command {
         Command::Load(options) => load(*options),
         Command::Series(options) => series(&options),
+        Command::Company { company, form } => generate_company(&Traffic::new(company), form),
     }
+}
+
+fn generate_company(traffic: &Traffic, form: CompanyForm) -> anyhow::Result<ExitCode> {
+    let mut out = BufWriter::with_capacity(1 << 16, std::io::stdout().lock());
+    match form {
+        CompanyForm::Spans(options) => {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            runtime.block_on(company::send(traffic, &options))?;
+        }
+        CompanyForm::Counters { origin, period } => {
+            company::write_counters(traffic, origin, period.from..period.until, &mut out)?;
+        }
+        CompanyForm::Rows(period) => {
+            company::write_rows(traffic, period.from..period.until, &mut out)?;
+        }
+    }
+    out.flush()?;
+    Ok(ExitCode::SUCCESS)
 }
 
 fn series(options: &SeriesOptions) -> anyhow::Result<ExitCode> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tributary_test_client::{ExportError, Response, Status};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(crate) enum Answer {
     Acked,
     /// The receiver accepted only some of the spans.
     Partial {
@@ -21,7 +21,7 @@ pub(super) enum Answer {
 }
 
 impl Answer {
-    pub(super) fn of(exported: Result<Response, ExportError>) -> Answer {
+    pub(crate) fn of(exported: Result<Response, ExportError>) -> Answer {
         let response = match exported {
             Ok(response) => response,
             Err(ExportError::NotSent(_)) => return Answer::Retry { after: None },

@@ -1,0 +1,41 @@
+//! The size of a company, and when its services are deployed.
+
+use std::net::Ipv4Addr;
+
+use clap::{Args, value_parser};
+
+use super::span::Instance;
+
+pub(super) const DAY_S: u32 = 86_400;
+/// The time between the deployments of one service and of the next. It spreads them over the day.
+const DEPLOYMENT_SHIFT_S: u32 = 102_947;
+/// The number of versions after which their names repeat.
+const VERSIONS: u32 = 1000;
+
+#[derive(Args, Clone, Copy, Debug)]
+pub struct Company {
+    #[arg(long, value_parser = value_parser!(u32).range(1..=10_000))]
+    pub services: u32,
+    /// Operations of each service. Every fourth is a call to another service
+    #[arg(long, value_parser = value_parser!(u32).range(1..=10_000))]
+    pub operations: u32,
+    /// Pods of each service
+    #[arg(long, value_parser = value_parser!(u32).range(1..=100))]
+    pub pods: u32,
+    #[arg(long, value_parser = value_parser!(u32).range(1..=20_000))]
+    pub spans_per_second: u32,
+}
+
+impl Company {
+    /// The version that a service runs in a second since 1970. Each is deployed once a day.
+    pub fn version(&self, service: u32, second: u32) -> u32 {
+        let shift_s = service * DEPLOYMENT_SHIFT_S % (VERSIONS * DAY_S);
+        (second + shift_s) / DAY_S % VERSIONS
+    }
+
+    /// The address of a pod, in 10.0.0.0/8. Each deployment takes new ones.
+    pub fn address(&self, Instance { service, version, pod }: Instance) -> Ipv4Addr {
+        let number = (version * self.services + service) * self.pods + pod;
+        Ipv4Addr::from_bits((10 << 24) | (number % (1 << 24)))
+    }
+}
