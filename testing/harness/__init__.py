@@ -9,6 +9,7 @@ otlp           spans as OTLP/JSON and protobuf, sent over HTTP or gRPC
 remote_write   samples as remote write requests
 attacks        small requests that are expensive for a node
 oracle         the span metrics that given spans must produce
+grafana        the shipped dashboards, and their variables
 prometheus     a real Prometheus
 peers          the Collector, the SDKs, VictoriaMetrics and Prometheus 3
 traffic        millions of spans, with random counts

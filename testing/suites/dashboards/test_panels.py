@@ -12,25 +12,23 @@ from pathlib import Path
 
 import pytest
 
-from testing.harness import ROOT, processes, tools, write_file
+from testing.harness import grafana, processes, tools, write_file
 from testing.harness.local_cluster import local_cluster
 from testing.harness.waiting import eventually
-
-FILES = sorted((ROOT / "deploy/grafana/dashboards").glob("*.json"))
 
 
 def test_dashboards_compile_as_grafanas_types(tmp_path):
     """Each file becomes a TypeScript literal with the same line numbers. schema.ts lists the kinds of panels."""
     modules = tools.node_modules("grafana-schema", ["@grafana/schema@12.2.0", "typescript@5.9.3"])
     sources = [shutil.copy(Path(__file__).with_name("schema.ts"), tmp_path)]
-    for file in FILES:
+    for file in grafana.FILES:
         literal = f"export const dashboard: import('./schema').Dashboard = {file.read_text()}"
         sources.append(write_file(tmp_path, f"{file.name}.ts", literal))
     types = modules / "@grafana/schema/dist/types"
     paths = {"@grafana/schema": [types / "index.d.ts"], "panels/*": [types / "raw/composable/*"]}
     options = {"strict": True, "noEmit": True, "skipLibCheck": True, "lib": ["es2020"], "types": [], "paths": paths}
     write_file(tmp_path, "tsconfig.json", {"compilerOptions": options, "files": sources})
-    assert FILES
+    assert grafana.FILES
     processes.run([modules / ".bin/tsc"], cwd=tmp_path)
 
 
@@ -44,37 +42,27 @@ def core(directory):
         yield core
 
 
-@pytest.mark.parametrize("file", FILES, ids=lambda file: file.stem)
+@pytest.mark.parametrize("file", grafana.FILES, ids=lambda file: file.stem)
 def test_each_variable_and_panel_has_data(core, file):
     dashboard = json.loads(file.read_text())
     variables = {"__rate_interval": "1m", "__range": "30m", "__interval": "15s", "__interval_ms": "15000"}
-
-    def filled(text):
-        return re.sub(r"\$\{(\w+)(?::\w+)?\}|\$(\w+)", lambda name: variables.get(name[1] or name[2], name[0]), text)
 
     # Variables get the value that they have when the dashboard is opened, or else their last value.
     for variable in dashboard.get("templating", {}).get("list", []):
         value = str(variable.get("current", {}).get("value", ""))
         if variable["type"] == "query":
-            query = variable["query"]
-            value = await_values(core, filled(query["query"] if isinstance(query, dict) else query)) or value
+            value = await_values(core, grafana.filled(grafana.query_of(variable), variables)) or value
         variables[variable["name"]] = (variable.get("allValue") or ".*") if variable.get("includeAll") else value
-    for panel in panels(dashboard):
+    for panel in grafana.panels(dashboard):
         for target in panel.get("targets", []):
-            await_data(core, target | {"expr": filled(target["expr"])})
-
-
-def panels(parent):
-    for panel in parent.get("panels", []):
-        yield panel
-        yield from panels(panel)
+            await_data(core, target | {"expr": grafana.filled(target["expr"], variables)})
 
 
 def await_values(core, query):
     """Waits until the query of a variable has results. For `label_values`, returns the last one."""
-    if found := re.fullmatch(r"label_values\((?:(.+),)?\s*(\w+)\)", query):
-        selector = {"match[]": found[1]} if found[1] else {}
-        return eventually(lambda: core.api(f"label/{found[2]}/values", **selector)["data"])[-1]
+    if found := grafana.label_values(query):
+        path, selector = found
+        return eventually(lambda: core.api(path, **selector)["data"])[-1]
     return await_data(core, {"expr": re.fullmatch(r"query_result\((.+)\)", query, re.S)[1], "instant": True})
 
 
