@@ -18,7 +18,7 @@ NAMES = (
     "spans",
     "forwarding",
     "sampling",
-    "queries",
+    "company",
     "storage",
     "remote-write",
     "failover",

@@ -19,13 +19,12 @@ class Shape:
     groups: int
     seconds: int  # a multiple of the window
     spans: range  # how many spans a group has in one window
-    callees: int = 0  # how many of a service's groups are its calls to other services
 
 
 class Group:
     """A service's operation with one outcome. All its spans are equal, except for their times."""
 
-    def __init__(self, operation, rng, callee=None):
+    def __init__(self, operation, rng):
         # Every eleventh group of a service consists of the failures of the operation before it.
         failed = operation % 11 == 10
         name = f"GET /api/v1/resources-{operation - failed}/{{id}}"
@@ -33,11 +32,8 @@ class Group:
             otlp.field(1, rng.randbytes(16))
             + otlp.field(2, rng.randbytes(8))
             + otlp.field(5, name)
-            + otlp.number(6, otlp.KINDS.index("CLIENT" if callee else "SERVER"))
+            + otlp.number(6, otlp.KINDS.index("SERVER"))
         )
-        if callee:
-            peer = otlp.field(1, "peer.service") + otlp.field(2, otlp.field(1, callee))
-            head += otlp.field(4, rng.randbytes(8)) + otlp.field(9, peer)
         self.tail = otlp.field(15, otlp.number(3, 2 if failed else 0))
         length = len(head) + TIMES.size + len(self.tail)
         self.head = otlp.varint(2 << 3 | 2) + otlp.varint(length) + head
@@ -61,9 +57,7 @@ def requests(shape, end, seed=1):
     services = [[] for _ in range(shape.services)]
     for number in range(shape.groups):
         operation, service = divmod(number, shape.services)
-        callee = 2 * service + operation + 1
-        is_call = operation < shape.callees and callee < shape.services
-        services[service].append(Group(operation, rng, service_name(callee) if is_call else None))
+        services[service].append(Group(operation, rng))
     is_long = shape.seconds > VARIANTS * WINDOW * 10
     variants = [MovableWindow(services, shape, seed) for seed in range(VARIANTS if is_long else 0)]
     count, parts = 0, []

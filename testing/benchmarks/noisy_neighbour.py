@@ -14,7 +14,7 @@ import threading
 import time
 
 from testing.benchmarks.common import expected_totals, load, print_head, print_row, stored_totals
-from testing.benchmarks.queries import Query, p99
+from testing.benchmarks.promql import Query, p99
 from testing.harness import attacks, write_file
 from testing.harness.cluster import EXPOSED, Cluster
 from testing.harness.ports import API

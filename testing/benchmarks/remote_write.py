@@ -11,7 +11,7 @@ import threading
 import time
 
 from testing.benchmarks.common import print_comparison, print_comparison_head
-from testing.benchmarks.queries import Query, milliseconds
+from testing.benchmarks.promql import Query, milliseconds
 from testing.harness import processes, tools, write_file
 from testing.harness.client import Client, total
 from testing.harness.peers import stores

@@ -3,7 +3,9 @@
 //! These programs call the product's crates directly. They are ordinary binaries, so that they
 //! share the optimised build with the node.
 
+use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -14,20 +16,19 @@ use tokio::task::JoinHandle;
 use tributary_bench::folder::Sizes;
 use tributary_journal::DataDir;
 use tributary_journal::disk::real::{self, RealDisk};
-use tributary_model::DeltaSet;
 use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId, Shutdown,
+    SystemClock,
 };
-use tributary_raft::ReplicatedStore;
+use tributary_raft::{CoreOptions, LinkedCore, ReplicatedStore};
 use tributary_store::{Options, StoreHandle};
 use xxhash_rust::xxh3::xxh3_128;
 
-pub const PRODUCER: ProducerId = ProducerId { edge: EdgeId([1; 16]), boot: BootId([1; 8]) };
-
 /// The time without changes on disk after which RocksDB counts as idle.
 const QUIET: Duration = Duration::from_secs(5);
-/// The longest wait for RocksDB to become idle.
+/// The longest wait for RocksDB to become idle, or for a shard to accept a message.
 const AT_MOST: Duration = Duration::from_secs(600);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// A store as the node has it.
 pub struct Running {
@@ -39,10 +40,18 @@ pub struct Running {
 }
 
 impl Running {
-    pub async fn open(folder: &Path) -> anyhow::Result<Self> {
+    pub async fn open(folder: &Path, options: Options) -> anyhow::Result<Self> {
         let disk = RealDisk::open(folder.join("data"), real::Options::default())?;
         let home = DataDir::take(&disk).await?;
-        let (store, handle) = ReplicatedStore::open_alone(&disk, Options::default()).await?;
+        let (store, handle) = if LinkedCore::has_started(&disk).await? {
+            // The Raft groups of this folder have the id of its core as their only member.
+            let disk = Arc::new(disk.clone());
+            let core = LinkedCore::open(disk.clone(), CoreOptions::default(), None).await?;
+            let node = core.join(Arc::new(SystemClock)).await?;
+            ReplicatedStore::open(disk, options, node).await?
+        } else {
+            ReplicatedStore::open_alone(&disk, options).await?
+        };
         let (stop, stopped) = Shutdown::channel();
         Ok(Running { disk, handle, stop, task: tokio::spawn(store.run(stopped)), _home: home })
     }
@@ -66,37 +75,82 @@ impl Running {
     }
 }
 
+/// A producer that writes to a store in the same process.
 pub struct BatchSender<'a> {
     store: &'a StoreHandle,
+    producer: ProducerId,
     pub seqs: Vec<Seq>,
     pub bytes: u64,
 }
 
 impl<'a> BatchSender<'a> {
-    pub fn new(store: &'a StoreHandle) -> Self {
-        BatchSender { store, seqs: vec![Seq(0); store.shards().into()], bytes: 0 }
+    /// `boot` has to differ from that of all earlier senders to this store.
+    pub fn new(store: &'a StoreHandle, boot: u64) -> Self {
+        let producer = ProducerId { edge: EdgeId([1; 16]), boot: BootId(boot.to_be_bytes()) };
+        BatchSender { store, producer, seqs: vec![Seq(0); store.shards().into()], bytes: 0 }
     }
 
-    /// Sends each shard its part, and waits until all have acknowledged it.
-    pub async fn propose(
+    /// Sends each shard its encoded batches, and waits until all have been acknowledged.
+    pub async fn send(
         &mut self,
-        by_shard: impl IntoIterator<Item = (&u16, &DeltaSet)>,
+        by_shard: BTreeMap<u16, Vec<Vec<u8>>>,
         watermark_ms: i64,
     ) -> anyhow::Result<()> {
-        let mut proposals = Vec::new();
-        for (shard, part) in by_shard {
-            let payload = Bytes::from(part.encode());
-            self.bytes += payload.len() as u64;
-            let seq = &mut self.seqs[usize::from(*shard)];
-            *seq = seq.next();
-            let shard = ShardId(*shard);
-            let digest = Digest(xxh3_128(&payload));
-            let batch =
-                DeltaBatch { producer: PRODUCER, shard, seq: *seq, digest, watermark_ms, payload };
-            proposals.push(self.store.propose(shard, ProducerMessage::Batch(batch)));
+        let producer = self.producer;
+        let mut deliveries = Vec::new();
+        for (shard, payloads) in by_shard {
+            let last_seq = &mut self.seqs[usize::from(shard)];
+            let shard = ShardId(shard);
+            let mut messages = Vec::new();
+            for payload in payloads.into_iter().map(Bytes::from) {
+                self.bytes += payload.len() as u64;
+                *last_seq = last_seq.next();
+                let digest = Digest(xxh3_128(&payload));
+                let batch =
+                    DeltaBatch { producer, shard, seq: *last_seq, digest, watermark_ms, payload };
+                messages.push(ProducerMessage::Batch(batch));
+            }
+            deliveries.push(deliver(self.store, shard, messages));
         }
-        let answers = try_join_all(proposals).await?;
-        anyhow::ensure!(answers.iter().all(|a| *a == Ack::Applied), "answered: {answers:?}");
-        Ok(())
+        try_join_all(deliveries).await.map(drop)
     }
+
+    pub async fn send_exemplars(&self, by_shard: BTreeMap<u16, Vec<u8>>) -> anyhow::Result<()> {
+        let deliveries = by_shard.into_iter().map(|(shard, payload)| {
+            let message =
+                ProducerMessage::Exemplars { producer: self.producer, payload: payload.into() };
+            deliver(self.store, ShardId(shard), vec![message])
+        });
+        try_join_all(deliveries).await.map(drop)
+    }
+
+    /// Tells all shards that nothing more follows, so that queries do not wait for this producer.
+    pub async fn close(self) -> anyhow::Result<()> {
+        let deliveries = self.seqs.iter().zip(0..).map(|(after, shard)| {
+            let message = ProducerMessage::Close { producer: self.producer, after: *after };
+            deliver(self.store, ShardId(shard), vec![message])
+        });
+        try_join_all(deliveries).await.map(drop)
+    }
+}
+
+/// Proposes messages in order. Each is repeated while the shard is busy, as an edge would.
+async fn deliver(
+    store: &StoreHandle,
+    shard: ShardId,
+    messages: Vec<ProducerMessage>,
+) -> anyhow::Result<()> {
+    for message in messages {
+        let began = Instant::now();
+        let ack = loop {
+            match store.propose(shard, message.clone()).await {
+                Err(error) if error.is_retryable() && began.elapsed() < AT_MOST => {
+                    tokio::time::sleep(RETRY_BACKOFF).await;
+                }
+                answer => break answer?,
+            }
+        };
+        anyhow::ensure!(matches!(ack, Ack::Applied | Ack::Duplicate), "shard {shard}: {ack:?}");
+    }
+    Ok(())
 }

@@ -29,7 +29,7 @@ pub(crate) async fn feed(
 ) -> anyhow::Result<(Summary, Used)> {
     let began = Instant::now();
     let before = cpu::of_other_threads()?;
-    let mut sender = BatchSender::new(store);
+    let mut sender = BatchSender::new(store, 1);
     let mut survey = Survey::of(shape);
     let mut content = DeltaSet::default();
     for (nth, window) in (1..=shape.windows()).zip(Feed::of(shape)) {
@@ -37,7 +37,9 @@ pub(crate) async fn feed(
         let end_ms = window.end_ms;
         add(&mut content, groups, window);
         if nth % flush_windows == 0 || nth == shape.windows() {
-            sender.propose(&std::mem::take(&mut content).by_shard(store.shards()), end_ms).await?;
+            let parts = std::mem::take(&mut content).by_shard(store.shards()).into_iter();
+            let batches = parts.map(|(shard, part)| (shard, vec![part.encode()]));
+            sender.send(batches.collect(), end_ms).await?;
         }
     }
     let used = Used {

@@ -13,7 +13,7 @@ use serde::Serialize;
 use tributary_bench::folder::Sizes;
 use tributary_bench::series::{Shape, Summary};
 use tributary_microbench::Running;
-use tributary_store::Projection;
+use tributary_store::{Options, Projection};
 
 mod feeding;
 mod groups;
@@ -76,13 +76,13 @@ async fn main() -> anyhow::Result<()> {
 
 async fn measure(arguments: &Arguments, folder: &Path) -> anyhow::Result<Report> {
     let groups = Groups::of(&arguments.shape)?;
-    let store = Running::open(folder).await?;
+    let store = Running::open(folder, Options::default()).await?;
     let (load, feeding) =
         feeding::feed(&store.handle, &groups, &arguments.shape, arguments.flush_windows).await?;
     let mut fed = Sizes::of(folder)?;
     fed.families = store.disk.table_bytes().await?;
     let mut stopped = store.stop(folder).await?;
-    let store = Running::open(folder).await?;
+    let store = Running::open(folder, Options::default()).await?;
     stopped.families = store.disk.table_bytes().await?;
     let read_back = reading::compare(&store.handle, &groups, &arguments.shape).await?;
     anyhow::ensure!(read_back == load.filled, "{read_back} of {} windows were found", load.filled);
@@ -93,7 +93,7 @@ async fn measure(arguments: &Arguments, folder: &Path) -> anyhow::Result<Report>
     let buckets = Projection { bounds_ns, ..counts.clone() };
     let sums = Projection { sums: true, ..counts.clone() };
     for depth in [("counts", &counts), ("buckets", &buckets), ("sums", &sums)] {
-        let store = Running::open(folder).await?;
+        let store = Running::open(folder, Options::default()).await?;
         scanned.push(reading::scan(&store.handle, &groups, &arguments.shape, depth).await?);
         store.stop(folder).await?;
     }

@@ -1,0 +1,41 @@
+"""Queries, pages and SLOs with the data of a company, beside VictoriaMetrics and ClickHouse.
+
+The data is kept between runs, and traffic and rules go on while it is measured. The last table says for each
+requirement whether it holds, and the exit code is 1 unless all do.
+"""
+
+from testing.benchmarks.company import idle, queries, refusals, sizes, views
+from testing.benchmarks.company.data_set import DATA_SETS
+from testing.benchmarks.company.run import STORES, Run
+
+PARTS = {
+    "total": sizes.check_total,
+    "idle": idle.measure,
+    "rates": queries.measure_rates,
+    "p99": queries.measure_p99,
+    "pages": views.measure,
+    "others": queries.measure_others,
+    "sizes": sizes.measure,
+    "refusals": refusals.check,
+}
+
+
+def add_arguments(parser):
+    parser.add_argument("--data-set", choices=DATA_SETS, default="day")
+    parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS), help="runs these parts, in this order")
+    parser.add_argument("--prepare", nargs="*", choices=STORES, help="only loads these stores, or all")
+    parser.add_argument("--fresh", action="store_true", help="loads Tributary's data anew")
+    parser.add_argument("--rounds", type=int, default=5, help="how often each request is timed")
+    parser.add_argument("--threads", type=int, nargs="+", default=[2, 32], help="query threads for the part `refusals`")
+    parser.add_argument("--speed", type=int, default=12, help="seconds of past spans that are sent in one second")
+
+
+def main(options, directory, running):
+    run = Run(options, directory, running)
+    if options.prepare is not None:
+        for store in options.prepare or STORES:
+            run.prepare(store)
+        return 0
+    for part in options.only:
+        PARTS[part](run)
+    return 0 if run.verdicts.print() else 1

@@ -1,0 +1,53 @@
+"""The time of the first view of the web UI's pages, and the names on the service map."""
+
+import time
+from functools import partial
+
+from testing.benchmarks.common import print_head, print_row
+from testing.benchmarks.company import web_ui
+from testing.benchmarks.company.browser import Browser
+from testing.benchmarks.company.queries import request_rate
+from testing.benchmarks.company.run import SERVICE
+from testing.benchmarks.promql import milliseconds
+from testing.harness.traffic import HOUR
+
+SLOWEST_REQUESTS = 3
+
+
+def measure(run):
+    core, unit = run.core, request_rate(1)
+    theirs = partial(milliseconds, run.victoria_metrics, unit.path(run.end))
+    views = {
+        "the overview": lambda browser: web_ui.Overview(browser, HOUR).open(),
+        "a service's page": lambda browser: web_ui.Service(browser, HOUR, SERVICE).open(),
+        "`/api/v1/slos`": lambda browser: browser.get("slos"),
+    }
+    browsers = {}
+
+    def ours(name):
+        browsers[name], began = Browser(core), time.monotonic()
+        views[name](browsers[name])
+        return 1000 * (time.monotonic() - began)
+
+    limit, *times = run.medians(theirs, *(partial(ours, name) for name in views))
+    print_head("first view of the last hour", "ms", "requests", "the slowest of them in the last round")
+    print_row(f"VictoriaMetrics's {unit.what}", limit, 1, "")
+    for name, median in zip(views, times):
+        slowest = sorted(browsers[name].times, reverse=True)[:SLOWEST_REQUESTS]
+        paths = "; ".join(f"{what.split()[0]} {ms:,.0f} ms" for ms, what in slowest)
+        print_row(name, median, len(browsers[name].times), paths)
+        run.verdicts.add_time(name, median, limit, f"VictoriaMetrics's {unit.what}")
+    Browser(core).open(count_callees)
+
+
+def count_callees(browser):
+    """A pod has no name until one of its calls has become an exemplar, so a few new ones lack it."""
+    calls = browser.get("services", **web_ui.Page(browser, HOUR).period)["calls"]
+    print_head("callees on the map", "number", "addresses", "calls")
+    for what, kind in ("named as services", "service"), ("only known by their address", "host"):
+        own = [call for call in calls if call["calleeKind"] == kind]
+        addresses = {peer for call in own for peer in call["peers"] if peer.startswith("10.")}
+        requests = round(sum(call["requests"] for call in own))
+        print_row(what, len({call["callee"] for call in own}), len(addresses), f"{requests:,}")
+    for warning, _ in browser.warnings:
+        print(f"\nThe map has a warning: {warning}")

@@ -1,0 +1,92 @@
+//! The label sets in which an edge with the default configuration counts a span of the company.
+
+use tributary_bench::company::{
+    Instance, PORT, Peer, Role, Span, operation_name, service_name, version_name,
+};
+use tributary_model::{
+    Family, Group, INSTANCE, Labels, NESTED, PEER, PEER_KIND, PeerKind, SpanKind, StatusCode,
+};
+
+/// A group by its numbers, which are quicker to look up than its texts.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum LabelSet {
+    Spans { operation: u32, of: Shared },
+    Instances { pod: u32, of: Shared },
+    Dependencies { operation: u32, peer: Peer, of: Shared },
+    Inbound { service: u32 },
+}
+
+/// What the label sets of all families with a histogram have.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct Shared {
+    service: u32,
+    version: u32,
+    is_client: bool,
+    has_failed: bool,
+}
+
+impl LabelSet {
+    pub(crate) fn all_of(span: &Span) -> impl Iterator<Item = LabelSet> {
+        let Instance { service, version, pod } = span.instance;
+        let operation = span.operation;
+        let is_client = span.role != Role::Server;
+        let of = Shared { service, version, is_client, has_failed: span.has_failed };
+        let of_call = match span.role {
+            Role::Client(peer) => Some(LabelSet::Dependencies { operation, peer, of }),
+            Role::Server => span.parent_id.map(|_| LabelSet::Inbound { service }),
+        };
+        [LabelSet::Spans { operation, of }, LabelSet::Instances { pod, of }]
+            .into_iter()
+            .chain(of_call)
+    }
+
+    pub(crate) fn group(self) -> Group {
+        match self {
+            LabelSet::Spans { operation, of } => Group {
+                span_name: operation_name(operation),
+                ..of.group(Family::Spans, &[(NESTED, of.nested())])
+            },
+            LabelSet::Instances { pod, of } => {
+                let name = Instance { service: of.service, version: of.version, pod }.name();
+                of.group(Family::Instances, &[(NESTED, of.nested()), (INSTANCE, &name)])
+            }
+            LabelSet::Dependencies { operation, peer, of } => {
+                let (kind, name) = match peer {
+                    Peer::Service(callee) => (PeerKind::Service, service_name(callee)),
+                    Peer::Address(address) => (PeerKind::Host, format!("{address}:{PORT}")),
+                };
+                Group {
+                    span_name: operation_name(operation),
+                    ..of.group(Family::Dependencies, &[(PEER, &name), (PEER_KIND, kind.name())])
+                }
+            }
+            LabelSet::Inbound { service } => Group {
+                family: Family::Inbound,
+                service: service_name(service),
+                ..Group::default()
+            },
+        }
+    }
+}
+
+impl Shared {
+    fn group(self, family: Family, more_dimensions: &[(&str, &str)]) -> Group {
+        let mut dimensions = Labels::from_pairs([("service.version", version_name(self.version))]);
+        for (name, value) in more_dimensions {
+            dimensions.set(name, value);
+        }
+        Group {
+            family,
+            service: service_name(self.service),
+            kind: if self.is_client { SpanKind::Client } else { SpanKind::Server },
+            status: if self.has_failed { StatusCode::Error } else { StatusCode::Unset },
+            dimensions,
+            ..Group::default()
+        }
+    }
+
+    /// All client spans of the company have a parent.
+    fn nested(self) -> &'static str {
+        if self.is_client { "true" } else { "" }
+    }
+}
