@@ -7,19 +7,16 @@ use serde::{Deserialize, Serialize};
 use tributary_journal::disk;
 use tributary_model::{Delta, Family, Group, GroupId, Layout, Naming, Tenant, WindowEnd};
 use tributary_proto::{DAY_MS, poll_off_runtime};
-use tributary_store::{GroupHistory, HistoryVisitor, Precision, Projection, View};
+use tributary_store::{TimeRange, View, WindowRequest, WindowVisitor};
 
 use crate::row::{GroupColumns, Row};
 
 const MINUTE_MS: i64 = 60_000;
-/// The number of groups whose counts are read together.
-const GROUPS_PER_COUNT: usize = 256;
 
 pub(crate) struct Day<'a> {
     view: View,
     tenant: &'a Tenant,
-    /// The day has the windows that end after the first time, and up to the second.
-    range_ms: (i64, i64),
+    range: TimeRange,
     /// The groups that the table has, in the order of their labels, which compresses well.
     pub(crate) groups: Vec<(GroupId, Group)>,
 }
@@ -53,70 +50,89 @@ impl<'a> Day<'a> {
             disk::Result::Ok(groups)
         };
         let groups = poll_off_runtime(find).await?;
-        Ok(Some(Day { view, tenant, range_ms: (start_ms, end_ms), groups }))
+        Ok(Some(Day {
+            view,
+            tenant,
+            range: TimeRange { from_ms: start_ms, to_ms: end_ms },
+            groups,
+        }))
     }
 
     /// Counts the spans. It reads the hourly summaries where there are any, and decodes no buckets.
     pub(crate) async fn counts(&self) -> disk::Result<DayCounts> {
-        let projection = Projection { skips_opening: true, ..Projection::default() };
-        let precision =
-            Precision { cuts_ms: vec![self.range_ms.0, self.range_ms.1], pause_ms: DAY_MS };
         let mut counts = DayCounts::default();
-        let sum = |sum, spans: &[u64]| spans.iter().copied().fold(sum, u64::wrapping_add);
-        let mut add = |_, history: &mut GroupHistory| {
-            for of_layout in history.layouts.values() {
-                counts.visible = sum(counts.visible, of_layout.windows.spans());
-                counts.deleted = sum(counts.deleted, of_layout.hidden.spans());
-            }
-        };
-        for groups in self.groups.chunks(GROUPS_PER_COUNT) {
-            self.read(groups, &projection, Some(&precision), &mut add).await?;
+        let ids = self.groups.iter().map(|(id, _)| *id);
+        let (with_deletes, others): (Vec<_>, Vec<_>) =
+            ids.partition(|id| self.view.has_deleted(self.tenant, *id));
+        // Deleted windows come only with the opening sums, which the other groups do not need.
+        for (mut ids, counters) in [(with_deletes, true), (others, false)] {
+            ids.sort_unstable();
+            let request = WindowRequest {
+                range: self.range,
+                sums: false,
+                buckets: false,
+                values_after_ms: i64::MAX,
+                counters,
+                cuts_ms: Some(&[]),
+            };
+            poll_off_runtime(self.view.read_windows(self.tenant, &ids, &request, &mut counts))
+                .await?;
         }
         Ok(counts)
     }
 
     /// Returns the rows of some of the day's groups, by group and then by minute.
     pub(crate) async fn rows(&self, groups: &[(GroupId, Group)]) -> disk::Result<Vec<Row>> {
-        let projection = Projection {
+        let request = WindowRequest {
+            range: self.range,
             sums: true,
-            skips_opening: true,
-            fine_after_ms: Some(self.range_ms.0),
-            ..Projection::default()
+            buckets: true,
+            values_after_ms: i64::MIN,
+            counters: false,
+            cuts_ms: None,
         };
+        let ids = Vec::from_iter(groups.iter().map(|(id, _)| *id));
         let columns = groups.iter().map(|(_, group)| Arc::new(GroupColumns::of(group)));
-        let mut minutes = Minutes { groups: columns.collect(), rows: BTreeMap::new() };
-        self.read(groups, &projection, None, &mut minutes).await?;
+        let mut minutes = Minutes { groups: columns.collect(), group: 0, rows: BTreeMap::new() };
+        poll_off_runtime(self.view.read_windows(self.tenant, &ids, &request, &mut minutes)).await?;
         Ok(minutes.rows.into_values().collect())
     }
+}
 
-    async fn read(
-        &self,
-        groups: &[(GroupId, Group)],
-        projection: &Projection,
-        precision: Option<&Precision>,
-        visitor: &mut impl HistoryVisitor,
-    ) -> disk::Result<()> {
-        let Day { view, tenant, range_ms, .. } = self;
-        let ids = Vec::from_iter(groups.iter().map(|(id, _)| *id));
-        let read = view.read_histories(tenant, &ids, *range_ms, projection, precision, visitor);
-        poll_off_runtime(read).await
+impl WindowVisitor for DayCounts {
+    fn begin(&mut self, _: usize, _: &[TimeRange]) {}
+
+    fn window(&mut self, _: &Arc<Layout>, _: WindowEnd, _: WindowEnd, delta: &Delta) {
+        self.visible = self.visible.wrapping_add(delta.spans);
     }
+
+    fn hidden(&mut self, _: &Arc<Layout>, _: WindowEnd, delta: &Delta) {
+        self.deleted = self.deleted.wrapping_add(delta.spans);
+    }
+
+    fn end(&mut self) {}
 }
 
 /// Adds up windows by their group's index and the minute in which they end.
 struct Minutes {
     groups: Vec<Arc<GroupColumns>>,
+    /// The index of the group that is being read.
+    group: usize,
     rows: BTreeMap<(usize, i64), Row>,
 }
 
-impl HistoryVisitor for Minutes {
-    fn window(&mut self, group: usize, layout: &Arc<Layout>, end: WindowEnd, delta: &Delta) {
+impl WindowVisitor for Minutes {
+    fn begin(&mut self, group: usize, _: &[TimeRange]) {
+        self.group = group;
+    }
+
+    fn window(&mut self, layout: &Arc<Layout>, _: WindowEnd, end: WindowEnd, delta: &Delta) {
         if delta.spans > 0 {
             let minute_ms = (end.0 - 1).div_euclid(MINUTE_MS) * MINUTE_MS;
-            let empty = || Row::new(self.groups[group].clone(), minute_ms);
-            self.rows.entry((group, minute_ms)).or_insert_with(empty).add(layout, delta);
+            let empty = || Row::new(self.groups[self.group].clone(), minute_ms);
+            self.rows.entry((self.group, minute_ms)).or_insert_with(empty).add(layout, delta);
         }
     }
 
-    fn history(&mut self, _: usize, _: &mut GroupHistory) {}
+    fn end(&mut self) {}
 }

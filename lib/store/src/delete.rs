@@ -104,6 +104,24 @@ fn list(errors: &[ProposeError]) -> String {
 }
 
 impl TimeRange {
+    pub const ALL: TimeRange = TimeRange { from_ms: i64::MIN, to_ms: i64::MAX };
+
+    pub fn is_empty(self) -> bool {
+        self.from_ms >= self.to_ms
+    }
+
+    /// The times that are in both ranges.
+    #[must_use]
+    pub fn intersection(self, other: TimeRange) -> TimeRange {
+        TimeRange { from_ms: self.from_ms.max(other.from_ms), to_ms: self.to_ms.min(other.to_ms) }
+    }
+
+    /// Those of `ranges` that overlap this one. They must ascend, and not overlap each other.
+    pub(crate) fn overlapping(self, ranges: &[TimeRange]) -> &[TimeRange] {
+        let later = &ranges[ranges.partition_point(|range| range.to_ms <= self.from_ms)..];
+        &later[..later.partition_point(|range| range.from_ms < self.to_ms)]
+    }
+
     pub fn contains(self, time_ms: i64) -> bool {
         self.from_ms < time_ms && time_ms <= self.to_ms
     }

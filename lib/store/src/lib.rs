@@ -37,8 +37,8 @@ pub use metrics::StoreMetrics;
 pub use scrub::{Progress, ScrubHandle, Scrubber};
 pub use shard::{
     Answer, Cardinality, Completeness, Consensus, DeltaColumns, EntryContent, FieldValues,
-    GroupHistory, HistoryVisitor, LayoutHistory, LogEntry, Members, Precision, Projection,
-    ReadBudget, ReadCounters, ReadCounts, Replica, ReplicaState, ShardFailure, View,
+    GroupHistory, LayoutHistory, LogEntry, Members, Projection, ReadBudget, ReadCounters,
+    ReadCounts, Replica, ReplicaState, ShardFailure, View, WindowRequest, WindowVisitor,
 };
 pub use store::{Options, Store};
 pub use store_handle::StoreHandle;

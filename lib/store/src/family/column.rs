@@ -105,6 +105,17 @@ fn write_sparse(values: &[u64], nonzero: usize, w: &mut Writer) {
 /// Reads a column of `len` values. Returns an empty one if all values are zero.
 pub(super) fn read(r: &mut Reader<'_>, len: usize) -> Result<Vec<u64>, DecodeError> {
     let mut column = Vec::new();
+    read_into(r, len, &mut column)?;
+    Ok(column)
+}
+
+/// The same, into memory that is reused.
+pub(super) fn read_into(
+    r: &mut Reader<'_>,
+    len: usize,
+    column: &mut Vec<u64>,
+) -> Result<(), DecodeError> {
+    column.clear();
     match r.u8()? {
         ZERO => {}
         SAME => column.resize(len, r.varint()?),
@@ -136,13 +147,13 @@ pub(super) fn read(r: &mut Reader<'_>, len: usize) -> Result<Vec<u64>, DecodeErr
                 next = index.unwrap_or(next) + 1;
             }
         }
-        PCO_8 => decompress::<u8>(r.bytes()?, len, &mut column)?,
-        PCO_16 => decompress::<u16>(r.bytes()?, len, &mut column)?,
-        PCO_32 => decompress::<u32>(r.bytes()?, len, &mut column)?,
-        PCO_64 => decompress::<u64>(r.bytes()?, len, &mut column)?,
+        PCO_8 => decompress::<u8>(r.bytes()?, len, column)?,
+        PCO_16 => decompress::<u16>(r.bytes()?, len, column)?,
+        PCO_32 => decompress::<u32>(r.bytes()?, len, column)?,
+        PCO_64 => decompress::<u64>(r.bytes()?, len, column)?,
         _ => return Err(DecodeError::Bad("column: unknown tag")),
     }
-    Ok(column)
+    Ok(())
 }
 
 fn compress<T: Number>(values: &[u64], narrow: impl Fn(u64) -> T) -> Vec<u8> {

@@ -48,6 +48,11 @@ impl KeyWriter {
 pub(crate) struct KeyReader<'a>(&'a [u8]);
 
 impl<'a> KeyReader<'a> {
+    /// Reads fields from the middle of a key.
+    pub(crate) fn new(fields: &'a [u8]) -> Self {
+        KeyReader(fields)
+    }
+
     pub(crate) fn tenant(key: &'a [u8]) -> Option<(Tenant, Self)> {
         let end = key.iter().position(|&byte| byte == 0)?;
         let tenant = Tenant::new(str::from_utf8(&key[..end]).ok()?).ok()?;

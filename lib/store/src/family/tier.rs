@@ -125,6 +125,16 @@ impl RetentionCutoffs {
         self.storage_tier(end).window_end(end)
     }
 
+    /// Moves a time back to a boundary of the rollups that are retained there. A window ends at the
+    /// result or before it if, and only if, its [rollup](Self::window) ends at `time_ms` or before.
+    pub(crate) fn boundary(self, time_ms: i64) -> i64 {
+        if time_ms >= self.raw_ms {
+            return time_ms;
+        }
+        let width_ms = if time_ms >= self.minutes_ms { 60_000 } else { 3_600_000 };
+        time_ms.saturating_sub(time_ms.rem_euclid(width_ms))
+    }
+
     /// The start of the first month that has retained data.
     pub(crate) fn month_ms(self) -> i64 {
         TimePartition::Month.start(self.hours_ms.saturating_add(1))

@@ -106,22 +106,22 @@ impl CounterSum {
         })
     }
 
-    /// Adds an encoded sum. `buckets` says where each of the layout's buckets is added. Without it
-    /// they are left out.
+    /// Adds an encoded sum. `buckets` is the number of buckets in its layout. Without it they are
+    /// left out.
     pub(crate) fn add_value(
         &mut self,
         value: &[u8],
-        buckets: Option<&[u16]>,
+        buckets: Option<usize>,
     ) -> Result<(), Damaged> {
         super::open(TOTALS_V4, value, |r| {
             self.add_totals([r.varint_u128()?, r.varint_u128()?, r.varint_u128()?]);
             let Some(buckets) = buckets else { return r.raw(r.left()).map(drop) };
             let first = r.varint()?;
             let shift = r.varint()? % u64::from(u128::BITS);
-            let mut buckets = buckets.iter().skip(usize::try_from(first).unwrap_or(usize::MAX));
+            let mut buckets = usize::try_from(first).unwrap_or(usize::MAX)..buckets;
             while !r.is_empty() {
                 let bucket = buckets.next().ok_or(DecodeError::Bad("sum: buckets"))?;
-                self.add_bucket(usize::from(*bucket), r.varint_u128()? << shift);
+                self.add_bucket(bucket, r.varint_u128()? << shift);
             }
             Ok(())
         })
@@ -147,7 +147,7 @@ mod tests {
         let hex = hex(&value);
         assert_eq!(hex, PINNED);
         let mut read = CounterSum::default();
-        assert_eq!(read.add_value(&value, Some(&[0, 1])), Ok(()));
+        assert_eq!(read.add_value(&value, Some(layout.buckets())), Ok(()));
         assert_eq!(read, block.sum());
     }
 

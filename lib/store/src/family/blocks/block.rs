@@ -6,7 +6,7 @@
 use tributary_model::codec::{DecodeError, Reader};
 use tributary_model::{Delta, Deltas, Layout, WindowEnd};
 
-use super::{BLOCK_V4, MAX_WINDOWS, Wanted, Windows, is_plain, read, write};
+use super::{BLOCK_V6, BlockReader, MAX_WINDOWS, Wanted, Windows, is_plain, write};
 use crate::family::totals::CounterSum;
 use crate::family::{self, Damaged, RetentionCutoffs};
 
@@ -16,7 +16,7 @@ pub(crate) struct Block {
     pub(crate) hidden: Windows,
 }
 
-const WITH_HIDDEN_V5: u8 = 5;
+const WITH_HIDDEN_V7: u8 = 7;
 /// Limits the number of deleted windows in a block. Each delete adds at most one for each hour.
 const MAX_HIDDEN: u64 = 1 << 20;
 
@@ -67,11 +67,11 @@ impl Block {
         if self.hidden.is_empty() {
             return super::encode(&self.visible, layout, width_ms);
         }
-        family::seal(WITH_HIDDEN_V5, |w| {
+        family::seal(WITH_HIDDEN_V7, |w| {
             w.varint((self.len() as u64).min(MAX_WINDOWS));
-            write(&self.hidden, layout, 1, w);
+            write(self.hidden.iter(), layout, 1, w);
             if !self.visible.is_empty() {
-                write(&self.visible, layout, width_ms, w);
+                write(self.visible.iter(), layout, width_ms, w);
             }
         })
     }
@@ -79,15 +79,15 @@ impl Block {
     pub(crate) fn decode(value: &[u8], layout: &Layout, width_ms: i64) -> Result<Self, Damaged> {
         let windows = |r: &mut Reader<'_>, width_ms, max_rows| {
             let mut windows = Windows::default();
-            let take = |end, delta: &Delta| windows.add(end, delta.clone());
-            read(r, (layout, width_ms), max_rows, Wanted::ALL, &mut Delta::default(), take)?;
+            let take = |_, end, delta: &Delta| windows.add(end, delta.clone());
+            BlockReader::default().read(r, (layout, width_ms), max_rows, Wanted::ALL, take)?;
             Ok::<_, DecodeError>(windows)
         };
         if is_plain(value) {
-            let visible = family::open(BLOCK_V4, value, |r| windows(r, width_ms, MAX_WINDOWS))?;
+            let visible = family::open(BLOCK_V6, value, |r| windows(r, width_ms, MAX_WINDOWS))?;
             return Ok(Block { visible, hidden: Windows::default() });
         }
-        family::open(WITH_HIDDEN_V5, value, |r| {
+        family::open(WITH_HIDDEN_V7, value, |r| {
             r.varint()?;
             let hidden = windows(r, 1, MAX_HIDDEN)?;
             let visible =
@@ -133,7 +133,7 @@ mod tests {
     }
 
     const PINNED: [&str; 2] = [
-        "0504020201c21301010180080004010000000301000302c03e0101010101800800040100000003010003c360704c",
-        "05010102000101018008000401000000030100018f24831e",
+        "0704020201c21301010180080004010000000301000302c03e01010101018008000401000000030100035e6f72d5",
+        "070101020001010180080004010000000301000103524dd4",
     ];
 }

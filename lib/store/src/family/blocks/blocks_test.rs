@@ -1,8 +1,10 @@
-use proptest::collection::btree_map;
+use proptest::collection::{btree_map, btree_set};
 use proptest::prelude::*;
 use tributary_model::codec::hex;
 
 use super::*;
+use crate::delete::TimeRange;
+use crate::family::Damaged;
 
 const WIDTH_MS: i64 = 10_000;
 
@@ -45,6 +47,8 @@ fn key_round_trips_and_sorts_by_partition_before_layout() {
         layout: LayoutId(layout),
     };
     assert_eq!(BlockKey::decode(&key(-5, 9).row(3)), Some((key(-5, 9), 3)));
+    let suffix = KeySuffix { partition_ms: -5, layout: LayoutId(9), version: 3 };
+    assert_eq!(KeySuffix::of(&key(-5, 9).row(3)), Some(suffix));
     assert!(key(0, 9).row(9) < key(1, 1).row(1));
 }
 
@@ -119,42 +123,46 @@ proptest! {
     }
 
     #[test]
-    fn a_part_of_a_block_can_be_read(deltas in proptest::collection::vec(delta(), 3), after in 0..300i64, until in 0..300i64) {
+    fn parts_of_a_block_can_be_read(
+        deltas in proptest::collection::vec(delta(), 3),
+        bounds in btree_set(-2..140i64, 0..8),
+        values_after in -2..140i64,
+        sums: bool,
+    ) {
         let layout = Layout::default();
-        let windows = windows((1..=2 * CHUNK_WINDOWS as i64 + 1).map(|row| row * WIDTH_MS).zip(deltas.into_iter().cycle()));
-        let wanted = Wanted { after_ms: i64::MIN, until_ms: until * WIDTH_MS, buckets_after_ms: after * WIDTH_MS, sums: false };
-        let needed = |end: WindowEnd, delta: &Delta| {
-            (end, delta.count, delta.spans, (end.0 > wanted.buckets_after_ms).then(|| delta.buckets.clone()))
-        };
+        let ends = (1..=4 * CHUNK_WINDOWS as i64 + 1).map(|row| row * WIDTH_MS);
+        let windows = windows(ends.zip(deltas.into_iter().cycle()));
+        let bounds_ms = Vec::from_iter(bounds.into_iter().map(|row| row * WIDTH_MS));
+        let pairs = bounds_ms.iter().step_by(2).zip(bounds_ms.iter().skip(1).step_by(2));
+        let ranges = Vec::from_iter(pairs.map(|(&from_ms, &to_ms)| TimeRange { from_ms, to_ms }));
+        let wanted = Wanted { ranges: &ranges, values_after_ms: values_after * WIDTH_MS, sums };
+        let mut expected = Vec::new();
+        for (end, delta) in windows.iter() {
+            if ranges.iter().any(|range| range.contains(end.0)) {
+                let has_values = end.0 > wanted.values_after_ms;
+                let sum = if has_values && sums { delta.sum } else { 0 };
+                let buckets = if has_values { delta.buckets.clone() } else { Vec::new() };
+                expected.push((end, Delta { sum, buckets, ..*delta }));
+            }
+        }
         let value = encode(&windows, &layout, WIDTH_MS);
         let mut read = Vec::new();
-        each_window(&value, (&layout, WIDTH_MS), wanted, &mut Delta::default(), |end, delta| read.push(needed(end, delta))).expect("its own");
-        prop_assert_eq!(read, Vec::from_iter(windows.iter().take(until as usize).map(|(end, delta)| needed(end, delta))));
-    }
-
-    #[test]
-    fn only_windows_before_the_wanted_ones_are_skipped(deltas in proptest::collection::vec(delta(), 3), after in 0..300i64) {
-        let layout = Layout::default();
-        let windows = windows((1..=2 * CHUNK_WINDOWS as i64 + 1).map(|row| row * WIDTH_MS).zip(deltas.into_iter().cycle()));
-        let wanted = Wanted { after_ms: after * WIDTH_MS, until_ms: i64::MAX, buckets_after_ms: i64::MIN, sums: true };
-        let value = encode(&windows, &layout, WIDTH_MS);
-        let mut read = Vec::new();
-        each_window(&value, (&layout, WIDTH_MS), wanted, &mut Delta::default(), |end, delta| read.push((end, delta.clone()))).expect("its own");
-        let skipped = windows.iter().count() - read.len();
-        prop_assert!(skipped <= after as usize && after as usize - skipped < CHUNK_WINDOWS);
-        prop_assert_eq!(read, Vec::from_iter(windows.iter().skip(skipped).map(|(end, delta)| (end, delta.clone()))));
+        let take = |end, delta: &Delta| read.push((end, delta.clone()));
+        let passed = BlockReader::default().each_window(&value, (&layout, WIDTH_MS), wanted, take);
+        prop_assert_eq!(passed, Ok(expected.len()));
+        prop_assert_eq!(read, expected);
     }
 
     #[test]
     fn changed_bytes_are_rejected_or_decoded(deltas in proptest::collection::vec(delta(), 1..4), changes: [(usize, u8); 2]) {
         let layout = Layout::default();
         let mut w = Writer::new();
-        write(&windows((1..).map(|row| row * WIDTH_MS).zip(deltas)), &layout, WIDTH_MS, &mut w);
+        write(windows((1..).map(|row| row * WIDTH_MS).zip(deltas)).iter(), &layout, WIDTH_MS, &mut w);
         let mut bytes = w.into_bytes();
         let len = bytes.len();
         changes.into_iter().for_each(|(at, byte)| bytes[at % len] = byte);
-        let _ = decode(&super::super::seal(BLOCK_V4, |w| w.raw(&bytes)), &layout, WIDTH_MS);
+        let _ = decode(&super::super::seal(BLOCK_V6, |w| w.raw(&bytes)), &layout, WIDTH_MS);
     }
 }
 
-const PINNED: &str = "04039f9c01020002020200021802000b0000200001001b804000020034000000000000d0508d8e3112830f00000000000000055e901b386bc555bf07";
+const PINNED: &str = "06039f9c01020002020200021802000b0000200001001b804000020034000000000000d0508d8e3112830f00000000000000055e901b386b6b72953c";

@@ -19,8 +19,9 @@ use tributary_model::codec::{DecodeError, Reader, Writer};
 
 use super::bit_stream::{BitReader, BitWriter, PEEK_BITS, gamma_bits};
 
-/// The number of windows in a chunk.
-pub(super) const CHUNK_WINDOWS: usize = 128;
+/// The number of windows in a chunk. A reader that needs five minutes of a block, which are 30
+/// windows of 10 s, decodes at most two chunks.
+pub(super) const CHUNK_WINDOWS: usize = 32;
 
 /// The forms of a window, which are written in unary.
 const BY_SPAN: u32 = 0;

@@ -11,7 +11,7 @@ use crate::family::blocks::BlockKey;
 use crate::family::commit::checkpoint_of;
 use crate::family::exemplars::ExemplarKey;
 use crate::family::index::{PartKey, SeriesKind};
-use crate::family::recent::RecentRows;
+use crate::family::recent::{Kind, RecentRows};
 use crate::family::samples::SampleKey;
 use crate::family::{
     self, CutoffsByTenant, DAY, Day, KeyReader, Tier, TimePartition, after_key, after_prefix,
@@ -59,6 +59,8 @@ pub(crate) struct RecentRunCount {
     pub(crate) commits: u32,
     /// The last of these checkpoints.
     pub(crate) last: u64,
+    /// No window in these rows ends later. It is `i64::MAX` for rows from before the last start.
+    pub(crate) last_end_ms: i64,
 }
 
 impl Catalogue {
@@ -70,7 +72,11 @@ impl Catalogue {
             let (recent, _, last) = RecentRows::decode(key)?;
             let prefix = recent.prefix().done();
             // The number of checkpoints is unknown, so assume that the rows need merging.
-            let run_count = RecentRunCount { commits: u32::MAX, last: checkpoint_of(last) };
+            let run_count = RecentRunCount {
+                commits: u32::MAX,
+                last: checkpoint_of(last),
+                last_end_ms: i64::MAX,
+            };
             catalogue.recent_rows.insert(recent, run_count);
             Some(prefix)
         })
@@ -171,6 +177,14 @@ impl Catalogue {
             parts: parts.map(|(part, summary)| (part.clone(), *summary)).collect(),
             ..Catalogue::default()
         }
+    }
+
+    /// A time after which the tenant's raw blocks have no retained windows. A partition moves to
+    /// blocks only once a later one has recent rows, so this is the start of the last of those.
+    pub(crate) fn blocks_until_ms(&self, tenant: &Tenant) -> i64 {
+        let of_tenant = self.recent_rows_before(tenant, i64::MAX);
+        let of_deltas = of_tenant.filter(|recent| matches!(recent.kind, Kind::Deltas(_)));
+        of_deltas.map(|recent| recent.partition_ms).max().unwrap_or(i64::MAX)
     }
 
     /// A tenant's recent rows of partitions that begin before `before_ms`.

@@ -7,12 +7,11 @@ use std::ops::Range;
 
 use tributary_model::{Delta, WindowEnd};
 
-use crate::family::blocks::Counts;
 use crate::family::totals::CounterSum;
 
 #[derive(Clone, Debug, Default)]
 pub struct DeltaColumns {
-    pub(super) ends: Vec<WindowEnd>,
+    ends: Vec<WindowEnd>,
     /// This and `spans` are always as long as `ends`.
     count: Vec<u64>,
     spans: Vec<u64>,
@@ -136,15 +135,6 @@ impl DeltaColumns {
         }
     }
 
-    /// Adds some rows of counts. [`DeltaColumns::sort`] has to follow.
-    pub(super) fn extend(&mut self, counts: &Counts, rows: Range<usize>) {
-        let ends = &counts.ends[rows.clone()];
-        self.is_unsorted |= ends.first().is_some_and(|first| self.ends.last() >= Some(first));
-        self.ends.extend_from_slice(ends);
-        self.count.extend_from_slice(&counts.count[rows.clone()]);
-        self.spans.extend_from_slice(&counts.spans[rows]);
-    }
-
     /// Sorts the rows, and adds up those of the same window.
     pub(super) fn sort(&mut self) {
         if !std::mem::take(&mut self.is_unsorted) {
@@ -179,16 +169,6 @@ impl DeltaColumns {
             rearrange(column, &new_rows, ends.len(), u64::wrapping_add);
         }
         self.ends = ends;
-    }
-
-    /// Removes all rows, and keeps the memory.
-    pub(super) fn clear(&mut self) {
-        self.ends.clear();
-        self.sum.clear();
-        [&mut self.count, &mut self.spans]
-            .into_iter()
-            .chain(&mut self.buckets)
-            .for_each(Vec::clear);
     }
 
     fn delta(&self, row: usize) -> Delta {

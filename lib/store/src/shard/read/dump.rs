@@ -13,7 +13,8 @@ use tributary_model::{
 use tributary_proto::Digest;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::history_builder::{GroupHistory, HistoryVisitor, Projection};
+use super::windows::{WindowRequest, WindowVisitor};
+use crate::delete::TimeRange;
 use crate::shard::model::view::View;
 
 impl View {
@@ -30,10 +31,16 @@ impl View {
 
     async fn dump_groups(&self, tenant: &Tenant, content: &mut DeltaSet) -> disk::Result<()> {
         let (ids, groups): (Vec<_>, Vec<_>) = self.groups(tenant).await?.into_iter().unzip();
-        let projection =
-            Projection { sums: true, fine_after_ms: Some(i64::MIN), ..Projection::default() };
-        let mut dump = Dump { tenant, ids: &ids, groups, content };
-        self.read_histories(tenant, &ids, (i64::MIN, i64::MAX), &projection, None, &mut dump).await
+        let request = WindowRequest {
+            range: TimeRange::ALL,
+            sums: true,
+            buckets: true,
+            values_after_ms: i64::MIN,
+            counters: false,
+            cuts_ms: None,
+        };
+        let mut dump = Dump { tenant, ids: &ids, groups, group: 0, content };
+        self.read_windows(tenant, &ids, &request, &mut dump).await
     }
 
     /// A digest of the deltas and samples alone: equal for all shards that received the same data.
@@ -95,11 +102,18 @@ struct Dump<'a> {
     tenant: &'a Tenant,
     ids: &'a [GroupId],
     groups: Vec<Group>,
+    /// The index of the group that is being read.
+    group: usize,
     content: &'a mut DeltaSet,
 }
 
-impl HistoryVisitor for Dump<'_> {
-    fn window(&mut self, group: usize, layout: &Arc<Layout>, end: WindowEnd, delta: &Delta) {
+impl WindowVisitor for Dump<'_> {
+    fn begin(&mut self, group: usize, _: &[TimeRange]) {
+        self.group = group;
+    }
+
+    fn window(&mut self, layout: &Arc<Layout>, _: WindowEnd, end: WindowEnd, delta: &Delta) {
+        let group = self.group;
         let of_layout = self.content.tenant(self.tenant).layout(layout.id(), layout);
         let empty = || GroupContent { group: self.groups[group].clone(), windows: BTreeMap::new() };
         of_layout
@@ -112,5 +126,5 @@ impl HistoryVisitor for Dump<'_> {
             .merge(delta);
     }
 
-    fn history(&mut self, _: usize, _: &mut GroupHistory) {}
+    fn end(&mut self) {}
 }

@@ -9,6 +9,5 @@ mod dump;
 mod exemplars;
 pub(crate) mod find;
 pub(crate) mod history;
-pub(crate) mod history_builder;
-pub(crate) mod precision;
 mod samples;
+pub(crate) mod windows;

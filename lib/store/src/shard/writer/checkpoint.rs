@@ -90,7 +90,9 @@ impl Writer {
         self.deletes = input.deletes;
         let catalogue = Arc::make_mut(&mut self.catalogue);
         for recent in output.recent {
+            let last_end_ms = input.head.last_end_ms(&recent.tenant);
             let run_count = catalogue.recent_rows.entry(recent).or_default();
+            run_count.last_end_ms = run_count.last_end_ms.max(last_end_ms);
             run_count.commits = run_count.commits.saturating_add(1);
             run_count.last = row.id;
         }

@@ -319,7 +319,7 @@ fn sum_with(
 ) -> Result<CounterSum, Damaged> {
     let mut sum = added.clone();
     if let Some((_, value)) = existing.first() {
-        sum.add_value(value, Some(&Vec::from_iter(0..layout.buckets() as u16)))?;
+        sum.add_value(value, Some(layout.buckets()))?;
     }
     Ok(sum)
 }

@@ -41,7 +41,7 @@ impl Writer {
     fn recent_to_merge(&self, effort: CompactionEffort) -> impl Iterator<Item = MergeRecentRows> {
         self.catalogue.recent_rows.iter().filter_map(move |(recent, run_count)| {
             let has_ended = self.has_ended(recent);
-            let RecentRunCount { commits, last } = *run_count;
+            let RecentRunCount { commits, last, .. } = *run_count;
             // An ended partition may receive late data for a while: wait until none has come in for
             // some checkpoints.
             let is_settled =
@@ -61,7 +61,7 @@ impl Writer {
     }
 
     /// Whether a partition has ended: the tenant has newer data of the same kind, in a later
-    /// partition.
+    /// partition. Reads rely on this: see `Catalogue::blocks_until_ms`.
     fn has_ended(&self, recent: &RecentRows) -> bool {
         let following = self.catalogue.recent_rows.range(recent..).map(|(other, _)| other);
         let mut of_tenant = following.take_while(|other| other.tenant == recent.tenant);

@@ -60,7 +60,8 @@ pub(crate) struct LayoutBatch {
     pub(crate) layout: Arc<Layout>,
     /// When the last of its parts was received.
     pub(crate) received_ms: i64,
-    /// The end of its latest window.
+    /// The ends of its earliest and its latest window.
+    pub(crate) first_end: WindowEnd,
     pub(crate) last_end: WindowEnd,
     /// In ascending order.
     groups: Vec<GroupId>,
@@ -115,7 +116,7 @@ impl HeadBatch {
                     let family = Family::of_encoded(definition).unwrap_or_default();
                     let samples = samples_of(&family, &of_layout.layout);
                     let (days, windows) =
-                        days_of(deltas, samples, &mut of_tenant.ingested, &mut of_layout.last_end)?;
+                        days_of(deltas, samples, &mut of_tenant.ingested, of_layout)?;
                     let decoded_bytes = windows * 2 * size_of::<Delta>()
                         + deltas.bytes().len() * size_of::<(u16, u64)>();
                     of_tenant.decoded_bytes = of_tenant.decoded_bytes.max(decoded_bytes);
@@ -212,12 +213,12 @@ impl HeadBatch {
 }
 
 /// The days of a group's deltas (mostly one), and the number of its windows. Adds `samples` to
-/// `ingested` for each, and raises `last_end`.
+/// `ingested` for each, and widens the ends of `of_layout` to include them.
 fn days_of(
     deltas: Deltas<'_>,
     samples: u64,
     ingested: &mut SamplesByDay,
-    last_end: &mut WindowEnd,
+    of_layout: &mut LayoutBatch,
 ) -> Result<(Vec<Day>, usize), DecodeError> {
     let mut days = Vec::with_capacity(1);
     let mut windows = 0;
@@ -225,7 +226,8 @@ fn days_of(
         let day = Day::of(end.0);
         ingested.add(day, samples);
         windows += 1;
-        *last_end = end.max(*last_end);
+        of_layout.first_end = end.min(of_layout.first_end);
+        of_layout.last_end = end.max(of_layout.last_end);
         if days.last() != Some(&day) {
             days.push(day);
         }
@@ -322,6 +324,7 @@ impl LayoutBatch {
             id,
             layout,
             received_ms,
+            first_end: WindowEnd(i64::MAX),
             last_end: WindowEnd(i64::MIN),
             groups: Vec::new(),
             ends: Vec::new(),
@@ -338,6 +341,7 @@ impl LayoutBatch {
 
     fn merged(&self, later: &LayoutBatch) -> Self {
         let mut merged = LayoutBatch::new(self.id, self.layout.clone(), later.received_ms);
+        merged.first_end = self.first_end.min(later.first_end);
         merged.last_end = self.last_end.max(later.last_end);
         merged.deltas.reserve_exact(self.deltas.len() + later.deltas.len());
         let mut mine = self.groups().peekable();

@@ -17,7 +17,7 @@ mod batch;
 mod pending_index;
 mod samples;
 
-pub(crate) use batch::{HeadBatch, LayoutBatch, TenantBatch};
+pub(crate) use batch::{BatchCursor, HeadBatch, LayoutBatch, TenantBatch};
 pub(crate) use pending_index::IndexEntry;
 pub(crate) use samples::HeadPoints;
 
@@ -82,6 +82,12 @@ impl Head {
     /// The same, each with the number of entries applied up to it.
     pub(crate) fn by_entry(&self, tenant: &Tenant) -> impl Iterator<Item = (u64, &TenantBatch)> {
         self.batches.iter().filter_map(|batch| Some((batch.until(), batch.tenant(tenant)?)))
+    }
+
+    /// The end of a tenant's latest window, in any layout.
+    pub(crate) fn last_end_ms(&self, tenant: &Tenant) -> i64 {
+        let layouts = self.of_tenant(tenant).flat_map(|of_tenant| &of_tenant.layouts);
+        layouts.map(|of_layout| of_layout.last_end.0).max().unwrap_or(i64::MIN)
     }
 
     pub(crate) fn tenants(&self) -> Vec<&Tenant> {

@@ -1,0 +1,189 @@
+//! Decodes those windows of a block that lie in some ranges of time.
+
+use tributary_model::codec::{DecodeError, Reader};
+use tributary_model::{Delta, Layout, WindowEnd};
+
+use super::buckets::{CHUNK_WINDOWS, ChunkReader};
+use super::sums::Sums;
+use super::{BLOCK_V6, rows};
+use crate::delete::TimeRange;
+use crate::family::{self, Damaged, MAX_WINDOWS, column};
+
+/// The windows of a block that a reader needs, and which of their values.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Wanted<'a> {
+    /// In ascending order, and without overlaps.
+    pub(crate) ranges: &'a [TimeRange],
+    /// Windows that end at this time or before are passed without their sum and buckets.
+    pub(crate) values_after_ms: i64,
+    /// Whether later windows get their sum. They always get their buckets, from which it is
+    /// computed.
+    pub(crate) sums: bool,
+}
+
+impl Wanted<'_> {
+    pub(crate) const ALL: Wanted<'static> =
+        Wanted { ranges: &[TimeRange::ALL], values_after_ms: i64::MIN, sums: true };
+}
+
+/// Decodes blocks. It keeps its memory from one to the next.
+#[derive(Default)]
+pub(crate) struct BlockReader {
+    ends: Vec<WindowEnd>,
+    gaps: Vec<u64>,
+    spans: Vec<u64>,
+    weights: Vec<u64>,
+    remainders: Vec<u64>,
+    delta: Delta,
+}
+
+impl BlockReader {
+    /// Passes the wanted windows of a block that [is plain](super::is_plain) to `take`, in
+    /// ascending order. Returns their number.
+    #[inline]
+    pub(crate) fn each_window(
+        &mut self,
+        value: &[u8],
+        (layout, width_ms): (&Layout, i64),
+        wanted: Wanted<'_>,
+        mut take: impl FnMut(WindowEnd, &Delta),
+    ) -> Result<usize, Damaged> {
+        family::open(BLOCK_V6, value, |r| {
+            self.read(r, (layout, width_ms), MAX_WINDOWS, wanted, |_, end, delta| take(end, delta))
+        })
+    }
+
+    /// The same for a block without its envelope. `take` also gets the index of each window. If no
+    /// range overlaps the block, all that `r` has left is skipped.
+    #[inline]
+    pub(super) fn read(
+        &mut self,
+        r: &mut Reader<'_>,
+        (layout, width_ms): (&Layout, i64),
+        max_rows: u64,
+        wanted: Wanted<'_>,
+        mut take: impl FnMut(usize, WindowEnd, &Delta),
+    ) -> Result<usize, DecodeError> {
+        let rows = rows(r, max_rows)?;
+        self.read_ends(r, rows, width_ms)?;
+        let BlockReader { ends, spans, weights, remainders, delta, .. } = self;
+        let extent = TimeRange { from_ms: ends[0].0.saturating_sub(1), to_ms: ends[rows - 1].0 };
+        let ranges = extent.overlapping(wanted.ranges);
+        let Some(last_range) = ranges.last() else { return r.raw(r.left()).map(|_| 0) };
+        for values in [&mut *spans, &mut *weights, &mut *remainders] {
+            column::read_into(r, rows, values)?;
+            values.resize(rows, 0);
+        }
+        let encoded_sums = r.bytes()?;
+        let needs_sums = wanted.sums && wanted.values_after_ms < last_range.to_ms.min(extent.to_ms);
+        let sums = needs_sums.then(|| Sums::decode(encoded_sums, rows, layout)).transpose()?;
+        let count =
+            |row: usize| spans[row].wrapping_mul(weights[row]).wrapping_add(remainders[row]);
+        let rows_until = |time_ms: i64| ends.partition_point(|end| end.0 <= time_ms);
+        let first_with_values = rows_until(wanted.values_after_ms);
+        let mut chunks = Chunks::new(r, spans, weights, layout);
+        let mut passed = 0;
+        for range in ranges {
+            let first = rows_until(range.from_ms);
+            let until = rows_until(range.to_ms).max(first);
+            passed += until - first;
+            delta.clear();
+            for (row, end) in (first..).zip(&ends[first..until]) {
+                delta.spans = spans[row];
+                delta.count = count(row);
+                if row >= first_with_values {
+                    chunks.read(row, &mut delta.buckets)?;
+                    if let Some(sums) = &sums {
+                        delta.sum = sums.of(row, &delta.buckets);
+                    }
+                }
+                take(row, *end, delta);
+            }
+        }
+        chunks.finish().map(|()| passed)
+    }
+
+    fn read_ends(
+        &mut self,
+        r: &mut Reader<'_>,
+        rows: usize,
+        width_ms: i64,
+    ) -> Result<(), DecodeError> {
+        let mut end = r.signed()?;
+        column::read_into(r, rows - 1, &mut self.gaps)?;
+        self.gaps.resize(rows - 1, 0);
+        let windows: i128 = self.gaps.iter().map(|gap| i128::from(*gap) + 1).sum();
+        if i64::try_from(i128::from(end) + windows * i128::from(width_ms)).is_err() {
+            return Err(DecodeError::Bad("block: window"));
+        }
+        self.ends.clear();
+        self.ends.push(WindowEnd(end));
+        self.ends.extend(self.gaps.iter().map(|gap| {
+            end = end.wrapping_add((*gap as i64).wrapping_add(1).wrapping_mul(width_ms));
+            WindowEnd(end)
+        }));
+        Ok(())
+    }
+}
+
+/// The chunks of a block's buckets. Those without a wanted window are skipped.
+struct Chunks<'a, 'v> {
+    r: &'a mut Reader<'v>,
+    spans: &'a [u64],
+    weights: &'a [u64],
+    /// The number of buckets in the layout.
+    buckets: usize,
+    /// The chunk that was begun last. `None` if none of its windows has buckets.
+    current: Option<ChunkReader<'v>>,
+    /// The windows of that chunk that have not been decoded are `next_row..end_row`.
+    next_row: usize,
+    end_row: usize,
+}
+
+impl<'a, 'v> Chunks<'a, 'v> {
+    fn new(r: &'a mut Reader<'v>, spans: &'a [u64], weights: &'a [u64], layout: &Layout) -> Self {
+        let buckets = layout.buckets();
+        Chunks { r, spans, weights, buckets, current: None, next_row: 0, end_row: 0 }
+    }
+
+    /// Decodes the buckets of a window. Windows must be asked for in ascending order.
+    #[inline(always)]
+    fn read(&mut self, row: usize, into: &mut Vec<(u16, u64)>) -> Result<(), DecodeError> {
+        if row >= self.end_row {
+            let encoded = self.skip_to(row)?;
+            self.current = ChunkReader::new(encoded, self.buckets)?;
+        }
+        let Some(chunk) = &mut self.current else {
+            into.clear();
+            return Ok(());
+        };
+        // A window's bits begin where those of the window before it end.
+        while self.next_row <= row {
+            chunk.read(self.spans[self.next_row], self.weights[self.next_row], into)?;
+            self.next_row += 1;
+        }
+        Ok(())
+    }
+
+    /// Moves on to the chunk that has this window, and returns its bytes.
+    fn skip_to(&mut self, row: usize) -> Result<&'v [u8], DecodeError> {
+        let is_used_up = self.next_row == self.end_row;
+        if let Some(chunk) = self.current.take()
+            && is_used_up
+        {
+            chunk.finish()?;
+        }
+        let mut encoded: &[u8] = &[];
+        while self.end_row <= row {
+            encoded = self.r.bytes()?;
+            self.next_row = self.end_row;
+            self.end_row = (self.end_row + CHUNK_WINDOWS).min(self.spans.len());
+        }
+        Ok(encoded)
+    }
+
+    /// Skips the remaining chunks.
+    fn finish(mut self) -> Result<(), DecodeError> {
+        self.skip_to(self.spans.len() - 1).map(drop)
+    }
+}

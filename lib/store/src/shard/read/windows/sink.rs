@@ -1,0 +1,95 @@
+//! The last step of a decoded window, on its way to the visitor or into the opening sum.
+
+use std::sync::Arc;
+
+use tributary_model::{Delta, Layout, WindowEnd};
+
+use super::plan::ReadPlan;
+use super::visitor::WindowVisitor;
+use crate::delete::TimeRange;
+use crate::family::blocks::Block;
+use crate::family::totals::CounterSum;
+use crate::family::{RetentionCutoffs, Tier};
+
+/// Takes the windows of one row or batch. It adds those before the range to the opening sum, and
+/// passes the others to the visitor.
+pub(super) struct Sink<'s, V> {
+    layout: &'s Arc<Layout>,
+    opening: &'s mut CounterSum,
+    visitor: &'s mut V,
+    from_ms: i64,
+    needs_buckets: bool,
+    cutoffs: RetentionCutoffs,
+    /// Windows that end at this time or before belong to a coarser tier than that of their row.
+    coarser_to_ms: i64,
+}
+
+impl<'s, V: WindowVisitor> Sink<'s, V> {
+    pub(super) fn new(
+        plan: &ReadPlan<'_>,
+        layout: &'s Arc<Layout>,
+        opening: &'s mut CounterSum,
+        tier: Tier,
+        visitor: &'s mut V,
+    ) -> Self {
+        let cutoffs = plan.range.cutoffs;
+        Sink {
+            layout,
+            opening,
+            visitor,
+            from_ms: plan.range.from_ms,
+            needs_buckets: plan.request.buckets,
+            cutoffs,
+            coarser_to_ms: cutoffs.gone_ms(tier),
+        }
+    }
+
+    #[inline(always)]
+    pub(super) fn add(&mut self, mut first: WindowEnd, mut last: WindowEnd, delta: &Delta) {
+        if last.0 <= self.from_ms {
+            return self.add_to_opening(delta);
+        }
+        if last.0 <= self.coarser_to_ms {
+            first = self.cutoffs.window(first);
+            last = self.cutoffs.window(last);
+        }
+        self.visitor.window(self.layout, first, last, delta);
+    }
+
+    #[inline]
+    fn add_to_opening(&mut self, delta: &Delta) {
+        if self.needs_buckets {
+            self.opening.add_delta(delta, usize::from);
+        } else {
+            self.opening.add_totals([delta.count.into(), delta.spans.into(), delta.sum]);
+        }
+    }
+
+    /// Adds the windows of a decoded block that lie in `ranges`, and returns their number.
+    pub(super) fn add_block(
+        &mut self,
+        block: &Block,
+        ranges: &[TimeRange],
+        with_hidden: bool,
+    ) -> usize {
+        let is_wanted = |end: WindowEnd| {
+            let at = ranges.partition_point(|range| range.to_ms < end.0);
+            ranges.get(at).is_some_and(|range| range.contains(end.0))
+        };
+        let mut passed = 0;
+        for (end, delta) in block.visible.iter().filter(|(end, _)| is_wanted(*end)) {
+            self.add(end, end, delta);
+            passed += 1;
+        }
+        if with_hidden {
+            for (end, delta) in block.hidden.iter().filter(|(end, _)| is_wanted(*end)) {
+                if end.0 <= self.from_ms {
+                    self.add_to_opening(delta);
+                } else {
+                    self.visitor.hidden(self.layout, self.cutoffs.window(end), delta);
+                }
+            }
+        }
+        passed
+    }
+}

@@ -1,0 +1,34 @@
+//! The receiver of the windows that a read decodes.
+
+use std::sync::Arc;
+
+use tributary_model::{Delta, Layout, WindowEnd};
+
+use crate::delete::TimeRange;
+use crate::family::totals::CounterSum;
+
+/// Receives the windows of one group after the other: see
+/// [`View::read_windows`](crate::View::read_windows).
+///
+/// A group's windows come in any order, but mostly in ascending runs, and the same end may come
+/// several times. Each layout is the `Arc` that [`View::layouts`](crate::View::layouts) returns, so
+/// layouts can be told apart by their address.
+pub trait WindowVisitor {
+    /// Begins the group with this index. `deleted` has the ranges of its deletes, in their order.
+    fn begin(&mut self, group: usize, deleted: &[TimeRange]);
+
+    /// Receives a window, or the sum of several. `first` and `last` are the ends of the first and
+    /// the last of them that have spans. If `delta.count` is 0, none has spans, and both are the
+    /// end of one of them.
+    fn window(&mut self, layout: &Arc<Layout>, first: WindowEnd, last: WindowEnd, delta: &Delta);
+
+    /// Receives a deleted window, if the request is for counters.
+    fn hidden(&mut self, _layout: &Arc<Layout>, _end: WindowEnd, _delta: &Delta) {}
+
+    /// Receives a part of the sum of all deltas before the range, if the request is for counters.
+    /// Its buckets are the fine ones of the layout.
+    fn opening(&mut self, _layout: &Arc<Layout>, _sum: &CounterSum) {}
+
+    /// Ends the group.
+    fn end(&mut self);
+}
