@@ -12,3 +12,4 @@ mod moves;
 mod refused_start;
 mod scrub;
 mod support;
+mod windows;
