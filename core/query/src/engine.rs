@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, try_join_all};
+use futures::future::BoxFuture;
 use promql_parser::parser::value::ValueType;
 use tokio::sync::Mutex;
 use tributary_access::{Share, Slot};
@@ -17,18 +17,14 @@ use crate::annotations::Annotations;
 use crate::answer::{QueryResult, RangeSeries, Sample, Value};
 use crate::error::Error;
 use crate::eval::{
-    Computed, Evaluation, Frame, KeyOf, Meter, Outcome, Progress, Samples, Selected, is_stale,
-    order, prepare,
+    Evaluation, Frame, KeyOf, Meter, Outcome, Progress, Samples, Selected, is_stale, order, prepare,
 };
+use crate::fetcher::Fetcher;
 use crate::memory::MemoryCheck;
 use crate::options::Options;
 use crate::parse::parse;
-use crate::plan::{KeptFirst, Plan, Selector, compile};
-use crate::source::{
-    AggregatedSeries, Grouping, MAX_HOLD_MS, Selection, Series, SeriesSet, SeriesSource,
-    SourceError, TimeMs,
-};
-use crate::statistic_series::statistic_series;
+use crate::plan::{KeptFirst, Plan, compile};
+use crate::source::{Grouping, MAX_HOLD_MS, Selection, Series, SeriesSource, TimeMs};
 use crate::steps::Steps;
 
 /// Options that a client may set for one query.
@@ -207,13 +203,22 @@ impl<'a> Work<'a> {
                 self.wait_as_large().await;
             }
             let subqueries = self.subqueries(&mut plan, steps).await?;
-            let (mut data, mut notes) = self.fetch(&plan, steps).await?;
+            let lookback = millis(self.options.lookback);
+            let fetcher = Fetcher {
+                options: self.options,
+                source: self.source,
+                tenant: self.tenant,
+                meter: &self.meter,
+                steps,
+                lookback,
+                only_complete: !self.params.latency_offset_zero,
+            };
+            let (mut data, mut notes) = fetcher.fetch(&plan.selectors).await?;
             for (index, series, found) in subqueries {
                 self.meter.take(series.iter().map(Series::size).sum())?;
                 data[index] = Selected::Samples(prepare(series, true, &mut notes)?.into());
                 notes.merge(found);
             }
-            let lookback = millis(self.options.lookback);
             let mut evaluation = Evaluation::new(plan, data, steps, lookback, self.meter.clone());
             while let Progress::More(computed) = evaluation.advance()? {
                 cells += computed;
@@ -277,97 +282,6 @@ impl<'a> Work<'a> {
             all.push((index, series, notes));
         }
         Ok(all)
-    }
-
-    async fn fetch(
-        &self,
-        plan: &Plan,
-        steps: Steps,
-    ) -> Result<(Vec<Selected>, Annotations), Error> {
-        let fetcher = Fetcher {
-            options: self.options,
-            source: self.source,
-            tenant: self.tenant,
-            steps,
-            lookback: millis(self.options.lookback),
-            only_complete: !self.params.latency_offset_zero,
-        };
-        let mut notes = Annotations::default();
-        let mut data: Vec<Option<Selected>> = Vec::with_capacity(plan.selectors.len());
-        for selectors in plan.selectors.chunks(self.options.parallel_selections.max(1)) {
-            // At a fixed time, the samples are read once for all steps.
-            let aggregated = selectors.iter().map(|selector| fetcher.aggregate(selector));
-            for series in try_join_all(aggregated).await? {
-                let computed = series.map(|(mut series, is_statistic)| {
-                    notes.add_source(&mut series.warnings, &mut series.infos);
-                    let selected =
-                        if is_statistic { Selected::Statistic } else { Selected::Computed };
-                    Computed::new(series, steps.count(), &self.meter).map(selected)
-                });
-                data.push(computed.transpose()?);
-            }
-        }
-        // The others need samples. Some may share theirs.
-        let needs_samples = |index: &usize| data[*index].is_none();
-        let same =
-            |a: usize, b: usize| a == b || plan.selectors[a].needs_same_samples(&plan.selectors[b]);
-        let waiting: Vec<usize> = (0..data.len()).filter(needs_samples).collect();
-        let is_first =
-            |index: &usize| !waiting.iter().any(|other| other < index && same(*other, *index));
-        let first: Vec<usize> = waiting.iter().copied().filter(is_first).collect();
-        for selected in first.chunks(self.options.parallel_selections.max(1)) {
-            let series = selected.iter().map(|index| fetcher.series(&plan.selectors[*index]));
-            for (index, mut set) in selected.iter().zip(try_join_all(series).await?) {
-                notes.add_source(&mut set.warnings, &mut set.infos);
-                self.meter.take_read(set.series.iter().map(Series::size).sum())?;
-                let samples: Arc<[_]> =
-                    prepare(set.series, self.params.latency_offset_zero, &mut notes)?.into();
-                for other in waiting.iter().filter(|other| same(**other, *index)) {
-                    data[*other] = Some(Selected::Samples(samples.clone()));
-                }
-            }
-        }
-        Ok((data.into_iter().flatten().collect(), notes))
-    }
-}
-
-/// Reads the data of a query's selectors.
-struct Fetcher<'a> {
-    options: &'a Options,
-    source: &'a dyn SeriesSource,
-    tenant: &'a Tenant,
-    steps: Steps,
-    lookback: TimeMs,
-    /// Whether evaluation times are moved back to complete data.
-    only_complete: bool,
-}
-
-impl Fetcher<'_> {
-    /// `None` if the source cannot compute the selector's function and its aggregation. Also
-    /// returns whether the result is that of the selector's statistic.
-    async fn aggregate(
-        &self,
-        selector: &Selector,
-    ) -> Result<Option<(AggregatedSeries, bool)>, SourceError> {
-        let Fetcher { options, source, tenant, steps, lookback, only_complete } = *self;
-        let request = selector.aggregate_request(tenant, steps, lookback, only_complete);
-        let Some(request) = request.filter(|_| selector.at.is_none()) else { return Ok(None) };
-        if let Some(statistic) = selector.statistic.filter(|_| options.fine_quantiles)
-            && let Some(series) =
-                statistic_series(source, &request, statistic, options.max_samples).await?
-        {
-            return Ok(Some((series, true)));
-        }
-        Ok(source.aggregate(&request).await?.map(|series| (series, false)))
-    }
-
-    async fn series(&self, selector: &Selector) -> Result<SeriesSet, SourceError> {
-        if selector.subquery.is_some() {
-            return Ok(SeriesSet::default());
-        }
-        let hold = if self.only_complete { MAX_HOLD_MS } else { 0 };
-        let selection = selector.selection(self.tenant, self.steps, self.lookback, hold);
-        self.source.select(&selection).await
     }
 }
 

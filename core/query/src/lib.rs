@@ -26,6 +26,7 @@ mod callees;
 mod engine;
 mod error;
 mod eval;
+mod fetcher;
 mod fine;
 pub mod json;
 mod memory;
@@ -38,7 +39,6 @@ pub mod report;
 mod shared_histogram;
 pub mod source;
 pub mod span_series;
-mod statistic_series;
 mod steps;
 mod syntax;
 

@@ -14,8 +14,9 @@ use crate::memory::MemoryCheck;
 pub struct Options {
     /// The maximum age of a sample that an instant selector returns (Prometheus's lookback delta).
     pub lookback: Duration,
-    /// Whether `histogram_quantile` and `histogram_fraction` use the fine buckets of span metrics.
-    pub fine_quantiles: bool,
+    /// Whether deltas are treated like the samples of a scraped counter. `rate` and `increase` then
+    /// extrapolate, and quantiles are interpolated between the classic buckets.
+    pub prometheus_semantics: bool,
     /// The step of subqueries that name none.
     pub subquery_step: Duration,
     /// The maximum number of steps of a range query, counted as in Prometheus.
@@ -60,7 +61,7 @@ impl Default for Options {
         let processors = available_parallelism().map_or(1, NonZero::get);
         Options {
             lookback: Duration::from_secs(5 * 60),
-            fine_quantiles: true,
+            prometheus_semantics: false,
             subquery_step: Duration::from_secs(60),
             max_points: 11_000,
             max_samples: 50_000_000,

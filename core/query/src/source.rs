@@ -1,19 +1,20 @@
 //! The interface through which the engine reads series.
 //!
-//! A source returns the series of a selection as columns: sorted timestamps and values. The engine
-//! does not need to know whether they were stored as samples or computed from span metric deltas;
-//! for the latter it only needs the time up to which they are complete.
+//! A source returns the series of a selection as columns: sorted timestamps and values. For most
+//! functions, the engine does not need to know whether they were stored as samples or computed from
+//! deltas; for the latter it only needs the time up to which they are complete.
 //!
-//! A source may also compute an aggregation by itself, so that only its result needs to become
-//! series.
+//! `rate` and `increase` of deltas are exact, and the source computes them itself, together with the
+//! aggregation that follows. The engine then applies Prometheus's formula only to stored samples.
 //!
 //! ```text
-//! Engine ── AggregateRequest{tenant, matchers, steps, function, aggregation} ──▶ SeriesSource
-//!        ◀─ AggregatedSeries{labels + rows} ─
-//!        ── Selection{tenant, matchers, times} ──▶
+//! Engine ── Selection{tenant, matchers, times} ──▶ SeriesSource
 //!        ◀─ SeriesSet{series: labels + columns, warnings} ─
+//!        ── AggregateRequest{tenant, matchers, steps, function, aggregation} ──▶
+//!        ◀─ AggregatedSeries{labels + rows} ─
 //! ```
 
+use std::iter::repeat_n;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -21,7 +22,7 @@ use tributary_model::{Exemplar, Labels, Point, SampleExemplar, SampleValue, Tena
 use tributary_store::Matcher;
 
 pub use crate::error::SourceError;
-use crate::fine::FineHistograms;
+use crate::fine::{FineHistograms, Statistic};
 use crate::memory::{MemoryCheck, MemoryDenied};
 use crate::native_column::NativeColumn;
 use crate::shared_histogram::SharedHistogram;
@@ -71,35 +72,19 @@ impl AggregateRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SampleFunction {
     /// The latest sample.
-    Latest {
-        lookback_ms: TimeMs,
-    },
-    Increase {
-        range_ms: TimeMs,
-    },
+    Latest { lookback_ms: TimeMs },
+    /// The sum of the deltas whose windows lie in the range.
+    Increase { range_ms: TimeMs },
     /// The increase per second.
-    Rate {
-        range_ms: TimeMs,
-    },
-    /// The sum of the deltas whose windows end in the range: an increase without extrapolation.
-    /// PromQL has no name for it.
-    Count {
-        range_ms: TimeMs,
-    },
+    Rate { range_ms: TimeMs },
 }
 
 impl SampleFunction {
     pub(crate) fn range_ms(self) -> TimeMs {
         match self {
             SampleFunction::Latest { lookback_ms } => lookback_ms,
-            SampleFunction::Increase { range_ms }
-            | SampleFunction::Rate { range_ms }
-            | SampleFunction::Count { range_ms } => range_ms,
+            SampleFunction::Increase { range_ms } | SampleFunction::Rate { range_ms } => range_ms,
         }
-    }
-
-    pub(crate) fn is_count(self) -> bool {
-        matches!(self, SampleFunction::Count { .. })
     }
 
     pub(crate) fn is_latest(self) -> bool {
@@ -134,9 +119,13 @@ pub enum Grouping {
 /// The answer to an [`AggregateRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AggregatedSeries {
-    /// The name of the metric that the values were computed from.
+    /// The name of the metric that the values were computed from, if the request names one.
     pub metric: String,
-    /// The labels of each series, or of each histogram without `le`. No two are equal.
+    /// Whether the request's aggregation was left to the caller, as it is for several metrics at
+    /// once. A sum of one span metric never needs it.
+    pub needs_aggregation: bool,
+    /// The labels of each series, or of each histogram without `le`. No two are equal. Series that
+    /// were not aggregated have the name of their metric.
     pub labels: Vec<Labels>,
     /// The `le` of all buckets, if the answer consists of histograms.
     pub bounds: Option<Vec<String>>,
@@ -148,6 +137,49 @@ pub struct AggregatedSeries {
     pub present: Vec<bool>,
     pub warnings: Vec<String>,
     pub infos: Vec<String>,
+}
+
+impl AggregatedSeries {
+    /// Adds a series without values, and returns the index of its first cell.
+    pub(crate) fn add_row(&mut self, labels: Labels, steps: usize) -> usize {
+        let first = self.values.len();
+        self.labels.push(labels);
+        self.values.resize(first + steps, 0.0);
+        self.present.resize(first + steps, false);
+        first
+    }
+
+    /// Adds the series of another answer, each bucket as a series of its own. This answer must have
+    /// no `bounds`.
+    pub(crate) fn append(&mut self, other: AggregatedSeries, steps: usize) {
+        for (cell, histogram) in other.natives.iter() {
+            self.natives.set(self.values.len() + cell, Some(histogram.clone()));
+        }
+        self.values.extend(other.values);
+        self.warnings.extend(other.warnings);
+        self.infos.extend(other.infos);
+        let Some(bounds) = other.bounds else {
+            self.labels.extend(other.labels);
+            self.present.extend(other.present);
+            return;
+        };
+        for (labels, present) in other.labels.iter().zip(other.present.chunks_exact(steps)) {
+            for bound in &bounds {
+                let mut labels = labels.clone();
+                labels.set("le", bound);
+                self.labels.push(labels);
+                self.present.extend(present);
+            }
+        }
+    }
+
+    /// Turns the answer for one evaluation time into that for several, as the `@` modifier does.
+    pub(crate) fn repeat(&mut self, steps: usize) {
+        let cells = (0..self.values.len()).flat_map(|cell| repeat_n(cell, steps));
+        self.natives = self.natives.select(cells);
+        self.values = self.values.iter().flat_map(|value| repeat_n(*value, steps)).collect();
+        self.present = self.present.iter().flat_map(|present| repeat_n(*present, steps)).collect();
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -252,22 +284,42 @@ pub type LabelVisitor<'a> = &'a (dyn Fn(&Labels) + Sync);
 pub trait SeriesSource: Send + Sync {
     async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError>;
 
-    /// Computes an aggregation. `None` if the source cannot do so: then the engine selects the
-    /// series and computes it.
+    /// Whether [`aggregate`](Self::aggregate) computes this request for the data that is stored as
+    /// deltas. If not, the engine selects all series and computes it.
+    fn computes(&self, _request: &AggregateRequest) -> bool {
+        false
+    }
+
+    /// Selects the series that [`aggregate`](Self::aggregate) leaves out: those of stored samples.
+    async fn select_stored(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
+        self.select(selection).await
+    }
+
+    /// Computes a request from the data that is stored as deltas.
     async fn aggregate(
         &self,
         _request: &AggregateRequest,
-    ) -> Result<Option<AggregatedSeries>, SourceError> {
-        Ok(None)
+    ) -> Result<AggregatedSeries, SourceError> {
+        Ok(AggregatedSeries::default())
     }
 
-    /// Adds up the fine buckets of the histograms that the request selects. Its aggregation has to
-    /// be a sum, or `None`, and its function may not be `Latest`. Returns `None` if the request
-    /// selects anything else than all `_bucket` series of one span metric.
+    /// Adds up the fine buckets, the calls and the durations of the spans that the request selects,
+    /// in one pass. The request has to select all `_bucket` series of one span metric. Its
+    /// aggregation is taken for a sum, and its function may not be `Latest`.
     async fn fine_histograms(
         &self,
         _request: &AggregateRequest,
-    ) -> Result<Option<FineHistograms>, SourceError> {
+    ) -> Result<FineHistograms, SourceError> {
+        Ok(FineHistograms::default())
+    }
+
+    /// Computes a statistic of the same histograms, without holding all of them in memory. Returns
+    /// `None` if the request selects any other deltas.
+    async fn statistic(
+        &self,
+        _request: &AggregateRequest,
+        _statistic: Statistic,
+    ) -> Result<Option<AggregatedSeries>, SourceError> {
         Ok(None)
     }
 

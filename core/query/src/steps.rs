@@ -17,11 +17,6 @@ pub struct Steps {
 }
 
 impl Steps {
-    /// The steps with these indexes, of which there must be some.
-    pub(crate) fn part(self, indexes: std::ops::Range<usize>) -> Self {
-        Steps { start: self.at(indexes.start), end: self.at(indexes.end - 1), ..self }
-    }
-
     /// The one evaluation time of an instant query.
     pub fn instant(time: TimeMs) -> Self {
         Steps { start: time, end: time, step: 1 }

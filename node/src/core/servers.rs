@@ -182,7 +182,7 @@ impl CoreProcess {
         let engine = Engine::new(query::Options {
             max_samples: config.query.max_points(),
             memory: query::MemoryCheck::new(crate::options::check_query_memory),
-            fine_quantiles: config.query.fine_quantiles,
+            prometheus_semantics: config.query.prometheus_semantics,
             ..query::Options::default()
         });
         let clock = self.process.clock();

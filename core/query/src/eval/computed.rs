@@ -1,6 +1,6 @@
 //! The results of aggregations that the source computed.
 
-use tributary_model::Labels;
+use tributary_model::{Labels, METRIC_NAME};
 
 use super::frame::{Columns, Frame};
 use super::histogram::histograms::Histograms;
@@ -49,10 +49,16 @@ impl Computed {
 
     /// Adds a note if the metric does not have the name of a counter.
     pub(crate) fn check_name(&self, notes: &mut Annotations) {
-        let is_counter = COUNTER_ENDINGS.iter().any(|ending| self.metric.ends_with(ending));
+        let is_counter = self.metric.is_empty()
+            || COUNTER_ENDINGS.iter().any(|ending| self.metric.ends_with(ending));
         if !self.labels.is_empty() && !is_counter && self.columns.natives().is_empty() {
             notes.possible_non_counter(&self.metric);
         }
+    }
+
+    /// Removes the name from series that all have the same one.
+    pub(crate) fn drop_name(&mut self) {
+        self.labels.iter_mut().for_each(|labels| _ = labels.remove(METRIC_NAME));
     }
 
     pub(crate) fn cells(&self) -> usize {
@@ -62,6 +68,14 @@ impl Computed {
     /// Takes the series out.
     pub(crate) fn take(&mut self) -> Self {
         std::mem::take(self)
+    }
+
+    pub(crate) fn into_frame(self, meter: &Meter) -> Result<Frame, Error> {
+        let Computed { labels, bounds, columns, .. } = self;
+        match bounds {
+            Some(bounds) => Histograms { labels, bounds, columns }.into_frame(meter),
+            None => Ok(Frame { labels, columns }),
+        }
     }
 
     pub(crate) fn into_operand(self) -> Operand {

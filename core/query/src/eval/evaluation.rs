@@ -59,6 +59,9 @@ enum RootState {
 pub(crate) enum Selected {
     /// The samples, to which the selector's function and its aggregation must be applied.
     Samples(Arc<[Samples]>),
+    /// Stored samples, and the function's result for each series of deltas, with its name. The
+    /// aggregation must be applied to both.
+    Both { stored: Arc<[Samples]>, deltas: Frame },
     /// The result, and the metric that it was computed from.
     Computed(Computed),
     /// The result of the selector's statistic, which replaces that of the next operation.
@@ -140,7 +143,7 @@ impl Evaluation {
                     Selected::Samples(series) => {
                         Outcome::Matrix(raw_samples(series, ranges, &self.meter)?)
                     }
-                    Selected::Computed(_) | Selected::Statistic(_) => return Err(wrong_operands()),
+                    _ => return Err(wrong_operands()),
                 }
             }
             RootState::Program { mut stack, .. } => match (stack.pop(), stack.is_empty()) {
@@ -161,6 +164,7 @@ impl Evaluation {
             Op::Number(value) => self.number(value),
             Op::Time => self.time(),
             Op::Select(id) => self.select(id),
+            Op::AddDeltas(id) => self.add_deltas(id),
             Op::Negate => self.negate(),
             Op::VectorOf => self.vector_of_scalar(),
             Op::ScalarOf => self.scalar_of_vector(),
@@ -396,11 +400,8 @@ impl Evaluation {
         }
         let selector = &self.selectors[id.0];
         let series = match &mut self.data[id.0] {
-            Selected::Samples(series) => Arc::clone(series),
+            Selected::Samples(series) | Selected::Both { stored: series, .. } => Arc::clone(series),
             Selected::Computed(computed) | Selected::Statistic(computed) => {
-                if selector.function.is_some_and(RangeFunction::of_counter) {
-                    computed.check_name(&mut self.notes);
-                }
                 let is_needed_later = match &self.root {
                     RootState::Program { ops, .. } => ops.contains(&Op::Select(id)),
                     _ => false,
@@ -417,8 +418,13 @@ impl Evaluation {
         let ranges = ranges(selector, self.steps, self.lookback);
         let function = selector.function;
         let aggregation = selector.aggregation.clone();
-        if let (Some(aggregation), RootState::Program { ops, .. }) = (aggregation, &mut self.root) {
-            ops.push_front(Op::Aggregate(aggregation));
+        if let RootState::Program { ops, .. } = &mut self.root {
+            if let Some(aggregation) = aggregation {
+                ops.push_front(Op::Aggregate(aggregation));
+            }
+            if matches!(self.data[id.0], Selected::Both { .. }) {
+                ops.push_front(Op::AddDeltas(id));
+            }
         }
         let scalars = if function.is_some_and(RangeFunction::takes_scalar) {
             Some(self.pop_scalar()?)
@@ -443,6 +449,19 @@ impl Evaluation {
                 self.run(rate)
             }
         }
+    }
+
+    fn add_deltas(&mut self, id: SelectorId) -> Result<(), Error> {
+        let mut frame = self.pop_vector()?;
+        let Selected::Both { deltas, .. } = &self.data[id.0] else { return Err(wrong_operands()) };
+        self.meter.take(deltas.columns.cells())?;
+        let mut deltas = deltas.clone();
+        if self.selectors[id.0].function.is_some() {
+            deltas = deltas.without_names_strict()?;
+        }
+        frame.labels.append(&mut deltas.labels);
+        frame.columns.append(deltas.columns);
+        self.push(Operand::Vector(frame.merge_equal_rows()?))
     }
 
     fn run(&mut self, operator: impl Operator + 'static) -> Result<(), Error> {

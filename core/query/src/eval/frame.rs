@@ -35,7 +35,7 @@ pub(crate) enum Cell {
 }
 
 /// An instant vector for each evaluation time.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Frame {
     /// The labels of each row. No two rows have equal labels.
     pub(crate) labels: Vec<Labels>,

@@ -36,6 +36,15 @@ impl Meter {
         Ok(self.memory.check()?)
     }
 
+    /// Checks that so many samples could be counted and allocated, without counting them.
+    pub(crate) fn check_room(&self, samples: usize) -> Result<(), Error> {
+        let used = self.counters.used.load(Ordering::Relaxed).saturating_add(samples);
+        if used > self.limit {
+            return Err(Error::TooManySamples { found: used, limit: self.limit });
+        }
+        Ok(self.memory.check_more(samples.saturating_mul(POINT_BYTES))?)
+    }
+
     /// The check of the memory that the query really has, whatever was counted here.
     pub(crate) fn memory(&self) -> &MemoryCheck {
         &self.memory

@@ -41,7 +41,5 @@ pub(crate) use evaluation::{Evaluation, Outcome, Progress, Selected};
 pub(crate) use frame::Frame;
 pub(crate) use key::KeyOf;
 pub(crate) use meter::Meter;
-pub(crate) use ranges::extrapolation::{Coverage, Extrapolation, RangeCoverage};
 pub(crate) use ranges::samples::{Samples, is_stale, prepare};
-pub(crate) use ranges::windows::SelectorRanges;
 pub(crate) use top::order;

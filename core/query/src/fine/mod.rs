@@ -1,8 +1,7 @@
 //! Histograms of fine buckets, from which true quantiles are computed.
 //!
-//! The histogram of a step has the spans that `rate` covers at that step: those of the windows
-//! after the first sample in the range, up to the last one. Nothing is extrapolated, since a factor
-//! for all buckets does not change a quantile.
+//! The histogram of a step has the spans that `rate` covers at that step. It is not divided by the
+//! length of the range, since a factor for all buckets does not change a quantile.
 
 mod histogram;
 mod step_sums;
@@ -12,7 +11,7 @@ use std::sync::Arc;
 use tributary_model::Labels;
 
 pub use self::histogram::{FineHistogram, Statistic};
-pub(crate) use self::step_sums::{PAGE, StepSums};
+pub(crate) use self::step_sums::{PackedSums, StepSums};
 
 /// One histogram for each output series of a request and each of its steps.
 #[derive(Debug, Default)]
@@ -33,29 +32,30 @@ pub struct HistogramSeries {
     pub labels: Labels,
     /// For each step, whether the series has a value. Its histogram may be empty nevertheless.
     pub present: Vec<bool>,
-    /// For each step, the request's function of the number of spans that were seen. Behind a
-    /// sampler they are fewer than the calls.
+    /// For each step, the request's function of the number of calls.
+    pub calls: Vec<f64>,
+    /// The same for the spans that were seen. Behind a sampler they are fewer than the calls.
     pub seen: Vec<f64>,
+    /// The same for the durations, in the unit of the metric.
+    pub sums: Vec<f64>,
     /// The upper bounds of all buckets but the last, in the unit of the metric.
     pub(crate) bounds: Arc<[f64]>,
-    pub(crate) sums: StepSums,
+    pub(crate) buckets: PackedSums,
 }
 
 impl HistogramSeries {
     /// Returns a function of the histogram of each step.
-    pub fn map_steps<T>(&self, mut function: impl FnMut(FineHistogram<'_>) -> T) -> Vec<T> {
-        let mut results = Vec::with_capacity(self.present.len());
-        self.sums.each_step(self.present.len(), |first, units| {
-            results.push(function(FineHistogram { bounds: &self.bounds, first, units }));
-        });
-        results
+    pub fn map_steps<T>(&self, function: impl FnMut(FineHistogram<'_>) -> T) -> Vec<T> {
+        let steps = self.present.len();
+        self.buckets.unpacked(steps).map_steps(&self.bounds, steps, function)
     }
 
     /// Returns a function of the sum of all steps' histograms.
     pub fn map_total<T>(&self, function: impl FnOnce(FineHistogram<'_>) -> T) -> T {
         let mut first = 0;
         let mut units = Vec::<u64>::new();
-        self.sums.each_step(self.present.len(), |first_of_step, of_step| {
+        let steps = self.present.len();
+        self.buckets.unpacked(steps).each_step(steps, |first_of_step, of_step| {
             first = first_of_step;
             units.resize(of_step.len(), 0);
             units.iter_mut().zip(of_step).for_each(|(sum, units)| *sum = sum.wrapping_add(*units));

@@ -1,17 +1,17 @@
 //! The fine buckets of one output series at each step.
 //!
-//! A window lies in the ranges of consecutive steps: of 20 for `[5m]` at steps of 15 s. So the sums
-//! are kept as their differences from step to step. A window is added at its first step and
-//! subtracted after its last one, whatever their number. The integers wrap, and their running sums
-//! are exact.
+//! As all sums of a query, they are kept as their differences from step to step: a window is added
+//! at its first step and subtracted after its last one.
 
 use std::ops::Range;
 
 use tributary_model::Layout;
 use tributary_model::codec::{DecodeError, Reader, Writer};
 
+use super::FineHistogram;
+
 /// The number of neighbouring buckets that are allocated together.
-pub(crate) const PAGE: usize = 16;
+const PAGE: usize = 16;
 /// More pages than any layout needs.
 const MAX_PAGES: usize = 2 * Layout::MAX_BOUNDS / PAGE;
 
@@ -21,69 +21,66 @@ pub(crate) struct StepSums {
     pages: Vec<Vec<[u64; PAGE]>>,
 }
 
+/// The encoded sums, which take memory only for the buckets that change.
+#[derive(Clone, Debug)]
+pub(crate) struct PackedSums(Box<[u8]>);
+
+impl PackedSums {
+    pub(super) fn unpacked(&self, steps: usize) -> StepSums {
+        let mut sums = StepSums::default();
+        sums.add_encoded(&mut Reader::new(&self.0), steps).expect("this process has encoded them");
+        sums
+    }
+}
+
 impl StepSums {
-    /// Adds buckets to some of all `steps`. Returns the number of values that were allocated for
-    /// them.
+    /// Adds buckets to some of all `steps`.
     #[inline(never)]
-    pub(crate) fn add_buckets(
-        &mut self,
-        buckets: &[(u16, u64)],
-        to: Range<usize>,
-        steps: usize,
-    ) -> usize {
-        for (done, &(bucket, units)) in buckets.iter().enumerate() {
+    pub(crate) fn add_buckets(&mut self, buckets: &[(u16, u64)], to: Range<usize>, steps: usize) {
+        for &(bucket, units) in buckets {
             let page = usize::from(bucket) / PAGE;
             let at = usize::from(bucket) % PAGE;
-            let Some(rows) =
-                self.pages.get_mut(page).filter(|rows| to.start < to.end && to.end < rows.len())
-            else {
-                return self.add_with_new_page(page, &buckets[done..], to, steps);
-            };
+            if self.pages.get(page).is_none_or(Vec::is_empty) {
+                self.allocate(page, steps);
+            }
+            let rows = &mut self.pages[page];
             rows[to.start][at] = rows[to.start][at].wrapping_add(units);
             rows[to.end][at] = rows[to.end][at].wrapping_sub(units);
         }
-        0
     }
 
-    #[cold]
-    fn add_with_new_page(
-        &mut self,
-        page: usize,
-        buckets: &[(u16, u64)],
-        to: Range<usize>,
+    /// Returns a function of the histogram of each step. `bounds` are those of the buckets.
+    pub(crate) fn map_steps<T>(
+        &self,
+        bounds: &[f64],
         steps: usize,
-    ) -> usize {
-        assert!(to.start < to.end && to.end <= steps, "{to:?} are not some of {steps} steps");
-        self.page(page, steps).len() * PAGE + self.add_buckets(buckets, to, steps)
+        mut function: impl FnMut(FineHistogram<'_>) -> T,
+    ) -> Vec<T> {
+        let mut results = Vec::with_capacity(steps);
+        self.each_step(steps, |first, units| {
+            results.push(function(FineHistogram { bounds, first, units }));
+        });
+        results
     }
 
-    /// The number of pages that are allocated.
-    pub(crate) fn pages(&self) -> usize {
-        self.pages.iter().filter(|rows| !rows.is_empty()).count()
-    }
-
-    /// Adds the sums of some of all `steps`, of which the first is `at`.
-    pub(crate) fn add(&mut self, other: StepSums, at: usize, steps: usize) {
-        for (page, theirs) in
-            other.pages.into_iter().enumerate().filter(|(_, rows)| !rows.is_empty())
-        {
-            self.pages.resize(self.pages.len().max(page + 1), Vec::new());
-            if self.pages[page].is_empty() && theirs.len() == steps + 1 {
-                self.pages[page] = theirs;
-            } else {
-                let rows = self.page(page, steps)[at..].iter_mut().zip(&theirs);
-                rows.for_each(|(mine, theirs)| combine(mine, theirs, u64::wrapping_add));
-            }
-        }
+    pub(crate) fn packed(&self) -> PackedSums {
+        let mut w = Writer::new();
+        self.encode(&mut w);
+        PackedSums(w.into_bytes().into())
     }
 
     /// Passes the buckets of each step to `take`, with the index of the first one.
     pub(super) fn each_step(&self, steps: usize, mut take: impl FnMut(usize, &[u64])) {
         let first = self.pages.iter().take_while(|rows| rows.is_empty()).count();
-        let mut running = vec![[0; PAGE]; self.pages.len() - first];
+        let mut running = vec![[0u64; PAGE]; self.pages.len() - first];
         for step in 0..steps {
             for (running, rows) in running.iter_mut().zip(&self.pages[first..]) {
-                rows.get(step).inspect(|row| combine(running, row, u64::wrapping_add));
+                if let Some(row) = rows.get(step) {
+                    running
+                        .iter_mut()
+                        .zip(row)
+                        .for_each(|(sum, more)| *sum = sum.wrapping_add(*more));
+                }
             }
             take(first * PAGE, running.as_flattened());
         }
@@ -105,35 +102,42 @@ impl StepSums {
         }
     }
 
-    pub(crate) fn decode(r: &mut Reader<'_>, steps: usize) -> Result<Self, DecodeError> {
+    /// Adds encoded sums of as many steps.
+    pub(crate) fn add_encoded(
+        &mut self,
+        r: &mut Reader<'_>,
+        steps: usize,
+    ) -> Result<(), DecodeError> {
         const INVALID: DecodeError = DecodeError::Bad("fine buckets");
-        let mut sums = StepSums::default();
         let pages = r.varint()? as usize;
-        for page in 0..Some(pages).filter(|pages| *pages <= MAX_PAGES).ok_or(INVALID)? {
+        if pages > MAX_PAGES {
+            return Err(INVALID);
+        }
+        for page in 0..pages {
             let values = r.varint()?;
             let shift = u32::from(r.u8()?);
+            if values == 0 {
+                continue;
+            }
+            self.allocate(page, steps);
+            let sums = self.pages[page].as_flattened_mut();
             let mut next = 0usize;
             for _ in 0..values {
                 let at = next.saturating_add(r.varint()? as usize);
-                *sums.page(page, steps).as_flattened_mut().get_mut(at).ok_or(INVALID)? =
-                    r.signed()?.wrapping_shl(shift) as u64;
+                let sum = sums.get_mut(at).ok_or(INVALID)?;
+                *sum = sum.wrapping_add(r.signed()?.wrapping_shl(shift) as u64);
                 next = at + 1;
             }
         }
-        Ok(sums)
+        Ok(())
     }
 
-    /// The rows of a page, which are allocated if there are none.
-    fn page(&mut self, page: usize, steps: usize) -> &mut Vec<[u64; PAGE]> {
+    /// Allocates the rows of a page, unless it has them.
+    #[cold]
+    fn allocate(&mut self, page: usize, steps: usize) {
         self.pages.resize(self.pages.len().max(page + 1), Vec::new());
         if self.pages[page].is_empty() {
             self.pages[page] = vec![[0; PAGE]; steps + 1];
         }
-        &mut self.pages[page]
     }
-}
-
-#[inline(always)]
-fn combine(mine: &mut [u64; PAGE], theirs: &[u64; PAGE], operation: impl Fn(u64, u64) -> u64) {
-    mine.iter_mut().zip(theirs).for_each(|(mine, theirs)| *mine = operation(*mine, *theirs));
 }

@@ -14,6 +14,9 @@ pub(crate) enum Op {
     Time,
     /// Pushes the selector's series, with its function and its aggregation applied.
     Select(SelectorId),
+    /// Adds the results that the source has computed for the selector's deltas to a vector. The
+    /// evaluation inserts it where a selector has stored samples too.
+    AddDeltas(SelectorId),
     Negate,
     /// Turns a scalar into a vector with one series without labels.
     VectorOf,

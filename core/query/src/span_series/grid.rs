@@ -1,11 +1,8 @@
-//! Computes the timestamps of a group's samples: the ends of its windows, and the times between
-//! them at the distance of the windows' width.
+//! Lists the timestamps of a group's samples, for queries that need its series.
 
-use std::collections::BTreeSet;
+use tributary_store::{GroupHistory, RetentionCutoffs};
 
-use tributary_model::{Layout, WindowEnd};
-use tributary_store::{GroupHistory, RetentionCutoffs, Tier, TimeRange};
-
+use super::stretches::{Stretch, Stretches};
 use crate::source::TimeMs;
 
 #[derive(Clone, Copy, Debug)]
@@ -22,89 +19,27 @@ pub(super) struct Grid {
 impl Grid {
     /// Returns the timestamps in ascending order.
     pub(super) fn times(&self, history: &GroupHistory) -> Vec<TimeMs> {
-        let layouts = || history.layouts.values();
-        let ends: BTreeSet<TimeMs> = layouts()
-            .flat_map(|layout| layout.windows.ends().iter().zip(layout.windows.counts()))
-            .filter(|(_, units)| **units > 0)
-            .map(|(end, _)| end.0)
-            .collect();
-        let finest = layouts().map(|layout| &layout.layout).min_by_key(|l| l.window_ms());
-        let (Some(layout), Some(newest)) = (finest, ends.last()) else { return Vec::new() };
-        // After the watermark, missing data does not mean that there were no spans.
-        let complete_to = self.complete_to.unwrap_or(TimeMs::MIN).max(*newest);
-        let until = self.end.min(complete_to);
-        let mut times = Vec::new();
-        let mut covered_to = TimeMs::MIN;
-        let mut covered_tier = None;
-        for &end in &ends {
-            let tier = self.tier(end);
-            if covered_tier.replace(tier) != Some(tier) {
-                // Samples of the previous resolution are further apart, so they do not cover this
-                // one.
-                covered_to = TimeMs::MIN;
+        let mut stretches = Stretches::new(self.idle, self.complete_to, self.cutoffs);
+        stretches.begin(&history.deleted);
+        for of_layout in history.layouts.values() {
+            let windows = of_layout.windows.ends().iter().zip(of_layout.windows.counts());
+            for (end, _) in windows.filter(|(_, units)| **units > 0) {
+                stretches.add(of_layout.layout.window_ms().into(), end.0, end.0);
             }
-            let width = tier.width_ms(layout);
-            let idle = self.idle.max(width);
-            // Start one window before a group's first delta or its first after an idle time.
-            // Otherwise that time is covered already.
-            let from = (end - width).max(covered_to.saturating_add(1));
-            self.add(&mut times, from, end + idle, end, width, until);
-            covered_to = covered_to.max(end + idle);
+        }
+        let mut found = Vec::new();
+        stretches.find(&mut found);
+        let mut times = Vec::new();
+        for Stretch { boundaries, first, last } in found {
+            let mut time = first.max(boundaries.after(self.start));
+            while time <= last.min(self.end) {
+                times.push(time);
+                time = boundaries.after(time);
+            }
         }
         times.sort_unstable();
         times.dedup();
-        if !history.deleted.is_empty() {
-            times.retain(|time| self.has_sample(*time, &ends, layout, &history.deleted));
-        }
         times
-    }
-
-    /// The resolution at this time.
-    fn tier(&self, time: TimeMs) -> Tier {
-        self.cutoffs.tier(WindowEnd(time)).unwrap_or(Tier::Hours)
-    }
-
-    /// Whether a deleted range has a sample at this time. Only windows that were added after the
-    /// delete produce samples, including those before and after them.
-    fn has_sample(
-        &self,
-        time: TimeMs,
-        ends: &BTreeSet<TimeMs>,
-        layout: &Layout,
-        deleted: &[TimeRange],
-    ) -> bool {
-        let width = self.tier(time).width_ms(layout);
-        let mut first = time - self.idle.max(width);
-        let mut last = time + width;
-        let mut is_deleted = false;
-        for range in deleted.iter().filter(|range| range.contains(time)) {
-            first = first.max(range.from_ms + 1);
-            last = last.min(range.to_ms);
-            is_deleted = true;
-        }
-        !is_deleted || ends.range(first..=last).next().is_some()
-    }
-
-    /// Adds the multiples of `width` in `from..=to`, and `end` itself, as far as they are
-    /// requested.
-    fn add(
-        &self,
-        times: &mut Vec<TimeMs>,
-        from: TimeMs,
-        to: TimeMs,
-        end: TimeMs,
-        width: TimeMs,
-        until: TimeMs,
-    ) {
-        let first = from.max(self.start + 1);
-        let mut time = (first + width - 1).div_euclid(width) * width;
-        while time <= to.min(until) {
-            times.push(time);
-            time += width;
-        }
-        if end > self.start && end <= until {
-            times.push(end);
-        }
     }
 }
 
@@ -112,8 +47,8 @@ impl Grid {
 mod tests {
     use std::sync::Arc;
 
-    use tributary_model::Delta;
-    use tributary_store::{CounterSum, DeltaColumns, LayoutHistory};
+    use tributary_model::{Delta, Layout, WindowEnd};
+    use tributary_store::{CounterSum, DeltaColumns, LayoutHistory, TimeRange};
 
     use super::*;
 
@@ -169,12 +104,10 @@ mod tests {
         let grid = Grid { end: 30 * H, complete_to: Some(30 * H), cutoffs, ..GRID };
         assert_eq!(grid.times(&history(&[5 * H])), [4 * H, 5 * H, 6 * H]);
         assert_eq!(grid.times(&history(&[5 * H, 8 * H])), [4, 5, 6, 7, 8, 9].map(|h| h * H));
-        // Windows at full resolution have their own samples, although those of the hour before
-        // extend as far.
-        let at_the_cutoff = grid.times(&history(&[24 * H, 24 * H + 20_000]));
-        let expected = [23 * H, 24 * H, 24 * H + 10_000, 24 * H + 20_000];
-        assert_eq!(at_the_cutoff[..4], expected);
-        assert_eq!(at_the_cutoff[4..], [24 * H + 30_000, 24 * H + 40_000, 24 * H + 50_000, 25 * H]);
+        // After the cutoff, the samples of the last hour are as close together as the windows.
+        let at_the_cutoff = grid.times(&history(&[24 * H]));
+        assert_eq!(at_the_cutoff[..4], [23 * H, 24 * H, 24 * H + 10_000, 24 * H + 20_000]);
+        assert_eq!(at_the_cutoff.last(), Some(&(25 * H)));
     }
 
     #[test]

@@ -14,6 +14,8 @@
 //!                                             └─▶ series
 //! ```
 //!
+//! `rate` and `increase` need no series: `sums` computes them from the windows.
+//!
 //! Old windows are merged into wider ones of a minute or an hour. Samples are then as far apart,
 //! and an info says so.
 //!
@@ -21,7 +23,7 @@
 //! producers, over all shards. A warning names each edge that lags by more than the engine can
 //! compensate for.
 
-mod aggregate;
+mod boundaries;
 mod call_exemplars;
 mod columns;
 mod delta_histograms;
@@ -36,6 +38,8 @@ mod resolution;
 mod service_graph;
 mod shard_reader;
 mod statistics;
+mod stretches;
+mod sums;
 mod task;
 
 use std::sync::Arc;
@@ -53,10 +57,10 @@ use tributary_store::{Matcher, ReadBudget, ShardFailure, StoreHandle, View};
 pub use self::freshness::{EdgeWatermark, Freshness};
 use self::lag::Lag;
 use self::nodes::with_retries;
-use self::reading::ReadRequest;
+use self::reading::{ReadRequest, Reading};
 use self::requested_series::RequestedSeries;
 use self::shard_reader::ShardReader;
-use crate::fine::FineHistograms;
+use crate::fine::{FineHistograms, Statistic};
 use crate::memory::{MemoryCheck, POINT_BYTES};
 use crate::source::{
     AggregateRequest, AggregatedSeries, ExemplarSet, LabelVisitor, Selection, Series, SeriesSet,
@@ -76,7 +80,7 @@ pub struct Options {
     /// The maximum number of points in an answer. Larger selections are rejected.
     pub max_points: usize,
     pub memory: MemoryCheck,
-    /// The number of tasks on which one aggregation runs.
+    /// The most tasks on which one aggregation runs.
     pub parallel_tasks: usize,
     /// Whether answers wait for the data of an edge.
     pub is_awaited: IsAwaited,
@@ -194,6 +198,21 @@ impl SpanSeries {
         Ok(answer)
     }
 
+    /// Reads the selected series of stored samples.
+    async fn read_stored(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
+        let shards = self.open_shards(selection).await?;
+        let reading =
+            Reading { only_stored: true, ..self.reading(&shards, &selection.tenant, None) };
+        let request = ReadRequest { selection: selection.clone(), reading };
+        let (own, others) = try_join(
+            self.read_views(&shards.views, &request, None),
+            self.series_of_others(&shards.parts, request.clone(), false),
+        )
+        .await?;
+        let series = others.into_iter().chain([own]).flat_map(|part| part.series).collect();
+        Ok(SeriesSet { series, warnings: shards.warnings, infos: Vec::new() })
+    }
+
     /// Reads the shards of this node.
     async fn read_views(
         &self,
@@ -230,18 +249,31 @@ impl SeriesSource for SpanSeries {
         with_retries(|| Box::pin(self.read_with_delta_histograms(selection, None))).await
     }
 
-    async fn aggregate(
-        &self,
-        request: &AggregateRequest,
-    ) -> Result<Option<AggregatedSeries>, SourceError> {
+    fn computes(&self, request: &AggregateRequest) -> bool {
+        !request.function.is_latest() || self.adds_up_counters(&request.matchers)
+    }
+
+    async fn select_stored(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
+        with_retries(|| Box::pin(self.read_stored(selection))).await
+    }
+
+    async fn aggregate(&self, request: &AggregateRequest) -> Result<AggregatedSeries, SourceError> {
         with_retries(|| Box::pin(self.read_aggregate(request))).await
     }
 
     async fn fine_histograms(
         &self,
         request: &AggregateRequest,
-    ) -> Result<Option<FineHistograms>, SourceError> {
+    ) -> Result<FineHistograms, SourceError> {
         with_retries(|| Box::pin(self.read_fine_histograms(request))).await
+    }
+
+    async fn statistic(
+        &self,
+        request: &AggregateRequest,
+        statistic: Statistic,
+    ) -> Result<Option<AggregatedSeries>, SourceError> {
+        with_retries(|| Box::pin(self.read_statistic(request, statistic))).await
     }
 
     async fn labels(

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tributary_model::{Layout, Metric, Naming, Tenant};
 use tributary_store::View;
 
-use crate::source::{AggregateRequest, Selection, TimeMs};
+use crate::source::{Selection, TimeMs};
 
 #[derive(Clone, Debug)]
 pub(super) struct Reading {
@@ -18,6 +18,8 @@ pub(super) struct Reading {
     pub(super) complete_to: Option<TimeMs>,
     /// The tenant's present bounds, which are the `le` values of all its groups at all times.
     pub(super) bounds_ns: Arc<[u64]>,
+    /// Whether a request for series leaves out those that are made from deltas.
+    pub(super) only_stored: bool,
 }
 
 /// A request for series, labels or exemplars.
@@ -25,15 +27,6 @@ pub(super) struct Reading {
 pub(super) struct ReadRequest {
     pub(super) selection: Selection,
     pub(super) reading: Reading,
-}
-
-/// The request to a node in an aggregation: the groups of all its shards.
-#[derive(Clone, Debug)]
-pub(super) struct NodeRequest {
-    pub(super) aggregate: AggregateRequest,
-    pub(super) reading: Reading,
-    /// Whether the fine buckets are added up, in place of the classic ones.
-    pub(super) is_fine: bool,
 }
 
 impl Reading {

@@ -157,7 +157,7 @@ impl<'a> RequestedSeries<'a> {
         [&self.name[..], &self.rest].concat()
     }
 
-    fn may_have_sums(&self) -> bool {
+    pub(super) fn may_have_sums(&self) -> bool {
         self.selector.may_select_sums() && self.accepts_no_bound()
     }
 

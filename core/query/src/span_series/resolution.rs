@@ -7,15 +7,10 @@ use crate::source::TimeMs;
 /// Returns the infos for an answer with samples in `first..=end`.
 pub(super) fn infos(cutoffs: RetentionCutoffs, first: TimeMs, end: TimeMs) -> Vec<String> {
     let RetentionCutoffs { raw_ms, minutes_ms, hours_ms, .. } = cutoffs;
-    let tiers = [("hour", "2h", hours_ms, minutes_ms), ("minute", "2m", minutes_ms, raw_ms)];
+    let tiers = [("hour", hours_ms, minutes_ms), ("minute", minutes_ms, raw_ms)];
     let reached =
-        tiers.into_iter().filter(|(_, _, from, to)| from < to && first <= *to && end > *from);
-    let info = |(width, range, _, to)| {
-        let before = date(to);
-        format!(
-            "before {before} there is one sample per {width}: rate() needs a range of {range} or more there"
-        )
-    };
+        tiers.into_iter().filter(|(_, from, to)| from < to && first <= *to && end > *from);
+    let info = |(width, _, to)| format!("before {} there is one sample per {width}", date(to));
     reached.map(info).collect()
 }
 
@@ -33,8 +28,8 @@ mod tests {
             hours_ms: 10 * D,
             ..RetentionCutoffs::default()
         };
-        let hours = "before 1970-01-21 there is one sample per hour: rate() needs a range of 2h or more there";
-        let minutes = "before 1970-01-31 there is one sample per minute: rate() needs a range of 2m or more there";
+        let hours = "before 1970-01-21 there is one sample per hour";
+        let minutes = "before 1970-01-31 there is one sample per minute";
         assert_eq!(infos(cutoffs, 15 * D, 40 * D), [hours, minutes]);
         assert_eq!(infos(cutoffs, 15 * D, 16 * D), [hours]);
         assert_eq!(infos(cutoffs, 25 * D, 40 * D), [minutes]);

@@ -2,18 +2,39 @@
 //! names, with the labels `client`, `server` and `connection_type`. Only a selector that has their
 //! exact name gets them.
 
-use tributary_model::{Family, Labels, METRIC_NAME, Metric, PeerKind, StatusCode};
+use std::collections::{BTreeMap, BTreeSet};
+
+use tributary_model::{Family, Labels, METRIC_NAME, Metric, PEER, PEER_KIND, PeerKind, StatusCode};
 use tributary_store::{MatchOp, Matcher};
 
 use super::SpanSeries;
+use super::sums::{SumsReader, Target};
 use crate::callees::Callees;
-use crate::source::{LabelVisitor, Selection, SeriesSet, SourceError};
+use crate::source::{
+    AggregateRequest, AggregatedSeries, Aggregation, Grouping, LabelVisitor, Selection, SeriesSet,
+    SourceError,
+};
 
 const PREFIX: &str = "traces_service_graph_request_";
 /// The labels that no group has.
 const ADDED: [&str; 4] = [METRIC_NAME, "client", "server", "connection_type"];
 
+/// How the series that a selection wants of the service graph are made of the dependencies.
+struct ServiceGraph {
+    name: String,
+    /// A source whose durations are in seconds.
+    source: SpanSeries,
+    /// The matchers for the dependencies, and those for the labels that are added.
+    of_dependencies: Vec<Matcher>,
+    of_added: Vec<Matcher>,
+    callees: Callees,
+}
+
 impl SpanSeries {
+    pub(super) fn selects_service_graph(&self, matchers: &[Matcher]) -> bool {
+        self.options.has_service_graph && requested(matchers).is_some()
+    }
+
     /// Reads the selected series, with those of the service graph.
     pub(super) async fn read_with_service_graph(
         &self,
@@ -21,47 +42,121 @@ impl SpanSeries {
         visit: Option<LabelVisitor<'_>>,
     ) -> Result<SeriesSet, SourceError> {
         let mut answer = self.read(selection, visit).await?;
-        let requested = requested(&selection.matchers).filter(|_| self.options.has_service_graph);
-        let Some((name, metric, only_failed)) = requested else { return Ok(answer) };
-        let mut in_seconds = self.clone();
+        let Some(graph) = ServiceGraph::of(self, selection).await? else { return Ok(answer) };
+        let graph = &graph;
+        let visit =
+            visit.map(|visit| move |labels: &Labels| graph.relabel(labels).iter().for_each(visit));
+        let selection = Selection { matchers: graph.of_dependencies.clone(), ..selection.clone() };
+        let found = graph.source.read(&selection, visit.as_ref().map(|visit| visit as _)).await?;
+        for mut series in found.series {
+            if let Some(labels) = graph.relabel(&series.labels) {
+                series.labels = labels;
+                answer.series.push(series);
+            }
+        }
+        answer.warnings = [found.warnings, graph.callees.warnings.clone()].concat();
+        answer.infos = found.infos;
+        Ok(answer)
+    }
+
+    /// Computes a request from the dependencies. Its aggregation must be `sum by`, or none.
+    pub(super) async fn service_graph_sums(
+        &self,
+        request: &AggregateRequest,
+    ) -> Result<AggregatedSeries, SourceError> {
+        let Some(graph) = ServiceGraph::of(self, &request.selection()).await? else {
+            return Ok(AggregatedSeries::default());
+        };
+        let kept = match &request.aggregation {
+            Some(Aggregation { grouping: Grouping::By(labels), .. }) => Some(labels),
+            _ => None,
+        };
+        let aggregation = request.aggregation.as_ref().zip(kept).map(|(aggregation, kept)| {
+            Aggregation { op: aggregation.op, grouping: graph.grouping_for(kept) }
+        });
+        let matchers = graph.of_dependencies.clone();
+        let of_dependencies = AggregateRequest { matchers, aggregation, ..request.clone() };
+        let mut reader = SumsReader::open(&graph.source, &of_dependencies).await?;
+        let found = reader.floats(of_dependencies, Target::Named).await?;
+        let (mut warnings, infos) = reader.into_notes();
+        warnings.extend_from_slice(&graph.callees.warnings);
+        let steps = request.steps.count();
+        let cells = steps * found.bounds.as_ref().map_or(1, Vec::len);
+        let mut answer = AggregatedSeries { warnings, infos, ..AggregatedSeries::default() };
+        let mut rows = BTreeMap::new();
+        for (row, labels) in found.labels.iter().enumerate() {
+            let Some(mut labels) = graph.relabel(labels) else { continue };
+            if let Some(kept) = kept {
+                labels.retain(|name| name != METRIC_NAME && kept.iter().any(|label| label == name));
+            }
+            let into = *rows.entry(labels).or_insert_with_key(|labels: &Labels| {
+                answer.labels.push(labels.clone());
+                answer.labels.len() - 1
+            });
+            answer.values.resize(answer.labels.len() * cells, 0.0);
+            answer.present.resize(answer.labels.len() * steps, false);
+            let values = answer.values[into * cells..].iter_mut();
+            values.zip(&found.values[row * cells..][..cells]).for_each(|(sum, more)| *sum += more);
+            let present = answer.present[into * steps..].iter_mut();
+            present.zip(&found.present[row * steps..][..steps]).for_each(|(any, one)| *any |= one);
+        }
+        Ok(AggregatedSeries { bounds: found.bounds, ..answer })
+    }
+}
+
+impl ServiceGraph {
+    /// Returns `None` if the selection does not name a metric of the service graph.
+    async fn of(source: &SpanSeries, selection: &Selection) -> Result<Option<Self>, SourceError> {
+        let Some((name, metric, only_failed)) = requested(&selection.matchers) else {
+            return Ok(None);
+        };
+        if !source.options.has_service_graph {
+            return Ok(None);
+        }
+        let mut in_seconds = source.clone();
         in_seconds.options.naming.unit_ns = 1_000_000_000;
         let naming = &in_seconds.options.naming;
         let (of_added, mut matchers): (Vec<_>, Vec<_>) =
             selection.matchers.iter().cloned().partition(|matcher| ADDED.contains(&matcher.name()));
         let equal = |name: &str, value: &str| Matcher::new(name, MatchOp::Equal, value).ok();
         matchers.extend(equal(METRIC_NAME, &naming.metric(&Family::Dependencies, metric)));
-        matchers.extend(equal(&naming.status, StatusCode::Error.name()).filter(|_| only_failed));
-        let end = selection.end.min(self.clock.now_ms());
-        let callees = Callees::read(self, &selection.tenant, naming, end).await?;
-        let relabel = |labels: &Labels| {
-            let [client, server] = callees.ends(labels, naming);
-            let mut labels = labels.clone();
-            let connection_type = match (client.kind, server.kind) {
-                (PeerKind::Queue, _) | (_, PeerKind::Queue) => "messaging_system",
-                (_, PeerKind::Database) => "database",
-                (_, PeerKind::Model | PeerKind::Host) => "virtual_node",
-                (_, PeerKind::Service) => "",
-            };
-            for (label, value) in
-                ADDED.into_iter().zip([name, &client.name, &server.name, connection_type])
-            {
-                labels.set(label, value);
-            }
-            Matcher::all_match(&of_added, &labels).then_some(labels)
-        };
-        let visit =
-            visit.map(|visit| move |labels: &Labels| relabel(labels).iter().for_each(visit));
-        let selection = Selection { matchers, ..selection.clone() };
-        let found = in_seconds.read(&selection, visit.as_ref().map(|visit| visit as _)).await?;
-        for mut series in found.series {
-            if let Some(labels) = relabel(&series.labels) {
-                series.labels = labels;
-                answer.series.push(series);
-            }
+        if only_failed {
+            matchers.extend(equal(&naming.status, StatusCode::Error.name()));
         }
-        answer.warnings = [found.warnings, callees.warnings.clone()].concat();
-        answer.infos = found.infos;
-        Ok(answer)
+        let end = selection.end.min(source.clock.now_ms());
+        let callees = Callees::read(source, &selection.tenant, naming, end).await?;
+        let name = name.to_owned();
+        Ok(Some(ServiceGraph {
+            name,
+            source: in_seconds,
+            of_dependencies: matchers,
+            of_added,
+            callees,
+        }))
+    }
+
+    /// The labels that a series of dependencies has in the service graph, if it is selected there.
+    fn relabel(&self, labels: &Labels) -> Option<Labels> {
+        let [client, server] = self.callees.ends(labels, &self.source.options.naming);
+        let connection_type = match (client.kind, server.kind) {
+            (PeerKind::Queue, _) | (_, PeerKind::Queue) => "messaging_system",
+            (_, PeerKind::Database) => "database",
+            (_, PeerKind::Model | PeerKind::Host) => "virtual_node",
+            (_, PeerKind::Service) => "",
+        };
+        let mut labels = labels.clone();
+        let values = [&*self.name, &client.name, &server.name, connection_type];
+        ADDED.into_iter().zip(values).for_each(|(label, value)| labels.set(label, value));
+        Matcher::all_match(&self.of_added, &labels).then_some(labels)
+    }
+
+    /// The labels by which the dependencies are summed, so that the sums can be relabelled and then
+    /// summed by `kept`.
+    fn grouping_for(&self, kept: &[String]) -> Grouping {
+        let naming = &self.source.options.naming;
+        let own = kept.iter().map(String::as_str).filter(|label| !ADDED.contains(label));
+        let all = BTreeSet::from_iter(own.chain([&*naming.service, &naming.kind, PEER, PEER_KIND]));
+        Grouping::By(all.into_iter().map(str::to_owned).collect())
     }
 }
 

@@ -47,6 +47,14 @@ pub(super) struct ShardReader<'a> {
 impl ShardReader<'_> {
     pub(super) async fn run(&self) -> Result<Vec<Series>, SourceError> {
         let mut answer = Vec::new();
+        if !self.reading.only_stored {
+            self.read_deltas(&mut answer).await?;
+        }
+        self.read_stored(&mut answer).await?;
+        Ok(answer)
+    }
+
+    async fn read_deltas(&self, answer: &mut Vec<Series>) -> Result<(), SourceError> {
         let range = self.delta_range();
         if self.requested.any_span_metric() {
             for (family, groups) in self.groups(range).await? {
@@ -54,12 +62,12 @@ impl ShardReader<'_> {
                     &self.requested.series(&family, self.reading),
                     groups,
                     range,
-                    &mut answer,
+                    answer,
                 )
                 .await?;
             }
         }
-        let Selection { tenant, start, end, .. } = self.selection;
+        let tenant = &self.selection.tenant;
         let matchers = self.requested.series_matchers();
         // A bucket keeps its count however long ago its last observation was.
         let days =
@@ -71,11 +79,17 @@ impl ShardReader<'_> {
         };
         let (pages, counters): (Vec<_>, Vec<_>) = counters.into_iter().partition(is_page);
         if self.reads_histogram_parts() {
-            self.read_family(&[GroupSeries::OTLP_PAGE], pages, range, &mut answer).await?;
+            self.read_family(&[GroupSeries::OTLP_PAGE], pages, range, answer).await?;
         }
         if !counters.is_empty() {
-            self.read_family(&[GroupSeries::OTLP_COUNTER], counters, range, &mut answer).await?;
+            self.read_family(&[GroupSeries::OTLP_COUNTER], counters, range, answer).await?;
         }
+        Ok(())
+    }
+
+    async fn read_stored(&self, answer: &mut Vec<Series>) -> Result<(), SourceError> {
+        let Selection { tenant, start, end, .. } = self.selection;
+        let matchers = self.requested.series_matchers();
         let series = self.view.find_series(tenant, &matchers, *start, *end).await;
         let mut series: Vec<_> = series.map_err(store_error)?.into_iter().collect();
         let shows_metadata = self.requested.is_metadata();
@@ -88,9 +102,9 @@ impl ShardReader<'_> {
             !labels.iter().take_while(|(name, _)| *name < "a").any(is_hidden)
         });
         for series in series.chunks(MAX_GROUPS_AT_ONCE) {
-            self.read_samples(series, &mut answer).await?;
+            self.read_samples(series, answer).await?;
         }
-        Ok(answer)
+        Ok(())
     }
 
     fn reads_histogram_parts(&self) -> bool {
@@ -126,7 +140,7 @@ impl ShardReader<'_> {
     /// The time range of the deltas that affect samples in the selection. Earlier deltas have no
     /// samples after `start`, not even repeated ones; a delta right after the end still produces a
     /// sample one window before it.
-    pub(super) fn delta_range(&self) -> (TimeMs, TimeMs) {
+    fn delta_range(&self) -> (TimeMs, TimeMs) {
         let Selection { tenant, start, end, .. } = self.selection;
         let widest = |tier: Tier| {
             let widths = self.view.layouts(tenant).map(|(_, layout)| tier.width_ms(layout));
@@ -144,7 +158,7 @@ impl ShardReader<'_> {
 
     /// The number of groups to read together, so that they have at most `max_windows` even if each
     /// group has data in every window.
-    pub(super) fn groups_at_once(
+    fn groups_at_once(
         &self,
         (from, to): (TimeMs, TimeMs),
         max_groups: usize,
@@ -289,7 +303,7 @@ impl ShardReader<'_> {
     }
 
     /// Counts points before they are allocated. The limit applies to all shards together.
-    pub(super) fn count(&self, points: usize) -> Result<(), SourceError> {
+    fn count(&self, points: usize) -> Result<(), SourceError> {
         self.options
             .check_points(self.points.fetch_add(points, Ordering::Relaxed).saturating_add(points))
     }

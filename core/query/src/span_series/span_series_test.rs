@@ -22,9 +22,6 @@ use tributary_store::{
 use super::*;
 use crate::source::SeriesExemplars;
 
-#[path = "aggregate/aggregate_test.rs"]
-mod aggregates;
-
 struct World {
     store: StoreHandle,
     seqs: std::collections::BTreeMap<(u8, u16), u64>,

@@ -30,7 +30,7 @@ impl SpanSeries {
             let mut warn = |shards: usize, reason: String| {
                 warnings.push(format!("the data of {shards} shards is not counted: {reason}"));
             };
-            let found = others.find(elsewhere, open_request(tenant)).await;
+            let found = others.find(elsewhere, open_request(tenant, None)).await;
             for opened in found.parts {
                 let shards = opened.shards.len();
                 match statistics_of_other(others, opened, tenant, max_values).await {

@@ -1,5 +1,9 @@
 //! The tasks on which shards are read.
 
+use std::sync::Arc;
+
+use futures::future::try_join_all;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 
@@ -23,6 +27,38 @@ pub(super) fn spawn<T: Send + 'static>(
         let _abort = abort;
         Ok(receive.await.map_err(|_| SourceError::Store("a reading task ended".into()))??)
     }
+}
+
+/// Runs `work` for each item on up to so many tasks, and returns the results in any order. The first
+/// error ends all tasks.
+pub(super) async fn map<I, T, W>(
+    options: &Options,
+    tasks: usize,
+    items: Vec<I>,
+    work: impl Fn(I) -> W + Send + Sync + 'static,
+) -> Result<Vec<T>, SourceError>
+where
+    I: Send + 'static,
+    T: Send + 'static,
+    W: Future<Output = Result<T, SourceError>> + Send,
+{
+    let tasks = tasks.min(items.len());
+    let shared = Arc::new((Mutex::new(items.into_iter()), work));
+    let running = (0..tasks).map(|_| {
+        let shared = Arc::clone(&shared);
+        let task = spawn(options, async move {
+            let (items, work) = &*shared;
+            let mut results = Vec::new();
+            loop {
+                let Some(item) = items.lock().next() else { return Ok::<_, SourceError>(results) };
+                results.push(work(item).await?);
+                // Reading from memory never waits, so let other tasks run here.
+                tokio::task::yield_now().await;
+            }
+        });
+        async move { task.await? }
+    });
+    Ok(try_join_all(Vec::from_iter(running)).await?.into_iter().flatten().collect())
 }
 
 struct AbortOnDrop(AbortHandle);

@@ -47,8 +47,8 @@ pub struct Options {
     pub own_alerts: Option<(Tenant, &'static str)>,
     /// The number of points that all running queries of rules may have together.
     pub max_points: usize,
-    /// Whether `histogram_quantile` and `histogram_fraction` use the fine buckets of span metrics.
-    pub fine_quantiles: bool,
+    /// See [`tributary_query::Options::prometheus_semantics`].
+    pub prometheus_semantics: bool,
     pub wrap_query: WrapQuery,
     pub slow_queries: SlowQueries,
     /// The servers to which the evaluator sends alerts.
@@ -64,7 +64,7 @@ impl Default for Options {
             external: Default::default(),
             own_alerts: None,
             max_points: 25_000_000,
-            fine_quantiles: true,
+            prometheus_semantics: false,
             wrap_query: |query, _| query,
             slow_queries: SlowQueries::default(),
             alertmanagers: Vec::new(),

@@ -8,7 +8,7 @@ use tributary_model::{Labels, METRIC_NAME, SampleValue};
 use tributary_query::source::{
     AggregateRequest, AggregatedSeries, Selection, Series, SeriesSet, SeriesSource, SourceError,
 };
-use tributary_query::{FineHistograms, MemoryCheck};
+use tributary_query::{MemoryCheck, Statistic};
 use tributary_store::Matcher;
 
 pub(crate) type Points = BTreeMap<i64, SampleValue>;
@@ -85,10 +85,43 @@ pub(super) struct WithResults<'a> {
 #[async_trait]
 impl SeriesSource for WithResults<'_> {
     async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
-        let mut set = match self.stored {
-            Some(stored) => stored.select(selection).await?,
-            None => SeriesSet::default(),
+        let Some(stored) = self.stored else {
+            return self.added_to(SeriesSet::default(), selection);
         };
+        self.added_to(stored.select(selection).await?, selection)
+    }
+
+    fn computes(&self, request: &AggregateRequest) -> bool {
+        self.stored.is_some_and(|stored| stored.computes(request))
+    }
+
+    async fn select_stored(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
+        let Some(stored) = self.stored else { return self.select(selection).await };
+        self.added_to(stored.select_stored(selection).await?, selection)
+    }
+
+    async fn aggregate(&self, request: &AggregateRequest) -> Result<AggregatedSeries, SourceError> {
+        let Some(stored) = self.stored else { return Ok(AggregatedSeries::default()) };
+        stored.aggregate(request).await
+    }
+
+    async fn statistic(
+        &self,
+        request: &AggregateRequest,
+        statistic: Statistic,
+    ) -> Result<Option<AggregatedSeries>, SourceError> {
+        let Some(stored) = self.stored else { return Ok(None) };
+        stored.statistic(request, statistic).await
+    }
+}
+
+impl WithResults<'_> {
+    /// Adds the selected results to the stored series.
+    fn added_to(
+        &self,
+        mut set: SeriesSet,
+        selection: &Selection,
+    ) -> Result<SeriesSet, SourceError> {
         let selected = |(labels, points): (_, &Points)| {
             let points = points
                 .range(selection.start + 1..)
@@ -112,30 +145,5 @@ impl SeriesSource for WithResults<'_> {
             set.series.push(Series::of_points(labels.clone(), &points, self.memory)?);
         }
         Ok(set)
-    }
-
-    async fn aggregate(
-        &self,
-        request: &AggregateRequest,
-    ) -> Result<Option<AggregatedSeries>, SourceError> {
-        let Some(stored) = self.only_stored(request) else { return Ok(None) };
-        stored.aggregate(request).await
-    }
-
-    async fn fine_histograms(
-        &self,
-        request: &AggregateRequest,
-    ) -> Result<Option<FineHistograms>, SourceError> {
-        let Some(stored) = self.only_stored(request) else { return Ok(None) };
-        stored.fine_histograms(request).await
-    }
-}
-
-impl WithResults<'_> {
-    /// The stored series, unless the request also selects some of the results.
-    fn only_stored(&self, request: &AggregateRequest) -> Option<&dyn SeriesSource> {
-        let has_results =
-            self.results.iter().any(|results| results.matching(&request.matchers).next().is_some());
-        if has_results { None } else { self.stored }
     }
 }

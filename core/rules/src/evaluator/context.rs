@@ -90,7 +90,7 @@ impl Context {
                 max_samples,
                 memory: memory.check.clone(),
                 timeout: QUERY_TIMEOUT,
-                fine_quantiles: rules.options.fine_quantiles,
+                prometheus_semantics: rules.options.prometheus_semantics,
                 ..Default::default()
             }),
             memory,

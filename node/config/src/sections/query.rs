@@ -17,10 +17,10 @@ section! {
         /// A query or a rule's query that takes this long, including its wait for a slot, is logged
         /// with what it has read, and listed in the web UI. `0s` turns this off.
         pub log_slower_than: Duration = Duration::seconds(2),
-        /// Whether `histogram_quantile` and `histogram_fraction` use the fine buckets of span
-        /// metrics. If not, they give the same answers as Prometheus, which interpolates between
-        /// the `le` values.
-        pub fine_quantiles: bool = true,
+        /// Whether span metrics and OTLP deltas give the answers that Prometheus would give for
+        /// their samples: `rate` and `increase` extrapolate, and quantiles are interpolated between
+        /// the `le` values. Queries then build every series, which is much slower.
+        pub prometheus_semantics: bool = false,
     }
 }
 

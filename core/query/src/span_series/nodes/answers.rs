@@ -8,19 +8,18 @@ use tributary_model::codec::DecodeError::{self, Bad};
 use tributary_model::codec::{Reader, Writer};
 use tributary_model::{Exemplar, Labels, NativeHistogram, SampleValue, SpanIds};
 use tributary_proto::query::answer::Kind;
-use tributary_proto::query::width_sums::Content;
 use tributary_proto::{ProducerId, query as proto};
 use tributary_store::{Completeness, RetentionCutoffs};
 
 use super::packed_rows::{read_differences, read_rows, write_differences, write_row};
-use crate::fine::StepSums;
+use super::requests::{read_cutoffs, read_delete, write_cutoffs, write_delete};
 use crate::memory::{MemoryCheck, MemoryDenied};
 use crate::native_column::NativeColumn;
 use crate::shared_histogram::SharedHistogram;
 use crate::source::{ExemplarSet, Series, SeriesExemplars, TimeMs};
 use crate::span_series::PartOfSeries;
-use crate::span_series::aggregate::{OfWidth, Outputs, Rows};
 use crate::span_series::reading::UsedBounds;
+use crate::span_series::sums::{DeletedServices, Findings, NodeSums, PartialSums};
 
 type Result<T> = std::result::Result<T, AnswerError>;
 
@@ -42,6 +41,7 @@ pub(super) struct ShardState {
     pub(super) completeness: Completeness,
     pub(super) cutoffs: RetentionCutoffs,
     pub(super) bounds: Vec<UsedBounds>,
+    pub(super) deletes: Vec<DeletedServices>,
 }
 
 pub(super) fn write_open(states: impl Iterator<Item = ShardState>) -> Kind {
@@ -49,18 +49,17 @@ pub(super) fn write_open(states: impl Iterator<Item = ShardState>) -> Kind {
         producer: producer.to_bytes().to_vec().into(),
         time_ms,
     };
-    let shards = states.map(|ShardState { completeness, cutoffs, bounds }| proto::ShardState {
-        bounds: bounds
-            .into_iter()
-            .map(|(used_ms, bounds_ns)| proto::UsedBounds { used_ms, bounds_ns })
-            .collect(),
-        complete_to_ms: completeness.complete_to_ms,
-        watermarks: completeness.live.iter().map(watermark).collect(),
-        raw_cutoff_ms: cutoffs.raw_ms,
-        minutes_cutoff_ms: cutoffs.minutes_ms,
-        hours_cutoff_ms: cutoffs.hours_ms,
-        exemplars_cutoff_ms: cutoffs.exemplars_ms,
-    });
+    let shards =
+        states.map(|ShardState { completeness, cutoffs, bounds, deletes }| proto::ShardState {
+            bounds: bounds
+                .into_iter()
+                .map(|(used_ms, bounds_ns)| proto::UsedBounds { used_ms, bounds_ns })
+                .collect(),
+            complete_to_ms: completeness.complete_to_ms,
+            watermarks: completeness.live.iter().map(watermark).collect(),
+            cutoffs: Some(write_cutoffs(cutoffs)),
+            deletes: deletes.into_iter().map(write_delete).collect(),
+        });
     Kind::Open(proto::OpenResponse { shards: shards.collect() })
 }
 
@@ -73,14 +72,11 @@ pub(super) fn read_open(answer: Kind, shards: usize) -> Result<Vec<ShardState>> 
     let state = |state: proto::ShardState| {
         let live = state.watermarks.into_iter().map(watermark).collect::<Result<_>>()?;
         let completeness = Completeness { complete_to_ms: state.complete_to_ms, live };
-        let cutoffs = RetentionCutoffs {
-            raw_ms: state.raw_cutoff_ms,
-            minutes_ms: state.minutes_cutoff_ms,
-            hours_ms: state.hours_cutoff_ms,
-            exemplars_ms: state.exemplars_cutoff_ms,
-        };
+        let cutoffs = read_cutoffs(state.cutoffs)?;
+        let deletes = state.deletes.into_iter().map(|delete| Ok(read_delete(delete)?));
+        let deletes = deletes.collect::<Result<_>>()?;
         let bounds = state.bounds.into_iter().map(|used| (used.used_ms, used.bounds_ns)).collect();
-        Ok(ShardState { completeness, cutoffs, bounds })
+        Ok(ShardState { completeness, cutoffs, bounds, deletes })
     };
     answer.shards.into_iter().map(state).collect()
 }
@@ -232,99 +228,43 @@ pub(super) fn read_exemplars(answer: Kind, memory: &MemoryCheck) -> Result<Exemp
     Ok(ExemplarSet { series, warnings: Vec::new(), infos: answer.infos })
 }
 
-pub(super) fn write_aggregate(outputs: &Outputs) -> Kind {
-    let mut fine = Writer::new();
-    outputs.fine.iter().for_each(|sums| sums.encode(&mut fine));
-    Kind::Aggregate(proto::AggregateResponse {
-        fine_sums: fine.into_bytes().into(),
-        has_other_bounds: outputs.has_other_bounds,
-        labels: Some(write_label_sets(outputs.labels.iter())),
-        widths: outputs.by_width.iter().map(write_width).collect(),
-        have_samples: outputs.have_samples,
-        first_sample_ms: outputs.first_sample,
+pub(super) fn write_sums(answer: NodeSums) -> Kind {
+    let PartialSums { outputs, findings } = match answer {
+        NodeSums::Sums(sums) => sums,
+        NodeSums::LackingLabel(label) => return Kind::LackingLabel(label),
+    };
+    Kind::Sums(proto::SumsResponse {
+        labels: Some(write_label_sets(outputs.iter().map(|(labels, _)| labels))),
+        sums: outputs.into_iter().map(|(_, sums)| sums).collect(),
+        first_sample_ms: findings.first_sample,
+        wider_window_ms: findings.wider_window_ms,
+        has_other_bounds: findings.has_other_bounds,
     })
 }
 
-/// Returns `None` if the request also selects stored series. The numbers of buckets and steps are
-/// those of the request.
-pub(super) fn read_aggregate(
-    answer: Kind,
-    buckets: usize,
-    steps: usize,
-    memory: &MemoryCheck,
-) -> Result<Option<Outputs>> {
+/// The sums stay encoded, and are checked when they are added up.
+pub(super) fn read_sums(answer: Kind, memory: &MemoryCheck) -> Result<NodeSums> {
     let answer = match answer {
-        Kind::Aggregate(answer) => answer,
-        Kind::HasStoredSeries(_) => return Ok(None),
+        Kind::Sums(answer) => answer,
+        Kind::LackingLabel(label) => return Ok(NodeSums::LackingLabel(label)),
         _ => return Err(WRONG_KIND),
     };
-    let mut outputs = Outputs::default();
-    outputs.have_samples = answer.have_samples;
-    outputs.first_sample = answer.first_sample_ms;
-    for (index, labels) in read_label_sets(answer.labels, memory)?.into_iter().enumerate() {
-        check(outputs.index(labels) == index, "outputs: two have the same labels")?;
-    }
-    for of_width in answer.widths {
-        check(of_width.outputs.len() <= outputs.labels.len(), "number of label sets")?;
-        outputs.by_width.push(read_width(of_width, buckets, steps, memory)?);
-    }
-    outputs.has_other_bounds = answer.has_other_bounds;
-    let mut fine = Reader::new(&answer.fine_sums);
-    while !fine.is_empty() {
-        check(outputs.fine.len() < outputs.labels.len(), "number of label sets")?;
-        memory.check()?;
-        outputs.fine.push(StepSums::decode(&mut fine, steps)?);
-    }
-    Ok(Some(outputs))
+    let labels = read_label_sets(answer.labels, memory)?;
+    check(labels.len() == answer.sums.len(), "number of label sets")?;
+    check(answer.wider_window_ms.is_none_or(|width_ms| width_ms > 0), "width of windows")?;
+    let findings = Findings {
+        first_sample: answer.first_sample_ms,
+        wider_window_ms: answer.wider_window_ms,
+        has_other_bounds: answer.has_other_bounds,
+    };
+    let outputs = labels.into_iter().zip(answer.sums).collect();
+    Ok(NodeSums::Sums(PartialSums { outputs, findings }))
 }
 
 pub(super) fn read_statistics(answer: Kind, shards: usize) -> Result<Vec<proto::ShardStatistics>> {
     let Kind::Statistics(answer) = answer else { return Err(WRONG_KIND) };
     check(answer.shards.len() == shards, "number of shards")?;
     Ok(answer.shards)
-}
-
-fn write_width(of_width: &OfWidth) -> proto::WidthSums {
-    let mut w = Writer::new();
-    let outputs = of_width.rows.iter().map(|rows| {
-        let Some(Rows { groups, bucket_sums, cumulative }) = rows else { return Content::Nothing };
-        let groups: Vec<_> = groups.iter().copied().map(f64::from).collect();
-        for numbers in [&groups, bucket_sums, cumulative] {
-            numbers.chunks_exact(groups.len()).for_each(|row| write_row(row, &mut w));
-        }
-        if cumulative.is_empty() { Content::Sums } else { Content::SumsAndCumulative }
-    });
-    proto::WidthSums {
-        width_ms: of_width.width_ms,
-        outputs: outputs.map(i32::from).collect(),
-        rows: w.into_bytes().into(),
-    }
-}
-
-fn read_width(
-    of_width: proto::WidthSums,
-    buckets: usize,
-    steps: usize,
-    memory: &MemoryCheck,
-) -> Result<OfWidth> {
-    check(of_width.width_ms > 0, "width of windows")?;
-    let mut r = Reader::new(&of_width.rows);
-    let rows = of_width.outputs.iter().map(|content| {
-        let cumulative_rows = match Content::try_from(*content).map_err(|_| Bad("output"))? {
-            Content::Nothing => return Ok(None),
-            Content::Sums => 0,
-            Content::SumsAndCumulative => buckets,
-        };
-        memory.check()?;
-        Ok(Some(Rows {
-            groups: read_rows(&mut r, 1, steps)?.iter().map(|groups| *groups as u32).collect(),
-            bucket_sums: read_rows(&mut r, buckets, steps)?,
-            cumulative: read_rows(&mut r, cumulative_rows, steps)?,
-        }))
-    });
-    let rows = rows.collect::<Result<_>>()?;
-    r.finish()?;
-    Ok(OfWidth { width_ms: of_width.width_ms, rows })
 }
 
 fn write_label_sets<'a>(all: impl Iterator<Item = &'a Labels>) -> proto::LabelSets {

@@ -13,7 +13,7 @@ use crate::memory::MemoryCheck;
 use crate::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, Series, SeriesExemplars,
 };
-use crate::span_series::aggregate::Rows;
+use crate::span_series::sums::{Content, Findings, Origin, PartialSums, Target};
 use crate::steps::Steps;
 
 fn sent<M: Message + Default>(message: M) -> M {
@@ -30,7 +30,7 @@ fn labels(service: &str) -> Labels {
 
 /// Its message contains a `ReadRequest`, which is all that requests for series, labels and
 /// exemplars say.
-fn aggregate(function: SampleFunction, aggregation: Option<Aggregation>) -> NodeRequest {
+fn aggregate(function: SampleFunction, aggregation: Option<Aggregation>) -> SumsRequest {
     let ops = [MatchOp::Equal, MatchOp::NotEqual, MatchOp::Regex, MatchOp::NotRegex];
     let aggregate = AggregateRequest {
         tenant: Tenant::new("shop").unwrap(),
@@ -46,24 +46,28 @@ fn aggregate(function: SampleFunction, aggregation: Option<Aggregation>) -> Node
         idle_ms: 60,
         complete_to: Some(0),
         bounds_ns: [5].into(),
+        only_stored: true,
     };
-    NodeRequest { aggregate, reading, is_fine: true }
+    SumsRequest {
+        aggregate,
+        reading,
+        cutoffs: RetentionCutoffs { raw_ms: 2, minutes_ms: 1, hours_ms: -1, exemplars_ms: 3 },
+        target: Target::OtlpDeltas,
+        content: Content::FineBuckets,
+        origin: Origin::Aggregates(deletes()),
+    }
 }
 
-fn outputs() -> Outputs {
-    let mut outputs = Outputs::default();
-    outputs.have_samples = true;
-    outputs.first_sample = -3;
-    outputs.index(Labels::default());
-    for (service, cumulative) in [("a", vec![0.0, 0.5, -0.25, 1e300, 0.0, 7.0]), ("b", vec![])] {
-        let index = outputs.index(labels(service));
-        let bucket_sums = vec![1.0, 5.0, 3.0, 0.0, 0.0, 0.0];
-        let rows = Rows { bucket_sums, cumulative, groups: vec![1, 2, 0] };
-        *outputs.rows(10_000, index) = Some(rows);
-    }
-    outputs.fine.resize_with(2, Default::default);
-    outputs.fine[1].add_buckets(&[(32, 2048), (47, 1024)], 1..3, 3);
-    outputs
+fn deletes() -> Vec<DeletedServices> {
+    let range = TimeRange { from_ms: TimeMs::MIN, to_ms: 9 };
+    vec![DeletedServices { range, services: ["a".to_owned(), String::new()].into() }]
+}
+
+fn sums() -> NodeSums {
+    let outputs = vec![(labels("a"), Bytes::from("sums")), (labels("a"), Bytes::from("more"))];
+    let findings =
+        Findings { first_sample: Some(-3), wider_window_ms: Some(60_000), has_other_bounds: true };
+    NodeSums::Sums(PartialSums { outputs, findings })
 }
 
 #[test]
@@ -78,7 +82,7 @@ fn requests_survive_a_round_trip() {
         aggregate(SampleFunction::Latest { lookback_ms: 1 }, None),
         aggregate(SampleFunction::Increase { range_ms: 2 }, None),
     ]) {
-        let received = NodeRequest::try_from(sent(proto::AggregateRequest::from(request.clone())));
+        let received = SumsRequest::try_from(sent(proto::SumsRequest::from(request.clone())));
         assert_eq!(format!("{:?}", received.unwrap()), format!("{request:?}"));
     }
 }
@@ -92,6 +96,7 @@ fn answers_survive_a_round_trip() {
         completeness: Completeness { complete_to_ms: Some(0), live },
         cutoffs: RetentionCutoffs { raw_ms: 2, minutes_ms: 1, hours_ms: -1, exemplars_ms: 3 },
         bounds: vec![(7, vec![5, 6])],
+        deletes: deletes(),
     }];
     assert_eq!(read_open(answered(write_open(states.iter().cloned())), 1), Ok(states));
 
@@ -132,12 +137,9 @@ fn answers_survive_a_round_trip() {
     let set = ExemplarSet { series, warnings: Vec::new(), infos: vec!["a note".into()] };
     assert_eq!(read_exemplars(answered(write_exemplars(&set)), memory), Ok(set));
 
-    assert_eq!(
-        read_aggregate(answered(write_aggregate(&outputs())), 2, 3, memory),
-        Ok(Some(outputs()))
-    );
-    let has_stored_series = answer::Kind::HasStoredSeries(proto::HasStoredSeries {});
-    assert_eq!(read_aggregate(answered(has_stored_series), 2, 3, memory), Ok(None));
+    assert_eq!(read_sums(answered(write_sums(sums())), memory), Ok(sums()));
+    let lacking = || NodeSums::LackingLabel("region".into());
+    assert_eq!(read_sums(answered(write_sums(lacking())), memory), Ok(lacking()));
 }
 
 #[test]
@@ -151,10 +153,10 @@ fn labels_that_share_a_long_text_are_refused_before_they_are_expanded() {
 
 #[test]
 fn invalid_requests_are_refused() {
-    let is_refused = |damage: fn(&mut proto::AggregateRequest)| {
+    let is_refused = |damage: fn(&mut proto::SumsRequest)| {
         let mut request = aggregate(SampleFunction::Rate { range_ms: 30 }, None).into();
         damage(&mut request);
-        NodeRequest::try_from(request).is_err()
+        SumsRequest::try_from(request).is_err()
     };
     assert!(is_refused(|request| request.step_ms = 0));
     assert!(is_refused(|request| request.function = 99));
@@ -165,16 +167,13 @@ fn invalid_requests_are_refused() {
 
 #[test]
 fn invalid_answers_are_refused() {
-    let is_refused = |damage: fn(&mut proto::AggregateResponse)| {
-        let answer::Kind::Aggregate(mut answer) = write_aggregate(&outputs()) else { panic!() };
+    let is_refused = |damage: fn(&mut proto::SumsResponse)| {
+        let answer::Kind::Sums(mut answer) = write_sums(sums()) else { panic!() };
         damage(&mut answer);
-        read_aggregate(answer::Kind::Aggregate(answer), 2, 3, &MemoryCheck::default()).is_err()
+        read_sums(answer::Kind::Sums(answer), &MemoryCheck::default()).is_err()
     };
-    assert!(is_refused(|answer| answer.widths[0].width_ms = 0));
-    assert!(is_refused(|answer| answer.fine_sums.truncate(9)));
-    assert!(is_refused(|answer| answer.widths[0].rows.truncate(20)));
-    assert!(is_refused(|answer| answer.widths[0].outputs.truncate(2)));
-    assert!(is_refused(|answer| answer.widths[0].outputs.push(0)));
+    assert!(is_refused(|answer| answer.wider_window_ms = Some(0)));
+    assert!(is_refused(|answer| answer.sums.truncate(1)));
     assert!(is_refused(|answer| answer.labels.as_mut().unwrap().texts.truncate(1)));
     assert!(is_refused(|answer| answer.labels.as_mut().unwrap().sizes.push(1)));
     assert!(is_refused(|answer| answer.labels.as_mut().unwrap().sizes.push(0)));

@@ -24,11 +24,11 @@ use prost::Message;
 use tributary_model::Tenant;
 use tributary_proto::query::{self as proto, answer, request};
 use tributary_proto::{FoundNodes, NodeResponse, OtherNodes, ShardId};
-use tributary_store::{Completeness, RetentionCutoffs, View};
+use tributary_store::{Completeness, RetentionCutoffs, TimeRange, View};
 
 use self::answers::{AnswerError, ShardState};
-use super::aggregate::Outputs;
-use super::reading::{NodeRequest, ReadRequest, Reading, present_bounds, recent_bounds};
+use super::reading::{ReadRequest, Reading, present_bounds, recent_bounds};
+use super::sums::{DeletedServices, NodeSums, SumsRequest};
 use super::{PartOfSeries, SpanSeries, missing};
 use crate::source::{ExemplarSet, Selection, SourceError, TimeMs};
 
@@ -69,6 +69,14 @@ impl OpenShards {
         self.views.iter().map(View::completeness).chain(others)
     }
 
+    /// The deletes that overlap a time range, which must be that with which the shards were opened.
+    pub(super) fn deletes(&self, selection: &Selection, within: TimeRange) -> Vec<DeletedServices> {
+        let of_view = |view| DeletedServices::of_view(view, &selection.tenant, within);
+        let others = self.parts.iter().flat_map(|part| &part.states);
+        let others = others.flat_map(|state| state.deletes.iter().cloned());
+        DeletedServices::joined(self.views.iter().flat_map(of_view).chain(others))
+    }
+
     /// The latest cutoffs: shards receive new ones one after the other.
     pub(super) fn cutoffs(&self, selection: &Selection) -> RetentionCutoffs {
         let own = self.views.iter().map(|view| view.cutoffs(&selection.tenant));
@@ -107,8 +115,9 @@ impl SpanSeries {
         else {
             return Ok(OpenShards { views, parts: Vec::new(), warnings: missing(&failed) });
         };
+        let deletes = DeletedServices::relevant(selection, self.idle_ms());
         let FoundNodes { parts, missing: unread, reason } =
-            others.find(elsewhere.clone(), open_request(&selection.tenant)).await;
+            others.find(elsewhere.clone(), open_request(&selection.tenant, Some(deletes))).await;
         let is_ours = |shard| !elsewhere.contains(&shard) || unread.contains(&shard);
         views.retain(|view| is_ours(view.shard()));
         failed.retain(|failure| is_ours(failure.shard));
@@ -165,17 +174,16 @@ impl SpanSeries {
         self.ask_parts(parts, request, read).await
     }
 
-    /// Returns `None` if the request also selects stored series.
-    pub(super) async fn outputs_of_others(
+    pub(super) async fn sums_of_others(
         &self,
         parts: &[NodePart],
-        request: NodeRequest,
-        buckets: usize,
-    ) -> Result<Option<Vec<Outputs>>, SourceError> {
-        let steps = request.aggregate.steps.count();
-        let read = |answer| answers::read_aggregate(answer, buckets, steps, &self.options.memory);
-        let outputs = self.ask_parts(parts, request::Kind::Aggregate(request.into()), read).await?;
-        Ok(outputs.into_iter().collect())
+        request: &SumsRequest,
+    ) -> Result<Vec<NodeSums>, SourceError> {
+        if parts.is_empty() {
+            return Ok(Vec::new());
+        }
+        let read = |answer| answers::read_sums(answer, &self.options.memory);
+        self.ask_parts(parts, request::Kind::Sums(request.clone().into()), read).await
     }
 
     /// How a query reads these shards.
@@ -201,8 +209,12 @@ impl SpanSeries {
             )
         });
         let naming = self.options.naming.clone();
-        let idle_ms = self.options.idle.as_millis() as TimeMs;
-        Reading { naming, idle_ms, complete_to, bounds_ns: bounds_ns.into() }
+        let idle_ms = self.idle_ms();
+        Reading { naming, idle_ms, complete_to, bounds_ns: bounds_ns.into(), only_stored: false }
+    }
+
+    fn idle_ms(&self) -> TimeMs {
+        self.options.idle.as_millis() as TimeMs
     }
 
     /// Sends a request to the node of each part, and converts the answers with `read`.
@@ -237,9 +249,10 @@ impl NodePart {
     }
 }
 
-/// The request with which nodes are found.
-pub(super) fn open_request(tenant: &Tenant) -> Bytes {
-    encode(request::Kind::Open(proto::OpenRequest { tenant: tenant.as_str().to_owned() }))
+/// The request with which nodes are found. They report the deletes that overlap `deletes`.
+pub(super) fn open_request(tenant: &Tenant, deletes: Option<TimeRange>) -> Bytes {
+    let deletes = deletes.map(requests::write_range);
+    encode(request::Kind::Open(proto::OpenRequest { tenant: tenant.as_str().to_owned(), deletes }))
 }
 
 /// Asks a node that was found for the statistics of its shards.

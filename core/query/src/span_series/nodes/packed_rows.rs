@@ -25,26 +25,17 @@ pub(super) fn write_row(row: &[f64], w: &mut Writer) {
     }
 }
 
-/// Reads rows of `len` numbers each, and returns them one after the other.
-pub(super) fn read_rows(
-    r: &mut Reader<'_>,
-    rows: usize,
-    len: usize,
-) -> Result<Vec<f64>, DecodeError> {
-    if rows > r.left() {
-        return Err(DecodeError::Truncated);
-    }
-    let mut numbers = Vec::with_capacity(rows * len);
-    for _ in 0..rows {
-        match r.u8()? {
-            ALL_ZERO => numbers.resize(numbers.len() + len, 0.0),
-            DIFFERENCES => read_differences(r, len, |number| numbers.push(number as f64))?,
-            FLOATS => {
-                let (floats, _) = r.raw(8 * len)?.as_chunks();
-                numbers.extend(floats.iter().copied().map(f64::from_le_bytes));
-            }
-            _ => return Err(DecodeError::Bad("row")),
+/// Reads a row of `len` numbers.
+pub(super) fn read_row(r: &mut Reader<'_>, len: usize) -> Result<Vec<f64>, DecodeError> {
+    let mut numbers = Vec::with_capacity(len);
+    match r.u8()? {
+        ALL_ZERO => numbers.resize(len, 0.0),
+        DIFFERENCES => read_differences(r, len, |number| numbers.push(number as f64))?,
+        FLOATS => {
+            let (floats, _) = r.raw(8 * len)?.as_chunks();
+            numbers.extend(floats.iter().copied().map(f64::from_le_bytes));
         }
+        _ => return Err(DecodeError::Bad("row")),
     }
     Ok(numbers)
 }

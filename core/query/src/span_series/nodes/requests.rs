@@ -4,14 +4,15 @@
 use tributary_model::codec::DecodeError::{self, Bad};
 use tributary_model::{Layout, Naming, Tenant};
 use tributary_proto::query as proto;
-use tributary_proto::query::aggregate_request::Function;
+use tributary_proto::query::sums_request::{self, Function};
 use tributary_proto::query::{aggregation, matcher};
-use tributary_store::{MatchOp, Matcher};
+use tributary_store::{MatchOp, Matcher, RetentionCutoffs, TimeRange};
 
 use crate::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, Selection,
 };
-use crate::span_series::reading::{NodeRequest, ReadRequest, Reading};
+use crate::span_series::reading::{ReadRequest, Reading};
+use crate::span_series::sums::{Content, DeletedServices, Origin, SumsRequest, Target};
 use crate::steps::{MAX_TIME_MS, Steps};
 
 /// More steps than any node permits.
@@ -38,6 +39,7 @@ impl From<ReadRequest> for proto::ReadRequest {
             idle_ms: request.reading.idle_ms,
             complete_to_ms: request.reading.complete_to,
             bounds_ns: request.reading.bounds_ns.to_vec(),
+            only_stored: request.reading.only_stored,
         }
     }
 }
@@ -58,22 +60,37 @@ impl TryFrom<proto::ReadRequest> for ReadRequest {
                 idle_ms: request.idle_ms.saturating_abs(),
                 complete_to: request.complete_to_ms,
                 bounds_ns: layout.bounds_ns().into(),
+                only_stored: request.only_stored,
             },
         })
     }
 }
 
-impl From<NodeRequest> for proto::AggregateRequest {
-    fn from(NodeRequest { aggregate, reading, is_fine }: NodeRequest) -> Self {
+impl From<SumsRequest> for proto::SumsRequest {
+    fn from(request: SumsRequest) -> Self {
+        let SumsRequest { aggregate, reading, cutoffs, target, content, origin } = request;
         let AggregateRequest { tenant, matchers, steps, .. } = aggregate;
         let selection = Selection { tenant, matchers, start: steps.start, end: steps.end };
         let function = match aggregate.function {
             SampleFunction::Latest { .. } => Function::Latest,
             SampleFunction::Increase { .. } => Function::Increase,
             SampleFunction::Rate { .. } => Function::Rate,
-            SampleFunction::Count { .. } => Function::Count,
         };
-        proto::AggregateRequest {
+        let target = match target {
+            Target::Named => sums_request::Target::Named,
+            Target::AttributeSums => sums_request::Target::AttributeSums,
+            Target::OtlpDeltas => sums_request::Target::OtlpDeltas,
+        };
+        let content = match content {
+            Content::Values => sums_request::Content::Values,
+            Content::FineBuckets => sums_request::Content::FineBuckets,
+            Content::Histograms => sums_request::Content::Histograms,
+        };
+        let (reads_aggregates, deletes) = match origin {
+            Origin::LabelSets => (false, Vec::new()),
+            Origin::Aggregates(deletes) => (true, deletes),
+        };
+        proto::SumsRequest {
             read: Some(ReadRequest { selection, reading }.into()),
             step_ms: steps.step,
             offset_ms: aggregate.offset,
@@ -81,16 +98,20 @@ impl From<NodeRequest> for proto::AggregateRequest {
             range_ms: aggregate.function.range_ms(),
             aggregation: aggregate.aggregation.map(write_aggregation),
             only_complete: aggregate.only_complete,
-            is_fine,
+            cutoffs: Some(write_cutoffs(cutoffs)),
+            target: target.into(),
+            content: content.into(),
+            reads_aggregates,
+            deletes: deletes.into_iter().map(write_delete).collect(),
         }
     }
 }
 
-impl TryFrom<proto::AggregateRequest> for NodeRequest {
+impl TryFrom<proto::SumsRequest> for SumsRequest {
     type Error = DecodeError;
 
-    fn try_from(request: proto::AggregateRequest) -> Result<Self, DecodeError> {
-        let proto::AggregateRequest { range_ms, offset_ms, is_fine, .. } = request;
+    fn try_from(request: proto::SumsRequest) -> Result<Self, DecodeError> {
+        let proto::SumsRequest { range_ms, offset_ms, .. } = request;
         if !(0..=MAX_TIME_MS).contains(&range_ms) || offset_ms.saturating_abs() > MAX_TIME_MS {
             return Err(Bad("range or offset"));
         }
@@ -98,9 +119,23 @@ impl TryFrom<proto::AggregateRequest> for NodeRequest {
             Function::Latest => SampleFunction::Latest { lookback_ms: range_ms },
             Function::Increase => SampleFunction::Increase { range_ms },
             Function::Rate => SampleFunction::Rate { range_ms },
-            Function::Count => SampleFunction::Count { range_ms },
             Function::Unspecified => return Err(Bad("function")),
         };
+        let target = match request.target() {
+            sums_request::Target::Named => Target::Named,
+            sums_request::Target::AttributeSums => Target::AttributeSums,
+            sums_request::Target::OtlpDeltas => Target::OtlpDeltas,
+            sums_request::Target::Unspecified => return Err(Bad("target")),
+        };
+        let content = match request.content() {
+            sums_request::Content::Values => Content::Values,
+            sums_request::Content::FineBuckets => Content::FineBuckets,
+            sums_request::Content::Histograms => Content::Histograms,
+            sums_request::Content::Unspecified => return Err(Bad("content")),
+        };
+        let deletes = request.deletes.into_iter().map(read_delete).collect::<Result<_, _>>()?;
+        let origin =
+            if request.reads_aggregates { Origin::Aggregates(deletes) } else { Origin::LabelSets };
         let ReadRequest { selection, reading } =
             request.read.ok_or(Bad("selection"))?.try_into()?;
         let steps = Steps { start: selection.start, end: selection.end, step: request.step_ms };
@@ -114,8 +149,39 @@ impl TryFrom<proto::AggregateRequest> for NodeRequest {
             aggregation: request.aggregation.map(read_aggregation).transpose()?,
             only_complete: request.only_complete,
         };
-        Ok(NodeRequest { aggregate, reading, is_fine })
+        let cutoffs = read_cutoffs(request.cutoffs)?;
+        Ok(SumsRequest { aggregate, reading, cutoffs, target, content, origin })
     }
+}
+
+pub(super) fn write_cutoffs(cutoffs: RetentionCutoffs) -> proto::Cutoffs {
+    let RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms } = cutoffs;
+    proto::Cutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms }
+}
+
+pub(super) fn read_cutoffs(
+    cutoffs: Option<proto::Cutoffs>,
+) -> Result<RetentionCutoffs, DecodeError> {
+    let proto::Cutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms } =
+        cutoffs.ok_or(Bad("cutoffs"))?;
+    Ok(RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms })
+}
+
+pub(super) fn write_range(TimeRange { from_ms, to_ms }: TimeRange) -> proto::TimeRange {
+    proto::TimeRange { from_ms, to_ms }
+}
+
+pub(super) fn read_range(proto::TimeRange { from_ms, to_ms }: proto::TimeRange) -> TimeRange {
+    TimeRange { from_ms, to_ms }
+}
+
+pub(super) fn write_delete(DeletedServices { range, services }: DeletedServices) -> proto::Delete {
+    proto::Delete { range: Some(write_range(range)), services: services.into_iter().collect() }
+}
+
+pub(super) fn read_delete(delete: proto::Delete) -> Result<DeletedServices, DecodeError> {
+    let range = read_range(delete.range.ok_or(Bad("range of a delete"))?);
+    Ok(DeletedServices { range, services: delete.services.into_iter().collect() })
 }
 
 pub(super) fn read_tenant(name: &str) -> Result<Tenant, DecodeError> {

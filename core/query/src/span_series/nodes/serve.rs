@@ -10,13 +10,13 @@ use tributary_proto::query::{self as proto, answer, request};
 use tributary_store::View;
 
 use super::answers::{self, ShardState};
-use super::requests::read_tenant;
+use super::requests::{read_range, read_tenant};
 use crate::source::SourceError;
-use crate::span_series::aggregate::run_node_request;
 use crate::span_series::call_exemplars::call_exemplars_in;
 use crate::span_series::exemplars::exemplars_in;
 use crate::span_series::reading::recent_bounds;
 use crate::span_series::statistics::statistics_in;
+use crate::span_series::sums::{DeletedServices, sums_for_other};
 use crate::span_series::{SpanSeries, task};
 
 impl SpanSeries {
@@ -62,10 +62,13 @@ impl SpanSeries {
         Ok(match request {
             request::Kind::Open(request) => {
                 let tenant = read_tenant(&request.tenant).map_err(invalid)?;
+                let within = request.deletes.map(read_range);
+                let deletes = |view| Some(DeletedServices::of_view(view, &tenant, within?));
                 answers::write_open(views.iter().map(|view| ShardState {
                     completeness: view.completeness(),
                     cutoffs: view.cutoffs(&tenant),
                     bounds: recent_bounds(view, &tenant),
+                    deletes: deletes(view).unwrap_or_default(),
                 }))
             }
             request::Kind::Series(request) => {
@@ -89,12 +92,9 @@ impl SpanSeries {
                 let request = request.try_into().map_err(invalid)?;
                 answers::write_exemplars(&exemplars_in(&views, &request).await?)
             }
-            request::Kind::Aggregate(request) => {
+            request::Kind::Sums(request) => {
                 let request = request.try_into().map_err(invalid)?;
-                match run_node_request(request, &self.options, views).await? {
-                    Some(outputs) => answers::write_aggregate(&outputs),
-                    None => answer::Kind::HasStoredSeries(proto::HasStoredSeries {}),
-                }
+                answers::write_sums(sums_for_other(request, &self.options, views).await?)
             }
             request::Kind::Statistics(request) => {
                 let tenant = read_tenant(&request.tenant).map_err(invalid)?;

@@ -6,17 +6,29 @@
 
 use std::collections::HashMap;
 
-use tributary_model::{Group, Labels, Naming};
+use tributary_model::{Group, Labels, METRIC_NAME, Metric, Naming};
 
-use super::outputs::Outputs;
 use crate::eval::KeyOf;
 use crate::span_series::requested_series::RequestedSeries;
+
+/// The labels of outputs, each with its number.
+#[derive(Debug, Default)]
+pub(super) struct Outputs(pub(super) HashMap<Labels, usize>);
+
+impl Outputs {
+    pub(super) fn index(&mut self, labels: Labels) -> usize {
+        let next = self.0.len();
+        *self.0.entry(labels).or_insert(next)
+    }
+}
 
 pub(super) struct OutputIndex<'a> {
     naming: &'a Naming,
     requested: &'a RequestedSeries<'a>,
     /// `None`: each group is an output of its own.
     grouping: Option<KeyOf<'a>>,
+    /// The metric whose name the outputs get, if they keep it.
+    named: Option<Metric>,
     /// The latest one is mostly that of the next group too.
     shapes: Vec<Shape>,
     latest: usize,
@@ -42,11 +54,13 @@ impl<'a> OutputIndex<'a> {
         naming: &'a Naming,
         requested: &'a RequestedSeries<'a>,
         grouping: Option<KeyOf<'a>>,
+        named: Option<Metric>,
     ) -> Self {
         OutputIndex {
             naming,
             requested,
             grouping,
+            named,
             shapes: Vec::new(),
             latest: 0,
             known: HashMap::new(),
@@ -80,7 +94,11 @@ impl<'a> OutputIndex<'a> {
             return Some(*output);
         }
         let labels = kept.iter().map(|(label, field)| (label.as_str(), value(*field)));
-        let output = outputs.index(Labels::from_pairs(labels));
+        let mut labels = Labels::from_pairs(labels);
+        if let Some(metric) = self.named {
+            labels.set(METRIC_NAME, self.naming.metric(&group.family, metric));
+        }
+        let output = outputs.index(labels);
         self.known.insert(self.key.clone(), output);
         Some(output)
     }

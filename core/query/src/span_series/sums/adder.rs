@@ -1,0 +1,262 @@
+//! Adds the windows of groups to their outputs, while the store decodes them.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use tributary_model::{Delta, Layout, Metric, WindowEnd};
+use tributary_store::{CounterSum, TimeRange, WindowVisitor};
+
+use super::output_sums::{Cells, OutputSums};
+use super::rebucketing::Rebucketing;
+use super::step_ranges::StepRanges;
+use super::table::Table;
+use crate::source::TimeMs;
+use crate::span_series::stretches::{Stretch, Stretches};
+
+/// What was noticed about the data, for the warnings and infos of an answer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::span_series) struct Findings {
+    /// The time of the first sample of any group in the time range of the request.
+    pub(in crate::span_series) first_sample: Option<TimeMs>,
+    /// The widest window that was used for a range that is shorter.
+    pub(in crate::span_series) wider_window_ms: Option<TimeMs>,
+    /// Whether fine buckets had to be divided, because their layout lacks a present bound.
+    pub(in crate::span_series) has_other_bounds: bool,
+}
+
+pub(super) struct Adder {
+    pub(super) table: Table,
+    pub(super) outputs: Vec<OutputSums>,
+    /// For each of the groups that are read, the index of its output.
+    pub(super) output_of_groups: Vec<usize>,
+    pub(super) findings: Findings,
+    /// The output of the current group.
+    output: usize,
+    /// The sums of the current group alone: see [`Table::sums_groups_alone`].
+    single: Option<OutputSums>,
+    /// Each layout that was found so far, that of the last window first.
+    sources: Vec<Source>,
+    /// The steps of the last window.
+    steps: Range<usize>,
+    stretches: Stretches,
+    /// The current group's deleted windows.
+    hidden: Vec<(Arc<Layout>, TimeMs, Delta)>,
+    /// The buckets of a delta whose layout has other bounds. Its memory is reused.
+    converted: Vec<(u16, u64)>,
+}
+
+/// A layout of the data, and how its windows are added.
+struct Source {
+    layout: Arc<Layout>,
+    ranges: Arc<StepRanges>,
+    /// The column of each fine bucket, if the table has the classic ones.
+    classic: Option<Vec<u16>>,
+    rebucketing: Option<Rebucketing>,
+}
+
+impl Findings {
+    pub(in crate::span_series) fn add(&mut self, other: Findings) {
+        self.first_sample = self.first_sample.into_iter().chain(other.first_sample).min();
+        self.wider_window_ms = self.wider_window_ms.max(other.wider_window_ms);
+        self.has_other_bounds |= other.has_other_bounds;
+    }
+}
+
+impl Adder {
+    pub(super) fn new(table: Table, outputs: usize) -> Self {
+        let reading = &table.request.reading;
+        Adder {
+            outputs: vec![OutputSums::new(table.steps, table.columns.len()); outputs],
+            output_of_groups: Vec::new(),
+            findings: Findings::default(),
+            output: 0,
+            single: None,
+            sources: Vec::new(),
+            steps: 0..0,
+            stretches: Stretches::new(reading.idle_ms, reading.complete_to, table.request.cutoffs),
+            hidden: Vec::new(),
+            converted: Vec::new(),
+            table,
+        }
+    }
+
+    #[inline(always)]
+    fn add(&mut self, layout: &Arc<Layout>, end: TimeMs, delta: &Delta) {
+        self.choose_source(layout);
+        let source = &self.sources[0];
+        self.steps = source.ranges.steps_of(end, &self.steps);
+        if self.steps.is_empty() {
+            return;
+        }
+        let sums = self.single.as_mut().unwrap_or(&mut self.outputs[self.output]);
+        let totals = [delta.count.into(), delta.spans.into(), delta.sum];
+        let buckets = delta.buckets.iter().map(|(bucket, units)| (*bucket, u128::from(*units)));
+        let cells = sums.cells(layout.window_ms().into());
+        source.add(cells, &self.table.columns, &self.steps, totals, buckets);
+        if self.table.has_fine_buckets() {
+            let mut buckets = &delta.buckets;
+            if let Some(rebucketing) = &source.rebucketing {
+                rebucketing.convert(buckets, &mut self.converted);
+                self.findings.has_other_bounds |= self.converted.len() > buckets.len();
+                buckets = &self.converted;
+            }
+            sums.fine.add_buckets(buckets, self.steps.clone(), self.table.steps);
+        }
+    }
+
+    /// Moves the source of this layout to the front.
+    #[inline(always)]
+    fn choose_source(&mut self, layout: &Arc<Layout>) {
+        if !self.sources.first().is_some_and(|source| Arc::ptr_eq(&source.layout, layout)) {
+            self.find_source(layout);
+        }
+    }
+
+    #[inline(never)]
+    fn find_source(&mut self, layout: &Arc<Layout>) {
+        let known = self.sources.iter().position(|source| source.layout == *layout);
+        let at = known.unwrap_or_else(|| {
+            self.sources.push(Source::new(layout, &mut self.table));
+            self.sources.len() - 1
+        });
+        self.sources.swap(0, at);
+        // Each shard has a copy of the layout.
+        self.sources[0].layout = Arc::clone(layout);
+    }
+
+    /// The steps at which the current group has a value, in ascending order.
+    fn steps_with_samples(&mut self, stretches: &[Stretch]) -> Vec<Range<usize>> {
+        let mut all = Vec::new();
+        for stretch in stretches {
+            let ranges = self.table.ranges(stretch.boundaries.window_ms);
+            let known = all.len();
+            ranges.add_steps_with(*stretch, &mut all);
+            if stretch.last > ranges.firsts[0] {
+                self.findings.add(Findings {
+                    first_sample: Some(stretch.first.max(ranges.firsts[0] + 1)),
+                    // The earliest windows are the widest ones.
+                    wider_window_ms: all.get(known).and_then(|of| ranges.wider_window_ms(of.start)),
+                    has_other_bounds: false,
+                });
+            }
+        }
+        all.sort_unstable_by_key(|steps| steps.start);
+        all.dedup_by(|later, earlier| {
+            let touches = later.start <= earlier.end;
+            if touches {
+                earlier.end = earlier.end.max(later.end);
+            }
+            touches
+        });
+        all
+    }
+
+    /// Adds the deleted windows to the counters. They show only from the next sample on.
+    fn add_hidden(&mut self, stretches: &[Stretch]) {
+        for (layout, end, delta) in std::mem::take(&mut self.hidden) {
+            let later = stretches.iter().filter(|stretch| stretch.last >= end);
+            if let Some(next_sample) = later.map(|stretch| stretch.first.max(end)).min() {
+                self.add(&layout, next_sample, &delta);
+            }
+        }
+    }
+
+    fn add_single(&mut self, single: &OutputSums, steps: &[Range<usize>]) {
+        let output = &mut self.outputs[self.output];
+        let Some(choose) = self.table.extreme() else { return output.add_at(single, steps) };
+        let all = self.table.values(single);
+        let mut values = vec![f64::NAN; all.len()];
+        let rows = self.table.steps;
+        for (values, all) in values.chunks_exact_mut(rows).zip(all.chunks_exact(rows)) {
+            steps.iter().for_each(|at| values[at.clone()].copy_from_slice(&all[at.clone()]));
+        }
+        output.add_extremes(&values, choose);
+    }
+}
+
+impl WindowVisitor for Adder {
+    fn begin(&mut self, group: usize, deleted: &[TimeRange]) {
+        self.output = self.output_of_groups[group];
+        self.stretches.begin(deleted);
+        if self.table.sums_groups_alone() {
+            self.single = Some(OutputSums::new(self.table.steps, self.table.columns.len()));
+        }
+    }
+
+    #[inline(always)]
+    fn window(&mut self, layout: &Arc<Layout>, first: WindowEnd, last: WindowEnd, delta: &Delta) {
+        if delta.count > 0 {
+            self.stretches.add(layout.window_ms().into(), first.0, last.0);
+        }
+        self.add(layout, last.0, delta);
+    }
+
+    fn hidden(&mut self, layout: &Arc<Layout>, end: WindowEnd, delta: &Delta) {
+        self.hidden.push((Arc::clone(layout), end.0, delta.clone()));
+    }
+
+    fn opening(&mut self, layout: &Arc<Layout>, sum: &CounterSum) {
+        self.choose_source(layout);
+        let Some(single) = &mut self.single else { return };
+        self.sources[0].add(
+            single.cells(layout.window_ms().into()),
+            &self.table.columns,
+            &(0..self.table.steps),
+            [sum.count, sum.spans, sum.sum],
+            (0..).zip(sum.buckets.iter().copied()),
+        );
+    }
+
+    fn end(&mut self) {
+        let mut stretches = Vec::new();
+        self.stretches.find(&mut stretches);
+        self.add_hidden(&stretches);
+        let steps = self.steps_with_samples(&stretches);
+        steps.iter().for_each(|steps| self.outputs[self.output].add_group(steps.clone()));
+        if let Some(single) = self.single.take()
+            && !steps.is_empty()
+        {
+            self.add_single(&single, &steps);
+        }
+    }
+}
+
+impl Source {
+    fn new(layout: &Arc<Layout>, table: &mut Table) -> Self {
+        let reading = &table.request.reading;
+        let classic =
+            table.has_classic_buckets().then(|| layout.classic_buckets(&reading.bounds_ns));
+        let rebucketing = if table.has_fine_buckets() {
+            Rebucketing::between(layout, &reading.layout())
+        } else {
+            None
+        };
+        let ranges = Arc::clone(table.ranges(layout.window_ms().into()));
+        Source { layout: Arc::clone(layout), ranges, classic, rebucketing }
+    }
+
+    #[inline(always)]
+    fn add(
+        &self,
+        mut cells: Cells<'_>,
+        columns: &[Metric],
+        steps: &Range<usize>,
+        [count, spans, sum]: [u128; 3],
+        buckets: impl Iterator<Item = (u16, u128)>,
+    ) {
+        if let Some(classic) = &self.classic {
+            for (bucket, units) in buckets {
+                cells.add(classic[usize::from(bucket)].into(), steps, units);
+            }
+            return;
+        }
+        for (column, metric) in columns.iter().enumerate() {
+            let value = match metric {
+                Metric::Seen => spans,
+                Metric::Sum | Metric::Total => sum,
+                Metric::Calls | Metric::Count | Metric::Buckets | Metric::Native => count,
+            };
+            cells.add(column, steps, value);
+        }
+    }
+}

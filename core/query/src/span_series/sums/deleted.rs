@@ -1,0 +1,155 @@
+//! The services and periods for which aggregates cannot be read, because they still contain spans
+//! that were deleted from their members (decision 0075).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use tributary_model::Tenant;
+use tributary_store::{TimeRange, View};
+
+use crate::source::{Selection, TimeMs};
+use crate::span_series::boundaries::HOUR_MS;
+
+/// A delete, with the services whose groups it hides.
+#[derive(Clone, Debug, PartialEq)]
+pub(in crate::span_series) struct DeletedServices {
+    pub(in crate::span_series) range: TimeRange,
+    pub(in crate::span_series) services: BTreeSet<String>,
+}
+
+/// The time that a request reads, divided at the ends of the periods that deletes have touched.
+pub(super) struct Periods<'a> {
+    /// Period `n` lies between the entries `n` and `n + 1`.
+    limits: Vec<TimeMs>,
+    /// The periods of each delete, with its services.
+    deletes: Vec<(Range<usize>, &'a BTreeSet<String>)>,
+}
+
+impl DeletedServices {
+    /// The time range in which deletes can affect a selection.
+    pub(in crate::span_series) fn relevant(selection: &Selection, idle_ms: TimeMs) -> TimeRange {
+        // A window before the selection may be read for its samples, and belong to a period that
+        // was widened. Both reach over whole rollups.
+        let margin_ms = idle_ms.saturating_add(4 * HOUR_MS);
+        TimeRange {
+            from_ms: selection.start.saturating_sub(margin_ms),
+            to_ms: selection.end.saturating_add(margin_ms),
+        }
+    }
+
+    /// The deletes of a shard that overlap a time range.
+    pub(in crate::span_series) fn of_view(
+        view: &View,
+        tenant: &Tenant,
+        within: TimeRange,
+    ) -> Vec<Self> {
+        let overlapping = view
+            .deleted_services(tenant)
+            .filter(|(range, _)| range.from_ms < within.to_ms && within.from_ms < range.to_ms);
+        let owned = |(range, services): (TimeRange, &[String])| DeletedServices {
+            range,
+            services: services.iter().cloned().collect(),
+        };
+        overlapping.map(owned).collect()
+    }
+
+    /// Joins what several shards know about the same deletes.
+    pub(in crate::span_series) fn joined(all: impl Iterator<Item = Self>) -> Vec<Self> {
+        let mut by_range = BTreeMap::<_, BTreeSet<String>>::new();
+        for DeletedServices { range, services } in all {
+            by_range.entry((range.from_ms, range.to_ms)).or_default().extend(services);
+        }
+        let delete = |((from_ms, to_ms), services)| DeletedServices {
+            range: TimeRange { from_ms, to_ms },
+            services,
+        };
+        by_range.into_iter().map(delete).collect()
+    }
+
+    /// The windows that have samples in the deleted range. Both ends are whole hours, so that no
+    /// rollup lies on both sides of one.
+    fn touched(&self, idle_ms: TimeMs) -> [TimeMs; 2] {
+        let from_ms = self.range.from_ms.saturating_sub(idle_ms.max(HOUR_MS));
+        let to_ms = self.range.to_ms.saturating_add(2 * HOUR_MS - 1);
+        [from_ms, to_ms].map(|time| time.saturating_sub(time.rem_euclid(HOUR_MS)))
+    }
+}
+
+impl<'a> Periods<'a> {
+    pub(super) fn new(read: TimeRange, deletes: &'a [DeletedServices], idle_ms: TimeMs) -> Self {
+        let touched = |delete: &DeletedServices| {
+            delete.touched(idle_ms).map(|time| time.clamp(read.from_ms, read.to_ms))
+        };
+        let ends = deletes.iter().flat_map(touched).chain([read.from_ms, read.to_ms]);
+        let limits = Vec::from_iter(BTreeSet::from_iter(ends));
+        let with_periods = deletes.iter().map(|delete| {
+            let [start, end] = touched(delete).map(|end| limits.partition_point(|at| *at < end));
+            (start..end, &delete.services)
+        });
+        let deletes = with_periods.filter(|(periods, _)| !periods.is_empty()).collect();
+        Periods { limits, deletes }
+    }
+
+    pub(super) fn all(&self) -> Range<usize> {
+        0..self.limits.len() - 1
+    }
+
+    pub(super) fn time_of(&self, periods: Range<usize>) -> TimeRange {
+        TimeRange { from_ms: self.limits[periods.start], to_ms: self.limits[periods.end] }
+    }
+
+    /// The time from the first period that a delete has touched to the last one.
+    pub(super) fn touched_time(&self) -> Option<TimeRange> {
+        let start = self.deletes.iter().map(|(periods, _)| periods.start).min()?;
+        let end = self.deletes.iter().map(|(periods, _)| periods.end).max()?;
+        Some(self.time_of(start..end))
+    }
+
+    pub(super) fn touched_services(&self) -> BTreeSet<&'a String> {
+        self.deletes.iter().flat_map(|(_, services)| *services).collect()
+    }
+
+    /// The runs of periods in which a delete has touched the service, or in which none has.
+    pub(super) fn of_service(&self, service: &str, is_touched: bool) -> Vec<Range<usize>> {
+        let mut touched = vec![false; self.all().len()];
+        for (periods, _) in self.deletes.iter().filter(|(_, services)| services.contains(service)) {
+            touched[periods.clone()].fill(true);
+        }
+        let mut runs = Vec::new();
+        let mut start = 0;
+        for run in touched.chunk_by(|a, b| a == b) {
+            if run[0] == is_touched {
+                runs.push(start..start + run.len());
+            }
+            start += run.len();
+        }
+        runs
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn delete_touches_only_its_services_and_the_whole_hours_around_its_range() {
+        let hours = |from, to| TimeRange { from_ms: from * HOUR_MS, to_ms: to * HOUR_MS };
+        let delete =
+            |range, service: &str| DeletedServices { range, services: [service.to_owned()].into() };
+        let deletes = [
+            delete(TimeRange { from_ms: 10 * HOUR_MS + 5, to_ms: 10 * HOUR_MS + 9 }, "cart"),
+            delete(TimeRange { from_ms: TimeMs::MIN, to_ms: 3 * HOUR_MS }, "cart"),
+            delete(hours(40, 41), "web"),
+        ];
+        let periods = Periods::new(hours(0, 24), &deletes, HOUR_MS);
+        let times = |service, is_touched| {
+            let runs = periods.of_service(service, is_touched).into_iter();
+            Vec::from_iter(runs.map(|run| periods.time_of(run)))
+        };
+        assert_eq!(times("cart", true), [hours(0, 4), hours(9, 12)]);
+        assert_eq!(times("cart", false), [hours(4, 9), hours(12, 24)]);
+        assert_eq!(times("web", false), [hours(0, 24)]);
+        assert_eq!(periods.touched_time(), Some(hours(0, 12)));
+        assert_eq!(periods.touched_services().len(), 1);
+    }
+}

@@ -1,0 +1,118 @@
+//! Makes series of floats from the sums of the outputs.
+
+use std::sync::Arc;
+
+use tributary_model::{Labels, Metric};
+
+use super::output_sums::OutputSums;
+use super::reader::SumsReader;
+use super::request::{Content, Target};
+use super::table::Table;
+use crate::eval::KeyOf;
+use crate::fine::Statistic;
+use crate::source::{AggregateOp, AggregateRequest, AggregatedSeries, SourceError};
+use crate::span_series::requested_series::RequestedSeries;
+
+/// The series of one output: one, or the buckets of a classic histogram.
+struct Rows {
+    values: Vec<f64>,
+    present: Vec<bool>,
+}
+
+/// The columns of the table that become series.
+struct Wanted {
+    columns: Vec<usize>,
+    /// Whether the aggregation combines them, as `sum without (le)` does.
+    are_combined: bool,
+}
+
+impl SumsReader<'_> {
+    pub(in crate::span_series) async fn floats(
+        &mut self,
+        request: AggregateRequest,
+        target: Target,
+    ) -> Result<AggregatedSeries, SourceError> {
+        let mut wanted = Wanted { columns: vec![0], are_combined: false };
+        let mut bounds = None;
+        let requested = RequestedSeries::of(&request.matchers, &self.reading.naming);
+        match (target, requested.only_metric()) {
+            (Target::Named, Some((family, Metric::Buckets))) => {
+                let buckets = requested.series(&family, &self.reading).into_iter();
+                let (columns, labels): (_, Vec<_>) =
+                    buckets.map(|one| (one.bucket, one.le)).unzip();
+                let by = request.aggregation.as_ref();
+                let keeps_bounds = by.is_none_or(|by| KeyOf::from(&by.grouping).keeps("le"));
+                wanted = Wanted { columns, are_combined: !keeps_bounds };
+                bounds = keeps_bounds.then_some(labels);
+            }
+            // A matcher requires an `le`, which the metric does not have.
+            (Target::Named, None) => wanted.columns.clear(),
+            _ => {}
+        }
+        if wanted.columns.is_empty() {
+            return Ok(AggregatedSeries::default());
+        }
+        let finish = Arc::new(move |sums: &OutputSums, table: &mut Table| wanted.rows(sums, table));
+        let outputs = self.add_up(request, (target, Content::Values), finish).await?;
+        Ok(AggregatedSeries { bounds, ..series(outputs) })
+    }
+
+    /// Computes a statistic of the fine buckets of each output.
+    pub(super) async fn statistic(
+        &mut self,
+        request: AggregateRequest,
+        statistic: Statistic,
+    ) -> Result<AggregatedSeries, SourceError> {
+        let bounds = self.fine_bounds();
+        let finish = Arc::new(move |sums: &OutputSums, table: &mut Table| Rows {
+            values: sums.fine.map_steps(&bounds, table.steps, |of| of.statistic(statistic)),
+            present: sums.present(),
+        });
+        Ok(series(self.add_up(request, (Target::Named, Content::FineBuckets), finish).await?))
+    }
+}
+
+impl Wanted {
+    fn rows(&self, sums: &OutputSums, table: &mut Table) -> Rows {
+        let steps = table.steps;
+        let all =
+            if table.extreme().is_some() { sums.extremes.clone() } else { table.values(sums) };
+        let rows = self.columns.iter().map(|column| &all[column * steps..][..steps]);
+        let mut values = Vec::from_iter(rows.flatten().copied());
+        let mut series_of_group = 1.0;
+        if self.are_combined {
+            let combine = table.extreme().unwrap_or(|a, b| a + b);
+            let others = values.split_off(steps);
+            for (step, other) in (0..steps).cycle().zip(others) {
+                values[step] = combine(values[step], other);
+            }
+            series_of_group = self.columns.len() as f64;
+        }
+        let op = table.request.aggregate.aggregation.as_ref().map(|aggregation| aggregation.op);
+        for row in values.chunks_exact_mut(steps) {
+            for (value, groups) in row.iter_mut().zip(sums.groups()) {
+                let series = f64::from(groups) * series_of_group;
+                if groups == 0 {
+                    *value = 0.0;
+                } else if op == Some(AggregateOp::Avg) {
+                    *value /= series;
+                } else if op == Some(AggregateOp::Count) {
+                    *value = series;
+                }
+            }
+        }
+        values.shrink_to_fit();
+        Rows { values, present: sums.present() }
+    }
+}
+
+fn series(outputs: Vec<(Labels, Rows)>) -> AggregatedSeries {
+    let mut series = AggregatedSeries::default();
+    series.values.reserve_exact(outputs.iter().map(|(_, rows)| rows.values.len()).sum());
+    for (labels, Rows { values, present }) in outputs {
+        series.labels.push(labels);
+        series.values.extend(values);
+        series.present.extend(present);
+    }
+    series
+}

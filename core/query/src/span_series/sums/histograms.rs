@@ -1,0 +1,173 @@
+//! Makes histograms from the sums of the outputs: fine histograms for Tributary's own analyses, and
+//! native ones for PromQL.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tributary_model::{GRID_NS, HistogramPart, Labels, NativeHistogram};
+
+use super::output_sums::OutputSums;
+use super::reader::SumsReader;
+use super::request::{Content, Target};
+use super::table::Table;
+use crate::fine::HistogramSeries;
+use crate::memory::MemoryDenied;
+use crate::native_column::points_of;
+use crate::shared_histogram::SharedHistogram;
+use crate::source::{AggregateRequest, AggregatedSeries, SourceError};
+
+const PART: &str = NativeHistogram::PART_LABEL;
+
+/// The outputs that make up one series of an OTLP metric with delta temporality.
+#[derive(Default)]
+struct OtlpSeries {
+    counter: Option<HistogramSeries>,
+    /// The parts of an exponential histogram, by their names.
+    parts: BTreeMap<String, HistogramSeries>,
+}
+
+impl SumsReader<'_> {
+    pub(super) async fn histograms(
+        &mut self,
+        request: AggregateRequest,
+        target: Target,
+    ) -> Result<Vec<HistogramSeries>, SourceError> {
+        let bounds = self.fine_bounds();
+        let finish = Arc::new(move |sums: &OutputSums, table: &mut Table| {
+            let values = table.values(sums);
+            let column = |index: usize| values[index * table.steps..][..table.steps].to_vec();
+            HistogramSeries {
+                labels: Labels::default(),
+                present: sums.present(),
+                calls: column(0),
+                seen: column(1),
+                sums: column(2),
+                bounds: Arc::clone(&bounds),
+                buckets: sums.fine.packed(),
+            }
+        });
+        let outputs = self.add_up(request, (target, Content::Histograms), finish).await?;
+        let with_labels = |(labels, series)| HistogramSeries { labels, ..series };
+        Ok(outputs.into_iter().map(with_labels).collect())
+    }
+
+    /// Reads the latency of spans as native histograms.
+    pub(super) async fn native_histograms(
+        &mut self,
+        request: AggregateRequest,
+    ) -> Result<AggregatedSeries, SourceError> {
+        let unit_ns = self.reading.naming.unit_ns as f64;
+        let mut answer = AggregatedSeries::default();
+        let mut points = 0;
+        for series in self.histograms(request, Target::Named).await? {
+            let mut histograms = self.on_grid(&series)?;
+            for (histogram, sum) in histograms.iter_mut().zip(&series.sums) {
+                histogram.sum = sum * unit_ns / 1e9;
+            }
+            let row = answer.add_row(series.labels, series.present.len());
+            for (step, histogram) in histograms.into_iter().enumerate() {
+                if series.present[step] {
+                    self.set_histogram(&mut answer, row + step, histogram, &mut points)?;
+                }
+            }
+            tokio::task::consume_budget().await;
+        }
+        Ok(answer)
+    }
+
+    /// Reads OTLP metrics with delta temporality. A histogram has only the parts with windows in
+    /// the range of its step, so old ones cost nothing and do not lower its resolution.
+    pub(super) async fn otlp_deltas(
+        &mut self,
+        request: AggregateRequest,
+    ) -> Result<AggregatedSeries, SourceError> {
+        let steps = request.steps.count();
+        let mut all = BTreeMap::<Labels, OtlpSeries>::new();
+        for mut output in self.histograms(request, Target::OtlpDeltas).await? {
+            let part = output.labels.remove(PART);
+            let series = all.entry(std::mem::take(&mut output.labels)).or_default();
+            match part {
+                Some(part) => _ = series.parts.insert(part, output),
+                None => series.counter = Some(output),
+            }
+        }
+        let mut answer = AggregatedSeries::default();
+        let mut points = 0;
+        for (labels, OtlpSeries { counter, parts }) in all {
+            let row = answer.add_row(labels, steps);
+            if let Some(counter) = counter {
+                answer.values[row..].copy_from_slice(&counter.sums);
+                answer.present[row..].copy_from_slice(&counter.present);
+            }
+            let Some(count) = parts.get(NativeHistogram::COUNT_PART) else { continue };
+            let mut by_part = Vec::new();
+            for (name, part) in &parts {
+                by_part.push((name.as_str(), self.values_of_part(name, part)?.into_iter()));
+            }
+            for step in 0..steps {
+                let of_step = by_part.iter_mut();
+                let of_step = of_step.filter_map(|(name, values)| Some((*name, values.next()?)));
+                let histogram = NativeHistogram::from_parts(of_step);
+                if count.present[step] {
+                    self.set_histogram(&mut answer, row + step, histogram, &mut points)?;
+                }
+            }
+            tokio::task::consume_budget().await;
+        }
+        Ok(answer)
+    }
+
+    /// The upper bounds of the fine buckets but the last, in the unit of the metric.
+    pub(super) fn fine_bounds(&self) -> Arc<[f64]> {
+        let unit_ns = self.reading.naming.unit_ns as f64;
+        self.reading.layout().fine_bounds_ns().iter().map(|ns| *ns as f64 / unit_ns).collect()
+    }
+
+    fn values_of_part(
+        &self,
+        name: &str,
+        part: &HistogramSeries,
+    ) -> Result<Vec<HistogramPart>, MemoryDenied> {
+        Ok(if NativeHistogram::is_page(name) {
+            self.on_grid(part)?.into_iter().map(|page| HistogramPart::Page(page.positive)).collect()
+        } else {
+            part.sums.iter().copied().map(HistogramPart::Total).collect()
+        })
+    }
+
+    /// The histogram of each step, without its sum. The fine buckets count spans, so they are
+    /// scaled as the function has scaled the calls.
+    fn on_grid(&self, series: &HistogramSeries) -> Result<Vec<NativeHistogram>, MemoryDenied> {
+        let unit_ns = self.reading.naming.unit_ns as f64;
+        let bounds_below =
+            |upper: f64| GRID_NS.partition_point(|ns| (*ns as f64) < (upper * unit_ns).round());
+        let mut of_function = series.calls.iter().copied();
+        let histograms = series.map_steps(|histogram| {
+            self.source.options.memory.check()?;
+            let count = of_function.next().unwrap_or_default();
+            let factor = count / histogram.calls();
+            let buckets = histogram.buckets();
+            let buckets = buckets.map(|(upper, calls)| (bounds_below(upper), calls * factor));
+            Ok(NativeHistogram { count, ..NativeHistogram::of_grid(buckets, 0.0) })
+        });
+        histograms.into_iter().collect()
+    }
+
+    /// `points` is the size of all histograms of the answer so far.
+    fn set_histogram(
+        &self,
+        answer: &mut AggregatedSeries,
+        cell: usize,
+        histogram: NativeHistogram,
+        points: &mut usize,
+    ) -> Result<(), SourceError> {
+        let options = &self.source.options;
+        *points += points_of(&histogram);
+        options.check_points(*points)?;
+        let histogram = NativeHistogram { is_gauge: true, ..histogram };
+        answer.natives.set(cell, Some(SharedHistogram::new(histogram, &options.memory)?));
+        answer.values[cell] = f64::NAN;
+        answer.present[cell] = true;
+        Ok(())
+    }
+}

@@ -1,0 +1,261 @@
+//! Adds up the windows of a request on several tasks, some outputs at a time.
+//!
+//! The sums of an output take much more memory than its result: a p99 needs about 100 buckets at
+//! each step. So the groups are sorted by their outputs and divided into **units**, and a task
+//! finishes the outputs of a unit before it begins the next one. An output whose groups lie in
+//! several units, or on several cores, is encoded in parts, which are added up at the end.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use tokio::task::{consume_budget, yield_now};
+use tracing::{Instrument, debug_span, field};
+use tributary_model::{Labels, Metric};
+use tributary_store::{TimeRange, View, WindowRequest};
+
+use super::adder::{Adder, Findings};
+use super::deleted::Periods;
+use super::members::{Member, Members};
+use super::needed_windows::NeededWindows;
+use super::output_sums::OutputSums;
+use super::request::{Origin, SumsRequest};
+use super::table::Table;
+use super::units::{Unit, Workload};
+use crate::memory::POINT_BYTES;
+use crate::report::TARGET;
+use crate::source::{SourceError, TimeMs};
+use crate::span_series::{Options, store_error, task};
+
+/// The memory for both ends of a step's range and for their cuts, for one width of windows.
+const STEP_BYTES: usize = 4 * size_of::<TimeMs>();
+
+/// Makes the result of an output that has values.
+pub(super) type Finish<T> = Arc<dyn Fn(&OutputSums, &mut Table) -> T + Send + Sync>;
+
+/// What some shards add to the outputs of a request.
+#[derive(Debug, Default, PartialEq)]
+pub(in crate::span_series) struct PartialSums {
+    /// The labels of outputs with their encoded sums. An output may occur several times.
+    pub(in crate::span_series) outputs: Vec<(Labels, Bytes)>,
+    pub(in crate::span_series) findings: Findings,
+}
+
+/// The outputs that are finished, and the parts of the others.
+pub(super) struct Sums<T> {
+    pub(super) finished: Vec<(Labels, T)>,
+    pub(super) partial: PartialSums,
+}
+
+pub(super) struct Job {
+    table: Table,
+    options: Options,
+    views: Vec<View>,
+    needed: NeededWindows,
+    /// The number of points in the result of one output.
+    output_points: usize,
+    /// The number of points in the results so far.
+    points: AtomicUsize,
+}
+
+impl Job {
+    pub(super) fn new(
+        request: SumsRequest,
+        options: &Options,
+        views: Vec<View>,
+    ) -> Result<Arc<Self>, SourceError> {
+        let mut table = Table::new(Arc::new(request));
+        options.check_points(table.steps)?;
+        let request = Arc::clone(&table.request);
+        let layouts = views.iter().flat_map(|view| view.layouts(&request.aggregate.tenant));
+        let widths = BTreeSet::from_iter(layouts.map(|(_, layout)| layout.window_ms()));
+        options.memory.check_more(widths.len() * table.steps * STEP_BYTES)?;
+        let ranges = widths.into_iter().map(|width_ms| Arc::clone(table.ranges(width_ms.into())));
+        let needed = NeededWindows::of(&request, &Vec::from_iter(ranges));
+        let output_points = table.steps * table.result_rows();
+        let points = AtomicUsize::new(0);
+        Ok(Arc::new(Job { table, options: options.clone(), views, needed, output_points, points }))
+    }
+
+    pub(super) fn request(&self) -> &SumsRequest {
+        &self.table.request
+    }
+
+    pub(super) fn views(&self) -> &[View] {
+        &self.views
+    }
+
+    pub(super) fn range(&self) -> TimeRange {
+        self.needed.range
+    }
+
+    /// Whether deletes make the request read label sets besides the aggregates.
+    pub(super) fn has_deletes(&self) -> bool {
+        self.periods().touched_time().is_some()
+    }
+
+    /// Reads the shards. Without `finish`, all outputs stay partial.
+    pub(super) async fn read<T: Send + 'static>(
+        self: &Arc<Self>,
+        finish: Option<Finish<T>>,
+    ) -> Result<Sums<T>, SourceError> {
+        let mut all = Sums { finished: Vec::new(), partial: PartialSums::default() };
+        if self.needed.range.from_ms == self.needed.range.to_ms {
+            return Ok(all);
+        }
+        let workload = Workload::new(&self.options, self.table.output_bytes());
+        let (labels, members) = self.find_members(workload.tasks).await?;
+        let labels = Arc::new(labels);
+        let job = Arc::clone(self);
+        let read = move |unit| job.clone().read_unit(unit, labels.clone(), finish.clone());
+        let units = workload.units(members);
+        let of_units = task::map(&self.options, workload.tasks, units, read);
+        for of_unit in of_units.instrument(debug_span!(target: TARGET, "read")).await? {
+            all.finished.extend(of_unit.finished);
+            all.partial.add(of_unit.partial);
+        }
+        Ok(all)
+    }
+
+    /// Adds up the parts of each output, and finishes it.
+    pub(super) async fn merge<T: Send + 'static>(
+        self: &Arc<Self>,
+        parts: Vec<(Labels, Bytes)>,
+        finish: Finish<T>,
+    ) -> Result<Vec<(Labels, T)>, SourceError> {
+        let mut by_output = BTreeMap::<Labels, Vec<Bytes>>::new();
+        parts
+            .into_iter()
+            .for_each(|(labels, part)| by_output.entry(labels).or_default().push(part));
+        let job = Arc::clone(self);
+        let merge = move |(labels, parts)| job.clone().merge_output(labels, parts, finish.clone());
+        let tasks = Workload::new(&self.options, self.table.output_bytes()).tasks;
+        let merged = task::map(&self.options, tasks, by_output.into_iter().collect(), merge);
+        merged.instrument(debug_span!(target: TARGET, "merge")).await
+    }
+
+    async fn find_members(
+        self: &Arc<Self>,
+        tasks: usize,
+    ) -> Result<(Vec<Labels>, Vec<Member>), SourceError> {
+        let shards = self.views.len();
+        let shares = (0..tasks).map(|task| shards * task / tasks..shards * (task + 1) / tasks);
+        let job = Arc::clone(self);
+        let find = move |searched| job.clone().find_in(searched);
+        let span = debug_span!(target: TARGET, "find", label_sets = field::Empty);
+        let found = task::map(&self.options, tasks, shares.collect(), find);
+        let (labels, members) = Members::joined(found.instrument(span.clone()).await?);
+        span.record("label_sets", members.len());
+        Ok((labels, members))
+    }
+
+    async fn find_in(self: Arc<Self>, searched: Range<usize>) -> Result<Members, SourceError> {
+        Members::find(self.request(), &self.periods(), &self.views, searched).await
+    }
+
+    async fn read_unit<T>(
+        self: Arc<Self>,
+        Unit { outputs, mut members, has_whole_outputs }: Unit,
+        labels: Arc<Vec<Labels>>,
+        finish: Option<Finish<T>>,
+    ) -> Result<Sums<T>, SourceError> {
+        self.options.memory.check_more(outputs.len() * self.table.output_bytes())?;
+        let mut adder = Adder::new(self.table.clone(), outputs.len());
+        members.sort_unstable_by_key(|member| (member.view, member.periods, member.id));
+        let periods = self.periods();
+        let groups_per_read = self.table.groups_per_read();
+        let mut reads = Vec::new();
+        for alike in members.chunk_by(|a, b| (a.view, a.periods) == (b.view, b.periods)) {
+            reads.extend(alike.chunks(groups_per_read));
+        }
+        let mut since_yield = 0;
+        for together in reads {
+            let Member { view, periods: (start, end), .. } = together[0];
+            let ids = Vec::from_iter(together.iter().map(|member| member.id));
+            adder.output_of_groups =
+                together.iter().map(|member| member.output as usize - outputs.start).collect();
+            let windows = self.windows(periods.time_of(start as usize..end as usize));
+            let tenant = &self.request().aggregate.tenant;
+            let read = self.views[view as usize].read_windows(tenant, &ids, &windows, &mut adder);
+            read.await.map_err(store_error)?;
+            since_yield += together.len();
+            if since_yield >= groups_per_read {
+                since_yield = 0;
+                yield_now().await;
+            }
+        }
+        let Adder { mut table, outputs: sums, findings, .. } = adder;
+        let mut finished = Vec::new();
+        let mut partial = PartialSums { outputs: Vec::new(), findings };
+        for (labels, sums) in labels[outputs].iter().zip(sums) {
+            if !sums.has_values() {
+                continue;
+            }
+            match &finish {
+                Some(finish) if has_whole_outputs => {
+                    self.count_output(labels)?;
+                    finished.push((labels.clone(), finish(&sums, &mut table)));
+                }
+                _ => partial.outputs.push((labels.clone(), sums.encode().into())),
+            }
+            consume_budget().await;
+        }
+        Ok(Sums { finished, partial })
+    }
+
+    async fn merge_output<T>(
+        self: Arc<Self>,
+        labels: Labels,
+        parts: Vec<Bytes>,
+        finish: Finish<T>,
+    ) -> Result<(Labels, T), SourceError> {
+        self.count_output(&labels)?;
+        self.options.memory.check_more(self.table.output_bytes())?;
+        let mut table = self.table.clone();
+        let mut sums = OutputSums::new(table.steps, table.columns.len());
+        for part in parts {
+            sums.add_encoded(&part, table.extreme()).map_err(|error| {
+                SourceError::Store(format!("a core sent invalid sums for a query: {error}"))
+            })?;
+            consume_budget().await;
+        }
+        let finished = finish(&sums, &mut table);
+        Ok((labels, finished))
+    }
+
+    fn periods(&self) -> Periods<'_> {
+        let request = self.request();
+        let deletes = match &request.origin {
+            Origin::Aggregates(deletes) => &deletes[..],
+            Origin::LabelSets => &[],
+        };
+        Periods::new(self.needed.range, deletes, request.reading.idle_ms)
+    }
+
+    fn windows(&self, range: TimeRange) -> WindowRequest<'_> {
+        let table = &self.table;
+        WindowRequest {
+            range,
+            sums: table.columns.iter().any(|metric| matches!(metric, Metric::Sum | Metric::Total)),
+            buckets: table.has_fine_buckets() || table.has_classic_buckets(),
+            values_after_ms: self.needed.values_after_ms,
+            counters: table.request.aggregate.function.is_latest(),
+            cuts_ms: Some(&self.needed.cuts_ms),
+        }
+    }
+
+    /// Counts the points of an output's result before they are allocated.
+    fn count_output(&self, labels: &Labels) -> Result<(), SourceError> {
+        let more = self.output_points + labels.bytes() / POINT_BYTES;
+        self.options.check_points(self.points.fetch_add(more, Ordering::Relaxed) + more)
+    }
+}
+
+impl PartialSums {
+    pub(super) fn add(&mut self, other: PartialSums) {
+        self.outputs.extend(other.outputs);
+        self.findings.add(other.findings);
+    }
+}

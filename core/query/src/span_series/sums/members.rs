@@ -1,0 +1,206 @@
+//! Finds the groups that a request reads, and the output to which each adds.
+
+use std::ops::Range;
+
+use futures::future::try_join_all;
+use tributary_journal::disk;
+use tributary_model::{Family, Group, GroupId, Labels, METRIC_NAME, NativeHistogram};
+use tributary_store::{MatchOp, Matcher, TimeRange, View};
+
+use super::deleted::Periods;
+use super::output_index::{OutputIndex, Outputs};
+use super::planner::matches_all;
+use super::request::{Origin, SumsRequest, Target};
+use crate::source::SourceError;
+use crate::span_series::requested_series::RequestedSeries;
+use crate::span_series::store_error;
+
+/// The number of shards that one task searches at the same time. Their groups are in memory
+/// together.
+const SHARDS_AT_ONCE: usize = 4;
+/// With more services than this, the label sets of all services are found, and then filtered.
+const MAX_SERVICES_IN_PATTERN: usize = 100;
+
+/// A group whose windows in some periods add to an output.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Member {
+    pub(super) output: u32,
+    /// The index of its shard among the views.
+    pub(super) view: u32,
+    /// The start and the end of a range of [`Periods`].
+    pub(super) periods: (u32, u32),
+    pub(super) id: GroupId,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Members {
+    outputs: Outputs,
+    members: Vec<Member>,
+}
+
+/// Searches the shards of one task.
+struct Search<'a> {
+    request: &'a SumsRequest,
+    requested: &'a RequestedSeries<'a>,
+    periods: &'a Periods<'a>,
+    /// The family of the aggregates, if they are read.
+    aggregates: Option<Family>,
+    /// The matcher for the services that deletes have touched.
+    touched: Option<Matcher>,
+}
+
+impl Members {
+    /// Searches some of all `views`.
+    pub(super) async fn find(
+        request: &SumsRequest,
+        periods: &Periods<'_>,
+        views: &[View],
+        searched: Range<usize>,
+    ) -> Result<Self, SourceError> {
+        let mut found = Members::default();
+        let requested = RequestedSeries::of(&request.aggregate.matchers, &request.reading.naming);
+        let search = Search::new(request, &requested, periods);
+        for first in searched.clone().step_by(SHARDS_AT_ONCE) {
+            let views = &views[first..searched.end.min(first + SHARDS_AT_ONCE)];
+            if request.target == Target::OtlpDeltas {
+                let counters = try_join_all(views.iter().map(|view| search.counters(view))).await;
+                found.add_counters(&search, first, counters.map_err(store_error)?);
+            } else {
+                let groups = try_join_all(views.iter().map(|view| search.groups(view))).await;
+                found.add_groups(&search, first, groups.map_err(store_error)?);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Joins the results of several searches. Returns the labels of the outputs in ascending order,
+    /// and the members by their outputs.
+    pub(super) fn joined(all: Vec<Members>) -> (Vec<Labels>, Vec<Member>) {
+        let mut numbered = Vec::new();
+        let mut members = Vec::with_capacity(all.iter().map(|found| found.members.len()).sum());
+        for found in all {
+            let before = numbered.len() as u32;
+            let outputs = found.outputs.0.into_iter();
+            numbered.extend(outputs.map(|(labels, output)| (labels, before + output as u32)));
+            let moved = |member: Member| Member { output: before + member.output, ..member };
+            members.extend(found.members.into_iter().map(moved));
+        }
+        numbered.sort_unstable();
+        let mut new_numbers = vec![0; numbered.len()];
+        let mut outputs = Vec::<Labels>::new();
+        for (labels, number) in numbered {
+            if outputs.last() != Some(&labels) {
+                outputs.push(labels);
+            }
+            new_numbers[number as usize] = outputs.len() as u32 - 1;
+        }
+        members.iter_mut().for_each(|member| member.output = new_numbers[member.output as usize]);
+        members.sort_unstable();
+        (outputs, members)
+    }
+
+    fn add_groups(&mut self, search: &Search<'_>, first: usize, all: Vec<Vec<(GroupId, Group)>>) {
+        let request = search.request;
+        let named = request.keeps_name().then(|| request.metric());
+        let naming = &request.reading.naming;
+        let mut index = OutputIndex::new(naming, search.requested, request.grouping(), named);
+        for (view, groups) in (first..).zip(all) {
+            for (id, group) in groups {
+                let periods = search.periods_of(&group);
+                if !periods.is_empty()
+                    && let Some(output) = index.output(&group, &mut self.outputs)
+                {
+                    periods.into_iter().for_each(|periods| self.push(output, view, periods, id));
+                }
+            }
+        }
+    }
+
+    fn add_counters(
+        &mut self,
+        search: &Search<'_>,
+        first: usize,
+        all: Vec<Vec<(GroupId, Labels)>>,
+    ) {
+        let request = search.request;
+        let is_kept = |label: &str| match label {
+            METRIC_NAME => request.keeps_name(),
+            NativeHistogram::PART_LABEL => true,
+            _ => request.grouping().is_none_or(|grouping| grouping.keeps(label)),
+        };
+        for (view, counters) in (first..).zip(all) {
+            for (id, mut labels) in counters {
+                labels.retain(is_kept);
+                let output = self.outputs.index(labels);
+                self.push(output, view, search.periods.all(), id);
+            }
+        }
+    }
+
+    fn push(&mut self, output: usize, view: usize, periods: Range<usize>, id: GroupId) {
+        let periods = (periods.start as u32, periods.end as u32);
+        self.members.push(Member { output: output as u32, view: view as u32, periods, id });
+    }
+}
+
+impl<'a> Search<'a> {
+    fn new(
+        request: &'a SumsRequest,
+        requested: &'a RequestedSeries<'a>,
+        periods: &'a Periods<'a>,
+    ) -> Self {
+        let aggregates = match request.origin {
+            Origin::Aggregates(_) => request.named().and_then(|(family, _)| family.aggregate()),
+            Origin::LabelSets => None,
+        };
+        let services = periods.touched_services();
+        let touched = if (1..=MAX_SERVICES_IN_PATTERN).contains(&services.len()) {
+            let names = Vec::from_iter(services.into_iter().map(|name| regex_syntax::escape(name)));
+            Matcher::new(&*request.reading.naming.service, MatchOp::Regex, names.join("|")).ok()
+        } else {
+            None
+        };
+        Search { request, requested, periods, aggregates, touched }
+    }
+
+    /// The groups of a shard that may match.
+    async fn groups(&self, view: &View) -> disk::Result<Vec<(GroupId, Group)>> {
+        let tenant = &self.request.aggregate.tenant;
+        let naming = &self.request.reading.naming;
+        let whole = self.periods.time_of(self.periods.all());
+        let mut of_label_sets = Some(whole);
+        let mut found = Vec::new();
+        if let Some(family) = &self.aggregates {
+            let mut matchers = self.requested.group_matchers().to_vec();
+            matchers.retain(|matcher| !matches_all(matcher));
+            let range = (whole.from_ms, whole.to_ms);
+            found.extend(view.find_aggregates(tenant, family, &matchers, naming, range).await?);
+            of_label_sets = self.periods.touched_time();
+        }
+        if let Some(TimeRange { from_ms, to_ms }) = of_label_sets {
+            let mut matchers = self.requested.store_matchers();
+            matchers.retain(|matcher| !matches_all(matcher));
+            matchers.extend(&self.touched);
+            found.extend(view.find_groups(tenant, &matchers, naming, from_ms, to_ms).await?);
+        }
+        if self.request.target == Target::AttributeSums {
+            found.retain(|(_, group)| matches!(group.family, Family::Sum(_)));
+        }
+        Ok(found)
+    }
+
+    async fn counters(&self, view: &View) -> disk::Result<Vec<(GroupId, Labels)>> {
+        let TimeRange { from_ms, to_ms } = self.periods.time_of(self.periods.all());
+        let matchers = self.requested.series_matchers();
+        view.find_otlp_counters(&self.request.aggregate.tenant, &matchers, (from_ms, to_ms)).await
+    }
+
+    /// The periods in which a group is read.
+    fn periods_of(&self, group: &Group) -> Vec<Range<usize>> {
+        if self.aggregates.is_some() {
+            self.periods.of_service(&group.service, !group.family.is_aggregate())
+        } else {
+            Vec::from([self.periods.all()])
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! The sums of one output at each step.
+//!
+//! A window lies in the ranges of consecutive steps: of 20 for `[5m]` at steps of 15 s. So the sums
+//! are kept as their differences from step to step. A window is added at its first step and
+//! subtracted after its last one, whatever their number. The integers wrap, and their running sums
+//! are exact in any order.
+
+use std::ops::Range;
+
+use tributary_model::codec::{DecodeError, Reader, Writer};
+use tributary_proto::DAY_MS;
+
+use crate::fine::StepSums;
+use crate::source::TimeMs;
+
+/// More widths of windows than a tenant can have had: so many whole seconds divide a day.
+const MAX_WIDTHS: usize = 96;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct OutputSums {
+    columns: usize,
+    /// The number of groups that have a value. This has a row for each step and one more, as all
+    /// differences have.
+    groups: Vec<u32>,
+    /// The cells of the table, row by row, for the windows of each width in ascending order. The
+    /// ranges of a step differ with the width, so their rates are computed apart.
+    by_width: Vec<(TimeMs, Vec<u128>)>,
+    pub(super) fine: StepSums,
+    /// For `min` and `max`, the best values so far, column by column. NaN stands for none.
+    pub(super) extremes: Vec<f64>,
+}
+
+/// The cells of one width of windows.
+pub(super) struct Cells<'a> {
+    columns: usize,
+    cells: &'a mut [u128],
+}
+
+impl OutputSums {
+    pub(super) fn new(steps: usize, columns: usize) -> Self {
+        OutputSums {
+            columns,
+            groups: vec![0; steps + 1],
+            by_width: Vec::new(),
+            fine: StepSums::default(),
+            extremes: Vec::new(),
+        }
+    }
+
+    /// Counts a group that has a value at these steps.
+    pub(super) fn add_group(&mut self, steps: Range<usize>) {
+        self.groups[steps.start] = self.groups[steps.start].wrapping_add(1);
+        self.groups[steps.end] = self.groups[steps.end].wrapping_sub(1);
+    }
+
+    /// Whether any group has a value at any step.
+    pub(super) fn has_values(&self) -> bool {
+        self.groups.iter().any(|difference| *difference != 0)
+    }
+
+    /// The number of groups that have a value at each step.
+    pub(super) fn groups(&self) -> impl Iterator<Item = u32> {
+        self.groups[..self.steps()].iter().scan(0u32, |groups, difference| {
+            *groups = groups.wrapping_add(*difference);
+            Some(*groups)
+        })
+    }
+
+    pub(super) fn present(&self) -> Vec<bool> {
+        self.groups().map(|groups| groups > 0).collect()
+    }
+
+    pub(super) fn by_width(&self) -> impl Iterator<Item = (TimeMs, &[u128])> {
+        self.by_width.iter().map(|(window_ms, cells)| (*window_ms, &cells[..]))
+    }
+
+    #[inline(always)]
+    pub(super) fn cells(&mut self, window_ms: TimeMs) -> Cells<'_> {
+        let known = self.by_width.iter().position(|(width_ms, _)| *width_ms == window_ms);
+        let at = known.unwrap_or_else(|| self.add_width(window_ms));
+        Cells { columns: self.columns, cells: &mut self.by_width[at].1 }
+    }
+
+    /// Adds the sums of `other`, but only at these steps, which must ascend.
+    pub(super) fn add_at(&mut self, other: &OutputSums, steps: &[Range<usize>]) {
+        let columns = self.columns;
+        for (window_ms, theirs) in other.by_width() {
+            let mut mine = self.cells(window_ms);
+            for column in 0..columns {
+                let mut sum = 0u128;
+                let mut next = 0;
+                for step in steps.iter().cloned().flatten() {
+                    for row in next..=step {
+                        sum = sum.wrapping_add(theirs[row * columns + column]);
+                    }
+                    next = step + 1;
+                    mine.add(column, &(step..next), sum);
+                }
+            }
+        }
+    }
+
+    /// Replaces the extremes that `values` beat.
+    pub(super) fn add_extremes(&mut self, values: &[f64], choose: fn(f64, f64) -> f64) {
+        self.extremes.resize(values.len(), f64::NAN);
+        self.extremes
+            .iter_mut()
+            .zip(values)
+            .for_each(|(best, value)| *best = choose(*best, *value));
+    }
+
+    /// Encodes the sums as `query.proto` describes.
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let mut w = Writer::new();
+        self.groups.iter().for_each(|difference| w.signed((*difference as i32).into()));
+        w.varint_u64(self.by_width.len() as u64);
+        for (window_ms, cells) in &self.by_width {
+            w.signed(*window_ms);
+            for difference in cells.iter().map(|cell| *cell as i128) {
+                w.varint(((difference << 1) ^ (difference >> 127)) as u128);
+            }
+        }
+        self.fine.encode(&mut w);
+        self.extremes.iter().for_each(|value| w.fixed(value.to_le_bytes()));
+        w.into_bytes()
+    }
+
+    /// Adds encoded sums of the same table. `choose` is needed if they have extremes.
+    pub(super) fn add_encoded(
+        &mut self,
+        bytes: &[u8],
+        choose: Option<fn(f64, f64) -> f64>,
+    ) -> Result<(), DecodeError> {
+        let mut r = Reader::new(bytes);
+        for groups in &mut self.groups {
+            *groups = groups.wrapping_add(r.signed()? as u32);
+        }
+        for _ in 0..r.varint()? {
+            let window_ms = r.signed()?;
+            if !(1..=DAY_MS).contains(&window_ms) || self.by_width.len() > MAX_WIDTHS {
+                return Err(DecodeError::Bad("width of windows"));
+            }
+            for cell in self.cells(window_ms).cells {
+                let zigzag = r.varint_u128()?;
+                *cell = cell.wrapping_add((zigzag >> 1) ^ (zigzag & 1).wrapping_neg());
+            }
+        }
+        let steps = self.steps();
+        self.fine.add_encoded(&mut r, steps)?;
+        if let Some(choose) = choose {
+            let (floats, _) = r.raw(self.columns * steps * size_of::<f64>())?.as_chunks();
+            let values = Vec::from_iter(floats.iter().copied().map(f64::from_le_bytes));
+            self.add_extremes(&values, choose);
+        }
+        r.finish()
+    }
+
+    fn steps(&self) -> usize {
+        self.groups.len() - 1
+    }
+
+    #[inline(never)]
+    fn add_width(&mut self, window_ms: TimeMs) -> usize {
+        let at = self.by_width.partition_point(|(width_ms, _)| *width_ms < window_ms);
+        self.by_width.insert(at, (window_ms, vec![0; self.groups.len() * self.columns]));
+        at
+    }
+}
+
+impl Cells<'_> {
+    #[inline(always)]
+    pub(super) fn add(&mut self, column: usize, steps: &Range<usize>, value: u128) {
+        let first = &mut self.cells[steps.start * self.columns + column];
+        *first = first.wrapping_add(value);
+        let after = &mut self.cells[steps.end * self.columns + column];
+        *after = after.wrapping_sub(value);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sums() -> OutputSums {
+        let mut sums = OutputSums::new(3, 2);
+        sums.add_group(1..3);
+        sums.cells(60_000).add(1, &(0..2), u128::MAX / 3);
+        sums.cells(10_000).add(0, &(1..3), 1024);
+        sums.fine.add_buckets(&[(32, 2048), (47, 1024)], 1..3, 3);
+        sums.add_extremes(&[0.5, -1.0, 0.0, 7.0, 1e300, 2.0], f64::max);
+        sums
+    }
+
+    #[test]
+    fn encoded_sums_add_up_to_the_same() {
+        let mut decoded = OutputSums::new(3, 2);
+        decoded.add_encoded(&sums().encode(), Some(f64::max)).unwrap();
+        assert_eq!(decoded, sums());
+        decoded.add_encoded(&sums().encode(), Some(f64::max)).unwrap();
+        assert_eq!(Vec::from_iter(decoded.groups()), [0, 2, 2]);
+    }
+
+    #[test]
+    fn sums_that_are_cut_off_or_of_another_table_are_refused() {
+        let bytes = sums().encode();
+        for length in 0..bytes.len() {
+            assert!(OutputSums::new(3, 2).add_encoded(&bytes[..length], Some(f64::max)).is_err());
+        }
+        assert!(OutputSums::new(3, 2).add_encoded(&bytes, None).is_err());
+    }
+}

@@ -1,0 +1,81 @@
+//! Decides whether the aggregates by service can answer a request (decision 0075).
+
+use std::collections::BTreeSet;
+
+use futures::future::try_join_all;
+use thiserror::Error;
+use tributary_model::{Family, Field, METRIC_NAME, Naming};
+use tributary_store::{MatchOp, Matcher, TimeRange, View};
+
+use super::request::SumsRequest;
+use crate::source::{AggregateOp, Aggregation, Grouping, SourceError};
+use crate::span_series::store_error;
+
+/// Why a request has to read label sets. Users see these texts.
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+pub(super) enum NeedsLabelSets {
+    #[error("this metric has no aggregates")]
+    NoAggregates,
+    #[error("the aggregates only serve `sum by` of `rate` or `increase`")]
+    OtherFunction,
+    #[error("the aggregates lack the label {0}")]
+    Label(String),
+}
+
+/// Returns the labels of a request that the aggregates have only if no dimension has their name.
+/// Which dimensions there are, only the shards know.
+pub(super) fn doubtful_labels(request: &SumsRequest) -> Result<BTreeSet<&str>, NeedsLabelSets> {
+    let family = request.named().and_then(|(family, _)| family.aggregate());
+    let family = family.ok_or(NeedsLabelSets::NoAggregates)?;
+    let aggregate = &request.aggregate;
+    let grouped = match &aggregate.aggregation {
+        Some(Aggregation { op: AggregateOp::Sum, grouping: Grouping::By(labels) })
+            if !aggregate.function.is_latest() =>
+        {
+            labels
+        }
+        _ => return Err(NeedsLabelSets::OtherFunction),
+    };
+    let matched = aggregate.matchers.iter().filter(|matcher| !matches_all(matcher));
+    let mut labels = BTreeSet::from_iter(matched.map(Matcher::name));
+    labels.extend(grouped.iter().map(String::as_str));
+    let naming = &request.reading.naming;
+    // A label that was renamed because of a conflict may hold any field.
+    let is_lacking =
+        |label: &&&str| **label == naming.span_name || Naming::is_exported_label(label);
+    if let Some(label) = labels.iter().find(is_lacking) {
+        return Err(NeedsLabelSets::Label((*label).to_owned()));
+    }
+    labels.retain(|label| !is_certain(label, &family, naming));
+    Ok(labels)
+}
+
+/// Returns a label of the request that some groups of these shards have as a dimension, and the
+/// aggregates lack.
+pub(super) async fn lacking_label(
+    request: &SumsRequest,
+    views: &[View],
+    range: TimeRange,
+) -> Result<Option<String>, SourceError> {
+    let labels = doubtful_labels(request).map_err(|why| SourceError::Store(why.to_string()))?;
+    if labels.is_empty() {
+        return Ok(None);
+    }
+    let tenant = &request.aggregate.tenant;
+    let of_shards = views.iter().map(|view| view.dimensions(tenant, (range.from_ms, range.to_ms)));
+    let of_shards = try_join_all(of_shards).await.map_err(store_error)?;
+    let dimensions = BTreeSet::from_iter(of_shards.into_iter().flatten());
+    let mut names =
+        dimensions.iter().map(|name| request.reading.naming.label(Field::Dimension(name)));
+    Ok(names.find(|name| labels.contains(name.as_str())))
+}
+
+/// Whether the matcher is `=~".*"`, which Grafana sends for a variable that is set to "All".
+pub(super) fn matches_all(matcher: &Matcher) -> bool {
+    matcher.op() == MatchOp::Regex && matcher.value() == ".*"
+}
+
+fn is_certain(label: &str, aggregates: &Family, naming: &Naming) -> bool {
+    [METRIC_NAME, "le", &naming.service, &naming.kind, &naming.status].contains(&label)
+        || aggregates.keeps_label(label)
+}

@@ -1,0 +1,175 @@
+//! Runs the requests of one selector on all shards, which it opens once.
+
+use std::sync::Arc;
+
+use futures::future::try_join;
+use tracing::debug;
+use tributary_model::{Duration, Labels};
+use tributary_store::{RetentionCutoffs, View};
+
+use super::adder::Findings;
+use super::deleted::DeletedServices;
+use super::job::{Finish, Job, PartialSums, Sums};
+use super::planner::{NeedsLabelSets, doubtful_labels, lacking_label};
+use super::request::{Content, Origin, SumsRequest, Target};
+use crate::report::TARGET;
+use crate::source::{AggregateRequest, Selection, SourceError, TimeMs};
+use crate::span_series::lag::Lag;
+use crate::span_series::nodes::OpenShards;
+use crate::span_series::reading::Reading;
+use crate::span_series::{Options, SpanSeries, resolution};
+
+pub(in crate::span_series) struct SumsReader<'a> {
+    pub(super) source: &'a SpanSeries,
+    pub(super) reading: Reading,
+    pub(super) findings: Findings,
+    selection: Selection,
+    range_ms: TimeMs,
+    shards: OpenShards,
+    cutoffs: RetentionCutoffs,
+    lag: Lag,
+}
+
+/// What a core answers to a [`SumsRequest`].
+#[derive(Debug, PartialEq)]
+pub(in crate::span_series) enum NodeSums {
+    Sums(PartialSums),
+    /// The request is for aggregates, but needs a label that they lack.
+    LackingLabel(String),
+}
+
+impl<'a> SumsReader<'a> {
+    pub(in crate::span_series) async fn open(
+        source: &'a SpanSeries,
+        request: &AggregateRequest,
+    ) -> Result<Self, SourceError> {
+        let selection = request.selection();
+        let shards = source.open_shards(&selection).await?;
+        let requested_to = selection.end.min(source.clock.now_ms());
+        let lag = Lag::of(shards.completeness(), requested_to, &source.options);
+        Ok(SumsReader {
+            source,
+            reading: source.reading(&shards, &request.tenant, lag.complete_to),
+            findings: Findings::default(),
+            range_ms: request.function.range_ms(),
+            cutoffs: shards.cutoffs(&selection),
+            selection,
+            shards,
+            lag,
+        })
+    }
+
+    /// Returns the result of each output that has values, in the order of their labels.
+    pub(super) async fn add_up<T: Send + 'static>(
+        &mut self,
+        aggregate: AggregateRequest,
+        (target, content): (Target, Content),
+        finish: Finish<T>,
+    ) -> Result<Vec<(Labels, T)>, SourceError> {
+        let mut request = SumsRequest {
+            aggregate,
+            reading: self.reading.clone(),
+            cutoffs: self.cutoffs,
+            target,
+            content,
+            origin: Origin::LabelSets,
+        };
+        let reason = match doubtful_labels(&request) {
+            Err(reason) => reason,
+            Ok(_) => {
+                let within = DeletedServices::relevant(&self.selection, self.reading.idle_ms);
+                request.origin = Origin::Aggregates(self.shards.deletes(&self.selection, within));
+                let job =
+                    Job::new(request.clone(), &self.source.options, self.shards.views.clone())?;
+                match self.run(&job, &finish).await? {
+                    Ok(outputs) if job.has_deletes() => {
+                        let reason = "spans of some services were deleted in this time range";
+                        debug!(target: TARGET, source = "aggregates and label sets", reason);
+                        return Ok(outputs);
+                    }
+                    Ok(outputs) => {
+                        debug!(target: TARGET, source = "aggregates");
+                        return Ok(outputs);
+                    }
+                    Err(label) => NeedsLabelSets::Label(label),
+                }
+            }
+        };
+        request.origin = Origin::LabelSets;
+        let job = Job::new(request, &self.source.options, self.shards.views.clone())?;
+        let outputs = self.run(&job, &finish).await?;
+        let outputs =
+            outputs.map_err(|_| SourceError::Store("a core refused to read label sets".into()))?;
+        // Each selector is searched among the OTLP deltas, though most are for stored samples.
+        if target == Target::Named || !outputs.is_empty() {
+            debug!(target: TARGET, source = "label sets", reason = reason.to_string());
+        }
+        Ok(outputs)
+    }
+
+    /// The warnings and the infos about all that was read.
+    pub(in crate::span_series) fn into_notes(self) -> (Vec<String>, Vec<String>) {
+        let mut warnings = self.shards.warnings;
+        let mut infos = Vec::new();
+        if let Some(first_sample) = self.findings.first_sample {
+            warnings.extend(self.lag.warnings);
+            infos = resolution::infos(self.cutoffs, first_sample, self.selection.end);
+        }
+        if let Some(window_ms) = self.findings.wider_window_ms {
+            let [range, window] = [self.range_ms, window_ms].map(|ms| Duration::ms(ms as u64));
+            infos.push(format!(
+                "the range of {range} is shorter than the stored windows of {window}, so it has the \
+                 rate of the last window: use a range of {window} or more to count spans"
+            ));
+        }
+        (warnings, infos)
+    }
+
+    /// The inner error is a label that the request needs and the aggregates lack.
+    async fn run<T: Send + 'static>(
+        &mut self,
+        job: &Arc<Job>,
+        finish: &Finish<T>,
+    ) -> Result<Result<Vec<(Labels, T)>, String>, SourceError> {
+        if let Some(label) = lacking_label_of(job).await? {
+            return Ok(Err(label));
+        }
+        let parts = &self.shards.parts;
+        let finish_here = parts.is_empty().then(|| Arc::clone(finish));
+        let of_others = self.source.sums_of_others(parts, job.request());
+        let (own, of_others) = try_join(job.read(finish_here), of_others).await?;
+        let Sums { mut finished, mut partial } = own;
+        for answer in of_others {
+            match answer {
+                NodeSums::Sums(sums) => partial.add(sums),
+                NodeSums::LackingLabel(label) => return Ok(Err(label)),
+            }
+        }
+        self.findings.add(partial.findings);
+        if !partial.outputs.is_empty() {
+            finished.extend(job.merge(partial.outputs, Arc::clone(finish)).await?);
+        }
+        finished.sort_unstable_by(|a, b| a.0.cmp(&b.0));
+        Ok(Ok(finished))
+    }
+}
+
+/// Reads shards of this core for another one.
+pub(in crate::span_series) async fn sums_for_other(
+    request: SumsRequest,
+    options: &Options,
+    views: Vec<View>,
+) -> Result<NodeSums, SourceError> {
+    let job = Job::new(request, options, views)?;
+    Ok(match lacking_label_of(&job).await? {
+        Some(label) => NodeSums::LackingLabel(label),
+        None => NodeSums::Sums(job.read::<()>(None).await?.partial),
+    })
+}
+
+async fn lacking_label_of(job: &Job) -> Result<Option<String>, SourceError> {
+    match job.request().origin {
+        Origin::Aggregates(_) => lacking_label(job.request(), job.views(), job.range()).await,
+        Origin::LabelSets => Ok(None),
+    }
+}

@@ -1,0 +1,144 @@
+//! The windows that each step of a query covers (decision 0074).
+
+use std::ops::Range;
+
+use crate::eval::Samples;
+use crate::source::{AggregateRequest, SampleFunction, TimeMs};
+use crate::span_series::boundaries::Boundaries;
+use crate::span_series::stretches::Stretch;
+
+/// The ranges of all steps, for the windows of one width. A range has the windows, and the samples,
+/// with `first < end <= last`. Both of its ends are boundaries, and both ascend from step to step.
+#[derive(Debug)]
+pub(super) struct StepRanges {
+    pub(super) boundaries: Boundaries,
+    function: SampleFunction,
+    pub(super) firsts: Vec<TimeMs>,
+    pub(super) lasts: Vec<TimeMs>,
+    /// Whether some range has no boundary, as if the lookback is shorter than a rollup.
+    has_empty_ranges: bool,
+}
+
+/// How many times are compared one by one before a binary search.
+const NEAR: usize = 4;
+
+impl StepRanges {
+    pub(super) fn of(
+        request: &AggregateRequest,
+        complete_to: Option<TimeMs>,
+        boundaries: Boundaries,
+    ) -> Self {
+        let function = request.function;
+        let complete_to = request.only_complete.then_some(complete_to.unwrap_or(TimeMs::MIN));
+        let range = |time: TimeMs| {
+            let end = Samples::as_of(complete_to, time - request.offset);
+            let last = boundaries.at_or_before(end);
+            let width_ms = boundaries.width_at(last);
+            if function.range_ms() < width_ms && !function.is_latest() {
+                (last - width_ms, last)
+            } else {
+                (boundaries.at_or_before(end - function.range_ms()), last)
+            }
+        };
+        let (firsts, lasts): (Vec<_>, Vec<_>) = request.steps.iter().map(range).unzip();
+        let has_empty_ranges = firsts.iter().zip(&lasts).any(|(first, last)| first == last);
+        StepRanges { boundaries, function, firsts, lasts, has_empty_ranges }
+    }
+
+    /// The steps to which the window with this end adds. The search begins at `near`, which should
+    /// be those of the window before.
+    #[inline(always)]
+    pub(super) fn steps_of(&self, end: TimeMs, near: &Range<usize>) -> Range<usize> {
+        let start = count_before(&self.lasts, end, near.start);
+        if self.function.is_latest() {
+            // A counter keeps what it has gained.
+            start..self.lasts.len()
+        } else {
+            start..count_before(&self.firsts, end, near.end)
+        }
+    }
+
+    /// Adds the steps whose ranges have samples of a stretch to `found`.
+    pub(super) fn add_steps_with(&self, stretch: Stretch, found: &mut Vec<Range<usize>>) {
+        let start = self.lasts.partition_point(|last| *last < stretch.first);
+        let end = self.firsts.partition_point(|first| *first < stretch.last);
+        if self.has_empty_ranges {
+            let filled = (start..end).filter(|step| self.firsts[*step] < self.lasts[*step]);
+            found.extend(filled.map(|step| step..step + 1));
+        } else if start < end {
+            found.push(start..end);
+        }
+    }
+
+    /// The width of a step's last window, if the range is shorter than that.
+    pub(super) fn wider_window_ms(&self, step: usize) -> Option<TimeMs> {
+        let width_ms = self.boundaries.width_at(self.lasts[step]);
+        (self.function.range_ms() < width_ms && !self.function.is_latest()).then_some(width_ms)
+    }
+
+    /// The value of the function at a step whose windows add up to `sum`.
+    pub(super) fn value(&self, step: usize, sum: f64) -> f64 {
+        let rate = || sum / seconds(self.lasts[step] - self.firsts[step]);
+        match self.function {
+            SampleFunction::Rate { .. } => rate(),
+            SampleFunction::Increase { range_ms } if self.wider_window_ms(step).is_some() => {
+                rate() * seconds(range_ms)
+            }
+            SampleFunction::Increase { .. } | SampleFunction::Latest { .. } => sum,
+        }
+    }
+}
+
+fn seconds(duration_ms: TimeMs) -> f64 {
+    duration_ms as f64 / 1_000.0
+}
+
+/// The number of ascending `times` before `time`, which probably is `guess` or a little more.
+#[inline(always)]
+fn count_before(times: &[TimeMs], time: TimeMs, guess: usize) -> usize {
+    let (earlier, later) = times.split_at(guess);
+    if earlier.last().is_some_and(|last| *last >= time) {
+        return earlier.partition_point(|other| *other < time);
+    }
+    let near = later.iter().take(NEAR).take_while(|other| **other < time).count();
+    guess + if near < NEAR { near } else { later.partition_point(|other| *other < time) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::steps::Steps;
+
+    fn ranges(function: SampleFunction) -> StepRanges {
+        let request = AggregateRequest {
+            tenant: Default::default(),
+            matchers: Vec::new(),
+            steps: Steps { start: 100_000, end: 145_000, step: 15_000 },
+            offset: 0,
+            function,
+            aggregation: None,
+            only_complete: true,
+        };
+        let boundaries = Boundaries { window_ms: 10_000, cutoffs: Default::default() };
+        StepRanges::of(&request, Some(130_000), boundaries)
+    }
+
+    #[test]
+    fn both_ends_of_a_range_move_back_to_a_boundary() {
+        let ranges = ranges(SampleFunction::Rate { range_ms: 75_000 });
+        assert_eq!(ranges.firsts, [20_000, 40_000, 50_000, 50_000]);
+        assert_eq!(ranges.lasts, [100_000, 110_000, 130_000, 130_000]);
+        assert_eq!([ranges.value(0, 80.0), ranges.value(1, 70.0)], [1.0, 1.0]);
+        for near in [0..0, 1..3, 4..4] {
+            let steps = [20_000, 50_000, 110_000].map(|end| ranges.steps_of(end, &near));
+            assert_eq!(steps, [0..0, 0..2, 1..4]);
+        }
+    }
+
+    #[test]
+    fn range_that_is_shorter_than_a_window_has_the_rate_of_the_last_one() {
+        let ranges = ranges(SampleFunction::Increase { range_ms: 2_000 });
+        assert_eq!((ranges.firsts[1], ranges.lasts[1]), (100_000, 110_000));
+        assert_eq!((ranges.value(1, 30.0), ranges.wider_window_ms(1)), (6.0, Some(10_000)));
+    }
+}

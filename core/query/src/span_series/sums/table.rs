@@ -1,0 +1,141 @@
+//! The rows and columns in which the windows of an output are added up, and what their integers
+//! mean.
+
+use std::sync::Arc;
+
+use tributary_model::Metric;
+
+use super::output_sums::OutputSums;
+use super::request::{Content, SumsRequest, Target};
+use super::step_ranges::StepRanges;
+use crate::source::{AggregateOp, TimeMs};
+use crate::span_series::boundaries::Boundaries;
+use crate::span_series::requested_series::RequestedSeries;
+
+/// The fine buckets that the latencies of one output usually spread over.
+const USUAL_FINE_BUCKETS: usize = 96;
+/// A group that is summed alone takes time for each cell of the table, however few windows it has,
+/// and a subquery may have millions of steps.
+const MAX_CELLS_PER_READ: usize = 1 << 22;
+
+/// Has a row for each step, and a column for each number that windows add to. It is the same for
+/// all outputs of a request.
+#[derive(Clone)]
+pub(super) struct Table {
+    pub(super) request: Arc<SumsRequest>,
+    pub(super) steps: usize,
+    /// The metric of each column.
+    pub(super) columns: Arc<[Metric]>,
+    /// One for each width of windows that was found so far. Mostly there is only one.
+    ranges: Vec<Arc<StepRanges>>,
+}
+
+impl Table {
+    pub(super) fn new(request: Arc<SumsRequest>) -> Self {
+        let metric = request.metric();
+        let sum = if request.target == Target::Named { Metric::Sum } else { Metric::Total };
+        let columns = match request.content {
+            Content::Values => vec![metric; request.reading.rows_of(metric)],
+            Content::FineBuckets => Vec::new(),
+            Content::Histograms => vec![Metric::Calls, Metric::Seen, sum],
+        };
+        let steps = request.aggregate.steps.count();
+        Table { request, steps, columns: columns.into(), ranges: Vec::new() }
+    }
+
+    pub(super) fn has_fine_buckets(&self) -> bool {
+        self.request.content != Content::Values
+    }
+
+    pub(super) fn has_classic_buckets(&self) -> bool {
+        self.columns.first() == Some(&Metric::Buckets)
+    }
+
+    /// For `min` and `max`, the function that chooses between two values. It ignores NaN.
+    pub(super) fn extreme(&self) -> Option<fn(f64, f64) -> f64> {
+        match self.request.aggregate.aggregation.as_ref()?.op {
+            AggregateOp::Min => Some(f64::min),
+            AggregateOp::Max => Some(f64::max),
+            AggregateOp::Sum | AggregateOp::Avg | AggregateOp::Count => None,
+        }
+    }
+
+    /// Whether each group's sums are computed alone before they are added to its output. That is
+    /// needed for `min` and `max`, and for counters, which add to their output only where they have
+    /// samples.
+    pub(super) fn sums_groups_alone(&self) -> bool {
+        self.extreme().is_some() || self.request.aggregate.function.is_latest()
+    }
+
+    /// The most groups that are read without yielding, besides the store's own limit.
+    pub(super) fn groups_per_read(&self) -> usize {
+        if self.sums_groups_alone() {
+            (MAX_CELLS_PER_READ / (self.steps * self.columns.len().max(1))).max(1)
+        } else {
+            usize::MAX
+        }
+    }
+
+    /// The memory that the sums of one output usually take.
+    pub(super) fn output_bytes(&self) -> usize {
+        let fine = if self.has_fine_buckets() { USUAL_FINE_BUCKETS } else { 0 };
+        let row =
+            size_of::<u32>() + self.columns.len() * size_of::<u128>() + fine * size_of::<u64>();
+        size_of::<OutputSums>() + (self.steps + 1) * row
+    }
+
+    /// The number of series that one output becomes. Of classic buckets, a query may select some,
+    /// or combine them.
+    pub(super) fn result_rows(&self) -> usize {
+        let request = &self.request;
+        let (Content::Values, Some((family, Metric::Buckets))) = (request.content, request.named())
+        else {
+            return self.columns.len().max(1);
+        };
+        if request.grouping().is_some_and(|grouping| !grouping.keeps("le")) {
+            return 1;
+        }
+        let requested = RequestedSeries::of(&request.aggregate.matchers, &request.reading.naming);
+        requested.series(&family, &request.reading).len()
+    }
+
+    pub(super) fn ranges(&mut self, window_ms: TimeMs) -> &Arc<StepRanges> {
+        let known = self.ranges.iter().position(|ranges| ranges.boundaries.window_ms == window_ms);
+        let at = known.unwrap_or_else(|| {
+            let SumsRequest { aggregate, reading, cutoffs, .. } = &*self.request;
+            let boundaries = Boundaries { window_ms, cutoffs: *cutoffs };
+            self.ranges.push(Arc::new(StepRanges::of(aggregate, reading.complete_to, boundaries)));
+            self.ranges.len() - 1
+        });
+        &self.ranges[at]
+    }
+
+    /// The function's value at each step, for one column after the other. A classic bucket
+    /// includes those below it.
+    pub(super) fn values(&mut self, sums: &OutputSums) -> Vec<f64> {
+        let columns = Arc::clone(&self.columns);
+        let units = Vec::from_iter(columns.iter().map(|of| self.request.reading.naming.units(*of)));
+        let is_cumulative = self.has_classic_buckets();
+        let steps = self.steps;
+        let mut values = vec![0.0; columns.len() * steps];
+        for (window_ms, cells) in sums.by_width() {
+            let ranges = self.ranges(window_ms);
+            let mut running = vec![0u128; columns.len()];
+            for (step, row) in cells.chunks_exact(columns.len().max(1)).take(steps).enumerate() {
+                let mut below = 0;
+                for (column, difference) in row.iter().enumerate() {
+                    running[column] = running[column].wrapping_add(*difference);
+                    let integer = running[column].wrapping_add(below);
+                    if is_cumulative {
+                        below = integer;
+                    }
+                    if integer > 0 {
+                        let sum = columns[column].to_float(integer) / units[column];
+                        values[column * steps + step] += ranges.value(step, sum);
+                    }
+                }
+            }
+        }
+        values
+    }
+}
