@@ -52,7 +52,7 @@ impl World {
             let of_group = GroupContent { group, windows: (0..10).map(noon).collect() };
             content.tenant(&tenant).layout(layout.id(), &layout).groups.insert(id, of_group);
         }
-        let mut parts = content.by_shard(handle.shards());
+        let mut parts = content.with_aggregates().by_shard(handle.shards());
         for shard in 0..handle.shards() {
             let part = parts.remove(&shard).unwrap_or_default();
             let batch = DeltaBatch {

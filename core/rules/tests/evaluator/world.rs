@@ -208,6 +208,7 @@ impl World {
             let join = join_edge(EdgeId([edge; 16]), &format!("edge/edge-{edge}"));
             self.core.cluster.change(join).await.expect("the edge is new");
         }
+        let set = set.with_aggregates();
         let seq = self.last_seqs.entry(edge).or_default();
         *seq = seq.next();
         let batch = DeltaBatch {

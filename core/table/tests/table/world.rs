@@ -80,6 +80,7 @@ impl World {
                 .or_insert(GroupContent { group, windows: BTreeMap::new() });
             of_group.windows.insert(WindowEnd(end_ms), delta);
         }
+        let content = content.with_aggregates();
         self.batches += 1;
         let batch = ProducerMessage::Batch(DeltaBatch {
             producer: ProducerId { edge: EdgeId([1; 16]), boot: BootId([1; 8]) },
