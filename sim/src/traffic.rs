@@ -14,7 +14,7 @@ use tributary_model::Tenant;
 use tributary_oracle::WINDOW_MS;
 
 use crate::clock::{LONGEST_STEP_S, now_ns};
-use crate::oracle::{FUTURE_S, LATENESS_S, Limits, MODEL, SentSpan};
+use crate::oracle::{CROWDED, FUTURE_S, LATENESS_S, Limits, MODEL, SentSpan};
 
 const SERVICES: [&str; 5] = ["cart", "checkout", "ads", "mail", ""];
 const NAMES: [&str; 4] = ["GET /", "POST /pay", "render", "ü \"quoted\""];
@@ -53,8 +53,11 @@ impl Sent {
 /// The `number`-th request of the run.
 pub(crate) fn request(number: usize) -> Sent {
     let mut rng = thread_rng();
-    let tenant =
-        if rng.gen_ratio(1, 4) { Tenant::new("shop").expect("valid") } else { Tenant::default() };
+    let tenant = match rng.gen_range(0..8) {
+        0 | 1 => Tenant::new("shop").expect("valid"),
+        2 => Tenant::new(CROWDED).expect("valid"),
+        _ => Tenant::default(),
+    };
     let mut spans: Vec<SentSpan> = (0..rng.gen_range(0..12)).map(|_| span(&tenant)).collect();
     let marker = SentSpan {
         service: format!("request-{number}"),

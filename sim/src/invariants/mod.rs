@@ -31,6 +31,7 @@ pub(crate) use shards::closed_stays_closed::closed_is_not_live;
 pub(crate) use shards::completeness_covers::completeness_covers;
 pub(crate) use shards::heals::{Healed, heals};
 pub(crate) use shards::promql_agrees::promql_agrees;
+pub(crate) use shards::rates_are_exact::{ExpectedRates, rates_are_exact};
 pub(crate) use shards::replicas_are_alike::replicas_are_alike;
 pub(crate) use shards::stays_readable::stays_readable;
 

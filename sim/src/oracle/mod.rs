@@ -19,7 +19,7 @@ mod tally;
 use request::{Expected, Outcome, Request};
 pub(crate) use request::{Fate, Moment};
 pub(crate) use span::{FUTURE_S, LATENESS_S, Limits, MODEL, SentSpan};
-pub(crate) use tally::{OF_INSTANCE, OF_TOKENS, Tally, of_call, tally_of};
+pub(crate) use tally::{CROWDED, OF_CALL, OF_INSTANCE, OF_TOKENS, Tally, of_call, tally_of};
 
 use crate::traffic::Sent;
 
@@ -97,10 +97,12 @@ impl Oracle {
         }
         request.answer = Some(answer);
         // The completeness time covers a window's spans if the shard knew their producer, and if
-        // they were accepted before the producer could have flushed the window.
+        // they were accepted before the producer could have flushed the window. The shard of a
+        // span that may overflow is not known.
         for span in &mut request.spans {
             span.is_covered = at.furthest_ms < WindowEnd::of(span.end_ns).0 + at.grace_ms
-                && at.known.contains(&(span.shard, at.producer));
+                && at.known.contains(&(span.shard, at.producer))
+                && span.series.tenant != CROWDED;
         }
     }
 

@@ -10,6 +10,11 @@ pub(crate) type Tally = tributary_oracle::Tally<Arc<Series>>;
 /// The span names that stand for the other families. The name of an instance follows the first.
 pub(crate) const OF_INSTANCE: &str = "(instance) ";
 pub(crate) const OF_TOKENS: &str = "(tokens)";
+pub(crate) const OF_CALL: &str = "(call) ";
+
+/// The tenant whose spans overflow. Which of them do depends on their order, so the oracle counts
+/// them only by the labels that overflow groups keep.
+pub(crate) const CROWDED: &str = "crowded";
 
 /// Leaves out the aggregates, which are compared with their members instead.
 pub(crate) fn tally_of(content: &DeltaSet) -> Tally {
@@ -39,21 +44,23 @@ pub(crate) fn tally_of(content: &DeltaSet) -> Tally {
 
 /// Returns the pseudo span name for the series of a dependency.
 pub(crate) fn of_call(span_name: &str, peer: &str) -> String {
-    format!("(call) {span_name} to {peer}")
+    format!("{OF_CALL}{span_name} to {peer}")
 }
 
 pub(super) fn series_of(tenant: &Tenant, group: &Group) -> Arc<Series> {
+    let is_named = tenant.as_str() != CROWDED;
+    let span_name = if is_named { group.span_name.as_str() } else { "" };
+    let dimension =
+        |name: &str| if is_named { group.dimensions.get(name).unwrap_or_default() } else { "" };
     Arc::new(Series {
         tenant: tenant.as_str().into(),
         service: group.service.clone(),
         span_name: match group.family {
-            Family::Spans => group.span_name.clone(),
+            Family::Spans => span_name.into(),
             Family::Instances => {
-                format!("{OF_INSTANCE}{}", group.dimensions.get("instance").unwrap_or_default())
+                format!("{OF_INSTANCE}{}", dimension("instance"))
             }
-            Family::Dependencies => {
-                of_call(&group.span_name, group.dimensions.get("peer").unwrap_or_default())
-            }
+            Family::Dependencies => of_call(span_name, dimension("peer")),
             Family::Sum(_) | Family::Inbound => OF_TOKENS.into(),
             Family::Otlp => unreachable!("the clients send no metrics"),
             Family::Services | Family::Peers => unreachable!("the oracle counts no aggregates"),

@@ -144,6 +144,10 @@ impl World {
                 .await?;
             invariants::promql_agrees(core.handle().series, &exact, complete_to_ms).await?;
         }
+        // A damaged record may have had the batch of an aggregate, or that of one of its members.
+        if !self.observed.is_damage_told() {
+            Box::pin(self.check_rates(&stores, &exact, complete_to_ms)).await?;
+        }
         Ok(())
     }
 

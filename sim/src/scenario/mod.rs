@@ -9,6 +9,7 @@ mod checks;
 mod machines;
 mod membership;
 mod partitions;
+mod rates;
 mod tenants;
 mod tokens;
 mod upgrades;

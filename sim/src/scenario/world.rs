@@ -7,11 +7,15 @@ use std::time::Duration;
 
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
+use tributary_access::{Limits, TenantSpec};
+use tributary_core::CoreHandle;
+use tributary_model::Tenant;
 
 use crate::clients::Clients;
 use crate::clock::now_ms;
 use crate::cluster::{Cores, EdgeNode, Exit};
 use crate::invariants::{Entry, Observed, Violation, violated};
+use crate::oracle::CROWDED;
 use crate::plan::{Fault, Plan};
 use crate::random::one_in;
 use crate::trace::Trace;
@@ -43,6 +47,7 @@ impl World {
         let cores = Cores::start(plan.clone(), trace.clone()).await;
         let edges =
             [EdgeNode::start(1, "north", &cores).await, EdgeNode::start(2, "south", &cores).await];
+        limit_groups(&cores).await;
         // Otherwise the faults hit a cluster that is still forming.
         if plan.has(Fault::Rules) {
             sleep(RULES_WARM_UP).await;
@@ -108,5 +113,17 @@ impl World {
             Vec::from_iter(cores),
             Vec::from_iter(groups)
         )
+    }
+}
+
+/// Gives the tenant [`CROWDED`] so few groups that most of its spans count in overflow groups.
+async fn limit_groups(cores: &Cores) {
+    let apply = |core: CoreHandle| async move {
+        let limits = Limits { groups: Some(8), ..Limits::default() };
+        let spec = |revision| TenantSpec { revision, limits, ..TenantSpec::default() };
+        core.control.tenants.apply(Tenant::new(CROWDED).expect("a valid name"), spec, false).await
+    };
+    while !matches!(cores.call(apply).await, Some(Ok(_))) {
+        sleep(Duration::from_millis(500)).await;
     }
 }

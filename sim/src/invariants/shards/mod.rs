@@ -8,5 +8,6 @@ pub(super) mod completeness_covers;
 pub(super) mod heals;
 pub(super) mod never_forked;
 pub(super) mod promql_agrees;
+pub(super) mod rates_are_exact;
 pub(super) mod replicas_are_alike;
 pub(super) mod stays_readable;

@@ -1,0 +1,78 @@
+//! The final check of rates before and after some deletes.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+use tributary_core::CoreHandle;
+use tributary_model::{Naming, Tenant};
+use tributary_oracle::{Series, WINDOW_MS};
+use tributary_store::{DeleteId, DeleteRequest, MatchOp, Matcher, StoreHandle, TimeRange};
+
+use super::world::World;
+use crate::invariants::{self, ExpectedRates, Violation};
+use crate::oracle::{CROWDED, Tally, of_call};
+use crate::random::{between, one_of};
+
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
+const TENANTS: [&str; 3] = ["default", "shop", CROWDED];
+
+impl World {
+    /// This deletes data, so it has to come after all other checks of the counts.
+    pub(super) async fn check_rates(
+        &self,
+        stores: &[StoreHandle],
+        exact: &Tally,
+        complete_to_ms: i64,
+    ) -> Result<(), Violation> {
+        let mut expected = ExpectedRates::new(exact, complete_to_ms);
+        self.ask_for_rates(&expected).await?;
+
+        // The range ends inside a window, so that it never ends with a day of the index.
+        let to_ms = complete_to_ms - between(0..15) as i64 * WINDOW_MS + 1;
+        let from_ms = to_ms - one_of([WINDOW_MS, 45_000, 1_000_000]);
+        let range = TimeRange { from_ms, to_ms };
+        let all_time = TimeRange { from_ms: i64::MIN, to_ms: i64::MAX };
+        let of_call = of_call("render", "");
+        let is_render = |series: &Series| {
+            series.span_name == "render" || series.span_name.starts_with(&of_call)
+        };
+        for (tenant, range) in [("default", range), ("shop", all_time)] {
+            self.delete(tenant, "span_name", "render", range).await;
+            expected.delete(|series| series.tenant == tenant && is_render(series), range);
+        }
+        self.delete(CROWDED, "service_name", "cart", range).await;
+        expected.delete(|series| series.tenant == CROWDED && series.service == "cart", range);
+        invariants::replicas_are_alike(stores).await?;
+        self.ask_for_rates(&expected).await
+    }
+
+    async fn ask_for_rates(&self, expected: &ExpectedRates) -> Result<(), Violation> {
+        for tenant in TENANTS {
+            let source = one_of(self.cores.in_use()).handle().series;
+            Box::pin(invariants::rates_are_exact(source, expected, tenant)).await?;
+        }
+        Ok(())
+    }
+
+    async fn delete(&self, tenant: &str, label: &str, value: &str, range: TimeRange) {
+        self.trace.event(format_args!("{tenant}: {label}={value} is deleted in {range:?}"));
+        let matchers = vec![Matcher::new(label, MatchOp::Equal, value).expect("it is no pattern")];
+        let request = DeleteRequest {
+            id: DeleteId(between(0..u64::MAX).into()),
+            tenant: Tenant::new(tenant).expect("a valid name"),
+            groups: Some(matchers.clone()),
+            naming: Naming::default(),
+            series: matchers,
+            range,
+        };
+        loop {
+            let request = request.clone();
+            let delete =
+                |core: CoreHandle| async move { core.cluster.store().delete(request).await };
+            if let Some(Ok(())) = self.cores.call(delete).await {
+                return;
+            }
+            sleep(RETRY_BACKOFF).await;
+        }
+    }
+}
