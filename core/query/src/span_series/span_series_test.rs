@@ -59,8 +59,13 @@ impl World {
         content
     }
 
-    /// Sends the deltas to their shards, and the watermark to every shard.
+    /// Sends the deltas with their aggregates, as an edge does.
     async fn ship(&mut self, from: u8, content: DeltaSet, watermark_ms: i64) {
+        self.ship_unchanged(from, content.with_aggregates(), watermark_ms).await;
+    }
+
+    /// Sends the deltas to their shards, and the watermark to every shard.
+    async fn ship_unchanged(&mut self, from: u8, content: DeltaSet, watermark_ms: i64) {
         let mut parts = content.by_shard(self.store.shards());
         for shard in 0..self.store.shards() {
             let part = parts.remove(&shard).unwrap_or_default();
@@ -269,6 +274,9 @@ async fn shards_of_other_nodes_are_part_of_each_answer() {
     assert!(warnings.is_empty() && expected.iter().all(|shard| shards.contains(shard)));
     assert_eq!(shards.iter().flat_map(|shard| &shard.groups).map(|of| of.count).sum::<u64>(), 40);
 }
+
+#[path = "exact_test/mod.rs"]
+mod exact;
 
 const CALLS: &str = "llm_traces_span_metrics_calls_total";
 const BUCKET: &str = "llm_traces_span_metrics_latency_bucket";

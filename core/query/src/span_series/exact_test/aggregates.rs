@@ -1,0 +1,135 @@
+//! Shows when the planner reads aggregates. The aggregates of these tests are wrong on purpose:
+//! they have two spans for each span of their members.
+
+use tributary_model::{DeltaSet, Family, Group, Labels};
+
+use super::{
+    DAY_S, HOUR_S, HalfElsewhere, World, ask_engine, floats, group, like_prometheus, merged, spans,
+    steps, time_ms, time_range, values,
+};
+
+const OF_LABEL_SETS: f64 = 1.0;
+const OF_AGGREGATES: f64 = 2.0;
+
+fn member(service: &str) -> Group {
+    Group {
+        dimensions: Labels::from_pairs([
+            ("service.version", "1"),
+            ("deployment.environment", "prod"),
+        ]),
+        external: Labels::from_pairs([("region", "eu")]),
+        ..group(service, "pay")
+    }
+}
+
+/// One span of 1 s in each of these windows. The aggregate also has one of 4 s.
+fn with_wrong_aggregate(member: &Group, ends_s: &[i64]) -> DeltaSet {
+    let aggregate = member.aggregate().expect("its family has aggregates");
+    let with = |group, duration_ms| spans(group, ends_s.iter().map(|end_s| (*end_s, duration_ms)));
+    merged([with(member, 1000), with(&aggregate, 1000), with(&aggregate, 4000)])
+}
+
+async fn world(members: &[Group], ends_s: &[i64]) -> World {
+    let content = merged(members.iter().map(|member| with_wrong_aggregate(member, ends_s)));
+    let mut world = World::new().await;
+    world.ship_unchanged(1, content, time_ms(10 * DAY_S)).await;
+    world
+}
+
+#[tokio::test(start_paused = true)]
+async fn aggregates_are_read_if_they_have_all_labels_of_a_sum() {
+    let mut call = Group { family: Family::Dependencies, ..member("cart") };
+    call.dimensions.set("peer", "db");
+    call.dimensions.set("otel.metric.overflow", "true");
+    let world = world(&[member("cart"), call], &[60]).await;
+    let of_aggregates = [
+        "sum(increase($calls_total[1m]))",
+        "sum by (service_name) (rate($calls_total[1m])) * 60",
+        "sum by (span_kind, status_code, span_nested) (increase($latency_count[1m]))",
+        "sum by (region, deployment_environment) (increase($seen_spans_total[1m]))",
+        r#"sum(increase($calls_total{service_name=~"c.+", region="eu"}[1m]))"#,
+        r#"sum(increase($calls_total{span_name=~".*", service_version=~".*"}[1m]))"#,
+        r#"sum by (le) (increase($latency_bucket{le="+Inf"}[1m]))"#,
+        r#"sum(increase($calls_total{no_label_set_has_this=""}[1m]))"#,
+        "sum(increase($calls_total[1m] @ end()))",
+        "max_over_time(sum(increase($calls_total[1m]))[1m:1m])",
+        "sum by (peer, peer_kind) (increase($dependency_calls_total[1m]))",
+        "histogram_count(sum by (service_name) (increase($latency_seconds[1m])))",
+        "1 / histogram_fraction(0, 1000, sum by (le) (rate($latency_bucket[1m])))",
+        "1 + (histogram_quantile(0.9, sum by (le) (rate($latency_bucket[1m]))) > bool 1000)",
+    ];
+    let of_label_sets = [
+        "increase($calls_total[1m])",
+        "sum($calls_total)",
+        "max(increase($calls_total[1m]))",
+        "sum by (span_name) (increase($calls_total[1m]))",
+        "sum by (service_version) (increase($calls_total[1m]))",
+        "sum without (span_name) (increase($calls_total[1m]))",
+        r#"sum(increase($calls_total{span_name!="never"}[1m]))"#,
+        r#"sum(increase($calls_total{span_name=~".+"}[1m]))"#,
+        r#"sum(increase($dependency_calls_total{otel_metric_overflow="true"}[1m]))"#,
+        "1 / histogram_fraction(0, 1000, sum by (le, span_name) (rate($latency_bucket[1m])))",
+    ];
+    let source = world.source();
+    let with_others = HalfElsewhere::of(&source);
+    for stage in ["in the head", "after a checkpoint"] {
+        for (queries, expected) in
+            [(&of_aggregates[..], OF_AGGREGATES), (&of_label_sets[..], OF_LABEL_SETS)]
+        {
+            for query in queries {
+                for source in [&source, &with_others] {
+                    let found = values(source, query, steps(60, 60, 60)).await;
+                    assert_eq!(found, [expected], "{query} {stage}");
+                }
+            }
+        }
+        world.compact().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn prometheus_semantics_read_no_aggregates() {
+    let source = world(&[member("cart")], &[10, 20, 30, 40, 50, 60, 70]).await.source();
+    let query = "sum(rate($calls_total[1m])) * 10";
+    let answer = ask_engine(&like_prometheus(), &source, query, steps(70, 70, 10)).await;
+    super::assert_close(&floats(&answer), &[OF_LABEL_SETS]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn label_that_is_also_a_dimension_is_read_from_label_sets_on_those_days() {
+    let mut world = world(&[member("cart")], &[60, 5 * DAY_S + 60]).await;
+    let elsewhere =
+        Group { dimensions: Labels::from_pairs([("region", "ap")]), ..group("ads", "show") };
+    world.ship_unchanged(1, with_wrong_aggregate(&elsewhere, &[60]), time_ms(10 * DAY_S)).await;
+    world.compact().await;
+    let source = world.source();
+    let query = "sum by (region) (increase($calls_total[1m]))";
+    assert_eq!(values(&source, query, steps(60, 60, 60)).await, [OF_LABEL_SETS; 2]);
+    let later = steps(5 * DAY_S + 60, 5 * DAY_S + 60, 60);
+    assert_eq!(values(&source, query, later).await, [OF_AGGREGATES]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn delete_sends_only_its_services_and_its_period_to_the_label_sets() {
+    let ends_s = Vec::from_iter((1..=12).map(|hour| hour * HOUR_S));
+    let other = Group { span_name: "other".into(), ..member("cart") };
+    let mut world = world(&[member("ads"), member("cart")], &ends_s).await;
+    world.ship(1, spans(&other, [(6 * HOUR_S, 1000)]), time_ms(10 * DAY_S)).await;
+    let range = time_range(Some((6 * HOUR_S - 60, 6 * HOUR_S + 60)));
+    world.delete(1, r#"{span_name="other"}"#, range).await;
+    let source = world.source();
+    let query = "sum by (service_name) (increase($calls_total[1m]))";
+    for stage in ["in the head", "after a checkpoint"] {
+        for source in [HalfElsewhere::of(&source), source.clone()] {
+            // The values of ads at 2, 6 and 10 o'clock, and then those of cart.
+            let found = values(&source, query, steps(2 * HOUR_S, 10 * HOUR_S, 4 * HOUR_S)).await;
+            assert_eq!(found[..3], [OF_AGGREGATES; 3], "{stage}");
+            assert_eq!(found[3..], [OF_AGGREGATES, OF_LABEL_SETS, OF_AGGREGATES], "{stage}");
+        }
+        world.compact().await;
+    }
+
+    world.delete(2, r#"{span_name="other"}"#, time_range(None)).await;
+    let found = values(&source, query, steps(2 * HOUR_S, 10 * HOUR_S, 8 * HOUR_S)).await;
+    assert_eq!(found, [OF_AGGREGATES, OF_AGGREGATES, OF_LABEL_SETS, OF_LABEL_SETS]);
+}

@@ -1,0 +1,165 @@
+//! Tests that `rate`, `increase` and quantiles of deltas are exact (decision 0074), and that every
+//! way to an answer gives the same one (decision 0075).
+//!
+//! All of them send batches to a real store with several shards, and ask the engine in PromQL.
+
+mod aggregates;
+mod expected;
+mod history;
+mod memory;
+mod other_metrics;
+mod properties;
+mod quantiles;
+mod question;
+mod rates;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tributary_model::{Delta, DeltaSet, Group, GroupContent, Layout, Tenant, WindowEnd};
+use tributary_proto::testing::ManualClock;
+use tributary_store::{DeleteId, DeleteRequest, TimeRange};
+
+use super::{HalfElsewhere, T, World};
+use crate::span_series::{Options, SpanSeries};
+use crate::{Engine, Params, QueryResult, RangeSeries, Steps, Value, parse_selector};
+
+/// Midnight, at which retention may cut. Tests give their times in seconds after it.
+const MIDNIGHT_MS: i64 = T + 16 * 3_600_000;
+const HOUR_S: i64 = 3600;
+const DAY_S: i64 = 24 * HOUR_S;
+/// What `$` stands for in the queries of these tests.
+const PREFIX: &str = "llm_traces_span_metrics_";
+
+fn time_ms(seconds: i64) -> i64 {
+    MIDNIGHT_MS + seconds * 1000
+}
+
+fn steps(start_s: i64, end_s: i64, step_s: i64) -> Steps {
+    Steps { start: time_ms(start_s), end: time_ms(end_s), step: step_s * 1000 }
+}
+
+fn group(service: &str, span_name: &str) -> Group {
+    Group { service: service.into(), span_name: span_name.into(), ..Group::default() }
+}
+
+/// The deltas of a group's spans, each given by the end of its window in seconds and its duration
+/// in milliseconds.
+fn spans(group: &Group, spans: impl IntoIterator<Item = (i64, u64)>) -> DeltaSet {
+    let layout = Layout::default();
+    let mut windows = BTreeMap::<_, Delta>::new();
+    for (end_s, duration_ms) in spans {
+        let delta = windows.entry(WindowEnd(time_ms(end_s))).or_default();
+        delta.observe(&layout, duration_ms * 1_000_000);
+    }
+    deltas(&layout, group.clone(), windows)
+}
+
+fn deltas(layout: &Layout, group: Group, windows: BTreeMap<WindowEnd, Delta>) -> DeltaSet {
+    let tenant = Tenant::default();
+    let mut content = DeltaSet::default();
+    let groups = &mut content.tenant(&tenant).layout(layout.id(), layout).groups;
+    groups.insert(group.id(&tenant), GroupContent { group, windows });
+    content
+}
+
+fn merged(parts: impl IntoIterator<Item = DeltaSet>) -> DeltaSet {
+    let mut all = DeltaSet::default();
+    parts.into_iter().for_each(|part| all.merge(part));
+    all
+}
+
+/// The range of a delete. Without seconds, it is all time.
+fn time_range(seconds: Option<(i64, i64)>) -> TimeRange {
+    match seconds {
+        Some((from_s, to_s)) => TimeRange { from_ms: time_ms(from_s), to_ms: time_ms(to_s) },
+        None => TimeRange { from_ms: i64::MIN, to_ms: i64::MAX },
+    }
+}
+
+impl World {
+    /// A store that has these deltas with their aggregates, and is complete up to a time.
+    async fn with(content: DeltaSet, complete_to_s: i64) -> Self {
+        let mut world = World::new().await;
+        world.ship(1, content, time_ms(complete_to_s)).await;
+        world
+    }
+
+    async fn delete(&self, id: u128, selector: &str, range: TimeRange) {
+        let matchers = parse_selector(selector).expect("valid");
+        let request = DeleteRequest {
+            id: DeleteId(id),
+            tenant: Tenant::default(),
+            groups: Some(matchers.clone()),
+            naming: Default::default(),
+            series: matchers,
+            range,
+        };
+        self.store.delete(request).await.expect("every shard answers");
+    }
+
+    /// Writes a checkpoint, and lets the shards compact their rows, as they do when they are idle.
+    /// The clock of these tests is paused, so that takes no time.
+    async fn compact(&self) {
+        self.store.checkpoint().await.expect("the disk is well");
+        tokio::time::sleep(Duration::from_secs(10)).await;
+    }
+
+    fn source(&self) -> SpanSeries {
+        self.source_with(Options::default())
+    }
+
+    fn source_with(&self, options: Options) -> SpanSeries {
+        let clock = Arc::new(ManualClock::at_ms(time_ms(100 * DAY_S)));
+        SpanSeries::new(self.store.clone(), options, clock)
+    }
+}
+
+/// The engine that builds every series, and gives Prometheus's answers.
+fn like_prometheus() -> Engine {
+    Engine::new(crate::Options { prometheus_semantics: true, ..crate::Options::default() })
+}
+
+async fn ask_engine(
+    engine: &Engine,
+    source: &SpanSeries,
+    query: &str,
+    steps: Steps,
+) -> QueryResult {
+    let query = query.replace('$', PREFIX);
+    let tenant = Tenant::default();
+    let params = Params::default();
+    let answer = engine.range(source, &tenant, &query, steps, &params).await;
+    answer.unwrap_or_else(|error| panic!("{query}: {error}"))
+}
+
+async fn ask(source: &SpanSeries, query: &str, steps: Steps) -> QueryResult {
+    ask_engine(&Engine::default(), source, query, steps).await
+}
+
+fn matrix(answer: &QueryResult) -> &[RangeSeries] {
+    let Value::Matrix(series) = &answer.value else { panic!("{answer:?} is not a matrix") };
+    series
+}
+
+/// The floats of an answer, series by series.
+fn floats(answer: &QueryResult) -> Vec<f64> {
+    matrix(answer).iter().flat_map(|series| &series.points).map(|(_, value)| *value).collect()
+}
+
+async fn values(source: &SpanSeries, query: &str, steps: Steps) -> Vec<f64> {
+    floats(&ask(source, query, steps).await)
+}
+
+/// Whether two numbers differ by no more than the rounding of sums in another order.
+fn is_close(found: f64, expected: f64) -> bool {
+    (found - expected).abs() <= 1e-11 * expected.abs()
+}
+
+#[track_caller]
+fn assert_close(found: &[f64], expected: &[f64]) {
+    let is_equal = found.len() == expected.len()
+        && found.iter().zip(expected).all(|(found, expected)| is_close(*found, *expected));
+    assert!(is_equal, "found {found:?}, expected {expected:?}");
+}
