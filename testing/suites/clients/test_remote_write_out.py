@@ -32,10 +32,8 @@ PANELS = {
     "p90": f"histogram_quantile(0.9, sum by (le) (rate({LATENCY}[1m])))",
     "recorded": "shop:calls:rate1m",
 }
-# This is pushed down, and then the buckets of a series that begins in the range are extrapolated differently.
-NATIVE_P90 = f"histogram_quantile(0.9, sum(rate({NATIVE_LATENCY}[1m])))"
 NATIVE_PANELS = {
-    "p90 without pushdown": NATIVE_P90.replace("[1m]", f"[1m:{WINDOW_SECONDS}s]"),
+    "native p90": f"histogram_quantile(0.9, sum(rate({NATIVE_LATENCY}[1m])))",
     "recorded p90": "histogram_quantile(0.9, shop:latency:rate1m)",
 }
 
@@ -76,7 +74,7 @@ def test_receivers_have_every_sample_although_they_and_the_evaluator_are_killed(
         rules = write_file(tmp_path, "rules.yml", {"groups": [rule_group("shop", f"{WINDOW_SECONDS}s", *RULES)]})
         config = quick(
             edge={"window": f"{WINDOW_SECONDS}s", "grace": "2s"},
-            query={"fine_quantiles": False},
+            query={"prometheus_semantics": True},
             remote_write={name: receiver.target for name, receiver in receivers.items()},
         )
         cluster = running.enter_context(Cluster(tmp_path, "abc", **config))
@@ -116,16 +114,14 @@ def test_receivers_have_every_sample_although_they_and_the_evaluator_are_killed(
         print(f"{rounds - 1} kills of the evaluator and {rounds} of each receiver in {end - start} s")
         for name, receiver in receivers.items():
             samples = compare_samples(core, receiver, name, start, end)
+            print(f"{name}: {samples} samples are equal")
             if receiver is victoria:
                 # VictoriaMetrics does not extrapolate a rate, but includes the sample before the range.
-                different = PANELS
+                deviations = (f"{title} by {deviation(*panels(query, receiver))}" for title, query in PANELS.items())
+                print(f"{name}: these panels differ: {', '.join(deviations)}")
             else:
                 for query in (PANELS | NATIVE_PANELS).values():
                     answers.assert_equal(*panels(query, receiver), f"{query} in {name}")
-                answers.assert_equal(*panels(NATIVE_P90, receiver), f"{NATIVE_P90} in {name}", tolerance=0.02)
-                different = {"native p90": NATIVE_P90}
-            deviations = (f"{title} by {deviation(*panels(query, receiver))}" for title, query in different.items())
-            print(f"{name}: {samples} samples are equal; these panels differ: {', '.join(deviations)}")
 
 
 @contextlib.contextmanager

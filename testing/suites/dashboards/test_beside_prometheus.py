@@ -3,7 +3,7 @@
 The spans of each region go to a Collector, which counts them with `span_metrics` and passes them on to an edge with
 `names: otel`. The spans ended in the past, and are sent one window at a time. After each window the test reads the
 Collectors' metrics and writes them to Prometheus with the time of the window's end. So Prometheus has what ideal
-scrapes would have found, and the results must be equal except for rounding.
+scrapes would have found. With `query.prometheus_semantics`, the results must be equal except for rounding.
 """
 
 import contextlib
@@ -45,7 +45,7 @@ def sides(directory, scale):
     config = {
         "names": "otel",
         "edge": {"dimensions": DIMENSIONS, "window": f"{WINDOW_SECONDS}s"},
-        "query": {"fine_quantiles": False},
+        "query": {"prometheus_semantics": True},
         "store": {"shards": 2},
     }
     with Cluster(directory, "a", **config) as cluster, contextlib.ExitStack() as running:

@@ -10,8 +10,6 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-import pytest
-
 from testing.harness import otlp
 from testing.harness.client import CALLS, by_label
 from testing.harness.server import Server, quick
@@ -67,7 +65,7 @@ def test_acknowledged_spans_count_once_after_kills_under_load_and_during_a_start
         assert by_label(server.query(SENT), "span_name") == acknowledged
         now = int(time.time())
         increases = server.query(f"increase({SENT}[{now - began + 120}s])")
-        assert by_label(increases, "span_name") == pytest.approx(acknowledged)
+        assert by_label(increases, "span_name") == acknowledged
         for series, points in server.query_range(SENT, began, now, 1).items():
             assert all(a[1] <= b[1] for a, b in itertools.pairwise(points)), f"{series} has fallen"
         assert server.stop() == 0

@@ -38,11 +38,15 @@ def test_histogram_has_the_fine_buckets_in_seconds(server, end):
     assert found == pytest.approx(answers.histogram_of([0.005] * 360 + [0.3] * 40, schema=3))
 
 
-def test_sum_of_rates_is_the_same_with_and_without_pushdown(server, end):
-    """A subquery cannot be pushed down. The two differ in how they extrapolate a series that begins in the range."""
-    forms = RATE, RATE.replace("[1m]", "[1m:1s]")
-    answers.assert_equal(*(answers.over_range(server, form, end - 50, end - 40, 5) for form in forms), "one series")
-    answers.assert_equal(*(answers.over_range(server, form, end - 20, end, 5) for form in forms), "two series", 0.05)
+@pytest.mark.parametrize("age, slow_spans", [(50, 0), (20, 20), (0, 40)])
+def test_increase_has_exactly_the_spans_of_its_range(server, end, age, slow_spans):
+    """The series of the slow spans begins inside the range."""
+    expected = answers.histogram_of([0.005] * 180 + [0.3] * slow_spans, schema=3)
+    for selector in NATIVE_LATENCY, f'{NATIVE_LATENCY}{{span_name!="never"}}':
+        [found] = answers.instant(server, f"sum(increase({selector}[1m]))", end - age).values()
+        assert found == pytest.approx(expected, rel=1e-12)
+    [rate] = answers.instant(server, RATE, end - age).values()
+    assert rate == pytest.approx({part: number / 60 for part, number in expected.items()}, rel=1e-12)
 
 
 def test_recording_rule_stores_the_histogram(server, end):
