@@ -156,7 +156,7 @@ class Service(Page):
         return f"sum by ({by}) (increase({PREFIX}{metric}{{{matchers}}}[{self.now - self.start}s]))"
 
     def rate(self, metric, by="", more=""):
-        seconds = max(self.step, min(3 * self.step, MINUTE)) + 10
+        seconds = max(self.step, min(3 * self.step, MINUTE))
         return f"sum by ({by}) (rate({PREFIX}{metric}{{{self.of_requests}{more}}}[{seconds}s]))"
 
 

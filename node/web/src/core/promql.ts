@@ -1,6 +1,6 @@
 // Clients choose the names of their spans, so every name enters a query through these functions.
 import type { Labels } from "./api";
-import { MINUTE, SECOND, range, toDuration } from "./time";
+import { MINUTE, range, toDuration } from "./time";
 import { region } from "./url";
 
 /** The server limits the size of a regular expression, so longer values are compared by their beginning. */
@@ -31,10 +31,10 @@ export const selector = (metric: string, matchers: string[]) =>
   metric + (matchers.length ? `{${matchers.join(", ")}}` : "");
 export const regionMatchers = () => (region.value === undefined ? [] : equal({ region: region.value }));
 
-/** The range for `rate()`: a step, or several short ones, and the window before, which the first difference needs. */
+/** The range for `rate()` in a graph: its step, or several steps if they are short. */
 export function rateRange(): string {
   const { step } = range.value;
-  return toDuration(Math.max(step, Math.min(3 * step, MINUTE)) + 10 * SECOND);
+  return toDuration(Math.max(step, Math.min(3 * step, MINUTE)));
 }
 
 /** The parameter `match` that selects the chosen region. */
