@@ -15,6 +15,7 @@ mod expire_series;
 pub mod export;
 mod family;
 mod index;
+mod listing;
 mod log_position;
 mod matcher;
 mod metric_selector;
@@ -30,6 +31,7 @@ pub use delete::{DeleteCommand, DeleteId, DeleteRequest, PartlyDeleted, TimeRang
 pub use expire_series::ExpireSeries;
 pub use family::totals::CounterSum;
 pub use family::{RetentionCutoffs, Tier, date};
+pub use listing::{Listing, ListingSubject};
 pub use log_position::{EntryId, Leader, LogPosition};
 pub use matcher::{InvalidRegex, MatchOp, Matcher, REGEX_SIZE_LIMIT_BYTES};
 pub use metric_selector::MetricSelector;
@@ -40,6 +42,7 @@ pub use shard::{
     GroupHistory, LayoutHistory, LogEntry, Members, Projection, ReadBudget, ReadCounters,
     ReadCounts, Replica, ReplicaState, ShardFailure, View, WindowRequest, WindowVisitor,
 };
+pub use shard::{DerivedLabels, ListedData, ListingRequest};
 pub use store::{Options, Store};
 pub use store_handle::StoreHandle;
 

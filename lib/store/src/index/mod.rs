@@ -20,7 +20,8 @@
 //! ```
 //!
 //! This module does no IO. For each of the three steps, the caller reads the rows of all parts in
-//! one scan. It merges the results, as a series may be in several parts.
+//! one scan. It merges the results, as a series may be in several parts. A listing of
+//! label names or values reads terms with a [`TermScan`] in place of the ids.
 
 mod build;
 mod directory;
@@ -31,12 +32,14 @@ mod row;
 mod search;
 mod term;
 mod term_rows;
+mod term_scan;
 
 pub(crate) use build::build;
-pub(crate) use directory::Directory;
+pub(crate) use directory::{Directory, Field as IndexField};
 pub(crate) use largest::largest;
 pub(crate) use merge::merge;
-pub(crate) use search::{Condition, Search};
+pub(crate) use search::{Condition, MatchedOrdinals, Search};
+pub(crate) use term_scan::TermScan;
 
 #[cfg(test)]
 #[path = "index_test.rs"]

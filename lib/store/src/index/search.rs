@@ -35,10 +35,20 @@ pub(crate) struct Search<'a> {
 impl<'a> Search<'a> {
     /// Returns `None` if no series can match.
     pub(crate) fn new(directory: &Directory, conditions: &[Condition<'a>]) -> Option<Self> {
-        let mut tests = Vec::new();
-        for Condition { matcher, carries } in conditions {
+        let with_fields = conditions.iter().map(|Condition { matcher, carries }| {
             let fields = directory.fields().iter().filter(|field| carries(&field.name));
-            let fields: Vec<&Field> = fields.collect();
+            (*matcher, Vec::from_iter(fields))
+        });
+        Self::of_fields(directory, with_fields)
+    }
+
+    /// The same for matchers that come with the fields that may carry their labels.
+    pub(crate) fn of_fields<'d>(
+        directory: &Directory,
+        matchers: impl Iterator<Item = (&'a Matcher, Vec<&'d Field>)>,
+    ) -> Option<Self> {
+        let mut tests = Vec::new();
+        for (matcher, fields) in matchers {
             match (matcher.matches(""), fields.len()) {
                 (false, 0) => return None,
                 (true, 0 | 2..) => {}
@@ -147,11 +157,20 @@ pub(crate) struct MatchedOrdinals {
 }
 
 impl MatchedOrdinals {
+    /// Any series of a part.
+    pub(crate) fn of(directory: &Directory, ordinals: RoaringBitmap) -> Self {
+        Self::new(ordinals, directory.id_rows())
+    }
+
     fn new(matching: RoaringBitmap, id_rows: Range<u32>) -> Self {
         let first_id_row = id_rows.start;
         let wanted = |row: &u32| matching.range_cardinality(ordinals(row - first_id_row)) > 0;
         let rows = id_rows.filter(wanted).collect();
         MatchedOrdinals { matching, first_id_row, rows }
+    }
+
+    pub(crate) fn into_ordinals(self) -> RoaringBitmap {
+        self.matching
     }
 
     /// The id rows that [`ids`](Self::ids) needs, in this order.

@@ -185,6 +185,16 @@ impl Ordinals {
         }
     }
 
+    /// Those of these ordinals that `others` has too.
+    pub(super) fn among(self, others: &RoaringBitmap) -> RoaringBitmap {
+        match self {
+            Ordinals::One(ordinal) => {
+                others.contains(ordinal).then_some(ordinal).into_iter().collect()
+            }
+            Ordinals::Many(bitmap) => bitmap & others,
+        }
+    }
+
     pub(super) fn add_to(self, all: &mut RoaringBitmap) {
         match self {
             Ordinals::One(ordinal) => {

@@ -55,6 +55,7 @@ pub use model::view::{ReadBudget, View};
 pub use read::cardinality::{Cardinality, FieldValues, Members};
 pub use read::delta_columns::DeltaColumns;
 pub use read::history::{GroupHistory, LayoutHistory, Projection};
+pub use read::listing::request::{DerivedLabels, ListedData, ListingRequest};
 pub use read::windows::{WindowRequest, WindowVisitor};
 pub(crate) use storage::place::Place;
 pub use task::handle::ShardHandle;

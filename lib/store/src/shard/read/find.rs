@@ -270,12 +270,24 @@ impl View {
         }
         let mut ids = self.search_index(&parts, matchers, carries).await?;
         ids.retain(|id| in_head.binary_search(id).is_err());
-        let mut left = &ids[..];
+        found.extend(self.read_definitions(tenant, wanted.kind, &ids).await?);
+        Ok(found)
+    }
+
+    /// Reads the definitions that the dictionary has for these ids.
+    pub(super) async fn read_definitions(
+        &self,
+        tenant: &Tenant,
+        kind: SeriesKind,
+        ids: &[u128],
+    ) -> disk::Result<Vec<Definition>> {
+        let mut found = Vec::new();
+        let mut left = ids;
         let mut at_once = *DEFINITIONS_PER_READ.start();
         while let Some(ids) =
             left.split_off(..at_once.min(left.len())).filter(|ids| !ids.is_empty())
         {
-            let key = |id: &u128| one(wanted.kind.series_ref(*id).key(tenant));
+            let key = |id: &u128| one(kind.series_ref(*id).key(tenant));
             let rows = self.scan(family::DICTIONARY, ids.iter().map(key).collect()).await?;
             let bytes: usize = rows.iter().flatten().map(|(_, value)| value.len()).sum();
             self.charge(bytes)?;
@@ -402,7 +414,7 @@ impl View {
         read(value).map_err(|damage| self.damaged_part(part, damage))
     }
 
-    fn damaged_part(&self, part: &PartKey, damage: family::Damaged) -> DiskError {
+    pub(super) fn damaged_part(&self, part: &PartKey, damage: family::Damaged) -> DiskError {
         self.damaged(family::INDEX, &part.row(0), damage)
     }
 }
@@ -432,7 +444,7 @@ fn aggregated_services<'a>(groups: impl Iterator<Item = &'a Group>) -> Vec<Strin
 }
 
 /// The one metric that the matchers select by its name.
-fn metric_name<'a>(matchers: &[&'a Matcher]) -> Option<&'a str> {
+pub(super) fn metric_name<'a>(matchers: &[&'a Matcher]) -> Option<&'a str> {
     let named = matchers.iter().find(|one| {
         one.name() == METRIC_NAME && one.op() == MatchOp::Equal && !one.value().is_empty()
     });

@@ -9,5 +9,6 @@ mod dump;
 mod exemplars;
 pub(crate) mod find;
 pub(crate) mod history;
+pub(crate) mod listing;
 mod samples;
 pub(crate) mod windows;

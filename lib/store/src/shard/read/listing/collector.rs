@@ -1,0 +1,138 @@
+//! Adds groups and series to a listing by their definitions, which come from the head or from the
+//! dictionary.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tokio::task::yield_now;
+use tributary_journal::disk;
+use tributary_model::{Family, Labels, NativeHistogram};
+
+use super::deletes::ListedDeletes;
+use super::request::{ListedData, ListingRequest};
+use crate::family::dictionary::Definition;
+use crate::listing::{Listing, ListingSubject};
+use crate::matcher::Matcher;
+use crate::shard::model::view::View;
+
+/// The state of a listing in one shard.
+pub(super) struct Collector<'a> {
+    pub(super) view: &'a View,
+    pub(super) request: ListingRequest<'a>,
+    pub(super) deletes: ListedDeletes<'a>,
+    pub(super) listing: &'a mut Listing,
+    /// The derived labels of each family so far. Data other than span metrics has no family here.
+    derived: BTreeMap<Option<Family>, Arc<[Labels]>>,
+    /// The derived labels whose names or values were added last. Most groups have the same ones.
+    last_derived: Arc<[Labels]>,
+}
+
+/// A group or a stored series that matches.
+struct Member {
+    id: u128,
+    labels: Labels,
+    /// For each of its series, the labels that are added to `labels`.
+    derived: Arc<[Labels]>,
+}
+
+impl<'a> Collector<'a> {
+    pub(super) fn new(
+        view: &'a View,
+        request: ListingRequest<'a>,
+        listing: &'a mut Listing,
+    ) -> Self {
+        let deletes = ListedDeletes::new(view, request);
+        Collector {
+            view,
+            request,
+            deletes,
+            listing,
+            derived: BTreeMap::new(),
+            last_derived: Arc::default(),
+        }
+    }
+
+    /// The derived labels of each selected series of a family's groups. Without a family there is
+    /// one series, and nothing is derived.
+    pub(super) fn derived_labels(&mut self, family: Option<Family>) -> Arc<[Labels]> {
+        let data = self.request.data;
+        let derived =
+            self.derived.entry(family).or_insert_with_key(|family| match (data, family) {
+                (ListedData::SpanMetrics { derived_labels, .. }, Some(family)) => {
+                    derived_labels(family).into()
+                }
+                _ => Arc::from([Labels::default()]),
+            });
+        derived.clone()
+    }
+
+    /// Adds those definitions that match. Each comes with whether a delete may have hidden all its
+    /// data.
+    pub(super) async fn add_definitions(
+        &mut self,
+        definitions: Vec<(Definition, bool)>,
+    ) -> disk::Result<()> {
+        let mut doubtful = Vec::new();
+        for (definition, may_be_deleted) in definitions {
+            match self.member(definition) {
+                Some(member) if may_be_deleted => doubtful.push(member),
+                Some(member) => self.add(&member)?,
+                None => {}
+            }
+        }
+        doubtful.retain(|member| self.wants(member));
+        let ids = doubtful.iter().map(|member| member.id).collect();
+        let with_data = self.deletes.with_data(ids).await?;
+        for member in doubtful {
+            if with_data.contains(&member.id) {
+                self.add(&member)?;
+            }
+        }
+        yield_now().await;
+        // Names and values count only as memory.
+        self.view.charge(0)
+    }
+
+    fn member(&mut self, definition: Definition) -> Option<Member> {
+        let id = definition.id();
+        let (family, mut labels) = match (self.request.data, definition) {
+            (ListedData::SpanMetrics { naming, .. }, Definition::Group(_, group)) => {
+                let labels = naming.labels(&group);
+                (Some(group.family), labels)
+            }
+            (_, Definition::Group(_, group)) => (None, group.dimensions),
+            (_, Definition::Series(_, labels)) => (None, labels),
+        };
+        let derived = self.derived_labels(family);
+        if derived.is_empty() || !Matcher::all_match(self.request.matchers.iter().copied(), &labels)
+        {
+            return None;
+        }
+        if self.request.data.hides(NativeHistogram::PART_LABEL) {
+            labels.remove(NativeHistogram::PART_LABEL);
+        }
+        Some(Member { id, labels, derived })
+    }
+
+    fn wants(&self, member: &Member) -> bool {
+        member.derived.iter().chain([&member.labels]).any(|labels| self.listing.wants(labels))
+    }
+
+    fn add(&mut self, member: &Member) -> disk::Result<()> {
+        if *self.listing.subject() != ListingSubject::Series {
+            self.listing.add(&member.labels);
+            if !Arc::ptr_eq(&member.derived, &self.last_derived) {
+                member.derived.iter().for_each(|derived| self.listing.add(derived));
+                self.last_derived = member.derived.clone();
+            }
+            return Ok(());
+        }
+        let known = self.listing.series().len();
+        for derived in member.derived.iter() {
+            let mut labels = member.labels.clone();
+            derived.iter().for_each(|(name, value)| labels.set(name, value));
+            self.listing.add(&labels);
+        }
+        self.view.charge((self.listing.series().len() - known) * member.labels.bytes())
+    }
+}

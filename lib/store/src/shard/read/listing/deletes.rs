@@ -1,0 +1,135 @@
+//! Keeps deleted groups and series out of a listing.
+//!
+//! A delete leaves the index as it is, and hides no data that arrives later. So only the data of a
+//! group or series that a delete has touched can tell whether anything of it is left.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tributary_journal::disk;
+use tributary_model::{Delta, GroupId, Layout, SeriesId, WindowEnd};
+
+use super::request::{ListedData, ListingRequest};
+use crate::delete::{DeleteCommand, TimeRange};
+use crate::family::{DAY_MS, Day};
+use crate::shard::model::view::View;
+use crate::shard::read::windows::{WindowRequest, WindowVisitor};
+
+/// The length of the range in which data is looked for first.
+const FIRST_SLICE_MS: i64 = 600_000;
+/// How many times longer each further range is.
+const SLICE_GROWTH: i64 = 16;
+
+/// The deletes that match groups or series of the listed kind in a shard.
+pub(super) struct ListedDeletes<'a> {
+    view: &'a View,
+    request: ListingRequest<'a>,
+    deletes: Vec<&'a DeleteCommand>,
+    is_of_series: bool,
+}
+
+impl<'a> ListedDeletes<'a> {
+    pub(super) fn new(view: &'a View, request: ListingRequest<'a>) -> Self {
+        let is_of_series = matches!(request.data, ListedData::StoredSeries);
+        let is_listed = |delete: &&DeleteCommand| {
+            let ids = if is_of_series { delete.series.len() } else { delete.groups.len() };
+            delete.tenant == *request.tenant && ids > 0
+        };
+        let tombstones = view.deletes.iter().filter(|tombstone| !tombstone.is_expired_series);
+        let deletes = tombstones.map(|tombstone| &*tombstone.delete).filter(is_listed).collect();
+        ListedDeletes { view, request, deletes, is_of_series }
+    }
+
+    /// Whether anything in the index of this day may be deleted.
+    pub(super) fn touch(&self, day: Day) -> bool {
+        self.deletes.iter().any(|delete| self.affects(delete, day))
+    }
+
+    /// Whether it proves nothing that the index of this day has this group or series.
+    pub(super) fn may_hide(&self, id: u128, day: Day) -> bool {
+        let has_id = |delete: &DeleteCommand| {
+            if self.is_of_series {
+                delete.series.binary_search(&SeriesId(id)).is_ok()
+            } else {
+                delete.groups.binary_search(&GroupId(id)).is_ok()
+            }
+        };
+        self.deletes.iter().any(|delete| self.affects(delete, day) && has_id(delete))
+    }
+
+    /// Returns those groups or series that have data which no delete hides. The range is read
+    /// backwards in growing slices, so a series that goes on costs only its latest samples.
+    pub(super) async fn with_data(&self, mut ids: Vec<u128>) -> disk::Result<BTreeSet<u128>> {
+        let TimeRange { from_ms: first_ms, mut to_ms } = self.request.data_range;
+        let mut length_ms = FIRST_SLICE_MS;
+        let mut found = BTreeSet::new();
+        ids.sort_unstable();
+        ids.dedup();
+        while !ids.is_empty() && first_ms < to_ms {
+            let from_ms = to_ms.saturating_sub(length_ms).max(first_ms);
+            let has_data = self.have_data(&ids, from_ms, to_ms).await?;
+            found.extend(ids.iter().zip(has_data).filter(|(_, has)| *has).map(|(id, _)| *id));
+            ids.retain(|id| !found.contains(id));
+            to_ms = from_ms;
+            length_ms = length_ms.saturating_mul(SLICE_GROWTH);
+        }
+        Ok(found)
+    }
+
+    async fn have_data(&self, ids: &[u128], from_ms: i64, to_ms: i64) -> disk::Result<Vec<bool>> {
+        let tenant = self.request.tenant;
+        if self.is_of_series {
+            let ids = Vec::from_iter(ids.iter().copied().map(SeriesId));
+            let samples = self.view.samples(tenant, &ids, from_ms, to_ms).await?;
+            return Ok(samples.iter().map(|points| !points.is_empty()).collect());
+        }
+        let ids = Vec::from_iter(ids.iter().copied().map(GroupId));
+        let windows = WindowRequest {
+            range: TimeRange { from_ms, to_ms },
+            sums: false,
+            buckets: false,
+            values_after_ms: i64::MIN,
+            counters: false,
+            cuts_ms: None,
+        };
+        let mut search =
+            WindowSearch { requested: self.request.range, is_covered: false, found: Vec::new() };
+        self.view.read_windows(tenant, &ids, &windows, &mut search).await?;
+        Ok(search.found)
+    }
+
+    fn affects(&self, delete: &DeleteCommand, day: Day) -> bool {
+        let day_ms = i64::from(day.0) * DAY_MS;
+        let overlaps = delete.range.from_ms < day_ms + DAY_MS && day_ms < delete.range.to_ms;
+        overlaps || covers(delete.range, self.request.range)
+    }
+}
+
+/// Finds out which groups have a window that gives them samples in the requested range.
+struct WindowSearch {
+    requested: TimeRange,
+    /// Whether all of that range is deleted for the present group. Windows around the range then
+    /// give no samples in it.
+    is_covered: bool,
+    /// The result for each group so far.
+    found: Vec<bool>,
+}
+
+impl WindowVisitor for WindowSearch {
+    fn begin(&mut self, group: usize, deleted: &[TimeRange]) {
+        self.is_covered = deleted.iter().any(|deleted| covers(*deleted, self.requested));
+        self.found.resize(group + 1, false);
+    }
+
+    fn window(&mut self, _: &Arc<Layout>, _: WindowEnd, end: WindowEnd, delta: &Delta) {
+        if let Some(found) = self.found.last_mut() {
+            *found |= delta.count > 0 && (!self.is_covered || self.requested.contains(end.0));
+        }
+    }
+
+    fn end(&mut self) {}
+}
+
+fn covers(deleted: TimeRange, requested: TimeRange) -> bool {
+    deleted.from_ms <= requested.from_ms && requested.to_ms <= deleted.to_ms
+}

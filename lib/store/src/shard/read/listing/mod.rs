@@ -1,0 +1,195 @@
+//! Lists label names, label values and series from the index of each day (decision 0076).
+//!
+//! ```text
+//! head's pending entries ─────────────────────────────────────────────────────┐
+//! index part: matchers ─▶ postings ─┬─▶ terms that have a selected series ────┼─▶ Listing
+//!                                   └─▶ ids ─▶ dictionary ─┬──────────────────┤
+//!                                                          └─▶ any data left? ┘
+//! ```
+//!
+//! Names and values come from the terms. The dictionary is read for whole series, and for labels
+//! that several fields of a part compete for, such as a dimension and an external label that are
+//! both called `region`. Samples and windows are read only to find out whether anything is left of
+//! a series that a delete has touched, and only if it would add something to the listing.
+
+mod collector;
+mod deletes;
+mod part;
+mod part_labels;
+mod part_rows;
+pub(crate) mod request;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use tokio::task::yield_now;
+use tributary_journal::disk;
+use tributary_model::{Family, METRIC_NAME};
+
+use self::collector::Collector;
+use self::part::PartListing;
+use self::part_rows::PartRows;
+use self::request::{ListedData, ListingRequest};
+use super::find::metric_name;
+use crate::family::Day;
+use crate::family::index::PartKey;
+use crate::index::Directory;
+use crate::listing::Listing;
+use crate::matcher::{MatchOp, Matcher};
+use crate::shard::model::head::IndexEntry;
+use crate::shard::model::read_counters::ReadCounts;
+use crate::shard::model::view::View;
+
+/// Number of index parts whose rows are in memory together.
+const PARTS_PER_STEP: usize = 8;
+/// Number of groups or series whose definitions are in memory together.
+const DEFINITIONS_PER_STEP: usize = 128;
+
+/// The groups or series whose definitions are needed, each with whether a delete may have hidden
+/// its data on all its days.
+type NeededIds = BTreeMap<u128, bool>;
+
+impl View {
+    /// Adds what the matching groups or series of the request's days have to a listing.
+    pub async fn list(
+        &self,
+        request: ListingRequest<'_>,
+        listing: &mut Listing,
+    ) -> disk::Result<()> {
+        let kind = request.data.kind();
+        let range = (request.data_range.from_ms, request.data_range.to_ms);
+        let Some(days) = self.retained_days(request.tenant, kind, range) else { return Ok(()) };
+        let has_name = Matcher::new(METRIC_NAME, MatchOp::NotEqual, "").expect("it is no pattern");
+        let mut matchers = request.matchers.to_vec();
+        if matches!(request.data, ListedData::OtlpCounters) {
+            // No other group has this label.
+            matchers.push(&has_name);
+        }
+        let request = ListingRequest { matchers: &matchers, ..request };
+        let mut collector = Collector::new(self, request, listing);
+        collector.add_head(&days).await?;
+        let mut parts = Vec::from_iter(self.catalogue.parts_of(request.tenant, kind, days));
+        if matches!(request.data, ListedData::OtlpCounters) {
+            parts.retain(|part| self.catalogue.parts[part].has_otlp_counters);
+        }
+        let mut needed = NeededIds::new();
+        for parts in parts.chunks(PARTS_PER_STEP) {
+            if collector.listing.is_complete() {
+                break;
+            }
+            collector.add_parts(parts, &mut needed).await?;
+        }
+        collector.add_from_dictionary(needed).await
+    }
+}
+
+impl<'a> Collector<'a> {
+    async fn add_head(&mut self, days: &RangeInclusive<Day>) -> disk::Result<()> {
+        let pending = self.pending_entries(days);
+        for entries in pending.chunks(DEFINITIONS_PER_STEP) {
+            if self.listing.is_complete() {
+                break;
+            }
+            let mut definitions = Vec::new();
+            let mut counts = ReadCounts::default();
+            for entry in entries {
+                let may_be_deleted = self.deletes.may_hide(entry.series_ref.id(), entry.day);
+                definitions.push((entry.definition(), may_be_deleted));
+                counts.head_bytes += entry.definition.len() as u64;
+            }
+            self.view.count(counts);
+            self.add_definitions(definitions).await?;
+        }
+        Ok(())
+    }
+
+    fn pending_entries(&mut self, days: &RangeInclusive<Day>) -> Vec<IndexEntry<'a>> {
+        let families = match self.request.data {
+            ListedData::SpanMetrics { .. } => {
+                let mut families = Vec::from(Family::BUILT_IN);
+                families.retain(|family| !self.derived_labels(Some(family.clone())).is_empty());
+                // One sum stands for all of them.
+                families.push(Family::Sum(String::new()));
+                families
+            }
+            ListedData::OtlpCounters => vec![Family::Otlp],
+            ListedData::StoredSeries => Vec::new(),
+        };
+        let view = self.view;
+        let is_in_range = |entry: &IndexEntry<'_>| days.contains(&entry.day);
+        let mut entries = Vec::new();
+        for head_batch in view.head.of_tenant(self.request.tenant) {
+            let index = &head_batch.pending_index;
+            for family in &families {
+                entries.extend(index.groups(family).filter(is_in_range));
+            }
+            if matches!(self.request.data, ListedData::StoredSeries) {
+                let metric = metric_name(self.request.matchers);
+                entries.extend(index.series(metric).filter(is_in_range));
+            }
+        }
+        entries
+    }
+
+    /// Each step reads the rows of all these parts in one scan.
+    async fn add_parts(&mut self, keys: &[PartKey], needed: &mut NeededIds) -> disk::Result<()> {
+        let view = self.view;
+        let wanted = keys.iter().map(|key| (key, BTreeSet::from([0]))).collect();
+        let first_rows = PartRows::read(view, wanted).await?;
+        let mut directories = Vec::new();
+        for (key, rows) in keys.iter().zip(first_rows) {
+            let directory = Directory::decode(rows.row(0));
+            directories.push(directory.map_err(|damage| view.damaged_part(key, damage))?);
+        }
+        let mut parts = Vec::new();
+        for (key, directory) in keys.iter().zip(&directories) {
+            parts.extend(PartListing::new(key, directory, self));
+        }
+
+        let wanted = parts.iter().map(|part| (part.key, part.selection_rows())).collect();
+        let selection_rows = PartRows::read(view, wanted).await?;
+        for (part, rows) in parts.iter_mut().zip(selection_rows) {
+            part.select(&rows, self).map_err(|damage| view.damaged_part(part.key, damage))?;
+        }
+
+        let wanted = parts.iter().map(|part| (part.key, part.term_rows())).collect();
+        let term_rows = PartRows::read(view, wanted).await?;
+        for (part, rows) in parts.iter_mut().zip(term_rows) {
+            part.add_terms(&rows, self).map_err(|damage| view.damaged_part(part.key, damage))?;
+            view.charge(0)?;
+            yield_now().await;
+        }
+
+        let unsettled = Vec::from_iter(parts.iter().map(PartListing::unsettled));
+        let mut wanted = Vec::new();
+        for (part, unsettled) in parts.iter().zip(&unsettled) {
+            wanted.push((part.key, BTreeSet::from_iter(unsettled.rows().iter().copied())));
+        }
+        let id_rows = PartRows::read(view, wanted).await?;
+        for ((part, unsettled), rows) in parts.into_iter().zip(unsettled).zip(id_rows) {
+            let key = part.key;
+            let ids = part.add_ids(unsettled, &rows, self);
+            for (id, may_be_deleted) in ids.map_err(|damage| view.damaged_part(key, damage))? {
+                *needed.entry(id).or_insert(true) &= may_be_deleted;
+            }
+        }
+        Ok(())
+    }
+
+    async fn add_from_dictionary(&mut self, needed: NeededIds) -> disk::Result<()> {
+        let ListingRequest { tenant, data, .. } = self.request;
+        let ids = Vec::from_iter(needed.keys().copied());
+        for ids in ids.chunks(DEFINITIONS_PER_STEP) {
+            if self.listing.is_complete() {
+                break;
+            }
+            let mut definitions = Vec::new();
+            for definition in self.view.read_definitions(tenant, data.kind(), ids).await? {
+                let may_be_deleted = needed.get(&definition.id()) == Some(&true);
+                definitions.push((definition, may_be_deleted));
+            }
+            self.add_definitions(definitions).await?;
+        }
+        Ok(())
+    }
+}

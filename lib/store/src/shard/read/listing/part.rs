@@ -1,0 +1,210 @@
+//! The steps of a listing in one index part. They do no IO: each says which rows the next needs.
+
+use std::collections::BTreeSet;
+
+use roaring::RoaringBitmap;
+use tributary_model::{Family, Field};
+
+use super::collector::Collector;
+use super::part_labels::PartLabels;
+use super::part_rows::PartRows;
+use super::request::ListedData;
+use crate::family::Damaged;
+use crate::family::index::PartKey;
+use crate::index::{Directory, MatchedOrdinals, Search, TermScan};
+use crate::listing::{Listing, ListingSubject};
+
+/// A listing's progress in one part. As in the index, "series" also stands for groups here.
+pub(super) struct PartListing<'a> {
+    pub(super) key: &'a PartKey,
+    directory: &'a Directory,
+    labels: PartLabels<'a>,
+    search: Search<'a>,
+    /// The families of span metrics, if the part has any but that of spans.
+    families: Option<TermScan>,
+    /// Whether the terms tell both which series match and what the subject asks of them.
+    has_exact_terms: bool,
+    selected: RoaringBitmap,
+    /// The scans that follow the selection. With a label's name, a scan finds the series that lack
+    /// that label. Otherwise it finds values.
+    scans: Vec<(Option<String>, TermScan)>,
+    /// Names or values that the listing lacks, each with the selected series that have it.
+    candidates: Vec<(String, RoaringBitmap)>,
+}
+
+impl<'a> PartListing<'a> {
+    /// Returns `None` if no series can match.
+    pub(super) fn new<'c: 'a>(
+        key: &'a PartKey,
+        directory: &'a Directory,
+        collector: &Collector<'c>,
+    ) -> Option<Self> {
+        let request = collector.request;
+        let labels = PartLabels::of(directory, request.data);
+        let (ambiguous, clear): (Vec<_>, Vec<_>) = request
+            .matchers
+            .iter()
+            .copied()
+            .partition(|matcher| labels.is_ambiguous(matcher.name()));
+        let with_fields = clear
+            .into_iter()
+            .map(|matcher| (matcher, Vec::from_iter(labels.field(matcher.name()))));
+        let search = Search::of_fields(directory, with_fields)?;
+        let has_exact_terms = ambiguous.is_empty()
+            && match collector.listing.subject() {
+                ListingSubject::Names => !labels.has_ambiguous(),
+                ListingSubject::Values(label) => !labels.is_ambiguous(label),
+                ListingSubject::Series => false,
+            };
+        let family = Field::Family.name();
+        let has_families = matches!(request.data, ListedData::SpanMetrics { .. })
+            && directory.fields().iter().any(|field| field.name == family);
+        Some(PartListing {
+            key,
+            directory,
+            labels,
+            search,
+            families: has_families.then(|| TermScan::of_field(directory, &family)),
+            has_exact_terms,
+            selected: RoaringBitmap::new(),
+            scans: Vec::new(),
+            candidates: Vec::new(),
+        })
+    }
+
+    /// The rows for [`select`](Self::select).
+    pub(super) fn selection_rows(&self) -> BTreeSet<u32> {
+        let of_families = self.families.iter().flat_map(TermScan::rows);
+        self.search.rows().iter().copied().chain(of_families).collect()
+    }
+
+    /// Finds the series that match, and their derived labels.
+    pub(super) fn select(
+        &mut self,
+        rows: &PartRows,
+        collector: &mut Collector<'_>,
+    ) -> Result<(), Damaged> {
+        let data = collector.request.data;
+        let search_rows = rows.rows(self.search.rows().iter().copied());
+        let matching = self.search.series_refs(&search_rows)?.into_ordinals();
+        if matching.is_empty() {
+            return Ok(());
+        }
+        let by_family: Vec<_> = if let Some(scan) = &self.families {
+            let postings = scan.postings(&rows.rows(scan.rows()), &matching, |_| true)?;
+            let known = postings.into_iter().map(|(key, series)| (Family::of_key(&key), series));
+            known.filter(|(family, _)| family.is_some()).collect()
+        } else {
+            let is_of_spans = matches!(data, ListedData::SpanMetrics { .. });
+            vec![(is_of_spans.then_some(Family::Spans), matching)]
+        };
+        for (family, series) in by_family {
+            let derived = collector.derived_labels(family);
+            if derived.is_empty() {
+                continue;
+            }
+            self.selected |= &series;
+            if self.has_exact_terms {
+                let listing = &*collector.listing;
+                let texts = derived.iter().flat_map(|labels| listing.texts_of(labels));
+                let wanted = BTreeSet::from_iter(texts.filter(|text| listing.wants_text(text)));
+                self.candidates
+                    .extend(wanted.into_iter().map(|text| (text.to_owned(), series.clone())));
+            }
+        }
+        if self.has_exact_terms && !self.selected.is_empty() {
+            self.plan_scans(data, collector.listing);
+        }
+        Ok(())
+    }
+
+    fn plan_scans(&mut self, data: ListedData<'_>, listing: &Listing) {
+        for (label, field) in self.labels.fields.iter().filter(|(label, _)| !data.hides(label)) {
+            match listing.subject() {
+                ListingSubject::Names if listing.wants_text(label) => {
+                    let absence = TermScan::of_absence(self.directory, &field.name);
+                    self.scans.push((Some(label.to_string()), absence));
+                }
+                ListingSubject::Values(wanted) if wanted.as_str() == &**label => {
+                    let bound = listing.text_bound();
+                    self.scans
+                        .push((None, TermScan::of_values(self.directory, &field.name, bound)));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// The rows for [`add_terms`](Self::add_terms).
+    pub(super) fn term_rows(&self) -> BTreeSet<u32> {
+        self.scans.iter().flat_map(|(_, scan)| scan.rows()).collect()
+    }
+
+    /// Finds the names or values of the selected series. They are added at once if no delete
+    /// touches the part's day.
+    pub(super) fn add_terms(
+        &mut self,
+        rows: &PartRows,
+        collector: &mut Collector<'_>,
+    ) -> Result<(), Damaged> {
+        let listing = &mut *collector.listing;
+        for (name, scan) in std::mem::take(&mut self.scans) {
+            let rows = rows.rows(scan.rows());
+            let is_wanted = |value: &str| name.is_some() || listing.wants_text(value);
+            let mut postings = scan.postings(&rows, &self.selected, is_wanted)?;
+            match name {
+                Some(name) => {
+                    let lacking = postings.pop().map(|(_, series)| series).unwrap_or_default();
+                    self.candidates.push((name, &self.selected - lacking));
+                }
+                None => self.candidates.append(&mut postings),
+            }
+        }
+        self.candidates.retain(|(text, series)| !series.is_empty() && listing.wants_text(text));
+        if !collector.deletes.touch(self.key.day) {
+            for (text, _) in std::mem::take(&mut self.candidates) {
+                listing.add_text(&text);
+            }
+        }
+        Ok(())
+    }
+
+    /// The series whose ids [`add_ids`](Self::add_ids) needs.
+    pub(super) fn unsettled(&self) -> MatchedOrdinals {
+        let mut ordinals = RoaringBitmap::new();
+        if self.has_exact_terms {
+            self.candidates.iter().for_each(|(_, series)| ordinals |= series);
+        } else {
+            ordinals.clone_from(&self.selected);
+        }
+        MatchedOrdinals::of(self.directory, ordinals)
+    }
+
+    /// Adds the candidates that a series has which no delete touches. Returns the ids of the series
+    /// whose definitions are needed, each with whether it may be deleted.
+    pub(super) fn add_ids(
+        self,
+        unsettled: MatchedOrdinals,
+        rows: &PartRows,
+        collector: &mut Collector<'_>,
+    ) -> Result<Vec<(u128, bool)>, Damaged> {
+        let ids = unsettled.ids(&rows.rows(unsettled.rows().iter().copied()))?;
+        let may_hide = |id: u128| collector.deletes.may_hide(id, self.key.day);
+        if !self.has_exact_terms {
+            return Ok(ids.into_iter().map(|id| (id, may_hide(id))).collect());
+        }
+        let ordinals = unsettled.into_ordinals();
+        let deleted = Vec::from_iter(ordinals.iter().zip(ids).filter(|(_, id)| may_hide(*id)));
+        let deleted_ordinals = RoaringBitmap::from_iter(deleted.iter().map(|(at, _)| *at));
+        let mut doubtful = RoaringBitmap::new();
+        for (text, series) in &self.candidates {
+            if series.is_subset(&deleted_ordinals) {
+                doubtful |= series;
+            } else {
+                collector.listing.add_text(text);
+            }
+        }
+        let needed = deleted.into_iter().filter(|(at, _)| doubtful.contains(*at));
+        Ok(needed.map(|(_, id)| (id, true)).collect())
+    }
+}

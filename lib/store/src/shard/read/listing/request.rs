@@ -1,0 +1,67 @@
+//! What a listing searches in a shard, and how that gets its labels.
+
+use std::borrow::Cow;
+
+use tributary_model::{Family, Field, Labels, Naming, NativeHistogram, Tenant};
+
+use crate::delete::TimeRange;
+use crate::family::index::SeriesKind;
+use crate::matcher::Matcher;
+
+/// A search for the labels of one kind of data.
+#[derive(Clone, Copy)]
+pub struct ListingRequest<'a> {
+    pub tenant: &'a Tenant,
+    pub data: ListedData<'a>,
+    /// For span metrics, none of them may be on a derived label.
+    pub matchers: &'a [&'a Matcher],
+    /// The range that the client has asked for.
+    pub range: TimeRange,
+    /// The range of the windows or stored samples that give a series samples in `range`. Its days
+    /// are searched.
+    pub data_range: TimeRange,
+}
+
+#[derive(Clone, Copy)]
+pub enum ListedData<'a> {
+    SpanMetrics {
+        naming: &'a Naming,
+        derived_labels: DerivedLabels<'a>,
+    },
+    /// The counters of OTLP's delta metrics. The label that names the part of a histogram can be
+    /// matched, but is not listed.
+    OtlpCounters,
+    StoredSeries,
+}
+
+/// Returns the selected series of a family's groups, each as the labels that it adds to those of
+/// its group: `__name__` and `le`. A family without any is not selected.
+pub type DerivedLabels<'a> = &'a (dyn Fn(&Family) -> Vec<Labels> + Sync);
+
+impl ListedData<'_> {
+    pub(super) fn kind(self) -> SeriesKind {
+        match self {
+            ListedData::SpanMetrics { .. } | ListedData::OtlpCounters => SeriesKind::Groups,
+            ListedData::StoredSeries => SeriesKind::Series,
+        }
+    }
+
+    /// The label that a field of the index becomes if no other field conflicts with it.
+    pub(super) fn label_of(self, field: &str) -> Option<Cow<'_, str>> {
+        match self {
+            ListedData::SpanMetrics { naming, .. } => match Field::of_name(field)? {
+                Field::Family | Field::Label(_) => None,
+                field => Some(naming.label(field).into()),
+            },
+            ListedData::OtlpCounters => match Field::of_name(field)? {
+                Field::Label(name) => Some(name.into()),
+                _ => None,
+            },
+            ListedData::StoredSeries => Some(field.into()),
+        }
+    }
+
+    pub(super) fn hides(self, label: &str) -> bool {
+        matches!(self, ListedData::OtlpCounters) && label == NativeHistogram::PART_LABEL
+    }
+}
