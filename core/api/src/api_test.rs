@@ -211,7 +211,8 @@ async fn labels_values_and_series_search_all_stored_data() {
     assert_eq!(names, json!(["sold"]));
     let series = world.data("/api/v1/series?match[]=sold%7Bshop=%22b%22%7D&match[]=none").await;
     assert_eq!(series, json!([{"__name__": "sold", "shop": "b"}]));
-    let before = world.now_ms / 1_000 - 100;
+    // The index has whole days.
+    let before = world.now_ms / 1_000 - 86_400;
     let none = world.data(&format!("/api/v1/label/shop/values?end={before}")).await;
     assert_eq!(none, json!([]));
 }

@@ -11,7 +11,7 @@
 //! * A handler that parses or reads anything runs on the workers, and only after `admission` has
 //!   let its request in.
 //! * Without `start` and `end`, `labels`, `label/…/values` and `series` search all stored data, as
-//!   in Prometheus.
+//!   in Prometheus. With them, they search whole days.
 //! * `latency_offset=0` returns the latest data, which may not be complete yet.
 //! * Each admitted request has a report of its reads and its time. `stats=all` returns it, and
 //!   `status/slow_queries` lists those of slow requests.

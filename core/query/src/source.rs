@@ -4,8 +4,8 @@
 //! functions, the engine does not need to know whether they were stored as samples or computed from
 //! deltas; for the latter it only needs the time up to which they are complete.
 //!
-//! `rate` and `increase` of deltas are exact, and the source computes them itself, together with the
-//! aggregation that follows. The engine then applies Prometheus's formula only to stored samples.
+//! `rate` and `increase` of deltas are exact, and the source computes them itself, together with
+//! the aggregation that follows. The engine applies Prometheus's formula only to stored samples.
 //!
 //! ```text
 //! Engine ── Selection{tenant, matchers, times} ──▶ SeriesSource
@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use tributary_model::{Exemplar, Labels, Point, SampleExemplar, SampleValue, Tenant};
-use tributary_store::Matcher;
+use tributary_store::{Listing, ListingSubject, Matcher};
 
 pub use crate::error::SourceError;
 use crate::fine::{FineHistograms, Statistic};
@@ -276,9 +276,21 @@ pub struct ExemplarSet {
     pub infos: Vec<String>,
 }
 
-/// A callback that receives the labels of one series. Labels are passed one by one, since those of
-/// all series together may not fit in memory.
-pub type LabelVisitor<'a> = &'a (dyn Fn(&Labels) + Sync);
+/// A request for the distinct label names, label values or label sets of some series.
+#[derive(Clone, Debug)]
+pub struct LabelsRequest {
+    pub selection: Selection,
+    pub subject: ListingSubject,
+    /// The most items that are returned: see [`Listing`].
+    pub limit: usize,
+}
+
+/// The answer to a [`LabelsRequest`].
+#[derive(Clone, Debug, PartialEq)]
+pub struct ListedLabels {
+    pub listing: Listing,
+    pub warnings: Vec<String>,
+}
 
 #[async_trait]
 pub trait SeriesSource: Send + Sync {
@@ -323,17 +335,13 @@ pub trait SeriesSource: Send + Sync {
         Ok(None)
     }
 
-    /// Calls `visit` with the labels of each series that has a sample in the selection's time
-    /// range, and returns warnings. For long ranges whole days (UTC) are searched, and a series may
-    /// be visited more than once.
-    async fn labels(
-        &self,
-        selection: &Selection,
-        visit: LabelVisitor<'_>,
-    ) -> Result<Vec<String>, SourceError> {
-        let answer = self.select(selection).await?;
-        answer.series.iter().for_each(|series| visit(&series.labels));
-        Ok(answer.warnings)
+    /// Lists the series that have a sample in the selection's time range. A source may also list
+    /// those that have one on the same days (UTC).
+    async fn labels(&self, request: &LabelsRequest) -> Result<ListedLabels, SourceError> {
+        let answer = self.select(&request.selection).await?;
+        let mut listing = Listing::new(request.subject.clone(), request.limit);
+        answer.series.iter().for_each(|series| listing.add(&series.labels));
+        Ok(ListedLabels { listing, warnings: answer.warnings })
     }
 
     /// Returns the exemplars whose spans ended in the selection's time range.

@@ -1,14 +1,13 @@
 //! `status/regions`: up to when the data of each of a tenant's regions is complete.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::response::Response;
 use serde::Serialize;
 use tributary_model::METRIC_NAME;
 use tributary_proto::DAY_MS;
-use tributary_query::source::{MAX_HOLD_MS, Selection, SourceError};
-use tributary_store::{MatchOp, Matcher};
+use tributary_query::source::{LabelsRequest, MAX_HOLD_MS, Selection, SourceError};
+use tributary_store::{ListingSubject, MatchOp, Matcher};
 use ts_rs::TS;
 
 use crate::request::envelope::success;
@@ -17,7 +16,7 @@ use crate::request::tenant_api::TenantApi;
 
 /// A region is a tenant's if the tenant has had spans in it within this time.
 const LOOKBACK_MS: i64 = DAY_MS;
-/// How long that is remembered. It takes long to find all groups of a region, but not to find none.
+/// How long that is remembered. Each search asks all shards, and every page of the web UI needs it.
 const REMEMBERED_MS: i64 = 3_600_000;
 
 #[derive(Serialize, TS)]
@@ -86,9 +85,9 @@ async fn is_own(api: &TenantApi, region: &str) -> Result<bool, SourceError> {
         start: end - LOOKBACK_MS,
         end,
     };
-    let is_found = AtomicBool::new(false);
-    api.source().labels(&selection, &|_| is_found.store(true, Ordering::Relaxed)).await?;
-    let is_found = is_found.into_inner();
+    let subject = ListingSubject::Values(METRIC_NAME.into());
+    let listed = api.source().labels(&LabelsRequest { selection, subject, limit: 1 }).await?;
+    let is_found = !listed.listing.is_empty();
     known().extend(is_found.then_some((key, end)));
     Ok(is_found)
 }

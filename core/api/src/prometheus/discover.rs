@@ -1,21 +1,18 @@
 //! `labels`, `label/<name>/values` and `series`: list the labels and series that exist.
 //!
-//! Without `start` and `end` they search all stored data, as in Prometheus. A range of more than
-//! some hours is extended to whole days. Times are limited to the range in which data can exist,
-//! from 1970 to [`FUTURE_MS`] after now.
+//! Without `start` and `end` they search all stored data, as in Prometheus. They read the index, so
+//! a range is extended to whole days. Times are limited to the range in which data can exist, from
+//! 1970 to [`FUTURE_MS`] after now.
 
-use std::borrow::Borrow;
 use std::collections::BTreeSet;
 
 use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use axum::response::Response;
-use parking_lot::Mutex;
-use tributary_model::Labels;
 use tributary_query::json::Metric;
 use tributary_query::parse_selectors;
-use tributary_query::source::{LabelVisitor, Selection};
-use tributary_store::Matcher;
+use tributary_query::source::{LabelsRequest, Selection};
+use tributary_store::{Listing, ListingSubject, Matcher};
 
 use super::label_name::label_name;
 use crate::request::envelope::{success_list, truncate, write_json};
@@ -27,10 +24,8 @@ use crate::request::tenant_api::TenantApi;
 const FUTURE_MS: i64 = 3_600_000;
 
 pub(crate) async fn names(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
-    let found = DistinctValues::default();
-    let visit = |labels: &Labels| labels.iter().for_each(|(name, _)| found.add(name));
-    let warnings = find(&api, &parameters, &visit).await?;
-    respond(found.into_items(), write_json, warnings, &parameters)
+    let (found, warnings) = find(&api, &parameters, ListingSubject::Names).await?;
+    respond(found.into_texts(), write_json, warnings, &parameters)
 }
 
 pub(crate) async fn values(
@@ -40,47 +35,18 @@ pub(crate) async fn values(
 ) -> Result<Response, ApiError> {
     let Path(in_path) =
         path.map_err(|error| ApiError::new(ApiErrorKind::BadData, error.body_text()))?;
-    let name = label_name(&in_path)?;
-    let found = DistinctValues::default();
-    let visit = |labels: &Labels| labels.get(&name).into_iter().for_each(|value| found.add(value));
-    let warnings = find(&api, &parameters, &visit).await?;
-    respond(found.into_items(), write_json, warnings, &parameters)
+    let subject = ListingSubject::Values(label_name(&in_path)?);
+    let (found, warnings) = find(&api, &parameters, subject).await?;
+    respond(found.into_texts(), write_json, warnings, &parameters)
 }
 
 pub(crate) async fn series(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
     if parameters.all("match[]").next().is_none() {
         return Err(ApiError::new(ApiErrorKind::BadData, "no match[] parameter provided"));
     }
-    let found = DistinctValues::default();
-    let visit = |labels: &Labels| found.add(labels);
-    let warnings = find(&api, &parameters, &visit).await?;
-    let found: Vec<Labels> = found.into_items();
+    let (found, warnings) = find(&api, &parameters, ListingSubject::Series).await?;
+    let found = found.into_series();
     respond(found, |labels, out| write_json(&Metric(labels), out), warnings, &parameters)
-}
-
-/// Collects values, without duplicates.
-struct DistinctValues<T>(Mutex<BTreeSet<T>>);
-
-impl<T: Ord> Default for DistinctValues<T> {
-    fn default() -> Self {
-        DistinctValues(Mutex::new(BTreeSet::new()))
-    }
-}
-
-impl<T: Ord> DistinctValues<T> {
-    fn add<B: Ord + ToOwned<Owned = T> + ?Sized>(&self, item: &B)
-    where
-        T: Borrow<B>,
-    {
-        let mut items = self.0.lock();
-        if !items.contains(item) {
-            items.insert(item.to_owned());
-        }
-    }
-
-    fn into_items(self) -> Vec<T> {
-        self.0.into_inner().into_iter().collect()
-    }
 }
 
 fn respond<T: Send + 'static>(
@@ -93,19 +59,27 @@ fn respond<T: Send + 'static>(
     Ok(success_list(items, write, &warnings, &[]))
 }
 
-/// Calls `visit` with the labels of each series that matches any `match[]`, or of all series if
-/// there is none. Returns warnings for the client.
+/// Lists the series that match any `match[]`, or all series if there is none. Also returns warnings
+/// for the client.
 async fn find(
     api: &TenantApi,
     parameters: &Parameters,
-    visit: LabelVisitor<'_>,
-) -> Result<Vec<String>, ApiError> {
-    parameters.limit()?;
+    subject: ListingSubject,
+) -> Result<(Listing, Vec<String>), ApiError> {
+    // One item beyond the limit shows that the response is truncated.
+    let limit = match parameters.limit()? {
+        0 => usize::MAX,
+        limit => limit.saturating_add(1),
+    };
+    let mut found = Listing::new(subject.clone(), limit);
     let mut warnings = BTreeSet::new();
     for selection in selections(api, parameters)? {
-        warnings.extend(api.source().labels(&selection, visit).await?);
+        let request = LabelsRequest { selection, subject: subject.clone(), limit };
+        let listed = api.source().labels(&request).await?;
+        found.merge(listed.listing);
+        warnings.extend(listed.warnings);
     }
-    Ok(warnings.into_iter().collect())
+    Ok((found, warnings.into_iter().collect()))
 }
 
 /// The matchers of each `match[]`.

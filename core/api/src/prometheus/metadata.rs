@@ -6,11 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axum::response::Response;
-use parking_lot::Mutex;
 use serde::Serialize;
-use tributary_model::{Labels, METRIC_NAME, Metadata};
-use tributary_query::source::Selection;
-use tributary_store::{MatchOp, Matcher};
+use tributary_model::{METRIC_NAME, Metadata};
+use tributary_query::source::{LabelsRequest, ListedLabels, Selection};
+use tributary_store::{ListingSubject, MatchOp, Matcher};
 
 use crate::request::envelope::success;
 use crate::request::error::ApiError;
@@ -50,16 +49,15 @@ pub(crate) async fn metadata(api: TenantApi, parameters: Parameters) -> Result<R
         start: now - LOOKBACK_MS,
         end: now,
     };
-    let stored = Mutex::new(BTreeSet::new());
-    let collect = |labels: &Labels| {
-        stored.lock().extend(Metadata::of(labels));
-    };
-    let warnings = api.source().labels(&selection, &collect).await?;
+    let request = LabelsRequest { selection, subject: ListingSubject::Series, limit: usize::MAX };
+    let ListedLabels { listing, warnings } = api.source().labels(&request).await?;
     let of_spans = api.storage().naming.metadata().into_iter();
     let of_spans =
         of_spans.filter(|metadata| metric_name.is_none_or(|name| name == metadata.metric));
     let mut by_metric = BTreeMap::<String, Vec<MetadataEntry>>::new();
-    let mut all = stored.into_inner();
+    let mut all = BTreeSet::from_iter(
+        listing.into_series().into_iter().filter_map(|labels| Metadata::of(&labels)),
+    );
     all.extend(of_spans);
     for Metadata { metric, kind, help, unit } in all {
         if limit > 0 && by_metric.len() == limit && !by_metric.contains_key(&metric) {

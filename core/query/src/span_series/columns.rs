@@ -21,21 +21,14 @@ pub(super) struct CounterColumns<'a> {
 }
 
 impl CounterColumns<'_> {
-    /// Returns one series for each metric, all with the same timestamps. `labels_only` leaves out
-    /// the values.
+    /// Returns one series for each metric, all with the same timestamps.
     pub(super) fn series(
         self,
         times: &Arc<[TimeMs]>,
         complete_to: Option<TimeMs>,
-        labels_only: bool,
         memory: &MemoryCheck,
     ) -> Result<Vec<Series>, MemoryDenied> {
-        let columns = if labels_only {
-            vec![Default::default(); self.metrics.len()]
-        } else {
-            self.values(times, memory)?
-        };
-        let times = if labels_only { Arc::from([]) } else { times.clone() };
+        let columns = self.values(times, memory)?;
         // Without a watermark no data is known to be complete; the engine then steps back as far as
         // it can.
         let complete_to = Some(complete_to.unwrap_or(TimeMs::MIN));

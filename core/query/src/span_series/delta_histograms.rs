@@ -12,7 +12,7 @@ use tributary_store::{MatchOp, Matcher};
 use super::SpanSeries;
 use crate::native_column::{NativeColumn, points_of};
 use crate::shared_histogram::SharedHistogram;
-use crate::source::{LabelVisitor, Selection, Series, SeriesSet, SourceError};
+use crate::source::{Selection, Series, SeriesSet, SourceError};
 
 const PART: &str = NativeHistogram::PART_LABEL;
 
@@ -21,17 +21,8 @@ impl SpanSeries {
     pub(super) async fn read_with_delta_histograms(
         &self,
         selection: &Selection,
-        visit: Option<LabelVisitor<'_>>,
     ) -> Result<SeriesSet, SourceError> {
-        let visit = visit.map(|visit| {
-            move |labels: &Labels| match labels.get(PART) {
-                None => visit(labels),
-                Some(NativeHistogram::COUNT_PART) => visit(&without_part(labels)),
-                Some(_) => {}
-            }
-        });
-        let mut answer =
-            self.read_with_service_graph(selection, visit.as_ref().map(|visit| visit as _)).await?;
+        let mut answer = self.read_with_service_graph(selection).await?;
         let is_part =
             |series: &mut Series| series.complete_to.is_some() && series.labels.get(PART).is_some();
         let is_count =
@@ -43,7 +34,7 @@ impl SpanSeries {
         let mut of_parts = selection.clone();
         let mut parts = BTreeMap::<Labels, Vec<Series>>::new();
         of_parts.matchers.extend(Matcher::new(PART, MatchOp::NotEqual, ""));
-        for part in self.read(&of_parts, None).await?.series {
+        for part in self.read(&of_parts).await?.series {
             parts.entry(without_part(&part.labels)).or_default().push(part);
         }
         let mut points = 0;

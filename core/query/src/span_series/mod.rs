@@ -31,6 +31,7 @@ mod exemplars;
 mod freshness;
 mod grid;
 mod lag;
+mod listing;
 mod nodes;
 mod reading;
 mod requested_series;
@@ -50,7 +51,7 @@ use async_trait::async_trait;
 use futures::future::{BoxFuture, try_join, try_join_all};
 use thiserror::Error;
 use tributary_journal::disk::{DiskError, ErrorKind};
-use tributary_model::{Labels, Naming, Tenant};
+use tributary_model::{Naming, Tenant};
 use tributary_proto::{Clock, EdgeId, OtherNodes};
 use tributary_store::{Matcher, ReadBudget, ShardFailure, StoreHandle, View};
 
@@ -63,8 +64,8 @@ use self::shard_reader::ShardReader;
 use crate::fine::{FineHistograms, Statistic};
 use crate::memory::{MemoryCheck, POINT_BYTES};
 use crate::source::{
-    AggregateRequest, AggregatedSeries, ExemplarSet, LabelVisitor, Selection, Series, SeriesSet,
-    SeriesSource, SourceError,
+    AggregateRequest, AggregatedSeries, ExemplarSet, LabelsRequest, ListedLabels, Selection,
+    Series, SeriesSet, SeriesSource, SourceError,
 };
 
 #[derive(Clone)]
@@ -126,8 +127,6 @@ pub struct SpanSeries {
 #[derive(Debug, PartialEq)]
 struct PartOfSeries {
     series: Vec<Series>,
-    /// The labels of all series, if another node was asked only for labels.
-    labels: Vec<Labels>,
     /// Whether any of them are span metrics.
     has_span_metrics: bool,
 }
@@ -160,11 +159,7 @@ impl SpanSeries {
         views.iter_mut().for_each(|view| view.set_budget(budget.clone()));
     }
 
-    async fn read(
-        &self,
-        selection: &Selection,
-        visit: Option<LabelVisitor<'_>>,
-    ) -> Result<SeriesSet, SourceError> {
+    async fn read(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
         let shards = self.open_shards(selection).await?;
         let requested_to = selection.end.min(self.clock.now_ms());
         let lag = Lag::of(shards.completeness(), requested_to, &self.options);
@@ -173,17 +168,14 @@ impl SpanSeries {
             reading: self.reading(&shards, &selection.tenant, lag.complete_to),
         };
         let (own, others) = try_join(
-            self.read_views(&shards.views, &request, visit),
-            self.series_of_others(&shards.parts, request.clone(), visit.is_some()),
+            self.read_views(&shards.views, &request),
+            self.series_of_others(&shards.parts, request.clone()),
         )
         .await?;
         let mut answer = SeriesSet::default();
         let mut has_span_metrics = false;
         for part in others.into_iter().chain([own]) {
             has_span_metrics |= part.has_span_metrics;
-            part.labels.iter().for_each(|labels| {
-                visit.inspect(|visit| visit(labels));
-            });
             answer.series.extend(part.series);
         }
         answer.warnings = shards.warnings.clone();
@@ -205,8 +197,8 @@ impl SpanSeries {
             Reading { only_stored: true, ..self.reading(&shards, &selection.tenant, None) };
         let request = ReadRequest { selection: selection.clone(), reading };
         let (own, others) = try_join(
-            self.read_views(&shards.views, &request, None),
-            self.series_of_others(&shards.parts, request.clone(), false),
+            self.read_views(&shards.views, &request),
+            self.series_of_others(&shards.parts, request.clone()),
         )
         .await?;
         let series = others.into_iter().chain([own]).flat_map(|part| part.series).collect();
@@ -218,7 +210,6 @@ impl SpanSeries {
         &self,
         views: &[View],
         ReadRequest { selection, reading }: &ReadRequest,
-        visit: Option<LabelVisitor<'_>>,
     ) -> Result<PartOfSeries, SourceError> {
         let requested = RequestedSeries::of(&selection.matchers, &reading.naming);
         let points = &AtomicUsize::new(0);
@@ -226,12 +217,10 @@ impl SpanSeries {
         let shards = views.iter().map(|view| {
             let reader = ShardReader {
                 view,
-                cutoffs: view.cutoffs(&selection.tenant),
                 selection,
                 requested: &requested,
                 options: &self.options,
                 reading,
-                visit,
                 points,
                 has_span_metrics: &has_span_metrics,
             };
@@ -239,14 +228,14 @@ impl SpanSeries {
         });
         let series = try_join_all(shards).await?.into_iter().flatten().collect();
         let has_span_metrics = has_span_metrics.into_inner();
-        Ok(PartOfSeries { series, labels: Vec::new(), has_span_metrics })
+        Ok(PartOfSeries { series, has_span_metrics })
     }
 }
 
 #[async_trait]
 impl SeriesSource for SpanSeries {
     async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
-        with_retries(|| Box::pin(self.read_with_delta_histograms(selection, None))).await
+        with_retries(|| Box::pin(self.read_with_delta_histograms(selection))).await
     }
 
     fn computes(&self, request: &AggregateRequest) -> bool {
@@ -276,14 +265,8 @@ impl SeriesSource for SpanSeries {
         with_retries(|| Box::pin(self.read_statistic(request, statistic))).await
     }
 
-    async fn labels(
-        &self,
-        selection: &Selection,
-        visit: LabelVisitor<'_>,
-    ) -> Result<Vec<String>, SourceError> {
-        let read =
-            with_retries(|| Box::pin(self.read_with_delta_histograms(selection, Some(visit))));
-        Ok(read.await?.warnings)
+    async fn labels(&self, request: &LabelsRequest) -> Result<ListedLabels, SourceError> {
+        with_retries(|| Box::pin(self.list_with_service_graph(request))).await
     }
 
     async fn exemplars(&self, selection: &Selection) -> Result<ExemplarSet, SourceError> {

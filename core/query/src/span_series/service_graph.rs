@@ -5,17 +5,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_model::{Family, Labels, METRIC_NAME, Metric, PEER, PEER_KIND, PeerKind, StatusCode};
-use tributary_store::{MatchOp, Matcher};
+use tributary_store::{ListingSubject, MatchOp, Matcher};
 
 use super::SpanSeries;
 use super::sums::{SumsReader, Target};
 use crate::callees::Callees;
 use crate::source::{
-    AggregateRequest, AggregatedSeries, Aggregation, Grouping, LabelVisitor, Selection, SeriesSet,
-    SourceError,
+    AggregateRequest, AggregatedSeries, Aggregation, Grouping, LabelsRequest, ListedLabels,
+    Selection, SeriesSet, SourceError,
 };
 
 const PREFIX: &str = "traces_service_graph_request_";
+const LE: &str = "le";
 /// The labels that no group has.
 const ADDED: [&str; 4] = [METRIC_NAME, "client", "server", "connection_type"];
 
@@ -39,15 +40,11 @@ impl SpanSeries {
     pub(super) async fn read_with_service_graph(
         &self,
         selection: &Selection,
-        visit: Option<LabelVisitor<'_>>,
     ) -> Result<SeriesSet, SourceError> {
-        let mut answer = self.read(selection, visit).await?;
+        let mut answer = self.read(selection).await?;
         let Some(graph) = ServiceGraph::of(self, selection).await? else { return Ok(answer) };
-        let graph = &graph;
-        let visit =
-            visit.map(|visit| move |labels: &Labels| graph.relabel(labels).iter().for_each(visit));
         let selection = Selection { matchers: graph.of_dependencies.clone(), ..selection.clone() };
-        let found = graph.source.read(&selection, visit.as_ref().map(|visit| visit as _)).await?;
+        let found = graph.source.read(&selection).await?;
         for mut series in found.series {
             if let Some(labels) = graph.relabel(&series.labels) {
                 series.labels = labels;
@@ -56,6 +53,43 @@ impl SpanSeries {
         }
         answer.warnings = [found.warnings, graph.callees.warnings.clone()].concat();
         answer.infos = found.infos;
+        Ok(answer)
+    }
+
+    /// Lists the selected series, with those of the service graph. Their labels follow from several
+    /// labels of a dependency, so whole label sets are listed, though only once for all buckets.
+    pub(super) async fn list_with_service_graph(
+        &self,
+        request: &LabelsRequest,
+    ) -> Result<ListedLabels, SourceError> {
+        let mut answer = self.list(request).await?;
+        let Some(graph) = ServiceGraph::of(self, &request.selection).await? else {
+            return Ok(answer);
+        };
+        let listing_of = |matchers, subject| LabelsRequest {
+            selection: Selection { matchers, ..request.selection.clone() },
+            subject,
+            limit: usize::MAX,
+        };
+        let mut matchers = graph.of_dependencies.clone();
+        let mut bounds = vec![String::new()];
+        if matches!(requested(&request.selection.matchers), Some((_, Metric::Buckets, _))) {
+            let of_bounds = listing_of(matchers.clone(), ListingSubject::Values(LE.into()));
+            bounds = graph.source.list(&of_bounds).await?.listing.into_texts();
+            matchers.retain(|matcher| matcher.name() != LE);
+            matchers.extend(Matcher::new(LE, MatchOp::Equal, graph.source.options.naming.le(None)));
+        }
+        let found = graph.source.list(&listing_of(matchers, ListingSubject::Series)).await?;
+        for labels in found.listing.into_series() {
+            let Some(mut labels) = graph.relabel(&labels) else { continue };
+            for bound in &bounds {
+                labels.set(LE, bound);
+                answer.listing.add(&labels);
+            }
+            self.options.memory.check()?;
+            tokio::task::consume_budget().await;
+        }
+        answer.warnings = [found.warnings, graph.callees.warnings.clone()].concat();
         Ok(answer)
     }
 

@@ -9,7 +9,7 @@ use tributary_model::{
     SampleExemplar, SeriesId,
 };
 use tributary_proto::DAY_MS;
-use tributary_store::{GroupHistory, Projection, RetentionCutoffs, Tier, View};
+use tributary_store::{Projection, Tier, View};
 
 use super::columns::CounterColumns;
 use super::grid::Grid;
@@ -17,7 +17,7 @@ use super::reading::Reading;
 use super::requested_series::{GroupSeries, RequestedSeries};
 use super::{Options, store_error};
 use crate::memory::POINT_BYTES;
-use crate::source::{LabelVisitor, Selection, Series, SourceError, TimeMs};
+use crate::source::{Selection, Series, SourceError, TimeMs};
 
 /// The maximum number of groups whose histories are read together, for each shard.
 const MAX_GROUPS_AT_ONCE: usize = 256;
@@ -25,19 +25,13 @@ const MAX_GROUPS_AT_ONCE: usize = 256;
 const MAX_WINDOWS_AT_ONCE: usize = 1 << 19;
 /// A window with all buckets of the grid takes up to this many times as much.
 const NATIVE_WINDOW_FACTOR: usize = 12;
-/// The longest time range, in milliseconds, for which label requests check every window. For longer
-/// ranges whole days are searched, without reading windows.
-const MAX_EXACT_LABELS_MS: TimeMs = 6 * 3600 * 1000;
 
 pub(super) struct ShardReader<'a> {
     pub(super) view: &'a View,
-    pub(super) cutoffs: RetentionCutoffs,
     pub(super) selection: &'a Selection,
     pub(super) requested: &'a RequestedSeries<'a>,
     pub(super) options: &'a Options,
     pub(super) reading: &'a Reading,
-    /// Receives the labels if only labels are requested. The answer then contains no series.
-    pub(super) visit: Option<LabelVisitor<'a>>,
     /// The number of points in the answer so far, over all shards.
     pub(super) points: &'a AtomicUsize,
     /// Whether any shard returned a span metric.
@@ -55,7 +49,7 @@ impl ShardReader<'_> {
     }
 
     async fn read_deltas(&self, answer: &mut Vec<Series>) -> Result<(), SourceError> {
-        let range = self.delta_range();
+        let range = delta_range(self.view, self.selection, self.reading);
         if self.requested.any_span_metric() {
             for (family, groups) in self.groups(range).await? {
                 self.read_family(
@@ -70,8 +64,11 @@ impl ShardReader<'_> {
         let tenant = &self.selection.tenant;
         let matchers = self.requested.series_matchers();
         // A bucket keeps its count however long ago its last observation was.
-        let days =
-            if self.reads_histogram_parts() { (self.cutoffs.hours_ms, range.1) } else { range };
+        let days = if self.reads_histogram_parts() {
+            (self.view.cutoffs(tenant).hours_ms, range.1)
+        } else {
+            range
+        };
         let counters =
             self.view.find_otlp_counters(tenant, &matchers, days).await.map_err(store_error)?;
         let is_page = |(_, labels): &(GroupId, Labels)| {
@@ -119,60 +116,29 @@ impl ShardReader<'_> {
         range: (TimeMs, TimeMs),
         answer: &mut Vec<Series>,
     ) -> Result<(), SourceError> {
-        let Selection { tenant, start, end, .. } = self.selection;
-        let by_day = self.visit.filter(|_| end.saturating_sub(*start) > MAX_EXACT_LABELS_MS);
-        let is_visible =
-            |(id, _): &(GroupId, _)| by_day.is_some() && !self.view.has_deleted(tenant, *id);
-        let (by_labels, by_history): (Vec<_>, Vec<_>) = groups.into_iter().partition(is_visible);
-        for groups in by_labels.chunks(MAX_GROUPS_AT_ONCE) {
-            self.add_groups_without_history(metrics, groups, answer)?;
-            tokio::task::yield_now().await;
+        if groups.is_empty() {
+            return Ok(());
         }
         let is_native = metrics.iter().any(|series| series.metric == Metric::Native);
         let max_windows = MAX_WINDOWS_AT_ONCE / if is_native { NATIVE_WINDOW_FACTOR } else { 1 };
-        for groups in by_history.chunks(self.groups_at_once(range, MAX_GROUPS_AT_ONCE, max_windows))
-        {
+        for groups in groups.chunks(self.groups_at_once(range, max_windows)) {
             self.read_groups(metrics, groups, range, answer).await?;
         }
         Ok(())
     }
 
-    /// The time range of the deltas that affect samples in the selection. Earlier deltas have no
-    /// samples after `start`, not even repeated ones; a delta right after the end still produces a
-    /// sample one window before it.
-    fn delta_range(&self) -> (TimeMs, TimeMs) {
-        let Selection { tenant, start, end, .. } = self.selection;
-        let widest = |tier: Tier| {
-            let widths = self.view.layouts(tenant).map(|(_, layout)| tier.width_ms(layout));
-            widths.max().unwrap_or_default()
-        };
-        let idle = self.reading.idle_ms;
-        let hour = widest(Tier::Hours);
-        let is_full_resolution =
-            start.saturating_sub(idle).saturating_sub(hour) > self.cutoffs.raw_ms;
-        let width = if is_full_resolution { widest(Tier::Raw) } else { hour };
-        let from = start.saturating_sub(idle.max(width)).saturating_sub(width);
-        // Groups whose data has expired have no series.
-        (from.max(self.cutoffs.hours_ms), end.saturating_add(width))
-    }
-
     /// The number of groups to read together, so that they have at most `max_windows` even if each
     /// group has data in every window.
-    fn groups_at_once(
-        &self,
-        (from, to): (TimeMs, TimeMs),
-        max_groups: usize,
-        max_windows: usize,
-    ) -> usize {
+    fn groups_at_once(&self, (from, to): (TimeMs, TimeMs), max_windows: usize) -> usize {
         let tenant = &self.selection.tenant;
         let widths = self.view.layouts(tenant).map(|(_, layout)| layout.window_ms());
         let a_day = (DAY_MS / widths.min().map_or(DAY_MS, i64::from)) as usize;
         let windows = a_day * self.view.days(tenant, from, to).max(1);
-        (max_windows / windows).clamp(1, max_groups)
+        (max_windows / windows).clamp(1, MAX_GROUPS_AT_ONCE)
     }
 
     /// The groups that match by family, each with the labels that all its series share.
-    pub(super) async fn groups(
+    async fn groups(
         &self,
         (from, to): (TimeMs, TimeMs),
     ) -> Result<BTreeMap<Family, Vec<(GroupId, Labels)>>, SourceError> {
@@ -191,38 +157,6 @@ impl ShardReader<'_> {
         Ok(by_family)
     }
 
-    /// Adds the series of groups without reading their histories. Each group has data in the
-    /// selected days, unless some of it was deleted.
-    fn add_groups_without_history(
-        &self,
-        metrics: &[GroupSeries],
-        groups: &[(GroupId, Labels)],
-        answer: &mut Vec<Series>,
-    ) -> Result<(), SourceError> {
-        let history = GroupHistory::default();
-        let memory = &self.options.memory;
-        for (_, base) in groups {
-            let columns =
-                CounterColumns { history: &history, metrics, base, naming: &self.reading.naming };
-            let series = columns.series(&Arc::from([]), self.reading.complete_to, true, memory)?;
-            self.add_series(series, answer);
-            memory.check()?;
-        }
-        Ok(())
-    }
-
-    fn add_series(&self, series: impl IntoIterator<Item = Series>, answer: &mut Vec<Series>) {
-        for series in series {
-            if series.complete_to.is_some() {
-                self.has_span_metrics.store(true, Ordering::Relaxed);
-            }
-            match self.visit {
-                Some(visit) => visit(&series.labels),
-                None => answer.push(series),
-            }
-        }
-    }
-
     async fn read_groups(
         &self,
         metrics: &[GroupSeries],
@@ -233,10 +167,9 @@ impl ShardReader<'_> {
         let start = self.selection.start;
         let end = self.selection.end;
         let idle = self.reading.idle_ms;
+        let cutoffs = self.view.cutoffs(&self.selection.tenant);
         let ids: Vec<_> = groups.iter().map(|(id, _)| *id).collect();
-        let projection = if self.visit.is_some() {
-            Projection::default()
-        } else if metrics == [GroupSeries::OTLP_COUNTER] {
+        let projection = if metrics == [GroupSeries::OTLP_COUNTER] {
             Projection { sums: true, ..Projection::default() }
         } else if metrics == [GroupSeries::OTLP_PAGE] {
             Projection { bounds_ns: Some(GRID_NS.into()), ..Projection::default() }
@@ -249,13 +182,7 @@ impl ShardReader<'_> {
             .await
             .map_err(store_error)?;
         for ((_, base), history) in groups.iter().zip(histories) {
-            let grid = Grid {
-                start,
-                end,
-                idle,
-                complete_to: self.reading.complete_to,
-                cutoffs: self.cutoffs,
-            };
+            let grid = Grid { start, end, idle, complete_to: self.reading.complete_to, cutoffs };
             let mut times = grid.times(&history);
             if self.reads_histogram_parts() {
                 times.insert(0, start);
@@ -266,17 +193,11 @@ impl ShardReader<'_> {
             let times: Arc<[TimeMs]> = times.into();
             let columns =
                 CounterColumns { history: &history, metrics, base, naming: &self.reading.naming };
-            let points = if self.visit.is_some() { 1 } else { times.len() };
-            self.count(metrics.len() * (points + base.bytes() / POINT_BYTES))?;
-            let labels_only = self.visit.is_some();
-            let series = columns.series(
-                &times,
-                self.reading.complete_to,
-                labels_only,
-                &self.options.memory,
-            )?;
+            self.count(metrics.len() * (times.len() + base.bytes() / POINT_BYTES))?;
+            let series = columns.series(&times, self.reading.complete_to, &self.options.memory)?;
             self.count(series.iter().map(|series| series.natives.points()).sum())?;
-            self.add_series(series, answer);
+            self.has_span_metrics.fetch_or(!series.is_empty(), Ordering::Relaxed);
+            answer.extend(series);
         }
         // The loop above never waits, so let other tasks run here.
         tokio::task::yield_now().await;
@@ -297,7 +218,7 @@ impl ShardReader<'_> {
             }
             let series = Series::of_points(labels.clone(), &points, &self.options.memory)?;
             self.count(series.size() + labels.bytes() / POINT_BYTES)?;
-            self.add_series([series], answer);
+            answer.push(series);
         }
         Ok(())
     }
@@ -307,4 +228,26 @@ impl ShardReader<'_> {
         self.options
             .check_points(self.points.fetch_add(points, Ordering::Relaxed).saturating_add(points))
     }
+}
+
+/// The time range of the deltas that affect samples in the selection. Earlier deltas have no samples
+/// after `start`, not even repeated ones; a delta right after the end still produces a sample one
+/// window before it.
+pub(super) fn delta_range(
+    view: &View,
+    Selection { tenant, start, end, .. }: &Selection,
+    reading: &Reading,
+) -> (TimeMs, TimeMs) {
+    let widest = |tier: Tier| {
+        let widths = view.layouts(tenant).map(|(_, layout)| tier.width_ms(layout));
+        widths.max().unwrap_or_default()
+    };
+    let cutoffs = view.cutoffs(tenant);
+    let idle = reading.idle_ms;
+    let hour = widest(Tier::Hours);
+    let is_full_resolution = start.saturating_sub(idle).saturating_sub(hour) > cutoffs.raw_ms;
+    let width = if is_full_resolution { widest(Tier::Raw) } else { hour };
+    let from = start.saturating_sub(idle.max(width)).saturating_sub(width);
+    // Groups whose data has expired have no series.
+    (from.max(cutoffs.hours_ms), end.saturating_add(width))
 }

@@ -1,11 +1,10 @@
 //! Tests with a real store on an in-memory disk: batches are sent to it, and series are read.
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 use prost::Message;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{
-    Delta, DeltaSet, Exemplar, Exemplars, Family, Group, GroupContent, Layout, METRIC_NAME,
+    Delta, DeltaSet, Exemplar, Exemplars, Family, Group, GroupContent, Labels, Layout, METRIC_NAME,
     SpanIds, Tenant, WindowEnd, encode_exemplars,
 };
 use tributary_proto::query::{self as proto, answer};
@@ -16,11 +15,17 @@ use tributary_proto::{
 };
 use tributary_raft::ReplicatedStore;
 use tributary_store::{
-    DeleteId, DeleteRequest, MatchOp, Matcher, RetentionCutoffs, SetRetention, TimeRange,
+    DeleteId, DeleteRequest, ListingSubject, MatchOp, Matcher, RetentionCutoffs, SetRetention,
+    TimeRange,
 };
 
 use super::*;
 use crate::source::SeriesExemplars;
+
+#[path = "delta_histograms_test.rs"]
+mod delta_histograms;
+#[path = "listing_test.rs"]
+mod listing;
 
 struct World {
     store: StoreHandle,
@@ -162,52 +167,6 @@ impl OtherNodes for HalfElsewhere {
 }
 
 #[tokio::test]
-async fn the_parts_of_a_delta_histogram_are_read_as_one_series_on_any_node() {
-    use tributary_model::{Amount, HistogramPart, Labels, NativeHistogram, SPAN_WEIGHT};
-
-    let sent = NativeHistogram {
-        schema: 3,
-        count: 800.0,
-        sum: 1.5,
-        zero_threshold: NativeHistogram::OTLP_ZERO_THRESHOLD,
-        positive: (-200..200).map(|index| (index, 2.0)).collect(),
-        ..NativeHistogram::default()
-    };
-    let layout = Layout::default();
-    let tenant = Tenant::default();
-    let mut content = DeltaSet::default();
-    for (name, part) in sent.parts() {
-        let mut delta = Delta { count: SPAN_WEIGHT, spans: 1, ..Delta::default() };
-        match part {
-            HistogramPart::Total(total) => {
-                delta.sum = Amount::of_float(total).expect("valid").0 * u128::from(SPAN_WEIGHT);
-            }
-            HistogramPart::Page(buckets) => delta.buckets.extend(
-                buckets.iter().map(|(index, _)| (layout.bucket_of_page(*index), 2 * SPAN_WEIGHT)),
-            ),
-        }
-        let dimensions =
-            Labels::from_pairs([(METRIC_NAME, "work"), (NativeHistogram::PART_LABEL, &name)]);
-        let group = Group { family: Family::Otlp, dimensions, ..Group::default() };
-        let windows = [(WindowEnd(T + 10_000), delta)].into();
-        let groups = &mut content.tenant(&tenant).layout(layout.id(), &layout).groups;
-        groups.insert(group.id(&tenant), GroupContent { group, windows });
-    }
-    let mut world = World::new().await;
-    world.ship(1, content, T + 60_000).await;
-    let clock = Arc::new(ManualClock::at_ms(T + 90_000));
-    let source = SpanSeries::new(world.store.clone(), Options::default(), clock);
-    let matchers = vec![Matcher::new(METRIC_NAME, MatchOp::Equal, "work").expect("valid")];
-    let selection = Selection { tenant, matchers, start: T, end: T + 60_000 };
-    for source in [HalfElsewhere::of(&source), source] {
-        let answer = source.select(&selection).await.expect("answers");
-        let [series] = &answer.series[..] else { panic!("{} series", answer.series.len()) };
-        let last = series.natives.get(series.times.len() - 1).expect("a histogram");
-        assert_eq!(**last, sent);
-    }
-}
-
-#[tokio::test]
 async fn violations_of_the_protocol_are_reported_and_failures_of_a_node_are_not() {
     let clock = Arc::new(ManualClock::at_ms(T));
     let source = SpanSeries::new(World::new().await.store, Options::default(), clock);
@@ -253,15 +212,7 @@ async fn shards_of_other_nodes_are_part_of_each_answer() {
     let answer = sorted(&source).await;
     assert!(answer.series.len() > 40 * 10, "{}", answer.series.len());
     assert_eq!(sorted(&split).await, answer);
-    let visited = async |source: &SpanSeries| {
-        let seen = Mutex::new(std::collections::BTreeSet::new());
-        let visit = |labels: &Labels| {
-            seen.lock().insert(labels.clone());
-        };
-        source.labels(&selection, &visit).await.expect("answers");
-        seen.into_inner()
-    };
-    assert_eq!(visited(&split).await, visited(&source).await);
+    assert_eq!(labels_of(&split, &selection).await, labels_of(&source, &selection).await);
     let exemplars = split.exemplars(&selection).await.expect("answers");
     assert_eq!(exemplars, source.exemplars(&selection).await.expect("answers"));
 
@@ -420,10 +371,9 @@ async fn groups_without_retained_data_have_no_series() {
 }
 
 async fn labels_of(source: &SpanSeries, selection: &Selection) -> Vec<Labels> {
-    let found = Mutex::new(Vec::new());
-    let visit = |labels: &Labels| found.lock().push(labels.clone());
-    source.labels(selection, &visit).await.expect("answers");
-    found.into_inner()
+    let subject = ListingSubject::Series;
+    let request = LabelsRequest { selection: selection.clone(), subject, limit: usize::MAX };
+    source.labels(&request).await.expect("answers").listing.into_series()
 }
 
 #[tokio::test]

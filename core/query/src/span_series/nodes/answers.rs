@@ -11,7 +11,7 @@ use tributary_proto::query::answer::Kind;
 use tributary_proto::{ProducerId, query as proto};
 use tributary_store::{Completeness, RetentionCutoffs};
 
-use super::packed_rows::{read_differences, read_rows, write_differences, write_row};
+use super::packed_rows::{read_differences, read_row, write_differences, write_row};
 use super::requests::{read_cutoffs, read_delete, write_cutoffs, write_delete};
 use crate::memory::{MemoryCheck, MemoryDenied};
 use crate::native_column::NativeColumn;
@@ -33,7 +33,8 @@ pub(super) enum AnswerError {
     Memory(#[from] MemoryDenied),
 }
 
-const WRONG_KIND: AnswerError = AnswerError::Invalid(Bad("kind of answer for this request"));
+pub(super) const WRONG_KIND: AnswerError =
+    AnswerError::Invalid(Bad("kind of answer for this request"));
 
 /// The state of a shard that a query needs before it reads any data.
 #[derive(Clone, Debug, PartialEq)]
@@ -120,7 +121,7 @@ pub(super) fn read_series(answer: Kind, memory: &MemoryCheck) -> Result<PartOfSe
             times = own.into();
         }
         memory.check_more(times.len() * size_of::<f64>())?;
-        let values = read_rows(&mut rows, 1, times.len())?;
+        let values = read_row(&mut rows, times.len())?;
         let natives = read_natives(&series.histograms, times.len(), memory)?;
         Ok(Series {
             labels,
@@ -132,7 +133,7 @@ pub(super) fn read_series(answer: Kind, memory: &MemoryCheck) -> Result<PartOfSe
     });
     let series = series.collect::<Result<_>>()?;
     rows.finish()?;
-    Ok(PartOfSeries { series, labels: Vec::new(), has_span_metrics: answer.has_span_metrics })
+    Ok(PartOfSeries { series, has_span_metrics: answer.has_span_metrics })
 }
 
 fn write_natives(natives: &NativeColumn) -> Vec<u8> {
@@ -163,17 +164,6 @@ fn read_natives(bytes: &[u8], samples: usize, memory: &MemoryCheck) -> Result<Na
         natives.set(head / 2, last.clone());
     }
     Ok(natives)
-}
-
-pub(super) fn write_labels(part: &PartOfSeries) -> Kind {
-    let labels = Some(write_label_sets(part.labels.iter()));
-    Kind::Labels(proto::LabelsResponse { labels, has_span_metrics: part.has_span_metrics })
-}
-
-pub(super) fn read_labels(answer: Kind, memory: &MemoryCheck) -> Result<PartOfSeries> {
-    let Kind::Labels(answer) = answer else { return Err(WRONG_KIND) };
-    let labels = read_label_sets(answer.labels, memory)?;
-    Ok(PartOfSeries { series: Vec::new(), labels, has_span_metrics: answer.has_span_metrics })
 }
 
 pub(super) fn write_exemplars(set: &ExemplarSet) -> Kind {
@@ -267,7 +257,7 @@ pub(super) fn read_statistics(answer: Kind, shards: usize) -> Result<Vec<proto::
     Ok(answer.shards)
 }
 
-fn write_label_sets<'a>(all: impl Iterator<Item = &'a Labels>) -> proto::LabelSets {
+pub(super) fn write_label_sets<'a>(all: impl Iterator<Item = &'a Labels>) -> proto::LabelSets {
     let mut sets = proto::LabelSets::default();
     let mut known = HashMap::new();
     for labels in all {
@@ -282,7 +272,10 @@ fn write_label_sets<'a>(all: impl Iterator<Item = &'a Labels>) -> proto::LabelSe
     sets
 }
 
-fn read_label_sets(sets: Option<proto::LabelSets>, memory: &MemoryCheck) -> Result<Vec<Labels>> {
+pub(super) fn read_label_sets(
+    sets: Option<proto::LabelSets>,
+    memory: &MemoryCheck,
+) -> Result<Vec<Labels>> {
     let proto::LabelSets { texts, sizes, indexes } = sets.ok_or(Bad("labels: missing"))?;
     let labels: usize = sizes.iter().map(|size| *size as usize).sum();
     check(indexes.len() == 2 * labels, "number of labels")?;

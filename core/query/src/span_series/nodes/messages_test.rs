@@ -121,13 +121,10 @@ fn answers_survive_a_round_trip() {
         )
         .unwrap(),
     ];
-    let part = PartOfSeries { series, labels: Vec::new(), has_span_metrics: true };
+    let part = PartOfSeries { series, has_span_metrics: true };
     let received = read_series(answered(write_series(&part)), memory).unwrap();
     assert_eq!(format!("{received:?}"), format!("{part:?}"));
     assert!(Arc::ptr_eq(&received.series[0].times, &received.series[1].times));
-
-    let part = PartOfSeries { series: Vec::new(), labels: vec![labels("c"), labels("x")], ..part };
-    assert_eq!(read_labels(answered(write_labels(&part)), memory), Ok(part));
 
     let ids = SpanIds { trace: [1; 16], span: [2; 8] };
     let exemplars = vec![Exemplar { duration_ns: 7, end_ms: -8, ids }; 2];
@@ -140,15 +137,6 @@ fn answers_survive_a_round_trip() {
     assert_eq!(read_sums(answered(write_sums(sums())), memory), Ok(sums()));
     let lacking = || NodeSums::LackingLabel("region".into());
     assert_eq!(read_sums(answered(write_sums(lacking())), memory), Ok(lacking()));
-}
-
-#[test]
-fn labels_that_share_a_long_text_are_refused_before_they_are_expanded() {
-    let labels = vec![labels(&"x".repeat(1000)); 1000];
-    let part = PartOfSeries { series: Vec::new(), labels, has_span_metrics: false };
-    let memory =
-        MemoryCheck::new(|bytes| if bytes > 500_000 { Err("too much".into()) } else { Ok(()) });
-    assert!(matches!(read_labels(write_labels(&part), &memory), Err(AnswerError::Memory(_))));
 }
 
 #[test]

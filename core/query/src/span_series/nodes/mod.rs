@@ -12,6 +12,7 @@
 //! `answers` convert.
 
 mod answers;
+mod listing;
 mod packed_rows;
 mod requests;
 mod serve;
@@ -141,17 +142,9 @@ impl SpanSeries {
         &self,
         parts: &[NodePart],
         request: ReadRequest,
-        labels_only: bool,
     ) -> Result<Vec<PartOfSeries>, SourceError> {
-        let request = request.into();
-        let memory = &self.options.memory;
-        if labels_only {
-            let read = |answer| answers::read_labels(answer, memory);
-            self.ask_parts(parts, request::Kind::Labels(request), read).await
-        } else {
-            let read = |answer| answers::read_series(answer, memory);
-            self.ask_parts(parts, request::Kind::Series(request), read).await
-        }
+        let read = |answer| answers::read_series(answer, &self.options.memory);
+        self.ask_parts(parts, request::Kind::Series(request.into()), read).await
     }
 
     pub(super) async fn call_exemplars_of_others(

@@ -1,8 +1,6 @@
 //! Answers the requests of other nodes about shards of this one.
 
-use parking_lot::Mutex;
 use prost::Message;
-use tributary_model::Labels;
 use tributary_model::codec::DecodeError;
 use tributary_proto::ShardId;
 use tributary_proto::link::MAX_RESPONSE_BYTES;
@@ -10,6 +8,7 @@ use tributary_proto::query::{self as proto, answer, request};
 use tributary_store::View;
 
 use super::answers::{self, ShardState};
+use super::listing::answer_labels;
 use super::requests::{read_range, read_tenant};
 use crate::source::SourceError;
 use crate::span_series::call_exemplars::call_exemplars_in;
@@ -73,17 +72,10 @@ impl SpanSeries {
             }
             request::Kind::Series(request) => {
                 let request = request.try_into().map_err(invalid)?;
-                let part = self.read_views(&views, &request, None).await?;
+                let part = self.read_views(&views, &request).await?;
                 answers::write_series(&part)
             }
-            request::Kind::Labels(request) => {
-                let request = request.try_into().map_err(invalid)?;
-                let labels = Mutex::new(Vec::new());
-                let visit = |found: &Labels| labels.lock().push(found.clone());
-                let mut part = self.read_views(&views, &request, Some(&visit)).await?;
-                part.labels = labels.into_inner();
-                answers::write_labels(&part)
-            }
+            request::Kind::Labels(request) => answer_labels(&views, request).await?,
             request::Kind::CallExemplars(request) => {
                 let request = request.try_into().map_err(invalid)?;
                 answers::write_exemplars(&call_exemplars_in(&views, &request).await?)
@@ -105,6 +97,6 @@ impl SpanSeries {
     }
 }
 
-fn invalid(error: DecodeError) -> SourceError {
+pub(super) fn invalid(error: DecodeError) -> SourceError {
     SourceError::Store(format!("a core refused the request of another one: {error}"))
 }

@@ -1,0 +1,112 @@
+//! Lists label names, label values and series from the index of the shards (decision 0076). Other
+//! nodes send only what is distinct among their shards.
+
+use futures::future::try_join;
+use tributary_model::{Family, Labels, METRIC_NAME, Metadata, NativeHistogram, SampleExemplar};
+use tributary_store::{
+    ListedData, Listing, ListingRequest, ListingSubject, MatchOp, Matcher, TimeRange, View,
+};
+
+use super::lag::Lag;
+use super::reading::ReadRequest;
+use super::requested_series::RequestedSeries;
+use super::shard_reader::delta_range;
+use super::{SpanSeries, store_error};
+use crate::source::{LabelsRequest, ListedLabels, SourceError};
+
+/// The listing of some shards.
+#[derive(Debug, PartialEq)]
+pub(super) struct PartOfListing {
+    pub(super) listing: Listing,
+    /// Whether any of it comes from deltas, for which lagging edges matter.
+    pub(super) has_span_metrics: bool,
+}
+
+impl SpanSeries {
+    /// Lists all shards, without the series of the service graph.
+    pub(super) async fn list(&self, request: &LabelsRequest) -> Result<ListedLabels, SourceError> {
+        let LabelsRequest { selection, subject, limit } = request;
+        let shards = self.open_shards(selection).await?;
+        let requested_to = selection.end.min(self.clock.now_ms());
+        let lag = Lag::of(shards.completeness(), requested_to, &self.options);
+        let read = ReadRequest {
+            selection: selection.clone(),
+            reading: self.reading(&shards, &selection.tenant, lag.complete_to),
+        };
+        let (mut all, others) = try_join(
+            listing_in(&shards.views, &read, subject, *limit),
+            self.listings_of_others(&shards.parts, read.clone(), subject, *limit),
+        )
+        .await?;
+        for other in others {
+            all.has_span_metrics |= other.has_span_metrics;
+            all.listing.merge(other.listing);
+        }
+        let mut warnings = shards.warnings.clone();
+        if all.has_span_metrics {
+            warnings.extend(lag.warnings);
+        }
+        Ok(ListedLabels { listing: all.listing, warnings })
+    }
+}
+
+/// Lists the shards of this node. They are read one after the other, so that each skips what the
+/// earlier ones have found.
+pub(super) async fn listing_in(
+    views: &[View],
+    ReadRequest { selection, reading }: &ReadRequest,
+    subject: &ListingSubject,
+    limit: usize,
+) -> Result<PartOfListing, SourceError> {
+    let tenant = &selection.tenant;
+    let range = TimeRange { from_ms: selection.start, to_ms: selection.end };
+    let requested = RequestedSeries::of(&selection.matchers, &reading.naming);
+    let mut listing = Listing::new(subject.clone(), limit);
+
+    let derived_labels = |family: &Family| {
+        let series = requested.series(family, reading);
+        Vec::from_iter(series.iter().map(|series| series.labels(&Labels::default())))
+    };
+    let span_metrics =
+        ListedData::SpanMetrics { naming: &reading.naming, derived_labels: &derived_labels };
+    // A histogram is listed once, by its count.
+    let whole_or_count = format!("|{}", NativeHistogram::COUNT_PART);
+    let is_listed_part = Matcher::new(NativeHistogram::PART_LABEL, MatchOp::Regex, whole_or_count)
+        .expect("the pattern is valid");
+    let mut of_counters = requested.series_matchers();
+    of_counters.push(&is_listed_part);
+    let mut of_deltas = vec![(ListedData::OtlpCounters, &of_counters[..])];
+    if requested.any_span_metric() {
+        of_deltas.push((span_metrics, requested.group_matchers()));
+    }
+    for view in views {
+        let (from_ms, to_ms) = delta_range(view, selection, reading);
+        let data_range = TimeRange { from_ms, to_ms };
+        for &(data, matchers) in &of_deltas {
+            let request = ListingRequest { tenant, data, matchers, range, data_range };
+            view.list(request, &mut listing).await.map_err(store_error)?;
+        }
+    }
+    let has_span_metrics = !listing.is_empty();
+
+    let not_hidden = not_hidden(&requested);
+    let mut of_stored = requested.series_matchers();
+    of_stored.extend(&not_hidden);
+    let data = ListedData::StoredSeries;
+    for view in views {
+        let request =
+            ListingRequest { tenant, data, matchers: &of_stored, range, data_range: range };
+        view.list(request, &mut listing).await.map_err(store_error)?;
+    }
+    Ok(PartOfListing { listing, has_span_metrics })
+}
+
+/// Matchers that leave out the stored series of exemplars, and those of metadata unless they are
+/// requested by name.
+fn not_hidden(requested: &RequestedSeries<'_>) -> Vec<Matcher> {
+    let metadata = (!requested.is_metadata()).then_some((METRIC_NAME, Metadata::SERIES));
+    let unequal = |(name, value): (&str, &str)| {
+        Matcher::new(name, MatchOp::NotEqual, value).expect("it is no pattern")
+    };
+    [SampleExemplar::LABEL].into_iter().chain(metadata).map(unequal).collect()
+}

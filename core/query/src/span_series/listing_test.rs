@@ -1,0 +1,320 @@
+//! Listings are compared with the labels of the series that the same selection reads.
+
+use std::collections::BTreeSet;
+
+use tributary_model::{
+    Metadata, NativeHistogram, PEER, SampleExemplar, SeriesContent, SeriesId, SpanKind,
+};
+use tributary_proto::DAY_MS;
+use tributary_store::{Listing, ReadCounters, ReadCounts};
+
+use super::delta_histograms::export;
+use super::*;
+use crate::parse_selectors;
+use crate::span_series::listing::listing_in;
+
+const NOW: i64 = T + 600_000;
+
+fn pairs(pairs: &[(&str, &str)]) -> Labels {
+    Labels::from_pairs(pairs.iter().copied())
+}
+
+fn group(service: &str) -> Group {
+    Group { service: service.into(), span_name: format!("{service}-op"), ..Group::default() }
+}
+
+/// One span of each group.
+fn spans(groups: impl IntoIterator<Item = Group>, end_ms: i64) -> DeltaSet {
+    let tenant = Tenant::default();
+    let layout = Layout::default();
+    let mut content = DeltaSet::default();
+    for group in groups {
+        let mut delta = Delta::default();
+        delta.observe(&layout, 1_000_000);
+        let windows = [(WindowEnd(end_ms), delta)].into();
+        let groups = &mut content.tenant(&tenant).layout(layout.id(), &layout).groups;
+        groups.insert(group.id(&tenant), GroupContent { group, windows });
+    }
+    content.with_aggregates()
+}
+
+/// One sample of each series.
+fn samples(series: impl IntoIterator<Item = Labels>, time_ms: i64) -> DeltaSet {
+    let tenant = Tenant::default();
+    let mut content = DeltaSet::default();
+    for labels in series {
+        let id = SeriesId::of(&tenant, &labels);
+        let points = [(time_ms, 1.0.into())].into();
+        content.tenant(&tenant).samples.insert(id, SeriesContent { labels, points });
+    }
+    content
+}
+
+fn up(service: &str) -> Labels {
+    pairs(&[(METRIC_NAME, "up"), ("service_name", service)])
+}
+
+/// Groups whose labels get the prefix `exported_`, or compete with those of other groups.
+fn conflicts(time_ms: i64) -> DeltaSet {
+    let of_service = |number| {
+        let plain = group(&format!("s{number}"));
+        let dimensions = pairs(&[("region", "the span's"), ("http_route", "/other")]);
+        [
+            Group { dimensions, external: pairs(&[("region", "eu")]), ..plain.clone() },
+            Group { dimensions: pairs(&[("region", "alone")]), ..plain.clone() },
+            Group { external: pairs(&[("service_name", "edge")]), ..plain },
+        ]
+    };
+    spans((0..12).flat_map(of_service), time_ms)
+}
+
+/// Groups of all families, and visible and hidden series.
+fn variety(suffix: &str, time_ms: i64) -> DeltaSet {
+    let mut groups = Vec::new();
+    let mut series = Vec::new();
+    // There are enough of them for most shards to have several kinds.
+    for number in 0..24 {
+        let service = format!("s{number}{suffix}");
+        let plain = group(&service);
+        let in_region = Group { external: pairs(&[("region", "eu")]), ..plain.clone() };
+        let of_family = |family| Group { family, span_name: String::new(), ..in_region.clone() };
+        let with = |dimensions| Group { dimensions: pairs(dimensions), ..in_region.clone() };
+        groups.extend([
+            with(&[("http.route", "/pay"), ("le", "odd")]),
+            Group { family: Family::Dependencies, kind: SpanKind::Client, ..with(&[(PEER, "db")]) },
+            of_family(Family::Inbound),
+            of_family(Family::Sum("input_tokens".into())),
+        ]);
+        groups.push(plain);
+        series.push(up(&service));
+        series.push(pairs(&[(METRIC_NAME, "load"), ("region", "us"), ("le", &service)]));
+    }
+    series.push(pairs(&[(METRIC_NAME, "sampled"), SampleExemplar::LABEL, ("hidden", "yes")]));
+    series.push(pairs(&[(METRIC_NAME, Metadata::SERIES), ("hidden", "yes")]));
+    let dimensions = pairs(&[(METRIC_NAME, "sold_total"), ("region", "shop")]);
+    groups.push(Group { family: Family::Otlp, dimensions, ..Group::default() });
+    let histogram = NativeHistogram { count: 1.0, positive: vec![(0, 1.0)], ..Default::default() };
+    let mut content = spans(groups, time_ms);
+    content.merge(samples(series, time_ms));
+    content.merge(export(&format!("pod{suffix}"), time_ms, &histogram));
+    content
+}
+
+fn source_of(world: &World) -> SpanSeries {
+    let options = Options { has_service_graph: true, ..Options::default() };
+    SpanSeries::new(world.store.clone(), options, Arc::new(ManualClock::at_ms(NOW)))
+}
+
+fn matchers(selector: &str) -> Vec<Matcher> {
+    if selector.is_empty() {
+        return Vec::new();
+    }
+    parse_selectors(&[selector]).expect("valid").remove(0)
+}
+
+fn selection(selector: &str, start: i64, end: i64) -> Selection {
+    Selection { tenant: Tenant::default(), matchers: matchers(selector), start, end }
+}
+
+fn values(label: &str) -> ListingSubject {
+    ListingSubject::Values(label.into())
+}
+
+async fn list(
+    source: &SpanSeries,
+    selection: &Selection,
+    subject: &ListingSubject,
+    limit: usize,
+) -> Listing {
+    let request = LabelsRequest { selection: selection.clone(), subject: subject.clone(), limit };
+    source.labels(&request).await.expect("answers").listing
+}
+
+async fn services(world: &World, selector: &str, start: i64, end: i64) -> Vec<String> {
+    let selection = selection(selector, start, end);
+    let source = source_of(world);
+    let listed = list(&source, &selection, &values("service_name"), usize::MAX).await.into_texts();
+    let series = labels_of(&source, &selection).await;
+    let of_series = BTreeSet::from_iter(series.iter().filter_map(|one| one.get("service_name")));
+    assert!(of_series.iter().eq(&listed), "{of_series:?}, {listed:?}");
+    listed
+}
+
+/// What a listing of the last minutes reads.
+async fn reads(world: &World, selector: &str, subject: ListingSubject, limit: usize) -> ReadCounts {
+    let source = source_of(world);
+    let selection = selection(selector, T, NOW);
+    let counters = Arc::new(ReadCounters::default());
+    let mut shards = source.open_shards(&selection).await.expect("opens");
+    shards.views.iter_mut().for_each(|view| view.set_counters(counters.clone()));
+    let reading = source.reading(&shards, &selection.tenant, None);
+    let request = ReadRequest { selection, reading };
+    let found = listing_in(&shards.views, &request, &subject, limit).await.expect("answers");
+    assert!(!found.listing.is_empty(), "{selector} {subject:?}");
+    counters.get()
+}
+
+async fn delete(world: &World, id: u128, service: &str, from_ms: i64, to_ms: i64) {
+    let matchers = matchers(&format!("{{service_name='{service}'}}"));
+    let deletion = DeleteRequest {
+        id: DeleteId(id),
+        tenant: Tenant::default(),
+        groups: Some(matchers.clone()),
+        naming: Naming::default(),
+        series: matchers,
+        range: TimeRange { from_ms, to_ms },
+    };
+    world.store.delete(deletion).await.expect("every shard answers");
+}
+
+async fn assert_listings_follow_the_series(world: &World, has_conflicts: bool) {
+    let source = source_of(world);
+    let split = HalfElsewhere::of(&source);
+    let labels = "__name__ le service_name exported_service_name region exported_region http_route \
+                  exported_http_route exported_le peer pod __part__ hidden server";
+    let mut subjects = Vec::from_iter(labels.split(' ').map(values));
+    subjects.extend([ListingSubject::Names, ListingSubject::Series]);
+    for selector in [
+        "",
+        CALLS,
+        "work",
+        "__metadata__",
+        "llm_traces_span_metrics_latency_seconds",
+        "llm_traces_span_metrics_inbound_calls_total{region='eu'}",
+        "{__name__=~'.*_total', region!='eu'}",
+        "{le=~'2|s1|4.0'}",
+        "{service_name='s1', le=''}",
+        "{service_name='edge', http_route=''}",
+        "{exported_region!='', span_name=~'s1.*'}",
+        "{http_route='/pay', exported_region=''}",
+        "traces_service_graph_request_total{client='s2'}",
+        "traces_service_graph_request_server_seconds_bucket{le=~'0.00.*'}",
+    ] {
+        let selection = selection(selector, T, NOW);
+        let series = source.select(&selection).await.expect("answers").series;
+        assert!(!series.is_empty() || !has_conflicts, "{selector}");
+        for (index, subject) in subjects.iter().enumerate() {
+            let mut expected = Listing::new(subject.clone(), usize::MAX);
+            series.iter().for_each(|series| expected.add(&series.labels));
+            // A listing of the service graph takes more requests than pass between two lost ones.
+            let is_split = index % 3 == 0 && !selector.starts_with("traces_");
+            let source = if is_split { &split } else { &source };
+            let found = list(source, &selection, subject, usize::MAX).await;
+            assert_eq!(found, expected, "{selector}");
+            let first = list(source, &selection, subject, 2).await;
+            assert!(
+                first.texts().iter().eq(expected.texts().iter().take(2)),
+                "{selector} {first:?}"
+            );
+            assert_eq!(first.series().len(), expected.series().len().min(2), "{selector}");
+            assert!(first.series().is_subset(expected.series()), "{selector}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn listings_of_the_head_have_the_labels_of_the_selected_series() {
+    let mut world = World::new().await;
+    world.ship(1, variety("", T + 10_000), T + 30_000).await;
+    world.ship(1, conflicts(T + 10_000), T + 30_000).await;
+    assert_listings_follow_the_series(&world, true).await;
+}
+
+#[tokio::test]
+async fn listings_of_the_index_have_the_labels_of_the_selected_series() {
+    let mut world = World::new().await;
+    world.ship(1, variety("", T + 10_000), T + 10_000).await;
+    world.ship(1, variety("-old", T - 2 * DAY_MS), T + 30_000).await;
+    world.store.checkpoint().await.expect("the disk is well");
+    assert_listings_follow_the_series(&world, false).await;
+}
+
+#[tokio::test]
+async fn listings_of_the_index_follow_conflicts_and_deletes() {
+    let mut world = World::new().await;
+    world.ship(1, variety("", T + 10_000), T + 30_000).await;
+    world.ship(1, conflicts(T + 10_000), T + 30_000).await;
+    world.store.checkpoint().await.expect("the disk is well");
+    delete(&world, 1, "s3", i64::MIN, i64::MAX).await;
+    assert_listings_follow_the_series(&world, true).await;
+}
+
+#[tokio::test]
+async fn listings_read_no_samples_and_no_windows() {
+    let mut world = World::new().await;
+    world.ship(1, variety("", T + 10_000), T + 10_000).await;
+    world.ship(1, conflicts(T + 10_000), T + 10_000).await;
+    world.store.checkpoint().await.expect("the disk is well");
+    world.ship(1, variety("-new", T + 20_000), T + 20_000).await;
+    // A delete of another day changes nothing about that.
+    world.ship(1, variety("", T - 2 * DAY_MS), T + 20_000).await;
+    delete(&world, 1, "s1", i64::MIN, T - DAY_MS).await;
+    let subjects = [ListingSubject::Names, ListingSubject::Series];
+    for subject in subjects.into_iter().chain([METRIC_NAME, "service_name", "region"].map(values)) {
+        let counts = reads(&world, "", subject, usize::MAX).await;
+        let ReadCounts { rows, bytes, head_bytes, .. } = counts;
+        assert!(rows > 0 && head_bytes > 0, "{counts:?}");
+        assert_eq!(counts, ReadCounts { rows, bytes, head_bytes, ..ReadCounts::default() });
+    }
+}
+
+#[tokio::test]
+async fn names_and_values_need_no_dictionary_and_a_limit_ends_a_listing_of_series() {
+    const PODS: u64 = 3000;
+    let pods = Vec::from_iter((0..PODS).map(|pod| pod.to_string()));
+    let groups = pods.iter().map(|pod| Group { dimensions: pairs(&[("pod", pod)]), ..group("a") });
+    let series = pods.iter().map(|pod| pairs(&[(METRIC_NAME, "up"), ("pod", pod)]));
+    let mut world = World::new().await;
+    world.ship(1, spans(groups, T + 10_000), T + 10_000).await;
+    world.ship(1, samples(series, T + 10_000), T + 10_000).await;
+    world.store.checkpoint().await.expect("the disk is well");
+    // Both kinds have a part in each shard, of which three rows are read.
+    let of_index = 2 * 3 * u64::from(world.store.shards());
+    assert!(of_index < PODS / 2);
+    for selector in ["", CALLS, "{pod=~'1.*'}"] {
+        for subject in [ListingSubject::Names, values(METRIC_NAME), values("pod")] {
+            let counts = reads(&world, selector, subject, usize::MAX).await;
+            assert!(counts.rows <= of_index && counts.head_bytes == 0, "{selector} {counts:?}");
+        }
+    }
+    assert!(reads(&world, "up", ListingSubject::Series, usize::MAX).await.rows > PODS);
+    assert!(reads(&world, "up", ListingSubject::Series, 10).await.rows < PODS / 10);
+}
+
+#[tokio::test]
+async fn a_listing_has_the_whole_days_of_its_range() {
+    let mut world = World::new().await;
+    for (service, time_ms) in [("today", T - 7_200_000), ("yesterday", T - DAY_MS)] {
+        world.ship(1, spans([group(service)], time_ms), T).await;
+        world.ship(1, samples([up(service)], time_ms), T).await;
+    }
+    for selector in [CALLS, "up"] {
+        assert_eq!(services(&world, selector, T, NOW).await, ["today"]);
+        assert_eq!(services(&world, selector, T - DAY_MS, NOW).await, ["today", "yesterday"]);
+    }
+}
+
+#[tokio::test]
+async fn a_series_is_listed_as_long_as_deletes_leave_it_data() {
+    for is_written in [false, true] {
+        let mut world = World::new().await;
+        let all = ["around", "back", "gone", "kept", "partly"];
+        for time_ms in [T + 10_000, T + 100_000] {
+            world.ship(1, spans(all.map(group), time_ms), time_ms).await;
+            world.ship(1, samples(all.map(up), time_ms), time_ms).await;
+        }
+        if is_written {
+            world.store.checkpoint().await.expect("the disk is well");
+        }
+        delete(&world, 1, "around", T, T + 200_000).await;
+        delete(&world, 2, "back", i64::MIN, i64::MAX).await;
+        delete(&world, 3, "gone", i64::MIN, i64::MAX).await;
+        delete(&world, 4, "partly", T + 50_000, NOW).await;
+        world.ship(1, spans([group("back")], T + 110_000), T + 110_000).await;
+        world.ship(1, samples([up("back")], T + 110_000), T + 110_000).await;
+        for selector in [CALLS, "up"] {
+            assert_eq!(services(&world, selector, 0, NOW).await, ["back", "kept", "partly"]);
+            assert_eq!(services(&world, selector, T + 50_000, NOW).await, ["back", "kept"]);
+        }
+    }
+}
