@@ -1,6 +1,8 @@
 //! Plain selectors of OTLP's exponential histograms with delta temporality.
 
 use tributary_model::{Amount, HistogramPart, NativeHistogram, SPAN_WEIGHT};
+use tributary_proto::DAY_MS;
+use tributary_store::ReadCounters;
 
 use super::*;
 
@@ -71,4 +73,59 @@ async fn the_parts_of_a_delta_histogram_are_read_as_one_series_on_any_node() {
     let source = source_of(&world, Options::default());
     assert_eq!(latest(&source).await, sent);
     assert_eq!(latest(&HalfElsewhere::of(&source)).await, sent);
+}
+
+#[tokio::test]
+async fn buckets_keep_their_counts_however_long_ago_their_last_observation_was() {
+    let old = histogram(3, &[(-2000, 1.0), (-1000, 2.0), (1000, 3.0), (2000, 4.0)]);
+    let new = histogram(3, &[(0, 5.0)]);
+    let all = NativeHistogram::weighted_sum(&[(&old, 1.0), (&new, 1.0)]).expect("same schema");
+    let mut world = World::new().await;
+    world.ship(1, export("a", T - 21 * DAY_MS, &old), T).await;
+    world.ship(1, export("a", T + 10_000, &new), T + 60_000).await;
+    let source = source_of(&world, Options::default());
+    for place in ["head", "rows"] {
+        assert_eq!(latest(&source).await, all, "{place}");
+        let others = HalfElsewhere::new(&source, None);
+        // No request is lost, since a query of two passes may need more than four.
+        others.asked.store(1, Ordering::Relaxed);
+        assert_eq!(latest(&source.clone().with_others(others)).await, all, "{place}");
+        world.store.checkpoint().await.expect("the disk is well");
+    }
+}
+
+#[tokio::test]
+async fn an_old_coarse_export_stays_in_the_cumulative_histogram() {
+    let mut world = World::new().await;
+    world.ship(1, export("a", T - 21 * DAY_MS, &histogram(1, &[(-113, 1.0)])), T).await;
+    world.ship(1, export("a", T + 10_000, &histogram(3, &[(-24, 100.0)])), T + 60_000).await;
+    let found = latest(&source_of(&world, Options::default())).await;
+    assert_eq!((found.schema, found.positive), (1, vec![(-113, 1.0), (-6, 100.0)]));
+}
+
+#[tokio::test]
+async fn pods_that_ended_on_earlier_days_are_not_read() {
+    let sent = histogram(3, &[(0, 5.0)]);
+    let mut content = export("alive", T + 10_000, &sent);
+    content.merge(export("alive", T - 30 * DAY_MS, &histogram(3, &[(1000, 1.0)])));
+    for pod in 0..200 {
+        content.merge(export(&format!("ended-{pod}"), T - (2 + pod % 20) * DAY_MS, &sent));
+    }
+    let mut world = World::new().await;
+    world.ship(1, content, T + 60_000).await;
+    world.store.checkpoint().await.expect("the disk is well");
+    // The labels of the pods that have ended alone are beyond this limit.
+    let source = source_of(&world, Options { max_points: 1000, ..Options::default() });
+    assert_eq!(latest(&source).await.count, 6.0);
+
+    let counters = Arc::new(ReadCounters::default());
+    let mut shards = source.open_shards(&last_minute()).await.expect("opens");
+    shards.views.iter_mut().for_each(|view| view.set_counters(counters.clone()));
+    let reading = source.reading(&shards, &Tenant::default(), None);
+    let request = ReadRequest { selection: last_minute(), reading };
+    let alive = [labels("alive")];
+    let parts = source.histogram_parts_in(&shards.views, &request, &alive).await.expect("answers");
+    assert_eq!(parts.len(), 4);
+    // A search of the index would read at least one row for each of the 22 days in many shards.
+    assert!(counters.get().rows < 30, "{:?}", counters.get());
 }

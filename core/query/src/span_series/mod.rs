@@ -180,7 +180,9 @@ impl SpanSeries {
         }
         answer.warnings = shards.warnings.clone();
         let of_spans = answer.series.iter().filter(|series| series.complete_to.is_some());
-        let first = of_spans.filter_map(|series| series.times.first()).min();
+        // The parts of histograms also have a sample at the start, which is not in the range.
+        let is_in_range = |time: &&i64| **time > selection.start;
+        let first = of_spans.filter_map(|series| series.times.iter().find(is_in_range)).min();
         if let Some(first) = first {
             answer.infos = resolution::infos(shards.cutoffs(selection), *first, selection.end);
         }
@@ -221,6 +223,7 @@ impl SpanSeries {
                 requested: &requested,
                 options: &self.options,
                 reading,
+                keeps_idle_parts: false,
                 points,
                 has_span_metrics: &has_span_metrics,
             };

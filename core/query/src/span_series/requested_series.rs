@@ -34,7 +34,7 @@ impl GroupSeries {
         GroupSeries { metric: Metric::Native, name: String::new(), bucket: 0, le: String::new() };
 
     /// All series of one metric.
-    pub(super) fn of(
+    fn of(
         family: &Family,
         metric: Metric,
         Reading { naming, bounds_ns, .. }: &Reading,
@@ -126,15 +126,10 @@ impl<'a> RequestedSeries<'a> {
     }
 
     /// Whether this metric of some family is requested.
-    pub(super) fn has(&self, metric: Metric) -> bool {
+    fn has(&self, metric: Metric) -> bool {
         Family::BUILT_IN
             .iter()
             .any(|family| self.metrics(family).any(|requested| requested == metric))
-    }
-
-    /// Whether a matcher has this label.
-    pub(super) fn names_label(&self, label: &str) -> bool {
-        self.rest.iter().any(|matcher| matcher.name() == label)
     }
 
     /// Whether all buckets of one histogram are requested, and nothing else.

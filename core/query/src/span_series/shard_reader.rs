@@ -32,6 +32,8 @@ pub(super) struct ShardReader<'a> {
     pub(super) requested: &'a RequestedSeries<'a>,
     pub(super) options: &'a Options,
     pub(super) reading: &'a Reading,
+    /// Whether the parts of histograms are returned even if they have no samples in the selection.
+    pub(super) keeps_idle_parts: bool,
     /// The number of points in the answer so far, over all shards.
     pub(super) points: &'a AtomicUsize,
     /// Whether any shard returned a span metric.
@@ -63,25 +65,8 @@ impl ShardReader<'_> {
         }
         let tenant = &self.selection.tenant;
         let matchers = self.requested.series_matchers();
-        // A bucket keeps its count however long ago its last observation was.
-        let days = if self.reads_histogram_parts() {
-            (self.view.cutoffs(tenant).hours_ms, range.1)
-        } else {
-            range
-        };
-        let counters =
-            self.view.find_otlp_counters(tenant, &matchers, days).await.map_err(store_error)?;
-        let is_page = |(_, labels): &(GroupId, Labels)| {
-            labels.get(NativeHistogram::PART_LABEL).is_some_and(NativeHistogram::is_page)
-        };
-        let (pages, counters): (Vec<_>, Vec<_>) = counters.into_iter().partition(is_page);
-        if self.reads_histogram_parts() {
-            self.read_family(&[GroupSeries::OTLP_PAGE], pages, range, answer).await?;
-        }
-        if !counters.is_empty() {
-            self.read_family(&[GroupSeries::OTLP_COUNTER], counters, range, answer).await?;
-        }
-        Ok(())
+        let counters = self.view.find_otlp_counters(tenant, &matchers, range).await;
+        self.read_otlp_counters(counters.map_err(store_error)?, answer).await
     }
 
     async fn read_stored(&self, answer: &mut Vec<Series>) -> Result<(), SourceError> {
@@ -104,8 +89,20 @@ impl ShardReader<'_> {
         Ok(())
     }
 
-    fn reads_histogram_parts(&self) -> bool {
-        self.requested.names_label(NativeHistogram::PART_LABEL)
+    /// Adds the series of these counters. A part of a histogram gets one more sample, at the start
+    /// of the selection, so that it has a value whenever another part has one.
+    pub(super) async fn read_otlp_counters(
+        &self,
+        counters: Vec<(GroupId, Labels)>,
+        answer: &mut Vec<Series>,
+    ) -> Result<(), SourceError> {
+        let range = delta_range(self.view, self.selection, self.reading);
+        let is_page = |(_, labels): &(GroupId, Labels)| {
+            labels.get(NativeHistogram::PART_LABEL).is_some_and(NativeHistogram::is_page)
+        };
+        let (pages, counters): (Vec<_>, Vec<_>) = counters.into_iter().partition(is_page);
+        self.read_family(&[GroupSeries::OTLP_PAGE], pages, range, answer).await?;
+        self.read_family(&[GroupSeries::OTLP_COUNTER], counters, range, answer).await
     }
 
     /// Adds these series of each group.
@@ -184,11 +181,11 @@ impl ShardReader<'_> {
         for ((_, base), history) in groups.iter().zip(histories) {
             let grid = Grid { start, end, idle, complete_to: self.reading.complete_to, cutoffs };
             let mut times = grid.times(&history);
-            if self.reads_histogram_parts() {
-                times.insert(0, start);
-            }
-            if times.is_empty() {
+            if times.is_empty() && !self.keeps_idle_parts {
                 continue;
+            }
+            if base.get(NativeHistogram::PART_LABEL).is_some() {
+                times.insert(0, start);
             }
             let times: Arc<[TimeMs]> = times.into();
             let columns =

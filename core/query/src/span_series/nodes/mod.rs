@@ -12,6 +12,7 @@
 //! `answers` convert.
 
 mod answers;
+mod histogram_parts;
 mod listing;
 mod packed_rows;
 mod requests;

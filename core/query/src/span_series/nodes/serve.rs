@@ -76,6 +76,9 @@ impl SpanSeries {
                 answers::write_series(&part)
             }
             request::Kind::Labels(request) => answer_labels(&views, request).await?,
+            request::Kind::HistogramParts(request) => {
+                self.answer_histogram_parts(&views, request).await?
+            }
             request::Kind::CallExemplars(request) => {
                 let request = request.try_into().map_err(invalid)?;
                 answers::write_exemplars(&call_exemplars_in(&views, &request).await?)

@@ -1,11 +1,14 @@
-//! Reads the dictionary: all groups and series of a tenant, or those that have no retained data.
+//! Reads the dictionary: all groups and series of a tenant, some by their ids, or those that have
+//! no retained data.
 
 use std::collections::BTreeMap;
 
 use tributary_journal::disk;
-use tributary_model::{Group, GroupId, Labels, SeriesId, Tenant};
+use tributary_model::{Family, Group, GroupId, Labels, SeriesId, Tenant};
 
+use super::find::groups_of;
 use crate::family::dictionary::{Definition, SeriesRef};
+use crate::family::index::SeriesKind;
 use crate::family::{self, after_key, all_of};
 use crate::shard::model::presence::DataPresence;
 use crate::shard::model::view::View;
@@ -39,6 +42,26 @@ impl View {
         })
         .await?;
         Ok(series)
+    }
+
+    /// Returns those of these ids that belong to counters of OTLP's delta metrics, however long ago
+    /// they had data. `ids` must be sorted.
+    pub async fn otlp_counters(
+        &self,
+        tenant: &Tenant,
+        ids: &[GroupId],
+    ) -> disk::Result<Vec<(GroupId, Labels)>> {
+        let numbers = Vec::from_iter(ids.iter().map(|id| id.0));
+        let mut found = self.read_definitions(tenant, SeriesKind::Groups, &numbers).await?;
+        for head_batch in self.head.of_tenant(tenant) {
+            let entries = head_batch.pending_index.groups(&Family::Otlp);
+            let wanted =
+                entries.filter(|entry| numbers.binary_search(&entry.series_ref.id()).is_ok());
+            found.extend(wanted.map(|entry| entry.definition()));
+        }
+        let counters =
+            groups_of(found).into_iter().filter(|(_, group)| group.family == Family::Otlp);
+        Ok(counters.map(|(id, group)| (id, group.dimensions)).collect())
     }
 
     /// Calls `take` with the definition of each group and series of a tenant, of some more than
