@@ -3,12 +3,16 @@
 //! They are sent with the next flush. If a slower span follows in the same minute, the shard
 //! replaces the exemplar. They are only kept in memory, so a crash loses those of the last seconds:
 //! with them the journal would be many times as large.
+//!
+//! The exemplars of client spans, which tell which service has an address, belong to the
+//! aggregate of their group. So there is one for each caller and address, whatever the number of
+//! operations and versions.
 
 use std::collections::{BTreeMap, HashMap};
 
 use futures::future::BoxFuture;
 use tributary_model::{Exemplar, ExemplarsByGroup, Family, GroupId, Tenant, encode_exemplars};
-use tributary_otlp::{GroupTable, RequestDeltas};
+use tributary_otlp::{Definition, GroupTable, RequestDeltas};
 use tributary_proto::ShardId;
 
 /// The ids of the traces that exemplars lead to, by tenant.
@@ -54,8 +58,9 @@ impl OpenExemplars {
         let of_cells = deltas.cells.iter().zip(exemplars);
         for (cell, exemplar) in of_cells.filter(|(_, exemplar)| exemplar.duration_ns > 0) {
             let group = definitions.get(cell.slot);
+            let owner = owner_of(&group);
             let of_minute = self.by_minute.entry(exemplar.minute_ms()).or_default();
-            if let Some(open) = of_minute.get_mut(&group.id) {
+            if let Some(open) = of_minute.get_mut(&owner) {
                 open.is_proposed &= *exemplar <= open.exemplar;
                 open.exemplar = *exemplar.max(&open.exemplar);
             } else if self.held < MAX_EXEMPLARS {
@@ -63,7 +68,7 @@ impl OpenExemplars {
                 let tenant_at = group.tenant_at;
                 let is_shown = Family::of_encoded(group.encoded) == Some(Family::Spans);
                 of_minute.insert(
-                    group.id,
+                    owner,
                     OpenExemplar { exemplar, tenant_at, is_proposed: false, is_shown },
                 );
                 self.held += 1;
@@ -119,9 +124,23 @@ impl OpenExemplars {
     }
 }
 
+/// The group to which the exemplars of a group's spans belong.
+fn owner_of(group: &Definition<'_>) -> GroupId {
+    if let Some(aggregate) = group.aggregate
+        && Family::of_encoded(group.encoded) == Some(Family::Dependencies)
+    {
+        aggregate
+    } else {
+        group.id
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use tributary_model::{Layout, SpanIds, Tenant, WindowEnd, decode_exemplars};
+    use tributary_model::codec::Writer;
+    use tributary_model::{
+        Group, Labels, Layout, PEER, SpanIds, Tenant, WindowEnd, decode_exemplars,
+    };
     use tributary_otlp::{GroupIndex, GroupNumber};
 
     use super::*;
@@ -174,6 +193,35 @@ mod tests {
         add(&mut open, &groups, &[(0, 6, 4), (3, 2, 4)]);
         assert_eq!(proposed(&mut open, 60_000), [(3, 2)]);
         assert_eq!(open.held, 1, "a minute is over");
+    }
+
+    #[test]
+    fn operations_that_call_one_address_share_the_exemplar_of_their_aggregate() {
+        let tenant = Tenant::default();
+        let members = ["GET", "POST"].map(|operation| Group {
+            family: Family::Dependencies,
+            service: "web".into(),
+            span_name: operation.into(),
+            dimensions: Labels::from_pairs([(PEER, "10.0.0.1:8080")]),
+            ..Group::default()
+        });
+        let encoded = members.each_ref().map(|member| {
+            let mut w = Writer::new();
+            member.encode(&mut w);
+            (member.id(&tenant), w.into_bytes())
+        });
+        let groups = GroupTable::new(usize::MAX);
+        groups.intern(&tenant, encoded.iter().map(|(id, bytes)| (*id, &bytes[..])), |_, _| {});
+        let mut open = OpenExemplars::default();
+        add(&mut open, &groups, &[(0, 5, 0), (1, 7, 0)]);
+        assert_eq!(open.held, 1, "they count once against the limit");
+
+        let aggregate = members[0].aggregate().unwrap().id(&tenant);
+        let payloads = open.propose(0, 64, &groups);
+        assert_eq!(payloads.len(), 1);
+        let sent = decode_exemplars(&payloads[&ShardId(aggregate.shard(64))]).unwrap();
+        let of_aggregate = sent[&tenant][&aggregate].iter().map(|(_, call)| call.duration_ns);
+        assert_eq!(Vec::from_iter(of_aggregate), [7]);
     }
 
     #[test]

@@ -9,18 +9,19 @@
 //! Nothing is stored, so a name applies to all calls to the address, also to those before it was
 //! learned.
 
+mod search;
+mod unnamed;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Range;
 
-use futures::future::try_join;
-use tributary_model::{
-    Family, Labels, METRIC_NAME, Metric, Naming, PEER, PEER_KIND, PeerKind, SpanKind, Tenant,
-};
-use tributary_store::{MatchOp, Matcher};
+use tributary_model::{Labels, Naming, PEER, PEER_KIND, PeerKind, SpanKind, Tenant};
 
-use crate::source::{Selection, SeriesExemplars, SeriesSource, SourceError, TimeMs};
+use self::search::Search;
+use crate::source::{ExemplarSet, SeriesExemplars, SeriesSource, SourceError, TimeMs};
 
-/// How far back exemplars are read.
-const EVIDENCE_MS: TimeMs = 2 * 3_600_000;
+/// The name of the callee of an overflow group, which has no peer.
+const OTHER: &str = "other";
 
 /// A service, or something that services call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,56 +40,73 @@ pub struct Callees {
 }
 
 impl Callees {
-    /// Reads what is known at a time.
+    /// Finds the names of the addresses that were called in a time range.
     pub async fn read(
         source: &dyn SeriesSource,
         tenant: &Tenant,
         naming: &Naming,
-        end: TimeMs,
+        range: Range<TimeMs>,
     ) -> Result<Self, SourceError> {
-        let [outbound, inbound] = [Family::Dependencies, Family::Inbound].map(|family| {
-            let equal = [(METRIC_NAME, &*naming.metric(&family, Metric::Seen)), (PEER_KIND, "")]
-                .map(|(name, value)| Matcher::new(name, MatchOp::Equal, value));
-            let matchers = equal.into_iter().flatten().collect();
-            Selection {
-                tenant: tenant.clone(),
-                matchers,
-                start: end.saturating_sub(EVIDENCE_MS),
-                end,
+        let mut callees = Callees::default();
+        let search = Search { source, tenant, naming };
+        match Box::pin(search.run(range, &mut callees)).await {
+            Ok(()) => {}
+            Err(SourceError::TooMuch(reason)) => callees.warn(&reason),
+            Err(error) => return Err(error),
+        }
+        Ok(callees)
+    }
+
+    /// Joins the exemplars of both ends of calls.
+    fn learn(&mut self, found: &ExemplarSet, naming: &Naming) {
+        found.infos.iter().for_each(|reason| self.warn(reason));
+        let mut sent = HashMap::new();
+        for SeriesExemplars { labels, exemplars, .. } in &found.series {
+            if let Some(address) = labels.get(PEER) {
+                let caller = labels.get(&naming.service).unwrap_or_default();
+                let ids = exemplars.iter().map(|call| (call.ids.trace, call.ids.span));
+                sent.extend(ids.map(|ids| (ids, (caller, address))));
             }
-        });
-        match try_join(source.exemplars(&outbound), source.exemplars(&inbound)).await {
-            Ok((outbound, inbound)) => Ok(Self::of(&outbound.series, &inbound.series, naming)),
-            Err(SourceError::TooMuch(what)) => Ok(Callees {
-                warnings: vec![format!(
-                    "callees are named by their addresses: finding their services needs {what}"
-                )],
-                ..Callees::default()
-            }),
-            Err(error) => Err(error),
+        }
+        for inbound in found.series.iter().filter(|series| series.labels.get(PEER).is_none()) {
+            let callee = inbound.labels.get(&naming.service).unwrap_or_default();
+            self.services.insert(callee.into());
+            let ids = inbound.exemplars.iter().map(|call| (call.ids.trace, call.ids.span));
+            for &(caller, address) in ids.filter_map(|ids| sent.get(&ids)) {
+                let reached = self.reached.entry(address.into()).or_default();
+                *reached.entry((caller.into(), callee.into())).or_default() += 1;
+            }
         }
     }
 
-    fn of(outbound: &[SeriesExemplars], inbound: &[SeriesExemplars], naming: &Naming) -> Self {
-        let mut callees = Callees::default();
-        let mut served = HashMap::new();
-        for SeriesExemplars { labels, exemplars, .. } in inbound {
-            let service = labels.get(&naming.service).unwrap_or_default();
-            callees.services.insert(service.into());
-            served.extend(exemplars.iter().map(|call| ((call.ids.trace, call.ids.span), service)));
+    fn warn(&mut self, reason: &str) {
+        let warning = format!("some callees are named by their addresses, because {reason}");
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
         }
-        for SeriesExemplars { labels, exemplars, .. } in outbound {
-            let (Some(caller), Some(peer)) = (labels.get(&naming.service), labels.get(PEER)) else {
-                continue;
-            };
-            for callee in
-                exemplars.iter().filter_map(|call| served.get(&(call.ids.trace, call.ids.span)))
-            {
-                let reached = callees.reached.entry(peer.into()).or_default();
-                *reached.entry((caller.into(), (*callee).into())).or_default() += 1;
+    }
+
+    /// A regular expression that matches every value of `peer` that may stand for one of these
+    /// nodes.
+    pub fn peer_pattern(&self, nodes: &BTreeSet<String>) -> String {
+        let mut patterns = Vec::new();
+        for node in nodes {
+            let name = regex_syntax::escape(node);
+            if self.services.contains(node) {
+                patterns.push(format!(r"{name}(?:\.[^.:]*\.svc(?:\.[^:]*)?)?(?::.*)?"));
+            } else {
+                patterns.push(name);
             }
         }
-        callees
+        for (address, reached) in &self.reached {
+            if reached.keys().any(|(_, callee)| nodes.contains(callee)) {
+                patterns.push(regex_syntax::escape(address));
+            }
+        }
+        if nodes.contains(OTHER) {
+            patterns.push(String::new());
+        }
+        patterns.join("|")
     }
 
     /// The caller and the callee of a series of dependencies. A queue is the caller of its
@@ -98,8 +116,7 @@ impl Callees {
         let service = |name: &str| Node { name: name.into(), kind: PeerKind::Service };
         let own = label(&naming.service);
         let kind = PeerKind::of_name(label(PEER_KIND));
-        // An overflow group has no peer.
-        let peer = labels.get(PEER).unwrap_or("other");
+        let peer = labels.get(PEER).unwrap_or(OTHER);
         let known = (kind == PeerKind::Host).then(|| self.service_at(peer, own)).flatten();
         let peer = known.map_or_else(|| Node { name: peer.into(), kind }, service);
         if label(&naming.kind) == SpanKind::Consumer.name() {
@@ -107,6 +124,10 @@ impl Callees {
         } else {
             [service(own), peer]
         }
+    }
+
+    fn is_named(&self, address: &str) -> bool {
+        self.service_at(address, "").is_some()
     }
 
     /// The caller's own calls count first, because an address such as `localhost:8080` means
@@ -126,6 +147,7 @@ impl Callees {
 #[cfg(test)]
 mod tests {
     use tributary_model::{Exemplar, SpanIds};
+    use tributary_store::{MatchOp, Matcher};
 
     use super::*;
 
@@ -152,9 +174,18 @@ mod tests {
             (series("job", "cart.example.com", &[8]), "cart.example.com"),
         ];
         let inbound = [series("orders", "", &[1, 6]), series("cart", "", &[4, 5, 9])];
-        let callees = Callees::of(&calls.clone().map(|(series, _)| series), &inbound, &naming);
+        let series = calls.iter().map(|(series, _)| series.clone()).chain(inbound).collect();
+        let mut callees = Callees::default();
+        callees.learn(&ExemplarSet { series, ..ExemplarSet::default() }, &naming);
         for (series, expected) in calls {
             assert_eq!(callees.ends(&series.labels, &naming)[1].name, expected);
+            let of_callee = |name: &str| {
+                let pattern = callees.peer_pattern(&BTreeSet::from([name.to_owned()]));
+                Matcher::new(PEER, MatchOp::Regex, pattern).unwrap()
+            };
+            let peer = series.labels.get(PEER).unwrap();
+            assert!(of_callee(expected).matches(peer), "{peer}");
+            assert!(!of_callee("web").matches(peer), "{peer}");
         }
     }
 }

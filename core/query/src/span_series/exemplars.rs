@@ -60,17 +60,11 @@ pub(super) async fn exemplars_in(
     let selection = &Selection { start, ..selection.clone() };
     add_stored(views, selection, &mut answer).await?;
     let requested = RequestedSeries::of(&selection.matchers, &reading.naming);
-    // The exemplars of calls have no durations, so they belong only to a metric that is not listed.
-    let family = match requested.only_metric() {
-        Some((family, Metric::Seen)) => family,
-        _ => Family::Spans,
-    };
-    let metrics = requested.series(&family, reading);
+    let metrics = requested.series(&Family::Spans, reading);
     if metrics.is_empty() || selection.start >= selection.end {
         return Ok(answer);
     }
-    let found =
-        views.iter().map(|view| find_groups(view, selection, (&requested, &family), reading));
+    let found = views.iter().map(|view| find_groups(view, selection, &requested, reading));
     let found = try_join_all(found).await?;
     let groups = found.iter().map(|(_, groups)| groups.len()).sum::<usize>().max(1);
     if groups > MAX_EXEMPLARS {
@@ -142,14 +136,14 @@ async fn add_stored(
 async fn find_groups<'v>(
     view: &'v View,
     Selection { tenant, start, end, .. }: &Selection,
-    (requested, family): (&RequestedSeries<'_>, &Family),
+    requested: &RequestedSeries<'_>,
     reading: &Reading,
 ) -> Result<ShardGroups<'v>, SourceError> {
     let naming = &reading.naming;
     let to_ms = end.saturating_add(MINUTE_MS);
     let groups = view.find_groups(tenant, &requested.store_matchers(), naming, *start, to_ms).await;
     let groups =
-        groups.map_err(store_error)?.into_iter().filter(|(_, group)| group.family == *family);
+        groups.map_err(store_error)?.into_iter().filter(|(_, group)| group.family == Family::Spans);
     let named = groups.map(|(id, group)| (id, naming.labels(&group)));
     Ok((view, named.filter(|(_, base)| requested.matches_group(base)).collect()))
 }

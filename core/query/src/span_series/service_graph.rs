@@ -158,7 +158,9 @@ impl ServiceGraph {
             matchers.extend(equal(&naming.status, StatusCode::Error.name()));
         }
         let end = selection.end.min(source.clock.now_ms());
-        let callees = Callees::read(source, &selection.tenant, naming, end).await?;
+        // The series of an address goes on for the idle time after its last call.
+        let start = selection.start.saturating_sub(source.options.idle.as_millis() as i64);
+        let callees = Callees::read(source, &selection.tenant, naming, start..end).await?;
         let name = name.to_owned();
         Ok(Some(ServiceGraph {
             name,

@@ -22,6 +22,8 @@ use tributary_store::{
 use super::*;
 use crate::source::SeriesExemplars;
 
+#[path = "callees_test.rs"]
+mod callees;
 #[path = "delta_histograms_test.rs"]
 mod delta_histograms;
 #[path = "listing_test.rs"]

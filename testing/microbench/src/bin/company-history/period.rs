@@ -106,7 +106,10 @@ impl Period {
                 self.groups[aggregate].spans.push(observation);
             }
             if with_exemplars && let Some(exemplar) = exemplar(span, label_set) {
-                self.groups[own].exemplars.add(exemplar);
+                // An edge sends the exemplars of client spans for their aggregate.
+                let is_call = matches!(label_set, LabelSet::Dependencies { .. });
+                let owner = if is_call { aggregate.unwrap_or(own) } else { own };
+                self.groups[owner].exemplars.add(exemplar);
             }
         }
     }

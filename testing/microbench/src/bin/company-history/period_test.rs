@@ -5,7 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use tributary_bench::company::{Company, Traffic, request};
-use tributary_model::{DeltaSet, ExemplarsByGroup, Tenant, decode_exemplars};
+use tributary_model::codec::Reader;
+use tributary_model::{DeltaSet, ExemplarsByGroup, Family, Group, Tenant, decode_exemplars};
 use tributary_otlp::{Config, GroupTable, Walker, WindowDeltas};
 
 use crate::period::Period;
@@ -46,12 +47,19 @@ fn walk(traffic: &Traffic) -> (DeltaSet, ExemplarsByGroup) {
         let of_tenant = exemplars.entry(tenant.clone()).or_default();
         for (cell, exemplar) in walked.partial.cells.iter().zip(&walked.exemplars) {
             if exemplar.duration_ns > 0 {
-                of_tenant.entry(groups.read().get(cell.slot).id).or_default().add(*exemplar);
+                let owner = exemplar_owner(groups.read().get(cell.slot).encoded);
+                of_tenant.entry(owner.id(&tenant)).or_default().add(*exemplar);
             }
         }
     }
     let batches = windows.batches(|_| true, &[], SHARDS, |_| usize::MAX, &groups);
     (merged(&batches).with_aggregates(), exemplars)
+}
+
+/// The group for which an edge sends the exemplars of an encoded group.
+fn exemplar_owner(encoded: &[u8]) -> Group {
+    let group = Group::decode(&mut Reader::new(encoded)).unwrap();
+    if group.family == Family::Dependencies { group.aggregate().unwrap() } else { group }
 }
 
 fn merged(batches: &BTreeMap<u16, Vec<Vec<u8>>>) -> DeltaSet {

@@ -1,0 +1,123 @@
+//! Reads the exemplars that name the addresses of a time range: those of its end for all addresses,
+//! and those of some earlier hours for the addresses that are left.
+
+use std::ops::Range;
+
+use tributary_model::{Family, METRIC_NAME, Metric, Naming, PEER, PEER_KIND, Tenant};
+use tributary_store::{MatchOp, Matcher};
+
+use super::Callees;
+use super::unnamed::UnnamedAddresses;
+use crate::source::{
+    AggregateOp, AggregateRequest, Aggregation, ExemplarSet, Grouping, SampleFunction, Selection,
+    SeriesSource, SourceError, TimeMs,
+};
+use crate::steps::Steps;
+
+/// The exemplars of a group are stored by the hour.
+const HOUR_MS: TimeMs = 3_600_000;
+/// How far before the end of the range addresses are looked up.
+const MAX_RANGE_MS: TimeMs = 14 * 24 * HOUR_MS;
+const MAX_EARLIER_HOURS: usize = 12;
+/// The number of steps in which it is read when each address had calls.
+const MAX_STEPS: i64 = 48;
+/// The number of addresses that one matcher lists. For more, all addresses are read.
+const MAX_LISTED: usize = 500;
+
+pub(super) struct Search<'a> {
+    pub(super) source: &'a dyn SeriesSource,
+    pub(super) tenant: &'a Tenant,
+    pub(super) naming: &'a Naming,
+}
+
+impl Search<'_> {
+    /// After an error, `callees` has what was learned until then.
+    pub(super) async fn run(
+        &self,
+        range: Range<TimeMs>,
+        callees: &mut Callees,
+    ) -> Result<(), SourceError> {
+        let recent_ms = start_of_hour(range.end.saturating_sub(HOUR_MS));
+        let recent = self.exemplars(recent_ms..range.end, None).await?;
+        callees.learn(&recent, self.naming);
+        let mut unnamed = UnnamedAddresses::default();
+        for address in recent.series.iter().filter_map(|series| series.labels.get(PEER)) {
+            if !callees.is_named(address) {
+                unnamed.add(address, [recent_ms.saturating_sub(HOUR_MS)]);
+            }
+        }
+        drop(recent);
+        let start_ms = range.start.max(range.end.saturating_sub(MAX_RANGE_MS));
+        if start_ms < recent_ms {
+            self.add_earlier_addresses(start_ms..recent_ms, &mut unnamed).await?;
+        }
+        for _ in 0..MAX_EARLIER_HOURS {
+            let next = unnamed.next_hour(|address| callees.is_named(address));
+            let Some((hour_ms, addresses)) = next else { break };
+            let found = self.exemplars(hour_ms..hour_ms + HOUR_MS, any_of(&addresses)).await?;
+            callees.learn(&found, self.naming);
+        }
+        Ok(())
+    }
+
+    async fn exemplars(
+        &self,
+        Range { start, end }: Range<TimeMs>,
+        addresses: Option<Matcher>,
+    ) -> Result<ExemplarSet, SourceError> {
+        let matchers = Vec::from_iter(addresses);
+        let selection = Selection { tenant: self.tenant.clone(), matchers, start, end };
+        self.source.call_exemplars(&selection).await
+    }
+
+    /// Adds the addresses that had calls in a range that ends with an hour. The hour before it is
+    /// read too, for pods that ended right after its start.
+    async fn add_earlier_addresses(
+        &self,
+        range: Range<TimeMs>,
+        unnamed: &mut UnnamedAddresses,
+    ) -> Result<(), SourceError> {
+        let hours = (range.end - start_of_hour(range.start)) / HOUR_MS + 1;
+        let hours_per_step = (hours + MAX_STEPS - 1) / MAX_STEPS;
+        let count = (hours + hours_per_step - 1) / hours_per_step;
+        let step = hours_per_step * HOUR_MS;
+        let steps = Steps { start: range.end - (count - 1) * step, end: range.end, step };
+        let calls = self.naming.metric(&Family::Dependencies, Metric::Calls);
+        let matchers = [(METRIC_NAME, &*calls), (PEER_KIND, "")].map(|(name, value)| {
+            Matcher::new(name, MatchOp::Equal, value).expect("it is no pattern")
+        });
+        let grouping = Grouping::By(vec![PEER.into()]);
+        let request = AggregateRequest {
+            tenant: self.tenant.clone(),
+            matchers: matchers.into(),
+            steps,
+            offset: 0,
+            function: SampleFunction::Increase { range_ms: step },
+            aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping }),
+            only_complete: false,
+        };
+        let found = self.source.aggregate(&request).await?;
+        let first_ms = request.steps.start;
+        let middle_hour = |at: i64| start_of_hour(first_ms + at * step - step / 2);
+        for (labels, calls) in found.labels.iter().zip(found.values.chunks(count as usize)) {
+            let active = (0..count).zip(calls).filter(|(_, calls)| **calls > 0.0);
+            if let Some(address) = labels.get(PEER) {
+                unnamed.add(address, active.map(|(at, _)| middle_hour(at)));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn start_of_hour(time_ms: TimeMs) -> TimeMs {
+    time_ms.saturating_sub(time_ms.rem_euclid(HOUR_MS))
+}
+
+/// `None` if the addresses are too many for a matcher.
+fn any_of(addresses: &[String]) -> Option<Matcher> {
+    if addresses.len() > MAX_LISTED {
+        return None;
+    }
+    let escaped = Vec::from_iter(addresses.iter().map(|address| regex_syntax::escape(address)));
+    Matcher::new(PEER, MatchOp::Regex, escaped.join("|")).ok()
+}

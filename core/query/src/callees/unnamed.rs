@@ -1,0 +1,73 @@
+//! Chooses the earlier hours in which the addresses that have no name yet are looked up. No IO.
+//!
+//! After a day with a deployment of each service, half of all addresses belong to pods that have
+//! ended. Nearly all of them had calls in the day's first hour, so the hour with the most unnamed
+//! addresses is read first.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::source::TimeMs;
+
+/// The number of hours in which one address is looked up. A foreign host never gets a name.
+const MAX_ATTEMPTS: usize = 2;
+
+#[derive(Debug, Default)]
+pub(super) struct UnnamedAddresses(BTreeMap<String, Address>);
+
+#[derive(Debug, Default)]
+struct Address {
+    /// The starts of the hours that have calls to it, and were not read yet.
+    hours_ms: BTreeSet<TimeMs>,
+    attempts: usize,
+}
+
+impl UnnamedAddresses {
+    /// Notes the starts of hours in which an address may have had calls.
+    pub(super) fn add(&mut self, address: &str, hours_ms: impl IntoIterator<Item = TimeMs>) {
+        self.0.entry(address.into()).or_default().hours_ms.extend(hours_ms);
+    }
+
+    /// Returns the start of the next hour to read, with the addresses to look up in it.
+    pub(super) fn next_hour(
+        &mut self,
+        is_named: impl Fn(&str) -> bool,
+    ) -> Option<(TimeMs, Vec<String>)> {
+        self.0.retain(|name, address| address.attempts < MAX_ATTEMPTS && !is_named(name));
+        let mut counts = BTreeMap::<TimeMs, usize>::new();
+        for hour_ms in self.0.values().flat_map(|address| &address.hours_ms) {
+            *counts.entry(*hour_ms).or_default() += 1;
+        }
+        let (hour_ms, _) = counts.into_iter().max_by_key(|(_, count)| *count)?;
+        let mut names = Vec::new();
+        for (name, address) in &mut self.0 {
+            if address.hours_ms.remove(&hour_ms) {
+                address.attempts += 1;
+                names.push(name.clone());
+            }
+        }
+        Some((hour_ms, names))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn few_hours_cover_all_pods_and_a_foreign_host_is_given_up() {
+        let mut unnamed = UnnamedAddresses::default();
+        for last in 3..20 {
+            unnamed.add(&format!("pod-{last}"), 0..=last);
+        }
+        unnamed.add("rolled-back", [21]);
+        unnamed.add("foreign", 0..24);
+        let mut named = BTreeSet::<String>::new();
+        let mut hours = Vec::new();
+        while let Some((hour, addresses)) = unnamed.next_hour(|name| named.contains(name)) {
+            hours.push(hour);
+            named.extend(addresses.into_iter().filter(|name| name != "foreign"));
+        }
+        assert_eq!(hours, [3, 21]);
+        assert_eq!(named.len(), 18);
+    }
+}
