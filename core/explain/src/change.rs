@@ -140,15 +140,12 @@ impl Detector<'_> {
     /// Otherwise a service whose requests end close to a level would be unusual when they take a
     /// little longer.
     fn slow(&self) -> Option<Change> {
-        let above =
-            |level| (self.now.above(level), self.earlier.map(|earlier| earlier.above(level)));
+        let now = self.now.tails();
+        let earlier = self.earlier.map(History::tails);
+        let above = |level| (now.above(level), earlier.as_ref().map(|tails| tails.above(level)));
         let by_share = self.now.exceeded_levels().map(|level| {
             let lower = LEVELS_MS.iter().rposition(|lower| lower * SLOWER <= LEVELS_MS[level])?;
-            let counted = above(level);
-            let limit = above(lower);
-            let [counted, limit] =
-                [&counted, &limit].map(|(now, earlier)| (&now[..], earlier.as_deref()));
-            let change = self.higher_share(ChangeKind::Slow, counted, limit)?;
+            let change = self.higher_share(ChangeKind::Slow, above(level), above(lower))?;
             Some(Change { slower_than_ms: Some(LEVELS_MS[level]), ..change })
         });
         let by_mean = self.first_steps().map(|first| self.higher_mean(first.end));
@@ -194,8 +191,9 @@ impl Detector<'_> {
             &Vec::from_iter(steps.clone()),
             (usual, &Vec::from_iter(before.clone())),
         );
-        let shares = [(self.now, steps.clone()), (usual, before)]
-            .map(|(of, steps)| Share::in_steps(&of.above(level), &of.requests, steps).value());
+        let shares = [(self.now, steps.clone()), (usual, before)].map(|(of, steps)| {
+            Share::in_steps(of.tails().above(level), &of.requests, steps).value()
+        });
         let has_ended = has_enough(self.now.totals(steps.end..self.timeline.complete));
         // Scores of shares grow at most with the number of requests.
         let score = score.min(seen * self.now.totals(steps.clone()).requests);
@@ -235,9 +233,20 @@ impl Detector<'_> {
                 requests.iter().map(|requests| requests * (count + 0.5) / (of + 1.0)),
             );
             let steps = unusual_steps(counts, &expected, SEARCHED_FACTOR);
+            if steps.is_empty() {
+                return None;
+            }
             let seen = self.seen_share(kind);
             let judge = |steps: Range<usize>| {
                 let now = Share::in_steps(counts, requests, steps.clone());
+                let score = seen * now.exceeds(usual(limit, steps.start), DRIFT);
+                let is_steady = || {
+                    kind != ChangeKind::Slow
+                        || self.lasts(&steps, |step| counts[step] > DRIFT * expected[step])
+                };
+                if !(score >= LEAST_SCORE && is_steady()) {
+                    return None;
+                }
                 // The requests that fail may be those that are missing.
                 let after = Share::in_steps(
                     counts,
@@ -245,13 +254,8 @@ impl Detector<'_> {
                     steps.end..self.timeline.complete.max(steps.end),
                 );
                 let has_ended = seen * (now.value() * after.of - after.count) >= MISSED_COUNT;
-                let score = seen * now.exceeds(usual(limit, steps.start), DRIFT);
-                let usual = usual(counted, steps.start);
-                let is_steady = kind != ChangeKind::Slow
-                    || self.lasts(&steps, |step| counts[step] > DRIFT * expected[step]);
-                (is_steady && score >= LEAST_SCORE).then(|| {
-                    self.change(kind, &steps, has_ended, [now.value(), usual.value()], score)
-                })
+                let shares = [now.value(), usual(counted, steps.start).value()];
+                Some(self.change(kind, &steps, has_ended, shares, score))
             };
             let whole = judge(steps.clone())?;
             // Two changes with a calm time between them may have different roots.
@@ -264,6 +268,7 @@ impl Detector<'_> {
     fn traffic(&self, factor: f64) -> Option<Change> {
         let complete = self.timeline.complete;
         let active = self.now.active();
+        let active_earlier = self.earlier.map_or(0..0, History::active);
         let requests = &self.now.requests[..complete];
         if self.earlier.is_none() && self.timeline.period.length_ms() > STEADY_TRAFFIC_MS {
             return None;
@@ -273,7 +278,7 @@ impl Detector<'_> {
             let first = requests.get(first.start + 1..first.end + 1).unwrap_or_default();
             let mean = first.iter().sum::<f64>() / first.len().max(1) as f64;
             let usual = |step: usize| match self.earlier {
-                Some(earlier) => earlier.active().contains(&step).then_some(earlier.requests[step]),
+                Some(earlier) => active_earlier.contains(&step).then_some(earlier.requests[step]),
                 None => (step > active.start).then_some(mean),
             };
             let expected =

@@ -29,6 +29,8 @@ pub(crate) struct Graph {
     pub(crate) former_services: BTreeSet<String>,
     /// The calls between services, sorted by the caller's name.
     pub(crate) calls: Vec<Call>,
+    /// The indexes of the calls, sorted by the callee's name.
+    pub(crate) by_callee: Vec<usize>,
 }
 
 /// All calls from one node to another.
@@ -123,9 +125,16 @@ impl Graph {
         });
         let services = off_runtime(|| services.collect());
         let former_services = earlier.keys().map(|labels| reader.service_of(labels)).collect();
-        let mut graph =
-            Graph { timeline, offset_ms: chosen_ms, services, former_services, calls: Vec::new() };
+        let mut graph = Graph {
+            timeline,
+            offset_ms: chosen_ms,
+            services,
+            former_services,
+            calls: Vec::new(),
+            by_callee: Vec::new(),
+        };
         graph.calls = graph.read_calls(reader).await?;
+        graph.index_calls();
         Ok(graph)
     }
 
@@ -176,6 +185,20 @@ impl Graph {
             Call { caller, callee, peers, observed }
         });
         Ok(off_runtime(|| calls.collect()))
+    }
+
+    /// Prepares `calls_of` and `calls_to`, after all calls were added.
+    pub(crate) fn index_calls(&mut self) {
+        self.calls.sort_by(|a, b| a.caller.cmp(&b.caller));
+        self.by_callee = (0..self.calls.len()).collect();
+        self.by_callee.sort_by_key(|at| &self.calls[*at].callee.name);
+    }
+
+    pub(crate) fn calls_to(&self, callee: &str) -> impl Iterator<Item = &Call> + use<'_> {
+        let name = |at: &usize| &*self.calls[*at].callee.name;
+        let start = self.by_callee.partition_point(|at| name(at) < callee);
+        let end = self.by_callee.partition_point(|at| name(at) <= callee);
+        self.by_callee[start..end].iter().map(|at| &self.calls[*at])
     }
 
     pub(crate) fn calls_of(&self, caller: &str) -> impl Iterator<Item = &Call> + use<'_> {

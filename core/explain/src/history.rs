@@ -10,6 +10,7 @@ use tributary_query::source::{Grouping, SourceError};
 
 use crate::reader::{FAILED, Period, Reader, Scope};
 use crate::statistics::Share;
+use crate::tail_counts::TailCounts;
 
 pub(crate) const HOUR_MS: i64 = 3_600_000;
 /// The lengths of steps, in seconds. Longer ones are whole days.
@@ -186,11 +187,8 @@ impl History {
         self.requests.iter().position(has_some).unwrap_or(0)..end
     }
 
-    /// The requests that took longer than a level.
-    pub(crate) fn above(&self, level: usize) -> Vec<f64> {
-        let mut above = vec![0.0; self.requests.len()];
-        self.by_level.range(level + 1..).for_each(|(_, counts)| add_to(&mut above, counts));
-        above
+    pub(crate) fn tails(&self) -> TailCounts {
+        TailCounts::new(&self.by_level, self.requests.len())
     }
 
     /// The levels that some requests exceed, from that below the fastest on.
@@ -201,9 +199,10 @@ impl History {
 
     /// The level that best separates the requests of some steps from the usual ones.
     pub(crate) fn separating_level(&self, steps: &[usize], usual: (&History, &[usize])) -> usize {
+        let periods = [(self, steps), usual].map(|(of, steps)| (of, of.tails(), steps));
         let score = |level: usize| {
-            let [now, usual] = [(self, steps), usual].map(|(history, steps)| {
-                let above = history.above(level);
+            let [now, usual] = periods.each_ref().map(|(history, tails, steps)| {
+                let above = tails.above(level);
                 let count = steps.iter().map(|step| above[*step]).sum();
                 Share { count, of: history.totals(steps.iter().copied()).requests }
             });

@@ -41,6 +41,7 @@ fn texts_in(all: &[(&str, Counts)], changed: &[(&str, Counts)]) -> Vec<String> {
         services: BTreeMap::new(),
         former_services: BTreeSet::new(),
         calls: Vec::new(),
+        by_callee: Vec::new(),
     };
     for &(name, usual) in all {
         let later =
@@ -73,7 +74,7 @@ fn texts_in(all: &[(&str, Counts)], changed: &[(&str, Counts)]) -> Vec<String> {
             None => _ = graph.services.insert(name.into(), observed),
         }
     }
-    graph.calls.sort_by_key(|call| call.caller.clone());
+    graph.index_calls();
     let text = |symptoms: Vec<_>| {
         let mut incident = Incident::of(&symptoms);
         incident.write(&graph, &symptoms, &descriptions(&graph, &symptoms));

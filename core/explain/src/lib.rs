@@ -22,6 +22,7 @@ mod reader;
 mod scan;
 mod sentence;
 mod statistics;
+mod tail_counts;
 mod text;
 mod tracer;
 

@@ -75,12 +75,13 @@ fn best_steps(counts: &[f64], expected: &[f64], factor: f64) -> Range<usize> {
     let mut best_sum = 0.0;
     let mut start = 0;
     let mut sum = 0.0;
+    let log_factor = factor.ln();
     for (step, (count, expected)) in counts.iter().zip(expected).enumerate() {
         if sum <= 0.0 {
             start = step;
             sum = 0.0;
         }
-        sum += count * factor.ln() - (factor - 1.0) * expected;
+        sum += count * log_factor - (factor - 1.0) * expected;
         if sum > best_sum {
             best = start..step + 1;
             best_sum = sum;

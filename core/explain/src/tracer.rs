@@ -223,11 +223,10 @@ impl<'a, 'w> Tracer<'a, 'w> {
 
     fn less_traffic(&mut self, node: &'a str, own: Compared) -> Vec<Finding<'a>> {
         let is_refused = |call: &&Call| {
-            call.callee.name == node
-                && call.observed.compare(self.window).added_failures()
-                    > -FOLLOWED_SHARE * own.added_requests().min(0.0)
+            call.observed.compare(self.window).added_failures()
+                > -FOLLOWED_SHARE * own.added_requests().min(0.0)
         };
-        if let Some(call) = self.graph.calls.iter().find(is_refused) {
+        if let Some(call) = self.graph.calls_to(node).find(is_refused) {
             return self.call(call, Failures);
         }
         let Some(call) = self.main_caller(node, own.added_requests()) else { return Vec::new() };
@@ -248,7 +247,7 @@ impl<'a, 'w> Tracer<'a, 'w> {
 
     /// The calls that account for most of the requests that a node has gained or lost.
     fn main_caller(&self, node: &str, added: f64) -> Option<&'a Call> {
-        let calls = self.graph.calls.iter().filter(|call| call.callee.name == node);
+        let calls = self.graph.calls_to(node);
         let shares =
             calls.map(|call| (call, call.observed.compare(self.window).added_requests() / added));
         shares
