@@ -5,7 +5,7 @@ use std::fmt;
 
 use futures::future::try_join;
 use serde::Serialize;
-use tributary_model::{Family, Labels, Metric, Naming};
+use tributary_model::{Family, Labels, Naming};
 use tributary_proto::off_runtime;
 use tributary_query::source::{Grouping, SourceError};
 use ts_rs::TS;
@@ -97,10 +97,11 @@ async fn table(
     let naming = reader.naming;
     let mut table = Table::new();
     let grouping = Grouping::Without(vec![naming.service.clone()]);
-    let mut add = |labels: &Labels, all: f64, counted: Option<f64>| {
+    let mut add = |labels: &Labels, all: f64, sum_ms: f64, counted: Option<f64>| {
         let (own, outcome) = split(labels, naming);
         let requests = table.entry(own).or_default();
         requests.all += all;
+        requests.sum_ms += sum_ms;
         if let Some(counted) = counted {
             *requests
                 .counted
@@ -109,30 +110,23 @@ async fn table(
         }
     };
     if let Some(bound_ms) = slow {
-        let (latencies, sums) = try_join(
-            reader.latencies(scope, grouping.clone(), period, period.length_ms()),
-            reader.count((scope, Metric::Sum), grouping, period, period.length_ms()),
-        )
-        .await?;
-        for series in latencies {
-            series.map_total(|histogram| {
-                add(
-                    &series.labels,
-                    histogram.calls(),
-                    Some(reader.slower(histogram, (bound_ms * 1e6).round() as u64).round()),
-                );
-            });
-        }
-        for (labels, sums) in sums {
-            table.entry(split(&labels, naming).0).or_default().sum_ms += sums[0] * reader.unit_ms();
+        let bound_ns = (bound_ms * 1e6).round() as u64;
+        for series in reader.latencies(scope, grouping, period, period.length_ms()).await? {
+            let calls = series.calls[0];
+            if calls > 0.0 {
+                // A period that is shorter than a rollup has only a share of its histogram.
+                let slower = series.map_total(|histogram| {
+                    reader.slower(histogram, bound_ns) * (calls / histogram.calls())
+                });
+                add(&series.labels, calls, series.sums[0] * reader.unit_ms(), Some(slower.round()));
+            }
         }
     } else {
-        for (labels, counts) in
-            reader.count((scope, Metric::Calls), grouping, period, period.length_ms()).await?
-        {
+        for (labels, counts) in reader.count(scope, grouping, period, period.length_ms()).await? {
             add(
                 &labels,
                 counts[0],
+                0.0,
                 (counts[0] > 0.0 && labels.get(&naming.status) == Some(FAILED))
                     .then_some(counts[0]),
             );

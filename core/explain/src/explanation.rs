@@ -1,6 +1,8 @@
 //! Explains the changes in one service: the incidents that affect it, and the labels that account
 //! for each change of its requests.
 
+use std::collections::BTreeSet;
+
 use futures::future::BoxFuture;
 use serde::Serialize;
 use tributary_query::source::SourceError;
@@ -9,6 +11,7 @@ use ts_rs::TS;
 use crate::causes::{Cause, Question};
 use crate::change::{ChangeKind, Detector};
 use crate::graph::{Call, CallSummary, Graph, Observed};
+use crate::graph_reader::read_graph;
 use crate::incident::{Incident, incidents};
 use crate::reader::{Period, Reader};
 
@@ -33,7 +36,7 @@ pub fn explain<'a>(
     offset_ms: Option<i64>,
 ) -> BoxFuture<'a, Result<Explanation, SourceError>> {
     Box::pin(async move {
-        let graph = Graph::read(reader, period, offset_ms).await?;
+        let graph = read_graph(reader, service, period, offset_ms).await?;
         let is_meant = |name: &String| service.is_none_or(|service| service == name);
         let calls = graph
             .calls
@@ -70,6 +73,23 @@ pub fn explain<'a>(
             }
         }
         Ok(explanation)
+    })
+}
+
+/// The incidents that go on at the end of a period, and affect any of these services. One search
+/// serves all of them.
+pub fn ongoing_incidents<'a>(
+    reader: &'a Reader<'a>,
+    services: &'a BTreeSet<String>,
+    period: Period,
+) -> BoxFuture<'a, Result<Vec<Incident>, SourceError>> {
+    Box::pin(async move {
+        let only = if services.len() == 1 { services.first().map(String::as_str) } else { None };
+        let graph = read_graph(reader, only, period, None).await?;
+        incidents(reader, &graph, |incident| {
+            incident.until.is_none() && !incident.services.is_disjoint(services)
+        })
+        .await
     })
 }
 

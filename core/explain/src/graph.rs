@@ -3,21 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use futures::future::try_join;
 use serde::Serialize;
-use tributary_model::{Family, PEER, PEER_KIND, PeerKind, SpanKind};
-use tributary_proto::{DAY_MS, off_runtime};
-use tributary_query::source::SourceError;
-use tributary_query::{Callees, Node};
+use tributary_model::{Family, PEER, PeerKind, SpanKind};
+use tributary_query::Node;
 use tributary_store::MatchOp;
 use ts_rs::TS;
 
-use crate::change::{Change, ChangeKind, Detector};
-use crate::history::{HOUR_MS, History, Timeline, Totals};
-use crate::reader::{Period, Reader, Scope, by};
-
-/// The candidate offsets of the earlier period, in order of preference.
-const OFFSETS_MS: [i64; 3] = [7 * DAY_MS, DAY_MS, HOUR_MS];
+use crate::change::{Change, ChangeKind};
+use crate::history::{History, Timeline, Totals};
+use crate::reader::{Reader, Scope};
 
 pub(crate) struct Graph {
     pub(crate) timeline: Timeline,
@@ -80,113 +74,6 @@ pub struct CallSummary {
 }
 
 impl Graph {
-    /// Without an offset, the earlier period is the first one that has data for at least half as
-    /// many steps. An offset at which there is no data at all is ignored.
-    pub(crate) async fn read(
-        reader: &Reader<'_>,
-        period: Period,
-        offset_ms: Option<i64>,
-    ) -> Result<Self, SourceError> {
-        let timeline = Timeline::covering(period, reader.complete_to_ms);
-        let requests = Scope::requests(Family::Spans);
-        let by_service = by(&[&reader.naming.service]);
-        let read = |offset_ms| {
-            History::read(
-                reader,
-                &requests,
-                &by_service,
-                (timeline.period.earlier_by(offset_ms), timeline.step_ms),
-            )
-        };
-        let steps_with_data = |all: &BTreeMap<_, History>| {
-            (0..timeline.steps())
-                .filter(|step| all.values().any(|of| of.requests[*step] > 0.0))
-                .count()
-        };
-        let now = read(0).await?;
-        let mut earlier = BTreeMap::new();
-        let mut chosen_ms = None;
-        let usual = OFFSETS_MS
-            .into_iter()
-            .filter(|offset_ms| offset_ms + timeline.step_ms >= timeline.period.length_ms());
-        for candidate_ms in offset_ms.map_or(usual.collect(), |given_ms| vec![given_ms]) {
-            let found = read(candidate_ms).await?;
-            let least = if offset_ms.is_some() { 0 } else { steps_with_data(&now) };
-            if 2 * steps_with_data(&found) > least {
-                earlier = found;
-                chosen_ms = Some(candidate_ms);
-                break;
-            }
-        }
-        let services = now.into_iter().map(|(labels, now)| {
-            let earlier = earlier.remove(&labels);
-            let changes = Detector { timeline, now: &now, earlier: earlier.as_ref() }.changes();
-            (reader.service_of(&labels), Observed { now, earlier, changes })
-        });
-        let services = off_runtime(|| services.collect());
-        let former_services = earlier.keys().map(|labels| reader.service_of(labels)).collect();
-        let mut graph = Graph {
-            timeline,
-            offset_ms: chosen_ms,
-            services,
-            former_services,
-            calls: Vec::new(),
-            by_callee: Vec::new(),
-        };
-        graph.calls = graph.read_calls(reader).await?;
-        graph.index_calls();
-        Ok(graph)
-    }
-
-    async fn read_calls(&self, reader: &Reader<'_>) -> Result<Vec<Call>, SourceError> {
-        let naming = reader.naming;
-        let timeline = self.timeline;
-        let scope = Scope::of(Family::Dependencies);
-        let grouping = by(&[&naming.service, &naming.kind, PEER, PEER_KIND]);
-        let read = |offset_ms| {
-            History::read(
-                reader,
-                &scope,
-                &grouping,
-                (timeline.period.earlier_by(offset_ms), timeline.step_ms),
-            )
-        };
-        let callees = Callees::read(reader.source, reader.tenant, naming, timeline.period.end_ms);
-        let (now, callees) = try_join(read(0), callees).await?;
-        reader.warn(callees.warnings.clone());
-        let earlier = match self.offset_ms {
-            Some(offset_ms) if !now.is_empty() => read(offset_ms).await?,
-            _ => BTreeMap::new(),
-        };
-        // A name stands for one node, also if a span calls a service a database.
-        let node = |node: Node| {
-            if self.services.contains_key(&node.name) {
-                Node { kind: PeerKind::Service, ..node }
-            } else {
-                node
-            }
-        };
-        let mut calls = BTreeMap::<_, (BTreeSet<String>, Observed)>::new();
-        for (labels, history) in &now {
-            let (peers, observed) =
-                calls.entry(callees.ends(labels, naming).map(node)).or_default();
-            peers.insert(labels.get(PEER).unwrap_or_default().into());
-            observed.now.merge(history);
-        }
-        for (labels, history) in &earlier {
-            calls.entry(callees.ends(labels, naming).map(node)).and_modify(|(_, observed)| {
-                observed.earlier.get_or_insert_default().merge(history);
-            });
-        }
-        let calls = calls.into_iter().map(|([caller, callee], (peers, mut observed))| {
-            let Observed { now, earlier, .. } = &observed;
-            observed.changes =
-                Detector { timeline, now, earlier: earlier.as_ref() }.changes_of_requests();
-            Call { caller, callee, peers, observed }
-        });
-        Ok(off_runtime(|| calls.collect()))
-    }
-
     /// Prepares `calls_of` and `calls_to`, after all calls were added.
     pub(crate) fn index_calls(&mut self) {
         self.calls.sort_by(|a, b| a.caller.cmp(&b.caller));

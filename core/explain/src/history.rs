@@ -3,12 +3,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use futures::future::try_join3;
-use tributary_model::{Labels, Metric};
 use tributary_proto::DAY_MS;
-use tributary_query::source::{Grouping, SourceError};
 
-use crate::reader::{FAILED, Period, Reader, Scope};
+use crate::reader::Period;
 use crate::statistics::Share;
 use crate::tail_counts::TailCounts;
 
@@ -98,62 +95,14 @@ impl History {
         History { requests: zeros(), failures: zeros(), sums_ms: zeros(), ..History::default() }
     }
 
-    /// The histories that have requests, by the labels that the grouping keeps.
-    pub(crate) async fn read(
-        reader: &Reader<'_>,
-        scope: &Scope,
-        grouping: &Grouping,
-        (period, step_ms): (Period, i64),
-    ) -> Result<BTreeMap<Labels, History>, SourceError> {
-        let failed = scope.with(&reader.naming.status, FAILED);
-        let unit_ms = reader.unit_ms();
-        let (latencies, failures, sums) = try_join3(
-            reader.latencies(scope, grouping.clone(), period, step_ms),
-            reader.count((&failed, Metric::Calls), grouping.clone(), period, step_ms),
-            reader.count((scope, Metric::Sum), grouping.clone(), period, step_ms),
-        )
-        .await?;
-        let mut all = BTreeMap::new();
-        for series in latencies {
-            let mut history = History::empty(series.seen.len());
-            let mut step = 0;
-            series.map_steps(|histogram| {
-                for (bound, calls) in histogram.buckets() {
-                    // This is about the middle of the bucket.
-                    history.add(step, 0.96 * bound * unit_ms, calls);
-                }
-                step += 1;
-            });
-            history.p95_ms = Some(series.map_total(|histogram| histogram.quantile(0.95)) * unit_ms);
-            history.unseen = unseen_share(series.seen.iter().sum(), history.requests.iter().sum());
-            history.unseen_failures = history.unseen;
-            all.insert(series.labels, history);
-        }
-        all.retain(|_, history| !history.active().is_empty());
-        for (labels, counts) in failures {
-            all.entry(labels).and_modify(|history| history.failures = counts);
-        }
-        for (labels, sums) in sums {
-            let sums_ms = sums.iter().map(|sum| sum * unit_ms).collect();
-            all.entry(labels).and_modify(|history| history.sums_ms = sums_ms);
-        }
-        // A tail sampler may keep all failures, or as few as of other requests.
-        if all.values().any(|history| history.unseen > 0.0) {
-            let seen =
-                reader.count((&failed, Metric::Seen), grouping.clone(), period, period.length_ms());
-            for (labels, seen) in seen.await?.into_iter().filter(|(_, seen)| seen[0] > 0.0) {
-                all.entry(labels).and_modify(|history| {
-                    history.unseen_failures = unseen_share(seen[0], history.failures.iter().sum());
-                });
-            }
-        }
-        Ok(all)
+    /// The lowest level that a duration does not exceed, or else the highest one.
+    pub(crate) fn level_of(duration_ms: f64) -> usize {
+        LEVELS_MS.partition_point(|level| *level < duration_ms).min(LEVELS_MS.len() - 1)
     }
 
     /// Adds requests, but not their durations to the sums.
     pub(crate) fn add(&mut self, step: usize, duration_ms: f64, requests: f64) {
-        let level =
-            LEVELS_MS.partition_point(|level| *level < duration_ms).min(LEVELS_MS.len() - 1);
+        let level = History::level_of(duration_ms);
         self.by_level.entry(level).or_insert_with(|| vec![0.0; self.requests.len()])[step] +=
             requests;
         self.requests[step] += requests;
@@ -250,9 +199,4 @@ impl Totals {
 fn add_to(sums: &mut Vec<f64>, values: &[f64]) {
     sums.resize(values.len(), 0.0);
     sums.iter_mut().zip(values).for_each(|(sum, value)| *sum += value);
-}
-
-/// The share of the requests whose spans a sampler has dropped.
-fn unseen_share(seen: f64, requests: f64) -> f64 {
-    if requests > seen { 1.0 - seen / requests } else { 0.0 }
 }

@@ -15,7 +15,8 @@ use crate::reader::Reader;
 use crate::sentence::{Description, impact, retries};
 use crate::tracer::{Finding, Root, Tracer};
 
-/// The number of incidents whose labels are searched. Each takes about ten reads.
+/// The number of incidents whose labels are searched. Each reads the label sets of one service
+/// up to eight times.
 const MAX_SEARCHED: usize = 8;
 /// The number of changes that are followed to their roots: ongoing ones first, and among them the
 /// clearest.
@@ -83,6 +84,18 @@ pub(crate) async fn incidents(
         }
     }
     Ok(incidents)
+}
+
+/// The nodes of all incidents that one node is part of.
+pub(crate) fn nodes_of_incidents(graph: &Graph, node: &str) -> BTreeSet<String> {
+    let mut nodes = BTreeSet::new();
+    for symptoms in joined(graph) {
+        let incident = Incident::of(&symptoms);
+        if incident.involves(node) {
+            nodes.extend(incident.nodes().cloned());
+        }
+    }
+    nodes
 }
 
 /// The symptoms of each incident, beginning with the one whose root is most informative.
@@ -193,6 +206,15 @@ fn descriptions<'a>(graph: &'a Graph, symptoms: &[Symptom<'a>]) -> Vec<Descripti
 }
 
 impl Incident {
+    /// Whether a node is its root, is affected by it, or passes it on.
+    pub(crate) fn involves(&self, node: &str) -> bool {
+        self.nodes().any(|name| name == node)
+    }
+
+    fn nodes(&self) -> impl Iterator<Item = &String> {
+        self.services.iter().chain([&self.root]).chain(self.calls.iter().flatten())
+    }
+
     fn of(symptoms: &[Symptom<'_>]) -> Self {
         let root = symptoms[0].finding.root;
         let service = match root {

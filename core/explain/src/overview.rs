@@ -2,7 +2,7 @@
 
 use futures::future::BoxFuture;
 use serde::Serialize;
-use tributary_model::{Family, Metric};
+use tributary_model::Family;
 use tributary_proto::DAY_MS;
 use tributary_query::source::SourceError;
 use tributary_store::MatchOp;
@@ -10,6 +10,7 @@ use ts_rs::TS;
 
 use crate::change::{Change, ChangeKind, Detector, MISSED_COUNT};
 use crate::graph::{Call, CallSummary, Graph, Observed};
+use crate::graph_reader::read_graph;
 use crate::history::{HOUR_MS, History};
 use crate::incident::{Incident, incidents};
 use crate::reader::{Period, Reader, Scope, by};
@@ -52,15 +53,17 @@ pub struct Service {
     pub changes: Vec<Change>,
 }
 
-/// All times are in milliseconds.
+/// With a service, the overview has only its incidents, and the services and calls around it and
+/// them. All times are in milliseconds.
 pub fn overview<'a>(
     reader: &'a Reader<'a>,
+    service: Option<&'a str>,
     period: Period,
 ) -> BoxFuture<'a, Result<Overview, SourceError>> {
     Box::pin(async move {
-        let graph = Graph::read(reader, period, None).await?;
+        let graph = read_graph(reader, service, period, None).await?;
         let timeline = graph.timeline;
-        let mut services = silent_services(reader, &graph).await?;
+        let mut services = silent_services(reader, &graph, service).await?;
         for (name, Observed { now, changes, .. }) in &graph.services {
             services.push(Service::new(
                 name.clone(),
@@ -85,7 +88,10 @@ pub fn overview<'a>(
         services.sort_by(|a, b| weight(b).cmp(&weight(a)).then_with(|| a.service.cmp(&b.service)));
         let Period { start_ms: start, end_ms: end } = timeline.period;
         let complete_to = timeline.time_ms(timeline.complete);
-        let incidents = incidents(reader, &graph, |_| true).await?;
+        let incidents = incidents(reader, &graph, |incident| {
+            service.is_none_or(|service| incident.involves(service))
+        })
+        .await?;
         let calls = graph.calls.iter().map(Call::summary).collect();
         Ok(Overview {
             start,
@@ -128,10 +134,15 @@ impl Service {
     }
 }
 
-/// The services that stopped within a day before the period.
-async fn silent_services(reader: &Reader<'_>, graph: &Graph) -> Result<Vec<Service>, SourceError> {
+/// The services that stopped within a day before the period, or only one of them.
+async fn silent_services(
+    reader: &Reader<'_>,
+    graph: &Graph,
+    only: Option<&str>,
+) -> Result<Vec<Service>, SourceError> {
     let Graph { timeline, offset_ms, services: now, former_services, .. } = graph;
-    if timeline.period.length_ms() > DAY_MS || timeline.complete == 0 {
+    let is_active = only.is_some_and(|only| now.contains_key(only));
+    if is_active || timeline.period.length_ms() > DAY_MS || timeline.complete == 0 {
         return Ok(Vec::new());
     }
     let service = &*reader.naming.service;
@@ -139,11 +150,13 @@ async fn silent_services(reader: &Reader<'_>, graph: &Graph) -> Result<Vec<Servi
     let end_ms = (start_ms + HOUR_MS - 1).div_euclid(HOUR_MS) * HOUR_MS;
     let days = Period { start_ms: end_ms - 2 * DAY_MS, end_ms };
     let nothing = History::empty(timeline.steps());
-    let others = Scope::requests(Family::Spans).with_any(service, MatchOp::NotRegex, now.keys());
+    let all = Scope::requests(Family::Spans);
+    let others = match only {
+        Some(only) => all.with(service, only),
+        None => all.with_any(service, MatchOp::NotRegex, now.keys()),
+    };
     let mut silent = Vec::new();
-    for (labels, mut before) in
-        reader.count((&others, Metric::Calls), by(&[service]), days, HOUR_MS).await?
-    {
+    for (labels, mut before) in reader.count(&others, by(&[service]), days, HOUR_MS).await? {
         let requests = before.split_off(24);
         let paused_yesterday = requests[0] == 0.0 && before.iter().any(|requests| *requests > 0.0);
         let name = reader.service_of(&labels);
@@ -159,9 +172,8 @@ async fn silent_services(reader: &Reader<'_>, graph: &Graph) -> Result<Vec<Servi
         let mut since_ms = end_ms.min(start_ms);
         if silent.len() < MAX_LOOKUPS {
             let hour = Period { start_ms: end_ms - HOUR_MS, end_ms };
-            for (_, requests) in reader
-                .count((&others.with(service, &name), Metric::Calls), by(&[]), hour, 60_000)
-                .await?
+            for (_, requests) in
+                reader.count(&all.with(service, &name), by(&[]), hour, 60_000).await?
             {
                 since_ms = hour.start_ms
                     + History { requests, ..History::default() }.active().end as i64 * 60_000;

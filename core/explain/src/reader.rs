@@ -72,10 +72,25 @@ impl Scope {
         op: MatchOp,
         values: impl IntoIterator<Item = &'a String>,
     ) -> Self {
-        let values = Vec::from_iter(values.into_iter().map(|value| regex::escape(value)));
-        let matcher =
-            if values.is_empty() { None } else { Matcher::new(label, op, values.join("|")).ok() };
-        self.and(matcher)
+        let values = Vec::from_iter(values);
+        match (&values[..], op) {
+            ([], _) => self.clone(),
+            ([value], MatchOp::Regex) => self.with(label, value),
+            _ => {
+                let escaped = Vec::from_iter(values.iter().map(|value| regex::escape(value)));
+                self.with_pattern(label, op, escaped.join("|"))
+            }
+        }
+    }
+
+    /// If the pattern is too large for a matcher, the scope stays as it is.
+    pub(crate) fn with_pattern(&self, label: &str, op: MatchOp, pattern: String) -> Self {
+        self.and(Matcher::new(label, op, pattern).ok())
+    }
+
+    /// Whether the groups are those of calls to dependencies.
+    pub(crate) fn has_calls(&self) -> bool {
+        self.family == Family::Dependencies
     }
 
     fn and(&self, matcher: Option<Matcher>) -> Self {
@@ -85,23 +100,23 @@ impl Scope {
 }
 
 impl Reader<'_> {
-    /// The increase of a metric in each step. The period is a whole number of steps.
+    /// The number of spans in each step. The period is a whole number of steps.
     pub(crate) async fn count(
         &self,
-        (scope, metric): (&Scope, Metric),
+        scope: &Scope,
         grouping: Grouping,
         period: Period,
         step_ms: i64,
     ) -> Result<Counts, SourceError> {
-        let request = self.request((scope, metric), grouping, period, step_ms);
-        let found = self.source.aggregate(&request).await?.ok_or_else(has_samples)?;
+        let request = self.request((scope, Metric::Calls), grouping, period, step_ms);
+        let found = self.source.aggregate(&request).await?;
         self.warn(found.warnings);
         let rows =
             found.values.chunks((period.length_ms() / step_ms) as usize).map(<[f64]>::to_vec);
         Ok(found.labels.into_iter().zip(rows).collect())
     }
 
-    /// The latencies in each step. The period is a whole number of steps.
+    /// The spans and their latencies in each step. The period is a whole number of steps.
     pub(crate) async fn latencies(
         &self,
         scope: &Scope,
@@ -110,7 +125,7 @@ impl Reader<'_> {
         step_ms: i64,
     ) -> Result<Vec<HistogramSeries>, SourceError> {
         let request = self.request((scope, Metric::Buckets), grouping, period, step_ms);
-        let found = self.source.fine_histograms(&request).await?.ok_or_else(has_samples)?;
+        let found = self.source.fine_histograms(&request).await?;
         self.warn(found.warnings);
         Ok(found.series)
     }
@@ -125,7 +140,7 @@ impl Reader<'_> {
         let Naming { service, span_name, kind, status, .. } = self.naming;
         // These labels select requests. In calls, they have other values.
         let applies = |matcher: &&Matcher| {
-            scope.family != Family::Dependencies
+            !scope.has_calls()
                 || [service, span_name, kind, status].iter().all(|label| matcher.name() != *label)
         };
         let mut matchers =
@@ -136,7 +151,7 @@ impl Reader<'_> {
             matchers,
             steps: Steps { start: period.start_ms + step_ms, end: period.end_ms, step: step_ms },
             offset: 0,
-            function: SampleFunction::Count { range_ms: step_ms },
+            function: SampleFunction::Increase { range_ms: step_ms },
             aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping }),
             only_complete: false,
         }
@@ -163,13 +178,6 @@ impl Reader<'_> {
     pub(crate) fn slower(&self, histogram: FineHistogram<'_>, bound_ns: u64) -> f64 {
         histogram.calls_above(bound_ns as f64 / self.naming.unit_ns as f64)
     }
-}
-
-fn has_samples() -> SourceError {
-    SourceError::Store(
-        "changes are found in spans, but the span metrics also have written samples: delete them"
-            .into(),
-    )
 }
 
 pub(crate) fn by(labels: &[&str]) -> Grouping {

@@ -46,7 +46,7 @@ pub use answer::{QueryResult, RangeSeries, Sample, SampleCounts, Value};
 pub use callees::{Callees, Node};
 pub use engine::{Engine, Params};
 pub use error::{Error, ErrorType};
-pub use fine::{FineHistogram, FineHistograms, HistogramSeries, Statistic};
+pub use fine::{FineHistogram, FineHistograms, HistogramSeries, HistogramSum, Statistic};
 pub use memory::{MemoryCheck, MemoryDenied, POINT_BYTES};
 pub use native_column::NativeColumn;
 pub use options::{OnLarge, Options};

@@ -28,7 +28,8 @@ pub(crate) async fn services(api: TenantApi, parameters: Parameters) -> Result<R
     let period = period(&api, &parameters)?;
     let matchers = matchers(&parameters)?;
     let reader = reader(&api, matchers).await?;
-    let overview = Box::pin(tributary_explain::overview(&reader, period)).await?;
+    let service = parameters.all("service").next();
+    let overview = Box::pin(tributary_explain::overview(&reader, service, period)).await?;
     success(overview, &reader.into_warnings(), &[])
 }
 

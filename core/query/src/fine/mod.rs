@@ -4,6 +4,7 @@
 //! length of the range, since a factor for all buckets does not change a quantile.
 
 mod histogram;
+mod histogram_sum;
 mod step_sums;
 
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use tributary_model::Labels;
 
 pub use self::histogram::{FineHistogram, Statistic};
+pub use self::histogram_sum::HistogramSum;
 pub(crate) use self::step_sums::{PackedSums, StepSums};
 
 /// One histogram for each output series of a request and each of its steps.

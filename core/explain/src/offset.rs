@@ -1,0 +1,67 @@
+//! Chooses the earlier period with which a timeline is compared.
+
+use tributary_model::Family;
+use tributary_proto::DAY_MS;
+use tributary_query::source::SourceError;
+
+use crate::history::{HOUR_MS, Timeline};
+use crate::reader::{Reader, Scope, by};
+
+/// The candidate offsets of the earlier period, in order of preference.
+const OFFSETS_MS: [i64; 3] = [7 * DAY_MS, DAY_MS, HOUR_MS];
+
+/// Returns the first offset at which the tenant has requests in more than half as many steps as
+/// now. A given offset is ignored only if there are none at all.
+///
+/// The page of a service gets the same offset as the overview. Its own requests mostly suffice to
+/// accept an offset, and an offset without any data costs nothing to reject.
+pub(crate) async fn choose_offset(
+    reader: &Reader<'_>,
+    timeline: Timeline,
+    given_ms: Option<i64>,
+    service: Option<&str>,
+) -> Result<Option<i64>, SourceError> {
+    let usual = OFFSETS_MS
+        .into_iter()
+        .filter(|offset_ms| offset_ms + timeline.step_ms >= timeline.period.length_ms());
+    let candidates = given_ms.map_or(usual.collect(), |given_ms| vec![given_ms]);
+    let mut all = Scope::requests(Family::Spans);
+    let mut own = service.map(|service| all.with(&reader.naming.service, service));
+    // A filter by operation or version would read the label sets of all services.
+    if let Some(own) = own.take_if(|_| needs_label_sets(reader)) {
+        all = own;
+    }
+    let mut steps_now = given_ms.map(|_| 0);
+    for offset_ms in candidates {
+        if let Some(own) = &own {
+            let steps = steps_with_requests(reader, own, timeline, offset_ms).await?;
+            if 2 * steps > steps_now.unwrap_or(timeline.steps()) {
+                return Ok(Some(offset_ms));
+            }
+        }
+        let steps = steps_with_requests(reader, &all, timeline, offset_ms).await?;
+        if steps_now.is_none() && steps > 0 && 2 * steps <= timeline.steps() {
+            steps_now = Some(steps_with_requests(reader, &all, timeline, 0).await?);
+        }
+        if 2 * steps > steps_now.unwrap_or(timeline.steps()) {
+            return Ok(Some(offset_ms));
+        }
+    }
+    Ok(None)
+}
+
+fn needs_label_sets(reader: &Reader<'_>) -> bool {
+    let is_kept = |label: &str| label == "region" || Family::Services.keeps_label(label);
+    !reader.matchers.iter().all(|matcher| is_kept(matcher.name()))
+}
+
+async fn steps_with_requests(
+    reader: &Reader<'_>,
+    scope: &Scope,
+    timeline: Timeline,
+    offset_ms: i64,
+) -> Result<usize, SourceError> {
+    let period = timeline.period.earlier_by(offset_ms);
+    let found = reader.count(scope, by(&[]), period, timeline.step_ms).await?;
+    Ok(found.iter().flat_map(|(_, counts)| counts).filter(|count| **count > 0.0).count())
+}

@@ -1,0 +1,144 @@
+//! Two hours of a shop in a real store.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tributary_journal::disk::memory::MemoryDisk;
+use tributary_model::{
+    DeltaSet, Exemplar, ExemplarsByGroup, Family, Group, GroupContent, Labels, Layout, PEER,
+    PEER_KIND, SpanIds, SpanKind, StatusCode, Tenant, WindowEnd, encode_exemplars,
+};
+use tributary_proto::testing::ManualClock;
+use tributary_proto::{
+    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId, Shutdown,
+};
+use tributary_query::span_series::{Options, SpanSeries};
+use tributary_raft::ReplicatedStore;
+
+use crate::history::HOUR_MS;
+
+pub(super) const END_MS: i64 = 480_012 * HOUR_MS;
+const MINUTE_MS: i64 = 60_000;
+
+/// Each caller with its callee, and whether a slow database delays both. Callees in capitals are
+/// databases, and `inventory` is called by the address of its pod.
+const CALLS: [(&str, &str, bool); 8] = [
+    ("gateway", "orders", true),
+    ("orders", "inventory", true),
+    ("inventory", "POSTGRES", true),
+    ("reports", "POSTGRES", true),
+    ("blog", "comments", false),
+    ("comments", "users", false),
+    ("users", "avatars", false),
+    ("avatars", "REDIS", false),
+];
+/// This service has no requests in the first hour.
+pub(super) const NEW_SERVICE: &str = "blog";
+
+#[derive(Default)]
+struct Shop {
+    deltas: DeltaSet,
+    exemplars: ExemplarsByGroup,
+}
+
+/// In each minute, a service has 19 requests of 10 ms, and one of 40 ms that fails. With an
+/// incident, `POSTGRES` takes 300 ms longer in the last 20 minutes.
+pub(super) async fn shop(has_incident: bool) -> SpanSeries {
+    let mut shop = Shop::default();
+    for minutes_ago in 0..120 {
+        let end_ms = END_MS - minutes_ago * MINUTE_MS;
+        for (caller, callee, uses_postgres) in CALLS {
+            if caller != NEW_SERVICE || minutes_ago < 60 {
+                let is_slow = has_incident && uses_postgres && minutes_ago < 20;
+                shop.add_minute(caller, callee, end_ms, if is_slow { 300 } else { 0 });
+            }
+        }
+    }
+    shop.store().await
+}
+
+impl Shop {
+    fn add_minute(&mut self, caller: &str, callee: &str, end_ms: i64, added_ms: u64) {
+        let request = Group {
+            service: caller.into(),
+            span_name: "GET".into(),
+            kind: SpanKind::Server,
+            ..Group::default()
+        };
+        self.count(&request, end_ms, 19, 10 + added_ms);
+        self.count(
+            &Group { status: StatusCode::Error, ..request.clone() },
+            end_ms,
+            1,
+            40 + added_ms,
+        );
+        let (peer, kind) = match callee {
+            "inventory" => ("10.0.0.1:8080", ""),
+            "POSTGRES" | "REDIS" => (callee, "database"),
+            _ => (callee, "service"),
+        };
+        let call = Group {
+            family: Family::Dependencies,
+            kind: SpanKind::Client,
+            dimensions: Labels::from_pairs([(PEER, peer), (PEER_KIND, kind)]),
+            ..request
+        };
+        self.count(&call, end_ms, 20, 8 + added_ms);
+        if kind.is_empty() {
+            let inbound =
+                Group { family: Family::Inbound, service: callee.into(), ..Group::default() };
+            self.count(&inbound, end_ms, 20, 0);
+            let tenant = Tenant::default();
+            let ids = SpanIds { trace: [1; 16], span: end_ms.to_be_bytes() };
+            for group in call.aggregate().into_iter().chain([inbound]) {
+                let of_tenant = self.exemplars.entry(tenant.clone()).or_default();
+                let exemplars = of_tenant.entry(group.id(&tenant)).or_default();
+                exemplars.add(Exemplar::of_call(ids, end_ms - 1));
+            }
+        }
+    }
+
+    fn count(&mut self, group: &Group, end_ms: i64, spans: u32, duration_ms: u64) {
+        let tenant = Tenant::default();
+        let layout = Layout::default();
+        let groups = &mut self.deltas.tenant(&tenant).layout(layout.id(), &layout).groups;
+        let content = groups
+            .entry(group.id(&tenant))
+            .or_insert_with(|| GroupContent { group: group.clone(), windows: BTreeMap::new() });
+        let delta = content.windows.entry(WindowEnd(end_ms)).or_default();
+        for _ in 0..spans {
+            delta.observe(&layout, duration_ms * 1_000_000);
+        }
+        if !group.family.has_histogram() {
+            delta.buckets.clear();
+        }
+    }
+
+    async fn store(self) -> SpanSeries {
+        let options = tributary_store::Options { shards: 1, ..Default::default() };
+        let (store, handle) =
+            ReplicatedStore::open_alone(&MemoryDisk::new(), options).await.unwrap();
+        let (keep, shutdown) = Shutdown::channel();
+        tokio::spawn(async move {
+            store.run(shutdown).await;
+            drop(keep);
+        });
+        let producer = ProducerId { edge: EdgeId([1; 16]), boot: BootId([1; 8]) };
+        let deltas = self.deltas.with_aggregates();
+        let batch = DeltaBatch {
+            producer,
+            shard: ShardId(0),
+            seq: Seq(1),
+            digest: Digest(deltas.digest()),
+            watermark_ms: END_MS,
+            payload: deltas.encode().into(),
+        };
+        let payload = encode_exemplars(&self.exemplars).into();
+        for message in
+            [ProducerMessage::Batch(batch), ProducerMessage::Exemplars { producer, payload }]
+        {
+            assert_eq!(handle.propose(ShardId(0), message).await, Ok(Ack::Applied));
+        }
+        SpanSeries::new(handle, Options::default(), Arc::new(ManualClock::at_ms(END_MS)))
+    }
+}
