@@ -152,8 +152,8 @@ fn alerts(Class { objective, matcher }: &Class, naming: &Naming) -> [Value; 2] {
             Some(_) => format!("{long} * on ({service}) {}", seen("")),
         };
         format!(
-            "({long} > {burn_rate} * {allowed} and {short} > {burn_rate} * {allowed} \
-             and on ({service}) round({bad}) >= {LEAST_BAD_REQUESTS})"
+            "{long} > {burn_rate} * {allowed} and {short} > {burn_rate} * {allowed} \
+             and on ({service}) round({bad}) >= {LEAST_BAD_REQUESTS}"
         )
     };
     let bad = objective.within_ms.map_or("fail".into(), |within_ms| {
@@ -165,17 +165,17 @@ fn alerts(Class { objective, matcher }: &Class, naming: &Naming) -> [Value; 2] {
         ""
     };
     ALERTS.map(|(severity, pairs)| {
-        // The alert has the value of the first pair that fires.
-        let [first, second] = pairs;
-        let is_first = format!(
-            r#"printf "%s and on ({service}) slo:requests:rate5m{{{service}=%q}}" {} $labels.{service} | query"#,
-            Value::from(condition(first))
-        );
-        let window = format!("{{{{ if {is_first} }}}}{}{{{{ else }}}}{}{{{{ end }}}}", first.0, second.0);
+        // The alert has the value and the long window of the first pair that fires. The window is
+        // a label of the result, because a query in a template would run once for each alert. The
+        // rule removes that label, so that the alert stays the same if the other pair takes over.
+        let with_window = |pair: WindowPair| {
+            format!(r#"label_replace({}, "window", "{}", "", "")"#, condition(pair), pair.0)
+        };
+        let window = "{{ $labels.window }}";
         json!({
             "alert": "ErrorBudgetBurn",
-            "expr": pairs.map(condition).join(" or "),
-            "labels": { "severity": severity, "slo": slo },
+            "expr": pairs.map(with_window).join(&format!(" or on ({service}) ")),
+            "labels": { "severity": severity, "slo": slo, "window": "" },
             "annotations": {
                 "summary": format!("{{{{ $labels.{service} }}}} is using up its error budget for {slo}"),
                 "description": format!("{{{{ $value | humanizePercentage }}}} of its requests of the last {window} {bad}, and the objective allows {{{{ {allowed} | humanizePercentage }}}}.{derived}"),
