@@ -1,6 +1,7 @@
 //! The evaluator's work for SLOs besides their rules: it derives their default thresholds, and
 //! names incidents in their notifications.
 
+use std::collections::BTreeSet;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use futures::FutureExt;
 use thiserror::Error;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
-use tributary_explain::{Period, Reader, explain};
+use tributary_explain::{Incident, Period, Reader, ongoing_incidents};
 use tributary_model::Tenant;
 use tributary_query::source::SourceError;
 
@@ -32,6 +33,16 @@ enum ThresholdsError {
     Read(#[from] SourceError),
     #[error(transparent)]
     Save(#[from] RulesError),
+}
+
+#[derive(Debug, Error)]
+enum SearchError {
+    #[error(transparent)]
+    Read(#[from] SourceError),
+    #[error("it took more than {} s", INCIDENT_TIMEOUT.as_secs())]
+    Timeout,
+    #[error("it panicked; please report this bug")]
+    Panic,
 }
 
 pub(super) async fn keep_thresholds(context: Arc<Context>) -> Result<(), Deposed> {
@@ -66,7 +77,8 @@ async fn update_thresholds(context: &Context, tenant: &Tenant) -> Result<(), Thr
 }
 
 /// Gives each firing alert the annotation `incident`, if its service is part of an ongoing one.
-/// `time_ms` is that of the evaluation.
+/// `time_ms` is that of the evaluation. All SLO alerts that send notifications are in one rule
+/// group, so they share one search.
 pub(super) async fn name_incidents(
     context: &Context,
     notifications: &mut [Notification],
@@ -79,31 +91,43 @@ pub(super) async fn name_incidents(
     let Some(tenant) = firing.first().map(|notification| notification.tenant.clone()) else {
         return;
     };
-    let naming = &context.rules.options.naming;
-    let source = &context.source;
-    let matchers = Vec::new();
+    let label = &context.rules.options.naming.service;
+    let service_of =
+        |notification: &Notification| notification.labels.get(label).unwrap_or_default().to_owned();
+    let services = firing.iter().map(|notification| service_of(notification)).collect();
+    let incidents = match search_incidents(context, &tenant, &services, time_ms).await {
+        Ok(incidents) => incidents,
+        Err(error) => {
+            let alerts = firing.len();
+            warn!(%tenant, alerts, %error, "the search for incidents failed, so SLO alerts are sent without them");
+            return;
+        }
+    };
+    for notification in firing {
+        let service = service_of(notification);
+        let own = incidents.iter().filter(|incident| incident.services.contains(&service));
+        let texts = Vec::from_iter(own.map(|incident| &*incident.text));
+        notification.annotations.set("incident", texts.join("\n"));
+    }
+}
+
+async fn search_incidents(
+    context: &Context,
+    tenant: &Tenant,
+    services: &BTreeSet<String>,
+    time_ms: i64,
+) -> Result<Vec<Incident>, SearchError> {
     let reader = Reader {
-        source,
-        tenant: &tenant,
-        naming,
-        matchers,
+        source: &context.source,
+        tenant,
+        naming: &context.rules.options.naming,
+        matchers: Vec::new(),
         complete_to_ms: time_ms,
         warnings: Default::default(),
     };
     let period = Period { start_ms: time_ms - INCIDENT_RANGE_MS, end_ms: time_ms };
-    // The notifications must be sent even if the search fails or panics.
-    let search = AssertUnwindSafe(explain(&reader, None, period, None)).catch_unwind();
-    let Ok(Ok(Ok(found))) = timeout(INCIDENT_TIMEOUT, search).await else {
-        return;
-    };
-    for notification in firing {
-        let service = notification.labels.get(&naming.service).unwrap_or_default();
-        let own = found
-            .incidents
-            .iter()
-            .filter(|incident| incident.until.is_none() && incident.services.contains(service));
-        notification
-            .annotations
-            .set("incident", Vec::from_iter(own.map(|incident| &*incident.text)).join("\n"));
-    }
+    // The notifications must be sent even if the search panics.
+    let search = AssertUnwindSafe(ongoing_incidents(&reader, services, period)).catch_unwind();
+    let ended = timeout(INCIDENT_TIMEOUT, search).await.map_err(|_| SearchError::Timeout)?;
+    Ok(ended.map_err(|_| SearchError::Panic)??)
 }
