@@ -1,4 +1,4 @@
-//! `slos`: the error budgets of a tenant's services.
+//! `slos`: the error budgets of a tenant's services, or of the one that `service` names.
 
 use std::collections::BTreeSet;
 
@@ -54,8 +54,9 @@ pub(crate) async fn budgets(api: TenantApi, parameters: Parameters) -> Result<Re
     let objectives = storage.rules.objectives(tenant);
     let objectives =
         objectives.map_err(|error| ApiError::new(ApiErrorKind::Internal, error.to_string()))?;
-    let (budgets, warnings) =
-        Box::pin(slo::budgets(api.source(), tenant, &storage.naming, &objectives, to_ms)).await?;
+    let service = parameters.all("service").next();
+    let read = slo::budgets(api.source(), tenant, &storage.naming, &objectives, service, to_ms);
+    let (budgets, warnings) = Box::pin(read).await?;
     let mut infos = BTreeSet::new();
     let objectives = Vec::from_iter(budgets.iter().map(|budget| {
         let Budget { service, objective, requests, bad, bad_range: [least, most], seen } = budget;

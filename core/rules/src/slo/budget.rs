@@ -7,7 +7,7 @@ use tributary_proto::DAY_MS;
 use tributary_query::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SeriesSource, SourceError,
 };
-use tributary_query::{FineHistogram, FineHistograms, HistogramSeries, Steps};
+use tributary_query::{FineHistogram, FineHistograms, HistogramSum, Steps};
 use tributary_store::{MatchOp, Matcher};
 
 use super::{FAILED, Objective, Objectives, nanoseconds};
@@ -37,96 +37,81 @@ impl Budget {
     }
 }
 
-/// Returns the budgets of the period that ends at `to_ms`, and the warnings of the source.
+/// Returns the budgets of all services or of one, in the period that ends at `to_ms`, and the
+/// warnings of the source. One pass over the aggregates gives all of their counts.
 pub async fn budgets(
     source: &dyn SeriesSource,
     tenant: &Tenant,
     naming: &Naming,
     objectives: &Objectives,
+    service: Option<&str>,
     to_ms: i64,
 ) -> Result<(Vec<Budget>, Vec<String>), SourceError> {
-    let request = |metric: &str, label: &str| {
-        let matchers = [(METRIC_NAME, MatchOp::Equal, metric), (NESTED, MatchOp::Equal, "")];
-        let mut by = vec![naming.service.clone(), label.into()];
-        by.sort();
-        AggregateRequest {
-            tenant: tenant.clone(),
-            matchers: matchers
-                .map(|(name, op, value)| Matcher::new(name, op, value).expect("valid"))
-                .into(),
-            steps: Steps { start: to_ms, end: to_ms, step: 1 },
-            offset: 0,
-            function: SampleFunction::Count { range_ms: PERIOD_MS },
-            aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping: Grouping::By(by) }),
-            only_complete: false,
+    let buckets = naming.metric(&Family::Spans, Metric::Buckets);
+    let of_service = service.map(|service| (&*naming.service, service));
+    let matchers = [(METRIC_NAME, &*buckets), (NESTED, "")]
+        .into_iter()
+        .chain(of_service)
+        .map(|(name, value)| Matcher::new(name, MatchOp::Equal, value).expect("it is no pattern"))
+        .collect();
+    let mut by = vec![naming.service.clone(), naming.status.clone()];
+    by.sort();
+    let request = AggregateRequest {
+        tenant: tenant.clone(),
+        matchers,
+        steps: Steps { start: to_ms, end: to_ms, step: 1 },
+        offset: 0,
+        function: SampleFunction::Increase { range_ms: PERIOD_MS },
+        aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping: Grouping::By(by) }),
+        only_complete: false,
+    };
+    let found = source.fine_histograms(&request).await?;
+    let mut services = BTreeMap::<&str, Requests>::new();
+    for series in found.series.iter().filter(|series| series.calls[0] > 0.0) {
+        let service = series.labels.get(&naming.service).unwrap_or_default();
+        let requests = services.entry(service).or_default();
+        series.map_total(|histogram| requests.latencies.add(histogram));
+        requests.seen += series.seen[0];
+        if series.labels.get(&naming.status) == Some(FAILED) {
+            requests.failed += series.calls[0];
         }
-    };
-    let has_samples = || {
-        SourceError::Store("budgets are counted from spans, but the span metrics also have written samples: delete them".into())
-    };
-    let calls =
-        source.aggregate(&request(&naming.calls, &naming.status)).await?.ok_or_else(has_samples)?;
-    let latencies = source
-        .fine_histograms(&request(&naming.metric(&Family::Spans, Metric::Buckets), "le"))
-        .await?
-        .ok_or_else(has_samples)?;
-    let mut services = BTreeMap::<&str, Requests<'_>>::new();
-    for (labels, calls) in calls.labels.iter().zip(calls.values) {
-        let requests = services.entry(labels.get(&naming.service).unwrap_or_default()).or_default();
-        requests.all += calls;
-        requests.failed += if labels.get(&naming.status) == Some(FAILED) { calls } else { 0.0 };
-    }
-    for series in &latencies.series {
-        services
-            .entry(series.labels.get(&naming.service).unwrap_or_default())
-            .or_default()
-            .latency = Some(series);
     }
     let mut budgets = Vec::new();
-    for (service, Requests { all, failed, latency }) in services {
-        let seen = latency.map_or(all, |series| series.seen.iter().sum());
+    for (service, Requests { latencies, failed, seen }) in services {
+        let histogram = latencies.histogram();
         for objective in objectives.of(service) {
-            let (requests, bad, bad_range) = match (objective.within_ms, latency) {
-                (None, _) => (all, failed, [failed; 2]),
-                (Some(within_ms), Some(series)) => series.map_total(|histogram| {
-                    count_slow(histogram, nanoseconds(within_ms), &latencies, naming)
-                }),
-                (Some(_), None) => continue,
+            let (bad, bad_range) = match objective.within_ms {
+                None => (failed, [failed; 2]),
+                Some(within_ms) => count_slow(histogram, nanoseconds(within_ms), &found, naming),
             };
-            budgets.extend((requests > 0.0).then(|| Budget {
-                service: service.into(),
-                objective,
-                requests,
-                bad,
-                bad_range,
-                seen,
-            }));
+            let requests = histogram.calls();
+            let service = service.into();
+            budgets.push(Budget { service, objective, requests, bad, bad_range, seen });
         }
     }
-    Ok((budgets, calls.warnings))
+    Ok((budgets, found.warnings))
 }
 
 /// The requests of one service.
 #[derive(Default)]
-struct Requests<'a> {
-    all: f64,
+struct Requests {
+    latencies: HistogramSum,
     failed: f64,
-    latency: Option<&'a HistogramSeries>,
+    seen: f64,
 }
 
-/// Returns the number of requests, that of the slow ones, and the range in which the latter lies
-/// for certain.
+/// Returns the number of slow requests, and the range in which it lies for certain.
 fn count_slow(
     histogram: FineHistogram<'_>,
     within_ns: u64,
     of: &FineHistograms,
     naming: &Naming,
-) -> (f64, f64, [f64; 2]) {
+) -> (f64, [f64; 2]) {
     let bounds_ns: &[u64] = if of.has_exact_bounds { &of.bounds_ns[..] } else { &[] };
     let exact = GRID_NS.iter().chain(bounds_ns).copied();
     let below = exact.clone().filter(|bound| *bound <= within_ns).max();
     let above = exact.filter(|bound| *bound >= within_ns).min();
     let slower = |ns: u64| histogram.calls_above(ns as f64 / naming.unit_ns as f64);
     let [least, most] = [above.map_or(0.0, slower), below.map_or(histogram.calls(), slower)];
-    (histogram.calls(), slower(within_ns).round().max(least).min(most), [least, most])
+    (slower(within_ns).round().max(least).min(most), [least, most])
 }

@@ -3,12 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use futures::future::try_join;
 use tributary_model::{Family, METRIC_NAME, Metric, NESTED, Naming, Tenant};
 use tributary_query::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SeriesSource, SourceError,
 };
-use tributary_query::{HistogramSeries, Steps};
+use tributary_query::{Statistic, Steps};
 use tributary_store::{MatchOp, Matcher};
 
 use super::USUAL_WITHIN_MS;
@@ -37,54 +36,81 @@ pub(crate) async fn derive_thresholds(
     present: &Thresholds,
     now_ms: i64,
 ) -> Result<Thresholds, SourceError> {
-    let read = |step_ms, hours| p99s_ms(source, (tenant, naming), now_ms, step_ms, hours * HOUR_MS);
-    let (by_hour, recent) =
-        try_join(read(HOUR_MS, HISTORY_HOURS), read(SHORT_STEP_MS, YOUNG_HOURS)).await?;
-    let Some((by_hour, mut recent)) = by_hour.zip(recent) else { return Ok(present.clone()) };
-    let thresholds = by_hour.into_iter().filter_map(|(service, by_hour)| {
-        let of_young = recent
-            .remove(&service)
-            .filter(|recent| !recent.is_empty() && by_hour.len() < YOUNG_HOURS as usize);
-        let threshold_ms =
-            threshold_ms(of_young.unwrap_or(by_hour), present.get(&service).copied())?;
+    let history = History { source, tenant, naming, now_ms };
+    let Some(mut p99s_ms) = history.p99s_ms(None, HOUR_MS, HISTORY_HOURS).await? else {
+        return Ok(present.clone());
+    };
+    let is_young = |hours: &[f64]| (1..YOUNG_HOURS as usize).contains(&hours.len());
+    let young = p99s_ms.iter().filter(|(_, hours)| is_young(hours));
+    let young = Vec::from_iter(young.map(|(service, _)| regex::escape(service)));
+    if !young.is_empty() {
+        // If the names are too many for a matcher, all services are read.
+        let matcher = Matcher::new(&naming.service, MatchOp::Regex, young.join("|")).ok();
+        let Some(recent) = history.p99s_ms(matcher, SHORT_STEP_MS, YOUNG_HOURS).await? else {
+            return Ok(present.clone());
+        };
+        for (service, steps) in recent.into_iter().filter(|(_, steps)| !steps.is_empty()) {
+            if let Some(hours) = p99s_ms.get_mut(&service).filter(|hours| is_young(hours)) {
+                *hours = steps;
+            }
+        }
+    }
+    let thresholds = p99s_ms.into_iter().filter_map(|(service, p99s_ms)| {
+        let threshold_ms = threshold_ms(p99s_ms, present.get(&service).copied())?;
         (service.len() <= MAX_NAME_BYTES).then_some((service, threshold_ms))
     });
     Ok(thresholds.take(MAX_SERVICES).collect())
 }
 
-/// The p99 of each service in each step in which it had requests. `None` if some data is missing.
-async fn p99s_ms(
-    source: &dyn SeriesSource,
-    (tenant, naming): (&Tenant, &Naming),
+/// The requests of a tenant up to a time.
+struct History<'a> {
+    source: &'a dyn SeriesSource,
+    tenant: &'a Tenant,
+    naming: &'a Naming,
     now_ms: i64,
-    step_ms: i64,
-    length_ms: i64,
-) -> Result<Option<BTreeMap<String, Vec<f64>>>, SourceError> {
-    let buckets = naming.metric(&Family::Spans, Metric::Buckets);
-    let matchers = [(METRIC_NAME, MatchOp::Equal, &*buckets), (NESTED, MatchOp::Equal, "")];
-    let end = (now_ms / step_ms + 1) * step_ms;
-    let request = AggregateRequest {
-        tenant: tenant.clone(),
-        matchers: matchers
-            .map(|(name, op, value)| Matcher::new(name, op, value).expect("valid"))
-            .into(),
-        steps: Steps { start: end - length_ms, end, step: step_ms },
-        offset: 0,
-        function: SampleFunction::Count { range_ms: step_ms },
-        aggregation: Some(Aggregation {
-            op: AggregateOp::Sum,
-            grouping: Grouping::By(vec![naming.service.clone()]),
-        }),
-        only_complete: false,
-    };
-    let found = source.fine_histograms(&request).await?.filter(|found| found.warnings.is_empty());
-    let of_service = |series: &HistogramSeries| {
-        let mut p99s_ms =
-            series.map_steps(|histogram| histogram.quantile(0.99) * naming.unit_ns as f64 / 1e6);
-        p99s_ms.retain(|p99_ms| p99_ms.is_finite());
-        Some((series.labels.get(&naming.service)?.to_owned(), p99s_ms))
-    };
-    Ok(found.map(|found| found.series.iter().filter_map(of_service).collect()))
+}
+
+impl History<'_> {
+    /// The p99 of each service in each step of the last hours in which it had requests. `None` if
+    /// some data is missing. The steps are aligned, so that the shards serve them from summaries.
+    async fn p99s_ms(
+        &self,
+        services: Option<Matcher>,
+        step_ms: i64,
+        hours: i64,
+    ) -> Result<Option<BTreeMap<String, Vec<f64>>>, SourceError> {
+        let naming = self.naming;
+        let buckets = naming.metric(&Family::Spans, Metric::Buckets);
+        let matchers = [(METRIC_NAME, &*buckets), (NESTED, "")].map(|(name, value)| {
+            Matcher::new(name, MatchOp::Equal, value).expect("it is no pattern")
+        });
+        let end = (self.now_ms / step_ms + 1) * step_ms;
+        let request = AggregateRequest {
+            tenant: self.tenant.clone(),
+            matchers: matchers.into_iter().chain(services).collect(),
+            steps: Steps { start: end - hours * HOUR_MS, end, step: step_ms },
+            offset: 0,
+            function: SampleFunction::Increase { range_ms: step_ms },
+            aggregation: Some(Aggregation {
+                op: AggregateOp::Sum,
+                grouping: Grouping::By(vec![naming.service.clone()]),
+            }),
+            only_complete: false,
+        };
+        let found = self.source.statistic(&request, Statistic::Quantile(0.99)).await?;
+        let Some(found) = found.filter(|found| found.warnings.is_empty()) else { return Ok(None) };
+        let steps = (hours * HOUR_MS / step_ms + 1) as usize;
+        let rows = found.values.chunks(steps).zip(found.present.chunks(steps));
+        let unit_ms = naming.unit_ns as f64 / 1e6;
+        let mut by_service = BTreeMap::new();
+        for (labels, (p99s, present)) in found.labels.iter().zip(rows) {
+            let Some(service) = labels.get(&naming.service) else { continue };
+            let known =
+                p99s.iter().zip(present).filter(|(p99, present)| **present && p99.is_finite());
+            by_service.insert(service.into(), known.map(|(p99, _)| p99 * unit_ms).collect());
+        }
+        Ok(Some(by_service))
+    }
 }
 
 /// The usual p99 is the median of those of all steps, so an incident does not become normal unless

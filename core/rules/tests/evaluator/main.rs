@@ -286,9 +286,10 @@ async fn budgets_are_exact_counts_and_few_failures_raise_no_alert() {
 
     let naming = Naming::default();
     let objectives = world.core.rules.objectives(&tenant).unwrap();
-    let (budgets, _) = slo::budgets(&world.core.series, &tenant, &naming, &objectives, START_MS)
-        .await
-        .expect("reads");
+    let (budgets, _) =
+        slo::budgets(&world.core.series, &tenant, &naming, &objectives, None, START_MS)
+            .await
+            .expect("reads");
     let of_pay = budgets.iter().filter(|budget| budget.service == "pay");
     assert_eq!(
         Vec::from_iter(of_pay.map(|budget| (budget.requests, budget.bad, budget.allowed()))),
@@ -357,7 +358,7 @@ async fn a_slow_service_gets_a_threshold_of_its_own_unless_one_is_given() {
     world.until(30).await;
     let objectives = world.core.rules.objectives(&tenant).unwrap();
     let (budgets, _) =
-        slo::budgets(&world.core.series, &tenant, &Naming::default(), &objectives, START_MS)
+        slo::budgets(&world.core.series, &tenant, &Naming::default(), &objectives, None, START_MS)
             .await
             .unwrap();
     let of_latency = budgets
