@@ -73,7 +73,7 @@ class Service(Page):
             self.load_tables,
             self.load_instances,
             partial(self.get, "rules", type="alert"),
-            partial(self.get, "slos"),
+            partial(self.get, "slos", service=self.service),
             partial(self.get, "causes", service=self.service, **self.period),
         )
         if causes["offset"]:
@@ -122,8 +122,8 @@ class Service(Page):
         self.get("query_exemplars", query=f"{CALLS}{{{matchers}}}", **self.period)
 
     def load_tables(self):
-        """The tables of operations wait for the overview, which says whether there is a change to compare."""
-        self.get("services", **self.period)
+        """The tables of operations wait for the service's overview, which says whether there is a change."""
+        self.get("services", service=self.service, **self.period)
         together(self.load_operations, self.load_dependencies)
 
     def load_operations(self):

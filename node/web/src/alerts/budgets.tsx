@@ -5,9 +5,10 @@ import type { ErrorBudget, ErrorBudgets } from "../core/responses";
 import { parseDuration } from "../core/time";
 import { describeSampling } from "../start/services";
 
-export function useBudgets() {
-  return useLoad("budgets", async (signal) => {
-    const { data, infos = [] } = await api<ErrorBudgets>("slos", {}, { signal, maxAge: 60 });
+/** The budgets of one service, or of all. */
+export function useBudgets(service?: string) {
+  return useLoad(["budgets", service], async (signal) => {
+    const { data, infos = [] } = await api<ErrorBudgets>("slos", { service }, { signal, maxAge: 60 });
     return { budgets: data.objectives, infos };
   });
 }

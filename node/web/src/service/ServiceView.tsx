@@ -33,7 +33,7 @@ export function ServiceView() {
   const causes = useExplanation(service);
   const exemplars = useExemplars(scope);
   const offset = causes.data?.offset ?? undefined;
-  const { data: overview, error: overviewError, isStale } = useOverview();
+  const { data: overview, error: overviewError, isStale } = useOverview(service);
   const comparison = overview ? comparisonOf(service, overview) : undefined;
   return (
     <>
@@ -68,7 +68,7 @@ export function ServiceView() {
 }
 
 function Heading({ service, row }: { service: string; row?: Service }) {
-  const budgets = useBudgets().data?.budgets.filter((budget) => budget.service === service) ?? [];
+  const budgets = useBudgets(service).data?.budgets.filter((budget) => budget.service === service) ?? [];
   return (
     <div class="service-head">
       <h1>{service || "(no name)"}</h1>

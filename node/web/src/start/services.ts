@@ -7,9 +7,11 @@ import { now } from "../core/status";
 import { DAY, HOUR, period } from "../core/time";
 import { ongoingFirst } from "./changes";
 
-export function useOverview() {
-  return useLoad("services", async (signal) => {
-    const { data, warnings } = await api<Overview>("services", { ...period.value, match: regionMatch() }, { signal });
+/** With a service, the overview has only that service, its neighbours and its incidents. */
+export function useOverview(service?: string) {
+  return useLoad(["services", service], async (signal) => {
+    const parameters = { service, ...period.value, match: regionMatch() };
+    const { data, warnings } = await api<Overview>("services", parameters, { signal });
     return { ...data, incidents: data.incidents.sort(ongoingFirst), warnings };
   });
 }
