@@ -296,6 +296,12 @@ async fn budgets_are_exact_counts_and_few_failures_raise_no_alert() {
         [(1000.0, 23.0, 1.0), (1000.0, 7.0, 10.0)]
     );
 
+    let (of_mail, _) =
+        slo::budgets(&world.core.series, &tenant, &naming, &objectives, Some("mail"), START_MS)
+            .await
+            .expect("reads");
+    assert_eq!(of_mail, budgets[..2]);
+
     let firing = |group| {
         let group = world.group(group);
         let rules = group.scheduled.group.rules.iter().filter_map(|rule| group.state.of(rule));
@@ -314,6 +320,23 @@ async fn budgets_are_exact_counts_and_few_failures_raise_no_alert() {
         notified.len() == 2 && notified[0].2.contains("40% of its requests of the last 1h fail"),
         "{notified:?}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn alerts_name_the_window_that_fires_without_a_query_of_their_own() {
+    let mut world = World::with("").await;
+    world.core.rules.apply_objectives(&Tenant::default(), "latency: off".into()).await.unwrap();
+    let at = |service, end_s, failed| Spans { service, end_s, fast: 60, slow: 0, failed };
+    // The failures of `earlier` are within the last 30 minutes, but not within the last five.
+    world.deliver(1, [at("earlier", -900, 20), at("earlier", 0, 0), at("now", 0, 20)], 10).await;
+    world.until(10).await;
+    let group = world.group("alerts without notifications");
+    let critical = group.state.of(&group.scheduled.group.rules[0]).unwrap();
+    let windows = critical.alerts.iter().map(|alert| {
+        assert_eq!(alert.labels.get("window"), None);
+        [alert.labels.get("service_name").unwrap(), alert.annotations.get("window").unwrap()]
+    });
+    assert_eq!(Vec::from_iter(windows), [["earlier", "6h"], ["now", "1h"]]);
 }
 
 #[tokio::test(start_paused = true)]
