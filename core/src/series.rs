@@ -5,7 +5,6 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::sync::oneshot;
-use tracing::{Instrument, debug_span};
 use tributary_proto::{Clock, ShardId};
 use tributary_query::span_series::{Options, SpanSeries};
 use tributary_raft::{Cluster, ReplicationError, ShardReader};
@@ -43,9 +42,8 @@ impl ShardReader for Reader {
     async fn read(&self, shards: Vec<ShardId>, request: Bytes) -> Result<Bytes, ReplicationError> {
         let series = self.series.clone();
         let (answer, answered) = oneshot::channel();
-        let span = debug_span!(target: "tributary::query", "read_for_core", shards = shards.len());
         let read = async move { drop(answer.send(series.answer_node(&shards, &request).await)) };
-        (self.executor)(Box::pin(read.instrument(span))).await;
+        (self.executor)(Box::pin(read)).await;
         let response = answered.await.map_err(|_| ReplicationError::Stopping)?;
         response.map(Bytes::from).map_err(ReplicationError::Read)
     }

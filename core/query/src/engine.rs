@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use promql_parser::parser::value::ValueType;
 use tokio::sync::Mutex;
+use tracing::debug_span;
 use tributary_access::{Share, Slot};
 use tributary_model::{Labels, Tenant};
 use tributary_store::Matcher;
@@ -24,6 +25,7 @@ use crate::memory::MemoryCheck;
 use crate::options::Options;
 use crate::parse::parse;
 use crate::plan::{KeptFirst, Plan, compile};
+use crate::report::TARGET;
 use crate::source::{Grouping, MAX_HOLD_MS, Selection, Series, SeriesSource, TimeMs};
 use crate::steps::Steps;
 
@@ -60,11 +62,14 @@ impl Engine {
         Box::pin(async move {
             let steps = Steps::instant(time);
             steps.check(self.options.max_points)?;
+            let parsing = debug_span!(target: TARGET, "parse");
             let expr = parse(query)?;
             let plan = compile(&expr, steps)?;
+            drop(parsing);
             let sorted_by = plan.sorted_by.clone();
             let work = Work::new(&self.options, source, tenant, params);
             let (outcome, notes) = work.evaluate(plan, steps).await?;
+            let _sorting = debug_span!(target: TARGET, "sort");
             let value = match outcome {
                 Outcome::Text(text) => Value::String(time, text),
                 Outcome::Matrix(matrix) => Value::Matrix(matrix),
@@ -88,6 +93,7 @@ impl Engine {
     ) -> BoxFuture<'a, Result<QueryResult, Error>> {
         Box::pin(async move {
             steps.check(self.options.max_points)?;
+            let parsing = debug_span!(target: TARGET, "parse");
             let expr = parse(query)?;
             match expr.value_type() {
                 ValueType::Matrix => return Err(Error::RangeQueryType("range vector")),
@@ -95,9 +101,11 @@ impl Engine {
                 ValueType::Scalar | ValueType::Vector => {}
             }
             let plan = compile(&expr, steps)?;
+            drop(parsing);
             let sorts = plan.sorts;
             let work = Work::new(&self.options, source, tenant, params);
             let (outcome, mut notes) = work.evaluate(plan, steps).await?;
+            let _sorting = debug_span!(target: TARGET, "sort");
             if sorts {
                 notes.ineffective_sort();
             }
@@ -214,6 +222,7 @@ impl<'a> Work<'a> {
                 only_complete: !self.params.latency_offset_zero,
             };
             let (mut data, mut notes) = fetcher.fetch(&plan.selectors).await?;
+            let _evaluating = debug_span!(target: TARGET, "evaluate");
             for (index, series, found) in subqueries {
                 self.meter.take(series.iter().map(Series::size).sum())?;
                 data[index] = Selected::Samples(prepare(series, true, &mut notes)?.into());

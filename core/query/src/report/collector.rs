@@ -153,7 +153,12 @@ impl Visit for RunningRead {
         let text = || abbreviated(format_args!("{value:?}"), MAX_TEXT_BYTES);
         match field.name() {
             "selector" => self.report.selector = text(),
-            "source" => self.report.source = Some(text()),
+            "source" => {
+                // The reason for an earlier source no longer applies.
+                self.report.source = Some(text());
+                self.report.reason = None;
+                self.report.label = None;
+            }
             "reason" => self.report.reason = Some(text()),
             "label" => self.report.label = Some(text()),
             _ => {}

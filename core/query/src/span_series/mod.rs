@@ -36,6 +36,7 @@ mod nodes;
 mod reading;
 mod requested_series;
 mod resolution;
+mod select_span;
 mod service_graph;
 mod shard_reader;
 mod statistics;
@@ -50,6 +51,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::{BoxFuture, try_join, try_join_all};
 use thiserror::Error;
+use tracing::{Instrument, debug, debug_span};
 use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_model::{Naming, Tenant};
 use tributary_proto::{Clock, EdgeId, OtherNodes};
@@ -63,6 +65,7 @@ use self::requested_series::RequestedSeries;
 use self::shard_reader::ShardReader;
 use crate::fine::{FineHistograms, Statistic};
 use crate::memory::{MemoryCheck, POINT_BYTES};
+use crate::report::{TARGET, current_counters};
 use crate::source::{
     AggregateRequest, AggregatedSeries, ExemplarSet, LabelsRequest, ListedLabels, Selection,
     Series, SeriesSet, SeriesSource, SourceError,
@@ -142,7 +145,7 @@ impl SpanSeries {
     }
 
     /// Lets the views of one selection load as many bytes of labels and samples as a query may
-    /// have.
+    /// have, and has their reads counted in the query's report.
     fn limit_reads(&self, views: &mut [View]) {
         let Options { max_points, memory, .. } = self.options.clone();
         let loaded = AtomicUsize::new(0);
@@ -157,9 +160,17 @@ impl SpanSeries {
             memory.check().map_err(|denied| denied.0)
         });
         views.iter_mut().for_each(|view| view.set_budget(budget.clone()));
+        if let Some(counters) = current_counters() {
+            views.iter_mut().for_each(|view| view.set_counters(counters.clone()));
+        }
     }
 
     async fn read(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
+        if selects_span_metrics(&selection.matchers, &self.options.naming) {
+            let reason = "the samples of each series are needed, as for most functions other than \
+                          `rate` and `increase`, and always with `query.prometheus_semantics`";
+            debug!(target: TARGET, source = "label sets", reason, "reading");
+        }
         let shards = self.open_shards(selection).await?;
         let requested_to = selection.end.min(self.clock.now_ms());
         let lag = Lag::of(shards.completeness(), requested_to, &self.options);
@@ -229,7 +240,9 @@ impl SpanSeries {
             };
             async move { reader.run().await }
         });
-        let series = try_join_all(shards).await?.into_iter().flatten().collect();
+        let of_shards =
+            try_join_all(shards).instrument(debug_span!(target: TARGET, "read")).await?;
+        let series = of_shards.into_iter().flatten().collect();
         let has_span_metrics = has_span_metrics.into_inner();
         Ok(PartOfSeries { series, has_span_metrics })
     }
@@ -238,7 +251,8 @@ impl SpanSeries {
 #[async_trait]
 impl SeriesSource for SpanSeries {
     async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
-        with_retries(|| Box::pin(self.read_with_delta_histograms(selection))).await
+        let span = select_span::of_matchers("", &selection.matchers);
+        with_retries(|| Box::pin(self.read_with_delta_histograms(selection))).instrument(span).await
     }
 
     fn computes(&self, request: &AggregateRequest) -> bool {
@@ -246,18 +260,21 @@ impl SeriesSource for SpanSeries {
     }
 
     async fn select_stored(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
-        with_retries(|| Box::pin(self.read_stored(selection))).await
+        let span = select_span::of_matchers("stored samples of ", &selection.matchers);
+        with_retries(|| Box::pin(self.read_stored(selection))).instrument(span).await
     }
 
     async fn aggregate(&self, request: &AggregateRequest) -> Result<AggregatedSeries, SourceError> {
-        with_retries(|| Box::pin(self.read_aggregate(request))).await
+        let span = select_span::of_request("", request);
+        with_retries(|| Box::pin(self.read_aggregate(request))).instrument(span).await
     }
 
     async fn fine_histograms(
         &self,
         request: &AggregateRequest,
     ) -> Result<FineHistograms, SourceError> {
-        with_retries(|| Box::pin(self.read_fine_histograms(request))).await
+        let span = select_span::of_request("fine buckets of ", request);
+        with_retries(|| Box::pin(self.read_fine_histograms(request))).instrument(span).await
     }
 
     async fn statistic(
@@ -265,19 +282,23 @@ impl SeriesSource for SpanSeries {
         request: &AggregateRequest,
         statistic: Statistic,
     ) -> Result<Option<AggregatedSeries>, SourceError> {
-        with_retries(|| Box::pin(self.read_statistic(request, statistic))).await
+        let span = select_span::of_request("fine buckets of ", request);
+        with_retries(|| Box::pin(self.read_statistic(request, statistic))).instrument(span).await
     }
 
     async fn labels(&self, request: &LabelsRequest) -> Result<ListedLabels, SourceError> {
-        with_retries(|| Box::pin(self.list_with_service_graph(request))).await
+        let span = select_span::of_matchers("labels of ", &request.selection.matchers);
+        with_retries(|| Box::pin(self.list_with_service_graph(request))).instrument(span).await
     }
 
     async fn exemplars(&self, selection: &Selection) -> Result<ExemplarSet, SourceError> {
-        with_retries(|| Box::pin(self.read_exemplars(selection))).await
+        let span = select_span::of_matchers("exemplars of ", &selection.matchers);
+        with_retries(|| Box::pin(self.read_exemplars(selection))).instrument(span).await
     }
 
     async fn call_exemplars(&self, selection: &Selection) -> Result<ExemplarSet, SourceError> {
-        with_retries(|| Box::pin(self.read_call_exemplars(selection))).await
+        let span = select_span::of_matchers("exemplars of calls ", &selection.matchers);
+        with_retries(|| Box::pin(self.read_call_exemplars(selection))).instrument(span).await
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
+use tracing::debug;
 use tributary_model::{
     Family, GRID_NS, GroupId, Labels, METRIC_NAME, Metadata, Metric, NativeHistogram,
     SampleExemplar, SeriesId,
@@ -17,6 +18,7 @@ use super::reading::Reading;
 use super::requested_series::{GroupSeries, RequestedSeries};
 use super::{Options, store_error};
 use crate::memory::POINT_BYTES;
+use crate::report::TARGET;
 use crate::source::{Selection, Series, SourceError, TimeMs};
 
 /// The maximum number of groups whose histories are read together, for each shard.
@@ -54,6 +56,7 @@ impl ShardReader<'_> {
         let range = delta_range(self.view, self.selection, self.reading);
         if self.requested.any_span_metric() {
             for (family, groups) in self.groups(range).await? {
+                debug!(target: TARGET, label_sets = groups.len(), "found");
                 self.read_family(
                     &self.requested.series(&family, self.reading),
                     groups,
@@ -227,9 +230,9 @@ impl ShardReader<'_> {
     }
 }
 
-/// The time range of the deltas that affect samples in the selection. Earlier deltas have no samples
-/// after `start`, not even repeated ones; a delta right after the end still produces a sample one
-/// window before it.
+/// The time range of the deltas that affect samples in the selection. Earlier deltas have no
+/// samples after `start`, not even repeated ones; a delta right after the end still produces a
+/// sample one window before it.
 pub(super) fn delta_range(
     view: &View,
     Selection { tenant, start, end, .. }: &Selection,

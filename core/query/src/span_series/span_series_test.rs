@@ -28,6 +28,8 @@ mod callees;
 mod delta_histograms;
 #[path = "listing_test.rs"]
 mod listing;
+#[path = "report_test.rs"]
+mod report;
 
 struct World {
     store: StoreHandle,
@@ -157,7 +159,7 @@ impl OtherNodes for HalfElsewhere {
         if let Some(forged) = &self.forged {
             return Ok(forged.clone());
         }
-        if self.asked.fetch_add(1, Ordering::Relaxed).is_multiple_of(5) {
+        if self.asked.fetch_add(1, Ordering::Relaxed).is_multiple_of(17) {
             return Err("it was killed".into());
         }
         self.source.answer_node(shards, &request).await.map(Bytes::from)

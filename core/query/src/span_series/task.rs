@@ -6,18 +6,21 @@ use futures::future::try_join_all;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
+use tracing::Instrument;
 
 use super::Options;
 use crate::source::SourceError;
 
 /// Starts `work` at once, on a task of its own. The task ends if the returned future is dropped, as
-/// when a query is cancelled, and if the query has too much memory.
+/// when a query is cancelled, and if the query has too much memory. It runs in the caller's
+/// span, so that its work is part of the query's report.
 pub(super) fn spawn<T: Send + 'static>(
     options: &Options,
     work: impl Future<Output = T> + Send + 'static,
 ) -> impl Future<Output = Result<T, SourceError>> {
     let (send, receive) = oneshot::channel();
     let memory = options.memory.clone();
+    let work = work.in_current_span();
     let task = tokio::spawn((options.wrap_task)(Box::pin(async move {
         // The query may have ended meanwhile.
         let _ = send.send(memory.watch(work).await);
@@ -29,8 +32,8 @@ pub(super) fn spawn<T: Send + 'static>(
     }
 }
 
-/// Runs `work` for each item on up to so many tasks, and returns the results in any order. The first
-/// error ends all tasks.
+/// Runs `work` for each item on up to so many tasks, and returns the results in any order. The
+/// first error ends all tasks.
 pub(super) async fn map<I, T, W>(
     options: &Options,
     tasks: usize,

@@ -1,8 +1,8 @@
 //! Reads the shards that this node cannot read itself through other nodes.
 //!
 //! ```text
-//! 1. Open:  which data is complete, for all shards      ─▶ one completeness time for the whole answer
-//! 2. Read:  series, labels, exemplars or sums up to then ─▶ parts, which are added to those of this node
+//! 1. Open:  which data is complete, for all shards       ─▶ one completeness time for the answer
+//! 2. Read:  series, labels, exemplars or sums up to then ─▶ parts, which this node adds to its own
 //! ```
 //!
 //! A node that was found in the first step also answers the second one, so that both see the same
@@ -23,6 +23,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::{BoxFuture, try_join_all};
 use prost::Message;
+use tracing::instrument;
 use tributary_model::Tenant;
 use tributary_proto::query::{self as proto, answer, request};
 use tributary_proto::{FoundNodes, NodeResponse, OtherNodes, ShardId};
@@ -32,6 +33,7 @@ use self::answers::{AnswerError, ShardState};
 use super::reading::{ReadRequest, Reading, present_bounds, recent_bounds};
 use super::sums::{DeletedServices, NodeSums, SumsRequest};
 use super::{PartOfSeries, SpanSeries, missing};
+use crate::report::{TARGET, add_other_core};
 use crate::source::{ExemplarSet, Selection, SourceError, TimeMs};
 
 /// How often a query starts again when a node is lost.
@@ -95,6 +97,7 @@ impl SpanSeries {
     }
 
     /// Finds out which node reads which shard.
+    #[instrument(target = TARGET, name = "open", level = "debug", skip_all)]
     pub(super) async fn open_shards(
         &self,
         selection: &Selection,
@@ -274,7 +277,11 @@ fn decode<T>(
     answer: Bytes,
     read: impl FnOnce(answer::Kind) -> Result<T, AnswerError>,
 ) -> Result<T, SourceError> {
-    let converted = match proto::Answer::decode(answer).map(|answer| answer.kind) {
+    let answer = proto::Answer::decode(answer);
+    if let Ok(proto::Answer { report: Some(report), .. }) = &answer {
+        add_other_core(node, report);
+    }
+    let converted = match answer.map(|answer| answer.kind) {
         Ok(Some(answer::Kind::TooMuch(reason))) => return Err(SourceError::TooMuch(reason)),
         Ok(Some(answer::Kind::Failed(reason))) => return Err(SourceError::Store(reason)),
         Ok(Some(kind)) => match read(kind) {

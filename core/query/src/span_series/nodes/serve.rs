@@ -1,6 +1,7 @@
 //! Answers the requests of other nodes about shards of this one.
 
 use prost::Message;
+use tracing::{Instrument, debug_span};
 use tributary_model::codec::DecodeError;
 use tributary_proto::ShardId;
 use tributary_proto::link::MAX_RESPONSE_BYTES;
@@ -10,6 +11,7 @@ use tributary_store::View;
 use super::answers::{self, ShardState};
 use super::listing::answer_labels;
 use super::requests::{read_range, read_tenant};
+use crate::report::{Recording, TARGET};
 use crate::source::SourceError;
 use crate::span_series::call_exemplars::call_exemplars_in;
 use crate::span_series::exemplars::exemplars_in;
@@ -22,26 +24,11 @@ impl SpanSeries {
     /// Reads some of this node's shards for another node. The request and the answer are encoded
     /// messages of `query.proto`. An error means that another node should be asked.
     pub async fn answer_node(&self, shards: &[ShardId], request: &[u8]) -> Result<Vec<u8>, String> {
-        let mut views = self.store.views();
-        views.retain(|view| shards.contains(&view.shard()));
-        self.limit_reads(&mut views);
-        if views.len() < shards.len() {
-            return Err("this core cannot read one of the shards".into());
-        }
-        let request = proto::Request::decode(request).map_err(|error| error.to_string())?;
-        let request = request.kind.ok_or("the request is of no known kind")?;
-        let answer = task::spawn(&self.options, self.clone().answer(views, request)).await;
-        let kind = match answer {
-            Ok(Ok(kind)) => kind,
-            Ok(Err(SourceError::TooMuch(text))) | Err(SourceError::TooMuch(text)) => {
-                answer::Kind::TooMuch(text)
-            }
-            Ok(Err(SourceError::Store(text) | SourceError::Lost(text))) => {
-                answer::Kind::Failed(text)
-            }
-            Err(error) => return Err(error.to_string()),
-        };
-        let mut answer = proto::Answer { kind: Some(kind), report: None };
+        let recording =
+            Recording::start(debug_span!(target: TARGET, "read_for_core", shards = shards.len()));
+        let span = debug_span!(target: TARGET, parent: &recording.span(), "select");
+        let kind = self.read_for_node(shards, request).instrument(span).await?;
+        let mut answer = proto::Answer { kind: Some(kind), report: recording.to_message() };
         let bytes = answer.encoded_len();
         // Some bytes are left for the envelope.
         if bytes > MAX_RESPONSE_BYTES - 1024 {
@@ -51,6 +38,32 @@ impl SpanSeries {
             answer.kind = Some(answer::Kind::TooMuch(denied.0));
         }
         Ok(answer.encode_to_vec())
+    }
+
+    async fn read_for_node(
+        &self,
+        shards: &[ShardId],
+        request: &[u8],
+    ) -> Result<answer::Kind, String> {
+        let mut views = self.store.views();
+        views.retain(|view| shards.contains(&view.shard()));
+        self.limit_reads(&mut views);
+        if views.len() < shards.len() {
+            return Err("this core cannot read one of the shards".into());
+        }
+        let request = proto::Request::decode(request).map_err(|error| error.to_string())?;
+        let request = request.kind.ok_or("the request is of no known kind")?;
+        let answer = task::spawn(&self.options, self.clone().answer(views, request)).await;
+        Ok(match answer {
+            Ok(Ok(kind)) => kind,
+            Ok(Err(SourceError::TooMuch(text))) | Err(SourceError::TooMuch(text)) => {
+                answer::Kind::TooMuch(text)
+            }
+            Ok(Err(SourceError::Store(text) | SourceError::Lost(text))) => {
+                answer::Kind::Failed(text)
+            }
+            Err(error) => return Err(error.to_string()),
+        })
     }
 
     async fn answer(

@@ -81,28 +81,30 @@ impl<'a> SumsReader<'a> {
                 request.origin = Origin::Aggregates(self.shards.deletes(&self.selection, within));
                 let job =
                     Job::new(request.clone(), &self.source.options, self.shards.views.clone())?;
+                if job.has_deletes() {
+                    let reason = "spans of some services were deleted in this time range";
+                    debug!(target: TARGET, source = "aggregates and label sets", reason, "reading");
+                } else {
+                    debug!(target: TARGET, source = "aggregates", "reading");
+                }
                 match self.run(&job, &finish).await? {
-                    Ok(outputs) if job.has_deletes() => {
-                        let reason = "spans of some services were deleted in this time range";
-                        debug!(target: TARGET, source = "aggregates and label sets", reason);
-                        return Ok(outputs);
-                    }
-                    Ok(outputs) => {
-                        debug!(target: TARGET, source = "aggregates");
-                        return Ok(outputs);
-                    }
+                    Ok(outputs) => return Ok(outputs),
                     Err(label) => NeedsLabelSets::Label(label),
                 }
             }
         };
+        // This comes first, so that a query that times out has its reason too.
+        if target == Target::Named {
+            reason.report();
+        }
         request.origin = Origin::LabelSets;
         let job = Job::new(request, &self.source.options, self.shards.views.clone())?;
         let outputs = self.run(&job, &finish).await?;
         let outputs =
             outputs.map_err(|_| SourceError::Store("a core refused to read label sets".into()))?;
         // Each selector is searched among the OTLP deltas, though most are for stored samples.
-        if target == Target::Named || !outputs.is_empty() {
-            debug!(target: TARGET, source = "label sets", reason = reason.to_string());
+        if target != Target::Named && !outputs.is_empty() {
+            reason.report();
         }
         Ok(outputs)
     }

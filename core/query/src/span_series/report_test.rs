@@ -1,0 +1,99 @@
+//! Tests of what the reports of real queries say.
+
+use super::*;
+use crate::report::tests::recording;
+use crate::report::{Counts, Phase, QueryReport, ReadReport};
+use crate::{Engine, Params};
+
+const SERVICES: u64 = 40;
+
+/// Each service has two operations, and each of these has two windows with spans.
+async fn two_operations_of_each_service() -> (World, SpanSeries) {
+    let mut world = World::new().await;
+    let layout = Layout::default();
+    let tenant = Tenant::default();
+    let mut delta = Delta::default();
+    delta.observe(&layout, 1_000_000);
+    let mut content = DeltaSet::default();
+    for number in 0..2 * SERVICES {
+        let group = Group {
+            service: format!("s{}", number / 2),
+            span_name: format!("op{}", number % 2),
+            dimensions: Labels::from_pairs([("service.version", "1")]),
+            ..Group::default()
+        };
+        let windows = [10_000, 20_000].map(|ms| (WindowEnd(T + ms), delta.clone())).into();
+        let groups = &mut content.tenant(&tenant).layout(layout.id(), &layout).groups;
+        groups.insert(group.id(&tenant), GroupContent { group, windows });
+    }
+    world.ship(1, content, T + 60_000).await;
+    let options = Options { parallel_tasks: 4, ..Options::default() };
+    let clock = Arc::new(ManualClock::at_ms(T + 90_000));
+    let source = SpanSeries::new(world.store.clone(), options, clock);
+    (world, source)
+}
+
+async fn report(source: &SpanSeries, query: &str) -> QueryReport {
+    let recording = recording();
+    let engine = Engine::default();
+    let tenant = Tenant::default();
+    let params = Params::default();
+    let running = engine.instant(source, &tenant, query, T + 60_000, &params);
+    running.instrument(recording.span()).await.expect("answers");
+    recording.report()
+}
+
+fn read_of_spans(report: &QueryReport) -> &ReadReport {
+    report.reads.iter().find(|read| read.source.is_some()).expect("span metrics were read")
+}
+
+#[tokio::test]
+async fn report_names_the_source_and_the_label_that_the_aggregates_lack() {
+    let (_world, source) = two_operations_of_each_service().await;
+    for (query, expected, label, label_sets) in [
+        ("sum by (service_name) (rate(M[1m]))", "aggregates", None, SERVICES),
+        ("sum by (span_name) (increase(M[1m] offset 10s))", "label sets", Some("span_name"), 80),
+        (
+            r#"sum by () (rate(M{service_version="1"}[1m]))"#,
+            "label sets",
+            Some("service_version"),
+            80,
+        ),
+        ("max without (span_name) (M)", "label sets", None, 80),
+    ] {
+        let query = query.replace('M', CALLS);
+        let report = report(&source, &query).await;
+        let read = read_of_spans(&report);
+        assert_eq!(read.selector, query);
+        assert_eq!(read.source.as_deref(), Some(expected), "{query}");
+        assert_eq!(read.label.as_deref(), label, "{query}");
+        assert_eq!(read.reason.is_some(), expected == "label sets", "{query}");
+        assert_eq!(read.counts.label_sets, label_sets, "{query}");
+        assert_eq!(read.counts.windows, 2 * label_sets, "{query}");
+        assert!(read.counts.head_bytes > 0, "{query}");
+        let of_read = Vec::from_iter(read.phases.keys());
+        assert!(of_read.starts_with(&[&Phase::Open, &Phase::Find, &Phase::Read]), "{of_read:?}");
+        let phases = [&Phase::Parse, &Phase::Select, &Phase::Evaluate, &Phase::Sort];
+        assert_eq!(Vec::from_iter(report.phases.keys()), phases);
+    }
+}
+
+#[tokio::test]
+async fn report_includes_what_other_cores_have_read() {
+    let (_world, source) = two_operations_of_each_service().await;
+    for (query, label_sets) in [("sum(rate(M[1m]))", SERVICES), ("resets(M[1m])", 2 * SERVICES)] {
+        // No request is lost here, since a query that starts again counts both attempts.
+        let others = HalfElsewhere::new(&source, None);
+        others.asked.store(1, Ordering::Relaxed);
+        let split = source.clone().with_others(others);
+        let query = query.replace('M', CALLS);
+        let whole = report(&source, &query).await;
+        let report = report(&split, &query).await;
+        let read = read_of_spans(&report);
+        let decoded = |counts: Counts| (counts.label_sets, counts.windows, counts.head_bytes);
+        assert_eq!(decoded(read.counts), decoded(read_of_spans(&whole).counts), "{query}");
+        assert_eq!(read.counts.label_sets, label_sets, "{query}");
+        let cores = Vec::from_iter(read.other_cores.iter().map(|of| &of.core));
+        assert_eq!(cores, ["0000000000000001", "0000000000000002"]);
+    }
+}
