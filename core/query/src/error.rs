@@ -117,12 +117,19 @@ impl Error {
             | Error::Function(_)
             | Error::TooManySamples { .. }
             | Error::ResultTooLarge(_)
-            | Error::CountOverflows(_)
-            | Error::Source(SourceError::TooMuch(_)) => ErrorType::Execution,
+            | Error::CountOverflows(_) => ErrorType::Execution,
             Error::Timeout => ErrorType::Timeout,
-            Error::Source(SourceError::Store(_) | SourceError::Lost(_)) | Error::Internal(_) => {
-                ErrorType::Internal
-            }
+            Error::Source(error) => error.error_type(),
+            Error::Internal(_) => ErrorType::Internal,
+        }
+    }
+}
+
+impl SourceError {
+    pub fn error_type(&self) -> ErrorType {
+        match self {
+            SourceError::TooMuch(_) => ErrorType::Execution,
+            SourceError::Store(_) | SourceError::Lost(_) => ErrorType::Internal,
         }
     }
 }

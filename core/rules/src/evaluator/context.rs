@@ -7,7 +7,9 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
+use tracing::{Instrument, debug_span};
 use tributary_model::Tenant;
+use tributary_query::report::{QueryDescription, TARGET};
 use tributary_query::source::SourceError;
 use tributary_query::span_series::{Freshness, SpanSeries};
 use tributary_query::{Engine, POINT_BYTES};
@@ -127,6 +129,21 @@ impl Context {
         read: BoxFuture<'_, Result<T, SourceError>>,
     ) -> Result<T, SourceError> {
         self.permits.run(tenant, name, self.memory.run(read)).await
+    }
+
+    /// Runs reads of `source` that are no PromQL, and logs them as one query if they are slow.
+    pub(super) async fn watch<T>(
+        &self,
+        tenant: &Tenant,
+        origin: &str,
+        reads: BoxFuture<'_, Result<T, SourceError>>,
+    ) -> Result<T, SourceError> {
+        let span = debug_span!(target: TARGET, "rule_query", origin);
+        let description = QueryDescription::new(origin, "");
+        let mut watched = self.rules.slow_queries().watch(span, tenant, description);
+        let outcome = reads.instrument(watched.span()).await;
+        watched.set_outcome(outcome.as_ref().err().map(|error| error.error_type().as_str()));
+        outcome
     }
 
     /// `origin` says in the log of slow queries for what the queries run.

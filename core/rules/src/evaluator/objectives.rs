@@ -69,7 +69,7 @@ async fn update_thresholds(context: &Context, tenant: &Tenant) -> Result<(), Thr
         &present,
         context.now_ms(),
     );
-    let derived = derived.await?;
+    let derived = context.watch(tenant, "default thresholds of SLOs", Box::pin(derived)).await?;
     if derived != present {
         rules.save_thresholds(tenant, &derived).await?;
     }
@@ -126,8 +126,10 @@ async fn search_incidents(
         warnings: Default::default(),
     };
     let period = Period { start_ms: time_ms - INCIDENT_RANGE_MS, end_ms: time_ms };
+    let search = Box::pin(ongoing_incidents(&reader, services, period));
+    let search = context.watch(tenant, "incidents of SLO alerts", search);
     // The notifications must be sent even if the search panics.
-    let search = AssertUnwindSafe(ongoing_incidents(&reader, services, period)).catch_unwind();
+    let search = AssertUnwindSafe(search).catch_unwind();
     let ended = timeout(INCIDENT_TIMEOUT, search).await.map_err(|_| SearchError::Timeout)?;
     Ok(ended.map_err(|_| SearchError::Panic)??)
 }
