@@ -130,7 +130,7 @@ pub(crate) fn series(config: &Config) -> span_series::Options {
         bounds_ns: Arc::new(move |_| bounds_ns.clone()),
         max_points: config.query.max_points(),
         memory: MemoryCheck::new(check_query_memory),
-        parallel_tasks: processors(),
+        parallel_tasks: config.query.thread_count(),
         wrap_task: Arc::new(|task| Box::pin(tributary_memory::CountedQuery::new(task))),
         ..span_series::Options::default()
     }
@@ -150,10 +150,6 @@ pub(crate) fn table(
         is_folder: table.url.starts_with("file:"),
         every: table.every.get(),
     }))
-}
-
-pub(crate) fn processors() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
 }
 
 /// The number of shards is not set here, since a store has that of its cluster.

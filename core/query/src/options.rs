@@ -58,7 +58,13 @@ impl fmt::Debug for OnLarge {
 
 impl Default for Options {
     fn default() -> Self {
-        let processors = available_parallelism().map_or(1, NonZero::get);
+        Options::for_threads(available_parallelism().map_or(1, NonZero::get))
+    }
+}
+
+impl Options {
+    /// The defaults of an engine whose queries run on this many threads.
+    pub fn for_threads(threads: usize) -> Self {
         Options {
             lookback: Duration::from_secs(5 * 60),
             prometheus_semantics: false,
@@ -68,7 +74,7 @@ impl Default for Options {
             memory: MemoryCheck::default(),
             timeout: Duration::from_secs(2 * 60),
             parallel_selections: 8,
-            large_queries: FairSlots::new(processors.saturating_sub(1).max(1)),
+            large_queries: FairSlots::new(threads.saturating_sub(1).max(1)),
             on_large: OnLarge::default(),
         }
     }

@@ -20,7 +20,7 @@ use super::free_space::watch_free_space;
 use super::roles::{Profile, Role};
 use super::{link, rules};
 use crate::health::Health;
-use crate::options::{self, processors};
+use crate::options;
 use crate::probe::Target;
 use crate::process::ports::Ports;
 use crate::process::{DataFolder, Joining, Options, Process, Protection};
@@ -71,8 +71,9 @@ impl CoreProcess {
         };
         inputs::check(&options.config)?;
         let mut process = Process::new(options, ports, folder, identity, health)?;
-        // One for each running query, and one for each processor, which large queries use.
-        let threads = tributary_api::Options::default().max_running + processors();
+        // One for each running query, and those over which large queries are divided.
+        let threads =
+            tributary_api::Options::default().max_running + process.config().query.thread_count();
         let query_workers = Workers::start("queries", threads, QUERY_NICE)
             .context("cannot start the threads for queries")?;
         let core = Box::pin(start_core(profile, &mut process, query_workers.clone())).await?;
@@ -132,8 +133,8 @@ async fn start_core(
     let link = of_peer.map(|identity| link::listen(process, identity, &mut member)).transpose()?;
     // On the threads of the API, a rule would wait for all running queries each time that it
     // yields.
-    let rule_workers =
-        Workers::start("rules", processors(), 0).context("cannot start the threads for rules")?;
+    let rule_workers = Workers::start("rules", config.query.thread_count(), 0)
+        .context("cannot start the threads for rules")?;
     let run_query = executor(query_workers);
     let all_bytes = config.query.memory.in_memory();
     let restore = process.options().joining.restore.as_ref();

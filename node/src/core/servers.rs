@@ -183,7 +183,7 @@ impl CoreProcess {
             max_samples: config.query.max_points(),
             memory: query::MemoryCheck::new(crate::options::check_query_memory),
             prometheus_semantics: config.query.prometheus_semantics,
-            ..query::Options::default()
+            ..query::Options::for_threads(config.query.thread_count())
         });
         let clock = self.process.clock();
         let api = Api::new(

@@ -1,5 +1,7 @@
 //! The section `query`: the limits of queries.
 
+use std::thread::available_parallelism;
+
 use tributary_model::Duration;
 use tributary_query::POINT_BYTES;
 
@@ -14,6 +16,9 @@ section! {
         /// to stay within it. The samples of one may take half of it. Those of rules always get up
         /// to half of it, however much other queries use.
         pub memory: Size = Size::gib(1),
+        /// The number of threads over which the work of queries is divided, and the number of
+        /// threads for rules. 0: one for each CPU that the process may use.
+        pub threads: u64 = 0,
         /// A query or a rule's query that takes this long, including its wait for a slot, is logged
         /// with what it has read, and listed in the web UI. `0s` turns this off.
         pub log_slower_than: Duration = Duration::seconds(2),
@@ -27,6 +32,7 @@ section! {
 impl Query {
     pub(crate) fn check(&self, checks: &mut Checks) {
         checks.within("memory", self.memory, Size::mib(16)..=Size::gib(16 << 10));
+        checks.within("threads", self.threads, 0..=1024);
         checks.within("log_slower_than", self.log_slower_than, Duration::ZERO..=Duration::days(1));
     }
 }
@@ -35,6 +41,15 @@ impl Query {
 const MAX_POINTS: usize = 50_000_000;
 
 impl Query {
+    /// The number of threads, with the default filled in.
+    pub fn thread_count(&self) -> usize {
+        if self.threads == 0 {
+            available_parallelism().map_or(1, usize::from)
+        } else {
+            self.threads as usize
+        }
+    }
+
     /// The number of points that one query may have.
     pub fn max_points(&self) -> usize {
         (self.memory.in_memory() / 2 / POINT_BYTES).min(MAX_POINTS)
