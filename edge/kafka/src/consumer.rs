@@ -12,19 +12,40 @@ use crate::error::KafkaError;
 /// partition continues from its committed offset.
 #[async_trait]
 pub trait KafkaConsumer: Send + Sync {
-    /// Waits for the next message, or returns `None` after it has reported an error. No message is
-    /// lost if the future is dropped.
-    async fn receive(&self) -> Option<KafkaMessage>;
+    /// Waits for the next message or error. No message is lost if the future is dropped.
+    async fn receive(&self) -> Received;
+
+    /// The topics and the numbers of the partitions that are assigned to this member.
+    fn assignment(&self) -> Vec<(String, i32)>;
+
+    /// Pauses or resumes a partition. Nothing is received from a paused partition, not even the
+    /// messages and errors that were already fetched. It resumes after the last received message.
+    fn set_paused(&self, topic: &str, partition: i32, is_paused: bool) -> Result<(), KafkaError>;
 
     /// Commits `next` as the first offset that is still needed. That happens in the background, and
     /// at the latest before the partition is revoked.
     fn commit(&self, topic: &str, partition: i32, next: u64) -> Result<(), KafkaError>;
+
+    /// Commits the offset 0. In contrast to that, `commit` never lowers an offset.
+    fn reset_commit(&self, topic: &str, partition: i32) -> Result<(), KafkaError>;
 
     /// Makes `offset` the next message that is received from a partition.
     fn seek(&self, topic: &str, partition: i32, offset: u64) -> Result<(), KafkaError>;
 
     /// Sends the last commits. It does not return while no broker responds.
     async fn close(self: Box<Self>);
+}
+
+#[derive(Debug)]
+pub enum Received {
+    Message(KafkaMessage),
+    /// The next batch of some partition is damaged, or too large to decompress. This is repeated
+    /// until the partition is paused, or its position is behind the batch.
+    Undecodable {
+        first_offset: u64,
+    },
+    /// The consumer has reported another error.
+    Error,
 }
 
 #[derive(Clone, Debug)]

@@ -36,6 +36,13 @@ impl LastError {
         *self.0.lock() = Some((error, Instant::now()));
     }
 
+    /// Records that all needed connections work, which ends an error of a connection.
+    pub fn record_connected(&self) {
+        self.0.lock().take_if(|(error, _)| {
+            matches!(error.cause, Cause::Connection) && !error.is_reported_once
+        });
+    }
+
     pub(crate) fn clear(&self) {
         *self.0.lock() = None;
     }
@@ -59,6 +66,25 @@ mod tests {
             assert!(last.get().is_some());
             tokio::time::advance(ERROR_VALID).await;
             assert_eq!(last.get().is_some(), is_reported_once);
+        }
+    }
+
+    #[test]
+    fn working_connections_end_only_an_error_of_a_connection() {
+        for (cause, is_reported_once, stays) in [
+            (Cause::Connection, false, false),
+            (Cause::Connection, true, true),
+            (Cause::Address, false, true),
+        ] {
+            let last = LastError::default();
+            last.set(ClientError {
+                cause,
+                reason: String::new(),
+                detail: String::new(),
+                is_reported_once,
+            });
+            last.record_connected();
+            assert_eq!(last.get().is_some(), stays);
         }
     }
 }

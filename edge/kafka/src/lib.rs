@@ -2,26 +2,30 @@
 //! Kafka exporter writes it.
 //!
 //! ```text
-//! brokers ─▶ KafkaConsumer ─▶ SourceReader ─▶ the edge's Consumer
+//! brokers ─▶ KafkaConsumer ─▶ Fetcher ─▶ SourceReader ─▶ the edge's Consumer
 //! brokers ◀─ producer ◀────── the forwarding queue
 //! ```
 //!
 //! - [`SourceReader`] decides which messages are counted, and when their offsets are committed.
+//! - `Fetcher` decides which partitions are read, and from which offsets.
 //! - [`KafkaConsumer`] is its interface to the brokers, which the tests replace.
 //! - [`librdkafka`] is the binding to the client library, and the only code behind the feature of
 //!   that name. Without the feature, its functions return [`KafkaError::Unsupported`].
 
+mod batch_search;
 mod consumer;
 mod error;
+mod fetcher;
 mod last_error;
 #[cfg_attr(not(feature = "librdkafka"), path = "librdkafka/absent.rs")]
 pub mod librdkafka;
 mod options;
+mod round;
 mod source;
 mod source_metrics;
 mod source_status;
 
-pub use consumer::{KafkaConsumer, KafkaMessage};
+pub use consumer::{KafkaConsumer, KafkaMessage, Received};
 pub use error::KafkaError;
 pub use last_error::{ClientError, LastError};
 pub use options::{Brokers, ExporterOptions, Properties, Sasl, SourceOptions};

@@ -9,6 +9,9 @@ use tributary_model::{Encoding, Signal, Tenant};
 /// Room for the headers and the framing of a message.
 const FRAMING_BYTES: u64 = 64 << 10;
 
+/// The most bytes that one byte of zstd can become. The other codecs of Kafka reach less.
+const MAX_COMPRESSION_RATIO: usize = 32 << 10;
+
 /// The settings of librdkafka by name.
 pub type Properties = BTreeMap<String, String>;
 
@@ -55,18 +58,36 @@ pub struct ExporterOptions {
 
 impl SourceOptions {
     pub fn properties(&self) -> Properties {
-        self.brokers.properties_with(&[
+        let mut properties = self.brokers.properties_with(&[
             ("group.id", &self.group),
             ("auto.offset.reset", if self.starts_at_latest { "latest" } else { "earliest" }),
             ("enable.auto.offset.store", "false"),
             ("auto.commit.interval.ms", "100"),
             ("queued.max.messages.kbytes", "16384"),
-            ("fetch.max.bytes", "4194304"),
             ("fetch.queue.backoff.ms", "10"),
             ("topic.metadata.refresh.interval.ms", "30000"),
             ("statistics.interval.ms", "5000"),
-        ])
+        ]);
+        // The client tells the id of a topic only in this part of its log.
+        let contexts = properties.entry("debug".into()).or_default();
+        contexts.push_str(if contexts.is_empty() { "metadata" } else { ",metadata" });
+        properties
     }
+}
+
+/// The properties that keep a consumer within the soft limit of the edge's memory.
+///
+/// librdkafka decompresses a whole response before it looks at the size of its queue. So only the
+/// size of a fetch limits its memory. A broker returns the first batch even if that is larger.
+pub(crate) fn fetch_limits(soft_bytes: usize) -> [(&'static str, usize); 3] {
+    let fetch_bytes = (soft_bytes / MAX_COMPRESSION_RATIO).clamp(4 << 10, 4 << 20);
+    [
+        ("fetch.max.bytes", fetch_bytes),
+        // librdkafka refuses a fetch that is smaller than this.
+        ("message.max.bytes", fetch_bytes),
+        // This also limits the buffer into which one batch of zstd is decompressed.
+        ("receive.message.max.bytes", (soft_bytes / 2).clamp(100_000_000, 1 << 30)),
+    ]
 }
 
 impl ExporterOptions {

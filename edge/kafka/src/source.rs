@@ -4,8 +4,8 @@
 //! read what is there ─▶ skip what the journal has ─▶ for each partition in order: join, count, sync ─▶ commit the offset
 //! ```
 //!
-//! The consumer rebalances only while it is polled, and it is not polled while messages are
-//! counted. So an edge that gives up a partition has committed all that it has counted.
+//! The client's memory counts against the edge's limits. So when the edge refuses a request, the
+//! source frees all other messages, waits, and tries that request alone.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep, timeout};
-use tracing::{debug, warn};
+use tokio::time::{Instant, timeout};
+use tracing::warn;
 use tributary_model::{Encoding, Limit, Signal};
 use tributary_otlp::wire::{BrokenWire, each_message};
 use tributary_proto::{EdgeId, Shutdown, off_runtime_if_large};
@@ -25,16 +25,14 @@ use tributary_receivers::{
 };
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::consumer::{KafkaConsumer, KafkaMessage};
+use crate::consumer::KafkaConsumer;
 use crate::error::KafkaError;
+use crate::fetcher::Fetcher;
 use crate::librdkafka;
-use crate::options::SourceOptions;
+use crate::options::{SourceOptions, fetch_limits};
+use crate::round::{Message, Partition, Round};
 use crate::source_status::SourceStatus;
 
-/// The messages that are counted together end with the one that reaches this size.
-const ROUND_BYTES: usize = 8 << 20;
-/// What a message takes in memory besides its body.
-const MESSAGE_BYTES: usize = 128;
 /// Messages of one partition are joined up to this size, so that they share a sync.
 const JOINED_BYTES: usize = 1 << 20;
 /// The memory for what the messages of a round become, such as the protobuf of their JSON.
@@ -42,17 +40,23 @@ const DECODED_BYTES: usize = 128 << 20;
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 const WARN_EVERY: Duration = Duration::from_secs(60);
+const UNDECODABLE: &str = "its batch is damaged, or too large to decompress: lower the batch size \
+                           of the producer, or raise edge.memory.soft";
 
 /// The task that reads one source.
 pub struct SourceReader {
     options: SourceOptions,
-    consumer: Box<dyn KafkaConsumer>,
+    fetcher: Fetcher,
     status: Arc<SourceStatus>,
     sink: SourceSink,
     budget: BodyBudget,
     /// The end of the messages that the edge has refused for now, by partition. They are joined in
     /// the same way again, so that forwarding recognises them if it has queued them already.
-    refused_ends: Mutex<BTreeMap<(Signal, i32), u64>>,
+    refused_ends: Mutex<BTreeMap<Partition, u64>>,
+    /// The partition whose request was last tried alone. The refused partitions take turns.
+    last_retried: Option<Partition>,
+    /// Held while a large request with metrics is counted, which can grow to 20 times its size.
+    large_metrics: tokio::sync::Mutex<()>,
 }
 
 /// The edge that takes the messages of a source.
@@ -64,15 +68,6 @@ pub struct SourceSink {
     pub counted: SourceOffsets,
 }
 
-struct Message {
-    offset: SourceOffset,
-    body: Bytes,
-}
-
-/// The messages that were read and not yet counted, by their signal and the number of their
-/// partition.
-type Round = BTreeMap<(Signal, i32), VecDeque<Message>>;
-
 impl SourceReader {
     /// Subscribes to the source's topics. The client connects in the background.
     pub fn open(options: SourceOptions, sink: SourceSink) -> Result<Self, KafkaError> {
@@ -81,6 +76,9 @@ impl SourceReader {
         let member = format!("{}-{:x}", sink.id, xxh3_64(options.name.as_bytes()));
         let mut properties = options.properties();
         properties.insert("group.instance.id".into(), member);
+        for (name, bytes) in fetch_limits(sink.context.memory_limits.soft_bytes) {
+            properties.entry(name.into()).or_insert_with(|| bytes.to_string());
+        }
         let topics = Vec::from_iter(options.topics.values().map(String::as_str));
         let status = Arc::<SourceStatus>::default();
         let consumer = librdkafka::subscribe(&properties, &topics, status.clone())?;
@@ -95,7 +93,16 @@ impl SourceReader {
     ) -> Self {
         let Context { metrics, memory_limits, .. } = sink.context.clone();
         let budget = BodyBudget::new(DECODED_BYTES, DECODED_BYTES / 2, metrics, memory_limits);
-        SourceReader { options, consumer, status, sink, budget, refused_ends: Mutex::default() }
+        SourceReader {
+            fetcher: Fetcher::new(&options, consumer, status.clone()),
+            options,
+            status,
+            sink,
+            budget,
+            refused_ends: Mutex::default(),
+            last_retried: None,
+            large_metrics: tokio::sync::Mutex::default(),
+        }
     }
 
     pub fn status(&self) -> Arc<SourceStatus> {
@@ -111,18 +118,13 @@ impl SourceReader {
         let status = self.status();
         let mut warn_next = Instant::now();
         while !shutdown.is_requested() {
-            let mut round = self.read().await;
-            let ends = join_all(
-                round.iter_mut().map(|(partition, messages)| self.count(*partition, messages)),
-            )
-            .await;
-            self.sink.counted.extend(ends.into_iter().flatten());
+            let mut round = self.fetcher.read().await;
+            self.count_round(&mut round).await;
             round.retain(|_, refused| !refused.is_empty());
             if round.is_empty() {
                 *status.refusal() = None;
             } else {
-                self.rewind(&round);
-                sleep(RETRY_BACKOFF).await;
+                self.retry_alone(round).await;
             }
             if Instant::now() >= warn_next
                 && let Some(problem) = status.problem()
@@ -132,48 +134,51 @@ impl SourceReader {
                 warn!(source = self.options.name, detail, "{problem}");
             }
         }
-        let _ = timeout(CLOSE_TIMEOUT, self.consumer.close()).await;
+        let _ = timeout(CLOSE_TIMEOUT, self.fetcher.consumer.close()).await;
     }
 
-    /// Waits a moment for a message, and returns it with those that are there too.
-    async fn read(&self) -> Round {
-        let mut round = Round::new();
-        let mut bytes = 0;
-        let mut next = timeout(RETRY_BACKOFF, self.consumer.receive()).await.ok();
-        while let Some(received) = next {
-            if let Some(message) = received {
-                self.status.last_error.clear();
-                bytes += MESSAGE_BYTES + message.body.len();
-                self.add(&mut round, message);
-            }
-            if bytes >= ROUND_BYTES {
-                break;
-            }
-            let rebalances = self.status.rebalances.get();
-            next = self.consumer.receive().now_or_never();
-            if self.status.rebalances.get() != rebalances {
-                // Each partition goes on from its committed offset, here or on another edge.
-                round.clear();
-            }
+    /// Counts the messages of a round. Those that the edge refuses for now stay in it.
+    async fn count_round(&mut self, round: &mut Round) {
+        let restarted = std::mem::take(&mut self.fetcher.restarted);
+        if !restarted.is_empty() {
+            let old = std::mem::take(&mut self.sink.counted);
+            self.sink.counted.extend(old.iter().filter(|end| !restarted.contains(&end.partition)));
         }
-        round
+        let counts = round.iter_mut().map(|(partition, messages)| self.count(*partition, messages));
+        let ends = join_all(counts).await;
+        self.sink.counted.extend(ends.into_iter().flatten());
     }
 
-    fn add(&self, round: &mut Round, message: KafkaMessage) {
-        let KafkaMessage { topic, partition: number, offset, time_ms, body } = message;
-        let Some((signal, _)) = self.options.topics.iter().find(|(_, own)| **own == topic) else {
-            return;
-        };
-        let partition = xxh3_64(format!("{} {topic} {number}", self.options.name).as_bytes());
-        let offset = SourceOffset { partition, offset, time_ms };
-        round.entry((*signal, number)).or_default().push_back(Message { offset, body });
+    /// Keeps one of the refused requests, and tries it again after a while. The other messages are
+    /// read from Kafka again.
+    async fn retry_alone(&mut self, mut refused: Round) {
+        self.fetcher.pause();
+        for (partition, messages) in &refused {
+            self.fetcher.seek(*partition, messages[0].offset.offset);
+        }
+        let next = refused.keys().find(|partition| Some(**partition) > self.last_retried);
+        self.last_retried = next.or(refused.keys().next()).copied();
+        refused.retain(|partition, messages| {
+            let end = self.refused_ends.lock().get(partition).copied();
+            messages.retain(|message| Some(message.offset.offset) <= end);
+            Some(*partition) == self.last_retried
+        });
+        self.fetcher.wait(RETRY_BACKOFF, &mut refused).await;
+
+        let last = refused.values().flatten().last().map(|message| message.offset.offset);
+        let Some(last) = last else { return };
+        self.count_round(&mut refused).await;
+        for (partition, messages) in refused {
+            let next = messages.front().map_or(last + 1, |message| message.offset.offset);
+            self.fetcher.seek(partition, next);
+        }
     }
 
     /// Takes messages from the front until the edge refuses one for now. Returns the end of those
     /// that were new.
     async fn count(
         &self,
-        partition @ (signal, number): (Signal, i32),
+        partition @ (signal, number): Partition,
         messages: &mut VecDeque<Message>,
     ) -> Option<SourceOffset> {
         let status = &self.status;
@@ -182,7 +187,7 @@ impl SourceReader {
             messages.front().filter(|first| self.sink.counted.has_counted(first.offset))
         {
             status.metrics.repeated.add(1);
-            self.commit(partition, known.offset);
+            self.fetcher.commit(partition, known.offset);
             messages.pop_front();
         }
         let mut joins = self.options.encoding == Encoding::Protobuf && signal != Signal::Profiles;
@@ -190,11 +195,9 @@ impl SourceReader {
             let mut bytes = 0;
             let last = self.refused_ends.lock().remove(&partition).unwrap_or(u64::MAX);
             let fitting = messages.iter().take_while(|message| {
-                bytes += message.body.len();
-                joins
-                    && message.offset.offset <= last
-                    && bytes <= JOINED_BYTES
-                    && is_whole(&message.body)
+                let Some(body) = &message.body else { return false };
+                bytes += body.len();
+                joins && message.offset.offset <= last && bytes <= JOINED_BYTES && is_whole(body)
             });
             let length = fitting.count().max(1);
             let end = messages
@@ -204,9 +207,13 @@ impl SourceReader {
             // The record has to cover the timestamps of earlier messages that have none of their
             // own.
             let end = self.sink.counted.followed_by(done.unwrap_or(end).followed_by(end));
-            let body =
-                Vec::from_iter(messages.range(..length).map(|message| &*message.body)).concat();
-            match self.consume(signal, body.into(), end).await {
+            let body = if length == 1 {
+                messages[0].body.clone()
+            } else {
+                let bodies = messages.range(..length).filter_map(|message| message.body.as_deref());
+                Some(Vec::from_iter(bodies).concat().into())
+            };
+            match self.consume(signal, body, end).await {
                 Ok(()) => status.metrics.accepted.add(length as u64),
                 Err(error) if error.is_retryable() => {
                     self.sink.context.metrics.count_error(&error);
@@ -235,7 +242,7 @@ impl SourceReader {
                 }
             }
             messages.drain(..length);
-            self.commit(partition, end);
+            self.fetcher.commit(partition, end);
             done = Some(end);
         }
         done
@@ -244,7 +251,7 @@ impl SourceReader {
     async fn consume(
         &self,
         signal: Signal,
-        body: Bytes,
+        body: Option<Bytes>,
         end: SourceOffset,
     ) -> Result<(), IngestError> {
         let tenant = &self.options.tenant;
@@ -252,9 +259,15 @@ impl SourceReader {
         if registry.version == 0 || !registry.has_tenant(tenant) {
             return Err(IngestError::UnknownTenant);
         }
+        let body = body.ok_or_else(|| IngestError::TooLarge(UNDECODABLE.into()))?;
         Limit::KAFKA_MESSAGE_BYTES
             .check(body.len())
             .map_err(|error| IngestError::TooLarge(error.to_string()))?;
+        let _turn = if signal == Signal::Metrics && body.len() > JOINED_BYTES {
+            Some(self.large_metrics.lock().await)
+        } else {
+            None
+        };
         self.sink.edge.admit(signal, tenant)?;
         let commit = off_runtime_if_large(body.len(), || {
             let encoding = self.options.encoding;
@@ -266,26 +279,6 @@ impl SourceReader {
         })?;
         // The edge itself counts and reports the items that a partial success rejects.
         commit.await.map(drop)
-    }
-
-    /// Commits the offset after `end`.
-    fn commit(&self, (signal, number): (Signal, i32), end: SourceOffset) {
-        let topic = &self.options.topics[&signal];
-        if let Err(error) = self.consumer.commit(topic, number, end.offset + 1) {
-            debug!(source = self.options.name, "an offset cannot be committed: {error}");
-        }
-    }
-
-    /// Has refused messages read again. That fails only for a partition that was taken away, which
-    /// goes on from its committed offset.
-    fn rewind(&self, refused: &Round) {
-        for ((signal, number), messages) in refused {
-            let topic = &self.options.topics[signal];
-            if let Err(error) = self.consumer.seek(topic, *number, messages[0].offset.offset) {
-                let source = &self.options.name;
-                warn!(source, topic, number, "a partition cannot be read again: {error}");
-            }
-        }
     }
 }
 

@@ -12,6 +12,9 @@ metrics! {
             pub(crate) repeated = "repeated",
             pub(crate) rejected = "rejected",
         };
+        /// Times that Kafka no longer had the next offset of a partition, usually because retention
+        /// had deleted unread messages.
+        Counter "tributary_source_offset_resets_total" => pub(crate) offset_resets;
         /// 0 while Kafka reports an error or the node takes no messages, and otherwise 1.
         Gauge "tributary_source_up" => pub(crate) is_up;
         /// Partitions that this node reads.

@@ -1,6 +1,9 @@
 //! What the client and the reader of a source report: its lag, its problems and its rebalances.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use parking_lot::{Mutex, MutexGuard};
+use tracing::warn;
 use tributary_proto::{Counter, Metric};
 
 use crate::last_error::LastError;
@@ -13,6 +16,9 @@ pub struct SourceStatus {
     /// It changes when partitions are assigned or taken away.
     pub(crate) rebalances: Counter,
     refusal: Mutex<Option<String>>,
+    topic_ids: Mutex<BTreeMap<String, String>>,
+    /// The topics whose id has changed, until the reader takes them.
+    recreated: Mutex<BTreeSet<String>>,
 }
 
 impl SourceStatus {
@@ -23,6 +29,23 @@ impl SourceStatus {
         if partitions > 0 {
             self.last_error.clear();
         }
+    }
+
+    /// Records the id of a topic. A topic that is deleted and created again gets another.
+    pub fn record_topic_id(&self, topic: &str, id: &str) {
+        if self.topic_ids.lock().insert(topic.into(), id.into()).is_some_and(|old| old != id) {
+            self.recreated.lock().insert(topic.into());
+        }
+    }
+
+    pub(crate) fn take_recreated(&self) -> BTreeSet<String> {
+        std::mem::take(&mut self.recreated.lock())
+    }
+
+    /// Records that Kafka does not have the next offset of a partition.
+    pub fn record_offset_reset(&self, detail: &str) {
+        self.metrics.offset_resets.add(1);
+        warn!(detail, "messages may have been deleted from Kafka before they were read");
     }
 
     pub fn set_lag(&self, messages: u64) {

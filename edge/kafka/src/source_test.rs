@@ -1,5 +1,7 @@
 //! Tests of the reader between a topic in memory and a real edge. Time is simulated.
 
+use std::ops::Range;
+
 use async_trait::async_trait;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
@@ -7,6 +9,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 use tributary_access::TenantRegistry;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle};
 use tributary_forward::Cause;
@@ -17,6 +20,7 @@ use tributary_proto::{Ack, BootId, ProducerMessage, ProposeError, ShardId, Shard
 use tributary_receivers::Prepared;
 
 use super::*;
+use crate::consumer::{KafkaMessage, Received};
 use crate::last_error::ClientError;
 use crate::options::Brokers;
 
@@ -153,6 +157,75 @@ async fn topic_that_was_created_again_is_read_from_its_start() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn topic_that_is_created_again_under_a_running_edge_is_read_from_its_start() {
+    let kafka = Kafka::with_spans([&["a", "b"], &[]]);
+    let node = Node::start(&kafka, &MemoryDisk::new()).await;
+    node.status.record_topic_id(TOPIC, "first");
+    settle().await;
+
+    // The client keeps its position, and the new messages have the timestamps of the old ones.
+    let positions = kafka.0.lock().positions;
+    *kafka.0.lock() = Topic { positions, ..Topic::default() };
+    for name in ["c", "d", "e"] {
+        kafka.produce(0, request(name));
+    }
+    node.status.record_topic_id(TOPIC, "second");
+    settle().await;
+    assert_eq!(node.counted(), ["a", "b", "c", "d", "e"]);
+    assert_eq!(kafka.0.lock().committed, [3, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_messages_of_an_undecodable_batch_are_skipped() {
+    for partition in [0, 1] {
+        let kafka = Kafka::default();
+        for name in ["a", "lost", "lost", "b"] {
+            kafka.produce(partition, request(name));
+        }
+        // The other partition waits at the offset at which the batch begins.
+        kafka.produce(1 - partition, request("c"));
+        kafka.0.lock().undecodable[partition] = 1..3;
+        let node = Node::start(&kafka, &MemoryDisk::new()).await;
+        kafka.produce(1 - partition, request("d"));
+        settle().await;
+        assert_eq!(node.counted(), ["a", "b", "c", "d"]);
+        assert_eq!(node.status.metrics.rejected.get(), 2);
+        assert_eq!(kafka.0.lock().committed[partition], 4);
+        assert_eq!(kafka.0.lock().is_paused, [false; 2]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn backlog_is_counted_by_an_edge_that_has_memory_only_while_the_client_is_paused() {
+    let kafka = Kafka::with_spans([&["a", "b"], &["c"]]);
+    let mut node = Node::open(&kafka, &MemoryDisk::new(), Tenant::default()).await;
+    *node.recorder.shares_memory_with.lock() = Some(kafka.clone());
+    node.run_edge();
+    settle().await;
+    assert_eq!(node.counted(), ["a", "b", "c"]);
+    assert_eq!(kafka.0.lock().committed, [2, 1]);
+    assert_eq!(node.status.metrics.repeated.get(), 0);
+    assert_eq!(node.status.problem(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_message_is_not_retried_after_its_partition_has_moved() {
+    let kafka = Kafka::with_spans([&["revoked"], &[]]);
+    let mut node = Node::open(&kafka, &MemoryDisk::new(), Tenant::default()).await;
+    *node.recorder.refused.lock() = Some("revoked");
+    node.run_edge();
+    sleep(RETRY_BACKOFF / 2).await;
+    assert_eq!(kafka.0.lock().is_paused, [true; 2]);
+
+    *node.recorder.refused.lock() = None;
+    kafka.0.lock().rebalance = Some(Rebalance { after_messages: 0, is_assigned: [false, true] });
+    kafka.produce(1, request("a"));
+    settle().await;
+    assert_eq!(node.counted(), ["a"]);
+    assert_eq!(kafka.0.lock().is_paused, [false; 2]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn messages_read_before_a_rebalance_are_left_to_the_new_owner_of_their_partition() {
     let kafka = Kafka::default();
     let node = Node::start(&kafka, &MemoryDisk::new()).await;
@@ -241,8 +314,12 @@ impl Node {
         let id = handle.id();
         let counted = handle.recovered_offsets().clone();
         let context = handle.receiver_context();
-        let recorder =
-            Arc::new(Recorder { edge: handle, refused: Mutex::default(), names: Mutex::default() });
+        let recorder = Arc::new(Recorder {
+            edge: handle,
+            refused: Mutex::default(),
+            shares_memory_with: Mutex::default(),
+            names: Mutex::default(),
+        });
         let status = Arc::<SourceStatus>::default();
         let options = SourceOptions {
             name: "bus".into(),
@@ -288,11 +365,17 @@ struct Recorder {
     edge: EdgeHandle,
     /// A request with a span of this name gets a retryable error.
     refused: Mutex<Option<&'static str>>,
+    /// Requests get a retryable error unless all partitions of this client are paused.
+    shares_memory_with: Mutex<Option<Kafka>>,
     names: Mutex<Vec<String>>,
 }
 
 impl Consumer for Recorder {
     fn admit(&self, signal: Signal, tenant: &Tenant) -> Result<(), IngestError> {
+        let client = self.shares_memory_with.lock().clone();
+        if client.is_some_and(|kafka| kafka.0.lock().is_paused != [true; 2]) {
+            return Err(IngestError::Memory { used_bytes: 2, limit_bytes: 1 });
+        }
         self.edge.admit(signal, tenant)
     }
 
@@ -336,6 +419,9 @@ struct Topic {
     committed: [u64; 2],
     /// The next offset that the member gets, for each partition that is assigned to it.
     positions: [Option<u64>; 2],
+    is_paused: [bool; 2],
+    /// The offsets of a batch that the client cannot decompress.
+    undecodable: [Range<u64>; 2],
     rebalance: Option<Rebalance>,
     loses_commits: bool,
     is_closing: bool,
@@ -387,7 +473,13 @@ impl Member {
             topic.positions = [0, 1].map(|at| due.is_assigned[at].then_some(topic.committed[at]));
             self.status.record_rebalance(topic.positions.iter().flatten().count());
         }
-        let next = |at: usize| topic.messages[at].get(topic.positions[at]? as usize);
+        let next = |at: usize| {
+            let position = topic.positions[at]?;
+            if topic.is_paused[at] || topic.undecodable[at].contains(&position) {
+                return None;
+            }
+            topic.messages[at].get(position as usize)
+        };
         let message = next(0).or_else(|| next(1))?.clone();
         topic.positions[message.partition as usize] = Some(message.offset + 1);
         if let Some(rebalance) = &mut topic.rebalance {
@@ -395,17 +487,43 @@ impl Member {
         }
         Some(message)
     }
+
+    /// The first offset of an undecodable batch at which a partition waits.
+    fn undecodable(&self) -> Option<u64> {
+        let topic = self.kafka.0.lock();
+        (0..2).filter(|at| !topic.is_paused[*at]).find_map(|at| {
+            let batch = &topic.undecodable[at];
+            batch.contains(&topic.positions[at]?).then_some(batch.start)
+        })
+    }
 }
 
 #[async_trait]
 impl KafkaConsumer for Member {
-    async fn receive(&self) -> Option<KafkaMessage> {
+    async fn receive(&self) -> Received {
         loop {
             if let Some(message) = self.poll() {
-                return Some(message);
+                return Received::Message(message);
             }
             sleep(Duration::from_millis(100)).await;
+            if let Some(first_offset) = self.undecodable() {
+                return Received::Undecodable { first_offset };
+            }
         }
+    }
+
+    fn assignment(&self) -> Vec<(String, i32)> {
+        let positions = self.kafka.0.lock().positions;
+        (0..2).filter(|at| positions[*at as usize].is_some()).map(|at| (TOPIC.into(), at)).collect()
+    }
+
+    fn set_paused(&self, _: &str, partition: i32, is_paused: bool) -> Result<(), KafkaError> {
+        self.kafka.0.lock().is_paused[partition as usize] = is_paused;
+        Ok(())
+    }
+
+    fn reset_commit(&self, topic: &str, partition: i32) -> Result<(), KafkaError> {
+        self.commit(topic, partition, 0)
     }
 
     fn commit(&self, _: &str, partition: i32, next: u64) -> Result<(), KafkaError> {

@@ -27,6 +27,10 @@ pub(super) fn explain(code: Code, detail: &str) -> ClientError {
         Code::UnknownTopic | Code::UnknownTopicOrPartition | Code::UnknownPartition => {
             (Cause::Address, "; create the topic, or correct kafka.topics")
         }
+        Code::InvalidRecord => {
+            (Cause::Address, "; messages have no key, so the topic must not be compacted")
+        }
+        Code::BadCompression => (Cause::Busy, "; a batch is damaged or too large, and is skipped"),
         Code::FencedInstanceId | Code::Fatal => (Cause::Connection, "; restart the node"),
         Code::QueueFull | Code::NotEnoughReplicas | Code::NotEnoughReplicasAfterAppend => {
             (Cause::Busy, "")

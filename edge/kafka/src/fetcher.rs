@@ -1,0 +1,233 @@
+//! Decides which partitions of a source are read, and from which offsets.
+//!
+//! The consumer rebalances only while it is polled, and it is not polled while messages are
+//! counted. So an edge that gives up a partition has committed all that it has counted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use tokio::time::{Instant, timeout, timeout_at};
+use tracing::{debug, warn};
+use tributary_model::Signal;
+use tributary_receivers::SourceOffset;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::batch_search::BatchSearch;
+use crate::consumer::{KafkaConsumer, KafkaMessage, Received};
+use crate::options::SourceOptions;
+use crate::round::{Message, Partition, Round};
+use crate::source_status::SourceStatus;
+
+/// The messages that are counted together end with the one that reaches this size.
+const ROUND_BYTES: usize = 8 << 20;
+/// What a message takes in memory besides its body.
+const MESSAGE_BYTES: usize = 128;
+/// How long a round waits for its first message.
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
+
+pub(crate) struct Fetcher {
+    pub(crate) consumer: Box<dyn KafkaConsumer>,
+    source: String,
+    topics: BTreeMap<Signal, String>,
+    status: Arc<SourceStatus>,
+    /// The number of rebalances that the fields below take into account.
+    rebalances: u64,
+    /// The next offset of each partition, if it is known.
+    positions: BTreeMap<Partition, u64>,
+    /// A partition stays paused when it is revoked and assigned again.
+    paused: BTreeSet<Partition>,
+    search: Option<BatchSearch>,
+    /// The partition in which the last search has ended.
+    last_found: Option<Partition>,
+    /// The ids of partitions whose topic was created again, until the reader takes them.
+    pub(crate) restarted: BTreeSet<u64>,
+}
+
+impl Fetcher {
+    pub(crate) fn new(
+        options: &SourceOptions,
+        consumer: Box<dyn KafkaConsumer>,
+        status: Arc<SourceStatus>,
+    ) -> Self {
+        Fetcher {
+            consumer,
+            source: options.name.clone(),
+            topics: options.topics.clone(),
+            status,
+            rebalances: 0,
+            positions: BTreeMap::new(),
+            paused: BTreeSet::new(),
+            search: None,
+            last_found: None,
+            restarted: BTreeSet::new(),
+        }
+    }
+
+    /// Waits a moment for a message, and returns it with those that are there too.
+    pub(crate) async fn read(&mut self) -> Round {
+        self.search = self.search.take().and_then(BatchSearch::advance);
+        let mut paused = BTreeSet::new();
+        if let Some(search) = &self.search {
+            paused.extend(self.assignment());
+            paused.retain(|partition| !search.tried().contains(partition));
+        }
+        self.pause_only(paused);
+
+        let mut round = Round::new();
+        let mut bytes = 0;
+        let mut next = timeout(POLL_TIMEOUT, self.consumer.receive()).await.ok();
+        loop {
+            let recreated = self.follow_changes(&mut round);
+            match next {
+                Some(Received::Message(message)) if !recreated.contains(&message.topic) => {
+                    let KafkaMessage { topic, partition, offset, time_ms, body } = message;
+                    self.status.last_error.clear();
+                    bytes += MESSAGE_BYTES + body.len();
+                    if let Some(signal) = self.signal(&topic) {
+                        self.add(&mut round, (signal, partition), offset, time_ms, Some(body));
+                    }
+                }
+                Some(Received::Undecodable { first_offset }) => {
+                    self.search_batch(&mut round, first_offset);
+                    return round;
+                }
+                Some(Received::Message(_) | Received::Error) => {}
+                None => return round,
+            }
+            if bytes >= ROUND_BYTES {
+                return round;
+            }
+            next = self.consumer.receive().now_or_never();
+        }
+    }
+
+    /// Has the client drop what it has fetched ahead, and fetch nothing until the next `read`.
+    pub(crate) fn pause(&mut self) {
+        self.pause_only(self.assignment().into_iter().collect());
+    }
+
+    /// Polls the paused client, which frees its memory only then. Messages that must no longer be
+    /// counted are removed from `held`.
+    pub(crate) async fn wait(&mut self, duration: Duration, held: &mut Round) {
+        let deadline = Instant::now() + duration;
+        while let Ok(received) = timeout_at(deadline, self.consumer.receive()).await {
+            // A partition that was assigned meanwhile is not paused.
+            if let Received::Message(message) = received
+                && let Some(signal) = self.signal(&message.topic)
+            {
+                self.seek((signal, message.partition), message.offset);
+                break;
+            }
+        }
+        self.follow_changes(held);
+    }
+
+    /// Commits the offset after `end`.
+    pub(crate) fn commit(&self, (signal, number): Partition, end: SourceOffset) {
+        if let Err(error) = self.consumer.commit(&self.topics[&signal], number, end.offset + 1) {
+            debug!(source = self.source, "an offset cannot be committed: {error}");
+        }
+    }
+
+    /// Makes `offset` the next message of a partition. That fails only for a partition that was
+    /// taken away, which goes on from its committed offset.
+    pub(crate) fn seek(&mut self, partition @ (signal, number): Partition, offset: u64) {
+        let topic = &self.topics[&signal];
+        self.positions.insert(partition, offset);
+        if let Err(error) = self.consumer.seek(topic, number, offset) {
+            warn!(source = self.source, topic, number, "a partition cannot be read again: {error}");
+        }
+    }
+
+    /// Reacts to what the client has reported while it was polled. Returns the topics that were
+    /// created again.
+    fn follow_changes(&mut self, round: &mut Round) -> BTreeSet<String> {
+        let rebalances = self.status.rebalances.get();
+        if std::mem::replace(&mut self.rebalances, rebalances) != rebalances {
+            // Each partition goes on from its committed offset, here or on another edge.
+            round.clear();
+            self.positions.clear();
+            self.search = None;
+        }
+        let recreated = self.status.take_recreated();
+        for topic in &recreated {
+            warn!(source = self.source, topic, "a topic was created again, and is read anew");
+            self.search = None;
+            for partition @ (signal, number) in self.assignment() {
+                if self.topics[&signal] != *topic {
+                    continue;
+                }
+                round.remove(&partition);
+                self.restarted.insert(self.id(partition));
+                self.seek(partition, 0);
+                if let Err(error) = self.consumer.reset_commit(topic, number) {
+                    warn!(source = self.source, topic, "an offset cannot be reset: {error}");
+                }
+            }
+        }
+        recreated
+    }
+
+    /// Takes a step in the search for an undecodable batch. Once its partition is known, one
+    /// message is passed over, since the client does not tell how many the batch has.
+    fn search_batch(&mut self, round: &mut Round, first_offset: u64) {
+        let Some(search) = self.search.take() else {
+            self.search = Some(BatchSearch::new(self.assignment(), self.last_found));
+            return;
+        };
+        let &[partition] = search.tried() else {
+            self.search = Some(search.narrow());
+            return;
+        };
+        self.last_found = Some(partition);
+        self.status.last_error.clear();
+        let offset = first_offset.max(self.positions.get(&partition).copied().unwrap_or(0));
+        self.add(round, partition, offset, 0, None);
+        self.seek(partition, offset + 1);
+    }
+
+    fn add(
+        &mut self,
+        round: &mut Round,
+        partition: Partition,
+        offset: u64,
+        time_ms: i64,
+        body: Option<Bytes>,
+    ) {
+        self.positions.insert(partition, offset + 1);
+        let offset = SourceOffset { partition: self.id(partition), offset, time_ms };
+        round.entry(partition).or_default().push_back(Message { offset, body });
+    }
+
+    /// Pauses these partitions, and resumes all others.
+    fn pause_only(&mut self, paused: BTreeSet<Partition>) {
+        let changed = Vec::from_iter(paused.symmetric_difference(&self.paused).copied());
+        for partition @ (signal, number) in changed {
+            let topic = &self.topics[&signal];
+            let is_paused = paused.contains(&partition);
+            if let Err(error) = self.consumer.set_paused(topic, number, is_paused) {
+                warn!(source = self.source, topic, number, "cannot pause or resume: {error}");
+                // The error of a partition that is still read would be blamed on another.
+                self.search = None;
+            }
+        }
+        self.paused = paused;
+    }
+
+    fn assignment(&self) -> Vec<Partition> {
+        let assigned = self.consumer.assignment().into_iter();
+        assigned.filter_map(|(topic, number)| Some((self.signal(&topic)?, number))).collect()
+    }
+
+    fn signal(&self, topic: &str) -> Option<Signal> {
+        self.topics.iter().find(|(_, own)| *own == topic).map(|(signal, _)| *signal)
+    }
+
+    /// The id under which the journal has the offset of a partition.
+    fn id(&self, (signal, number): Partition) -> u64 {
+        xxh3_64(format!("{} {} {number}", self.source, self.topics[&signal]).as_bytes())
+    }
+}
