@@ -138,6 +138,22 @@ fn a_full_disk_refuses_until_there_is_room() {
     assert_eq!(run(read(&log)).unwrap().last().unwrap().0, 30);
 }
 
+#[test]
+fn a_log_whose_new_segment_did_not_fit_opens_on_the_full_disk() {
+    let disk = MemoryDisk::new();
+    let mut log = run(open(&disk)).unwrap();
+    run(log.append((0..20).map(record).collect())).unwrap();
+    disk.set_capacity(Some(disk.used_bytes()));
+    for _ in 0..2 {
+        run(log.append(vec![record(20)])).unwrap_err();
+        log = run(open(&disk)).unwrap();
+        assert_eq!(run(read(&log)).unwrap().len(), 20);
+    }
+    disk.set_capacity(None);
+    run(log.append(vec![record(20)])).unwrap();
+    assert_eq!(run(read(&run(open(&disk)).unwrap())).unwrap().len(), 21);
+}
+
 /// A failed sync leaves its bytes in the page cache, marked as clean. The next process reads them,
 /// and must make them durable before it relies on them.
 #[test]

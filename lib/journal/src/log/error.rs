@@ -4,7 +4,7 @@ use thiserror::Error;
 
 use super::Index;
 use super::record::MAX_RECORD_BYTES;
-use crate::disk::DiskError;
+use crate::disk::{DiskError, ErrorKind};
 
 pub type Result<T> = std::result::Result<T, LogError>;
 
@@ -29,6 +29,10 @@ pub enum LogError {
 }
 
 impl LogError {
+    pub fn is_disk_full(&self) -> bool {
+        matches!(self, LogError::Disk(error) if error.kind == ErrorKind::Full)
+    }
+
     /// Whether the same call may succeed later without a repair of the data.
     pub fn is_retryable(&self) -> bool {
         match self {

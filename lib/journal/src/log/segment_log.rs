@@ -62,7 +62,13 @@ impl SegmentLog {
         if !opened.is_contiguous {
             // Begin a new segment. Its first index records that the lost records existed, and
             // proves that the remaining ones were synced.
-            log.write::<Bytes>(&[], true).await?;
+            match log.write::<Bytes>(&[], true).await {
+                Ok(_) => {}
+                // Without damage, only the header of that segment is missing. The next append
+                // writes it.
+                Err(error) if error.is_disk_full() && opened.recovered.damaged.is_empty() => {}
+                Err(error) => return Err(error),
+            }
         }
         Ok((log, opened.recovered))
     }

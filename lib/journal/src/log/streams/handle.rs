@@ -14,6 +14,7 @@ const OP_BYTES: usize = 256;
 #[derive(Clone)]
 pub struct StreamsHandle {
     pub(super) requests: mpsc::UnboundedSender<StreamRequest>,
+    pub(super) compactions: mpsc::Sender<oneshot::Sender<Result<()>>>,
     /// The free bytes of the queue. Each request holds its share, which bounds the channel.
     pub(super) room: Arc<Semaphore>,
     pub(super) queue_bytes: usize,
@@ -107,6 +108,13 @@ impl StreamsHandle {
     /// may bring it back.
     pub async fn drop_lazily(&self, stream: StreamId) -> Result<()> {
         self.send(StreamOp::Drop { stream }, None).await
+    }
+
+    /// Frees the space of the last segments too, if the log has nearly no live records.
+    pub async fn compact(&self) -> Result<()> {
+        let (answer, answered) = oneshot::channel();
+        self.compactions.send(answer).await.map_err(|_| StreamError::Stopped)?;
+        Ack(answered).synced().await
     }
 
     async fn durably(&self, op: StreamOp) -> Result<()> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 use tributary_proto::{Histogram, Shutdown};
@@ -24,6 +24,7 @@ const COPY_RETRY_BACKOFF: Duration = Duration::from_secs(1);
 pub struct StreamsService {
     streams: Streams,
     requests: mpsc::UnboundedReceiver<StreamRequest>,
+    compactions: mpsc::Receiver<oneshot::Sender<Result<()>>>,
     room: Arc<Semaphore>,
     batch_bytes: usize,
     /// Operations that were taken from the queue but not written yet, in order.
@@ -45,10 +46,12 @@ impl StreamsService {
         }
         let (streams, recovered) = Streams::open(files, dir, options).await?;
         let (sender, requests) = mpsc::unbounded_channel();
+        let (compactions_in, compactions) = mpsc::channel(1);
         let room = Arc::new(Semaphore::new(options.queue_bytes));
         let queue_bytes = options.queue_bytes;
         let handle = StreamsHandle {
             requests: sender,
+            compactions: compactions_in,
             room: Arc::clone(&room),
             queue_bytes,
             reader: streams.reader(),
@@ -57,6 +60,7 @@ impl StreamsService {
         let service = StreamsService {
             streams,
             requests,
+            compactions,
             room,
             batch_bytes: BATCH_BYTES.min(segment_bytes),
             waiting: Vec::new(),
@@ -81,6 +85,10 @@ impl StreamsService {
                 biased;
                 () = shutdown.requested() => break,
                 taken = self.requests.recv_many(&mut self.waiting, BATCH_OPS) => if taken == 0 { break },
+                Some(answer) = self.compactions.recv() => {
+                    // The caller may have stopped waiting.
+                    let _ = answer.send(self.streams.compact().await);
+                }
                 () = sleep_until(self.next_copy), if copies => self.copy().await,
             }
             let lazy = self.waiting.iter_mut().filter(|request| request.answer.is_none());

@@ -12,7 +12,7 @@ use super::records::location::RecordLocation;
 use super::replay::replay;
 use super::staging::{StagedBatch, Staging};
 use super::state::StreamsState;
-use super::{Options, Position, Recovered, Result, StreamOp};
+use super::{Options, Position, Recovered, Result, StreamError, StreamOp};
 use crate::disk::Files;
 use crate::log::record::{HEAD_BYTES, Payload};
 use crate::log::{Index, SegmentLog};
@@ -76,7 +76,14 @@ impl Streams {
                 None
             }
         };
-        self.write_with(ops, copies).await
+        let has_copies = copies.is_some();
+        match self.write_with(ops, copies).await {
+            // The operations alone may fit, and may be those that free space.
+            Err(StreamError::Log(error)) if has_copies && error.is_disk_full() => {
+                self.write_with(ops, None).await
+            }
+            written => written,
+        }
     }
 
     /// Whether records should be copied forward even without new operations.
@@ -96,7 +103,7 @@ impl Streams {
         self.write_with(&[], copies).await.map(drop)
     }
 
-    /// Removes the dead records before a shutdown, if the log has nearly no live ones.
+    /// Removes the dead records, if the log has nearly no live ones.
     pub async fn compact(&mut self) -> Result<()> {
         // The last two tables are kept, so begin two new segments.
         for _ in 0..2 {

@@ -224,3 +224,22 @@ fn copying_ends_when_there_are_no_operations() {
         assert!(disk.used_bytes() < 5 * 2000, "{}", disk.used_bytes());
     });
 }
+
+#[test]
+fn a_purge_is_written_although_the_disk_has_no_space_for_copies() {
+    run(async {
+        let disk = MemoryDisk::new();
+        let mut streams = start(&disk).await.0;
+        let record = "x".repeat(3 << 10);
+        streams.write(&[append(1, 0, &[&record])]).await.unwrap();
+        for n in 0..30 {
+            streams.write(&[append(2, n, &[&record])]).await.unwrap();
+        }
+        streams.write(&[purge(2, 30)]).await.unwrap();
+        assert!(streams.is_copying_due());
+        let full_bytes = disk.used_bytes();
+        disk.set_capacity(Some(full_bytes + 1024));
+        streams.write(&[purge(1, 1)]).await.unwrap().remove(0).unwrap();
+        assert!(disk.used_bytes() < full_bytes / 2);
+    });
+}
