@@ -328,6 +328,7 @@ groups:
         expr: |
           sum by (instance) (
             increase(tributary_edge_journal_failures_total[5m]) > 0
+              or last_over_time(tributary_edge_disk_full[1m]) > 0
               or increase(tributary_store_checkpoints_failed_total[5m]) > 0
               or increase(tributary_store_reopened_total[5m]) > 0
           )

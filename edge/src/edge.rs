@@ -4,18 +4,20 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::future::join_all;
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tributary_journal::disk::Files;
 use tributary_journal::log::streams::StreamsService;
-use tributary_journal::log::{self, Index, SegmentLog};
+use tributary_journal::log::{self, SegmentLog};
 use tributary_otlp::GroupTable;
 use tributary_proto::{BootId, Clock, EdgeId, ProducerId, ShardId, Shards, Shutdown};
 
 use crate::dedup::{self, Dedup, FingerprintLog, RunningTime};
 use crate::delivery::outbox::Outbox;
 use crate::delivery::shard_sender::{Latest, ShardSender};
+use crate::disk_reserve::{DiskReserve, Purpose};
 use crate::edge_id;
 use crate::error::EdgeError;
 use crate::input::ingest::EdgeHandle;
@@ -169,6 +171,7 @@ impl Edge {
             let mut outbox = tokio::spawn(outbox.run(outbox_stops));
             let (connect, connected) = oneshot::channel();
             let closed = senders.closed.clone();
+            let messages = senders.outbox.clone();
             let working = async {
                 tokio::join!(
                     sequencer.run(shutdown.clone(), connected),
@@ -180,6 +183,7 @@ impl Edge {
                 ((), ()) = working => {}
                 () = closed.notified() => {}
             }
+            messages.free_space().await;
             stop_outbox.send_replace(true);
             outbox.await.expect("the outbox does not panic");
         })
@@ -208,9 +212,13 @@ impl Edge {
             let log_options = log::Options { segment_bytes: options.segment_bytes };
             let dir = format!("{}/journal", options.dir);
             let (mut log, recovered) = SegmentLog::open(files.clone(), dir, log_options).await?;
+            let reserve =
+                DiskReserve::open(&*files, &options.dir, options.reserve_bytes, metrics.clone());
+            let reserve = Arc::new(reserve.await?);
             let dir = format!("{}/outbox", options.dir);
             let (outbox_service, outbox) =
-                Outbox::open(files, dir, options.outbox_limit_bytes).await?;
+                Outbox::open(files, dir, options.outbox_limit_bytes, reserve.clone()).await?;
+            reserve.restore().await;
             let groups = Arc::new(GroupTable::new(options.groups));
             let mut journal_state = JournalState::new(groups.clone());
             let replayed = replay(&log, &recovered, &mut journal_state, &dedup).await?;
@@ -227,9 +235,10 @@ impl Edge {
                 journal_state
                     .apply(log.next_index(), boot)
                     .expect("only requests can refer to undefined groups");
-                let checkpoint = journal_state.checkpoint(None).encode().into();
-                checkpoint_at =
-                    Some(Index(log.append(vec![record, checkpoint]).await?.start.0 + 1));
+                let records = vec![record, journal_state.checkpoint(None).encode().into()];
+                let bytes = records.iter().map(Bytes::len).sum();
+                let written = reserve.write(Purpose::Recovery, bytes, log.append(records)).await?;
+                checkpoint_at = Some(written.start.next());
             }
             let trimmer = JournalTrimmer::new(fingerprints, fingerprints_until, checkpoint_at);
             let senders = Senders {
@@ -243,8 +252,16 @@ impl Edge {
                 all_sent: None,
             };
             let unstored = replayed.unstored;
-            let recovered =
-                RecoveredEdge { log, journal_state, groups, dedup, trimmer, outbox, unstored };
+            let recovered = RecoveredEdge {
+                log,
+                journal_state,
+                groups,
+                dedup,
+                trimmer,
+                outbox,
+                reserve,
+                unstored,
+            };
             let sequencer = Sequencer::new(current, &options, recovered, clock, metrics, inputs);
             Ok(Edge { sequencer, outbox: outbox_service, senders })
         })

@@ -22,11 +22,13 @@
 //! - [`leave`] sends all that a stopped edge still has, and signs it off.
 //! - [`TotalsHandle`] returns the totals since the first scrape, for a Prometheus server that
 //!   scrapes them.
+//! - `disk_reserve` lets an edge whose disk is full send what it has, and so free space.
 //! - `windows`, `journal_state` and `dedup` contain the logic without IO.
 
 mod dedup;
 mod delivery;
 mod departure;
+mod disk_reserve;
 mod edge;
 mod edge_id;
 mod error;

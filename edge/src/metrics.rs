@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tributary_journal::log::Damage;
 use tributary_otlp::Walked;
 use tributary_proto::{Histogram, Metric, ShardId, metric_specs, metrics};
-use tributary_receivers::ReceiverMetrics;
+use tributary_receivers::{IngestError, ReceiverMetrics};
 
 use crate::input::answer::TraceResponse;
 
@@ -109,6 +109,9 @@ metrics! {
         /// Failed writes or syncs of the journal.
         /// In the Collector: `otelcol_exporter_enqueue_failed_spans`.
         Counter "tributary_edge_journal_failures_total" => pub journal_failures;
+        /// 1 while the edge rejects requests because its
+        /// [disk is full](../concepts/data-flow.md#when-an-edges-disk-is-full), otherwise 0.
+        Gauge "tributary_edge_disk_full" => pub disk_full;
         /// Journal records that were lost to damage, including those that depend on a damaged
         /// record. They are reported at every startup until that part of the journal is deleted.
         Gauge "tributary_edge_journal_records_damaged" => pub journal_records_damaged;
@@ -139,7 +142,7 @@ metrics! {
         /// [backup](../guides/backup.md).
         Gauge "tributary_edge_outbox_kept_messages" => pub outbox_kept_messages;
         /// Kept messages that the edge has removed before they were in the backup, because its
-        /// outbox was half full.
+        /// outbox was half full or had filled the disk.
         Counter "tributary_edge_outbox_evicted_messages_total" => pub outbox_evicted_messages;
         /// Batches that a shard lacked after a restore or after damage, and that the edge no longer
         /// had.
@@ -151,6 +154,7 @@ metrics! {
         Counter "tributary_edge_proposals_retried_total" => pub proposals_retried;
     } and {
         pub receivers: Arc<ReceiverMetrics>,
+        pub journal_error: JournalError,
         pub(crate) unacked_since: UnackedSince,
         pub(crate) ack_seconds: AckSeconds,
     }
@@ -201,6 +205,20 @@ impl RequestCounts {
     }
 }
 
+/// Why the latest requests could not be written to the journal, if they could not.
+#[derive(Debug, Default)]
+pub struct JournalError(Mutex<Option<String>>);
+
+impl JournalError {
+    pub fn get(&self) -> Option<String> {
+        self.0.lock().clone()
+    }
+
+    pub fn set(&self, error: Option<String>) {
+        *self.0.lock() = error;
+    }
+}
+
 /// The time from the first attempt to send a message until a shard has acknowledged it.
 #[derive(Debug)]
 pub(crate) struct AckSeconds(pub(crate) Histogram);
@@ -243,6 +261,14 @@ impl EdgeMetrics {
     pub fn observe_time(&self, now_ms: i64) {
         let age_ms = self.unacked_since.oldest_ms().map_or(0, |since_ms| now_ms - since_ms);
         self.unacked_age_seconds.set(age_ms.max(0) as u64 / 1000);
+    }
+
+    /// Rejects a request while the disk is full.
+    pub(crate) fn check_disk(&self) -> Result<(), IngestError> {
+        if self.disk_full.get() > 0 {
+            return Err(IngestError::Journal("the disk is full".into()));
+        }
+        Ok(())
     }
 
     /// Reports journal damage. `unreadable` is the number of intact records that need a damaged

@@ -25,6 +25,9 @@ pub struct Options {
     /// Size of the outbox in bytes, which is never exceeded. While it is full, windows stay in the
     /// journal.
     pub outbox_limit_bytes: u64,
+    /// Disk space that is set aside for the writes that free space on a full disk, in bytes. It
+    /// has to hold several batches. With zero, the edge waits until others free space.
+    pub reserve_bytes: u64,
     /// Size of a segment of the journal and of the fingerprint log, in bytes. The journal enlarges
     /// its segments if there are many groups, since each segment defines them again.
     pub segment_bytes: u64,
@@ -61,6 +64,7 @@ impl Default for Options {
             grace: Duration::from_secs(6),
             journal_limit_bytes: 1 << 30,
             outbox_limit_bytes: 10 << 30,
+            reserve_bytes: 0,
             segment_bytes: 8 << 20,
             batch_bytes: 8 << 20,
             queue_bytes: 64 << 20,

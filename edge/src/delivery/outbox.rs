@@ -12,25 +12,32 @@
 //! A crash between the two logs leads to a message that is here twice. A shard counts the first
 //! copy, and recognizes the second by its number as long as it is one of the last 128 of its
 //! producer. So the cursor must be durable at intervals ([`Outbox::acked`]).
+//!
+//! On a full disk, all writes borrow from the [`DiskReserve`], and [`Outbox::free_space`] writes
+//! the purges.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tracing::{error, warn};
 use tributary_journal::disk::Files;
 use tributary_journal::encode_message;
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{
-    self, MIN_SEGMENTS, MetadataKey, StreamError, StreamId, StreamOp, StreamsHandle, StreamsService,
+    self, MIN_SEGMENTS, MetadataKey, StreamError, StreamId, StreamsHandle, StreamsService,
 };
 use tributary_model::DeltaSet;
 use tributary_proto::{ProducerMessage, ShardId, Timeline, off_runtime_if_large};
 
+use crate::disk_reserve::{DiskReserve, Purpose};
 use crate::journal::journal_state::batch;
 use crate::metrics::EdgeMetrics;
 
@@ -44,14 +51,23 @@ const SAVE_CURSOR_EVERY: u64 = 64;
 const CURSOR: MetadataKey = MetadataKey(0);
 /// The size of one read, in bytes.
 const READ_BYTES: usize = 1 << 20;
+/// The size of a cursor or a purge in the log, in bytes, rounded up.
+const SMALL_RECORD_BYTES: usize = 128;
+/// How long kept messages may fill the disk while they wait for the backup.
+const BACKUP_PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Clone)]
 pub(crate) struct Outbox {
     streams: StreamsHandle,
+    reserve: Arc<DiskReserve>,
     /// The first message of each shard that is not acknowledged.
     acked: Arc<Mutex<BTreeMap<ShardId, Index>>>,
     /// The first message of each shard that is not purged. The log writes most purges later.
     purged: Arc<Mutex<BTreeMap<ShardId, Index>>>,
+    /// Whether some of these purges were not passed to the log, because the disk was full.
+    has_deferred_purges: Arc<AtomicBool>,
+    /// Since when the disk is full while the outbox has many kept messages and no waiting ones.
+    blocking_since: Option<Instant>,
     /// Above this size in bytes, the kept messages are removed to make room for waiting ones.
     evict_above_bytes: u64,
     /// The size of one append, in bytes. It has to fit into a segment.
@@ -66,6 +82,7 @@ impl Outbox {
         files: Arc<dyn Files>,
         dir: String,
         limit_bytes: u64,
+        reserve: Arc<DiskReserve>,
     ) -> Result<(StreamsService, Self), StreamError> {
         let segment_bytes = SEGMENT_BYTES.min(limit_bytes / MIN_SEGMENTS);
         let mut options =
@@ -91,8 +108,11 @@ impl Outbox {
         let evict_above_bytes = limit_bytes / 2;
         let outbox = Outbox {
             streams,
+            reserve,
             acked: Default::default(),
             purged: Default::default(),
+            has_deferred_purges: Default::default(),
+            blocking_since: None,
             evict_above_bytes,
             most_bytes,
             is_damaged,
@@ -115,6 +135,8 @@ impl Outbox {
         if self.should_evict() {
             self.evict(metrics).await?;
         }
+        // The reserve may have space for only one message.
+        let most_bytes = if self.reserve.is_disk_full() { 0 } else { self.most_bytes };
         while !messages.is_empty() {
             let mut appends = Vec::new();
             let mut encoded_bytes = 0;
@@ -127,7 +149,7 @@ impl Outbox {
                     encoded_bytes += message.payload_bytes();
                     let record = off_runtime_if_large(encoded_bytes, || encode_message(message));
                     bytes += record.len();
-                    if bytes > self.most_bytes && !records.is_empty() {
+                    if bytes > most_bytes && !records.is_empty() {
                         break;
                     }
                     records.push(record);
@@ -135,12 +157,13 @@ impl Outbox {
                 let stream = stream(*shard);
                 let first = self.waiting(*shard).end;
                 let count = records.len();
-                // All are queued before the first is waited for, so they share a sync.
-                let append = StreamOp::Append { stream, first, records };
-                let ack = self.streams.enqueue(append).await?;
-                appends.push(async move { (*shard, count, ack.synced().await) });
+                let bytes = records.iter().map(Bytes::len).sum();
+                let append = self.streams.append(stream, first, records);
+                let append = self.reserve.write(Purpose::Messages, bytes, append);
+                appends.push(async move { (*shard, count, append.await) });
             }
             let mut done = Ok(());
+            // The appends run together, so they share a sync.
             for (shard, count, appended) in join_all(appends).await {
                 let first = messages.get_mut(&shard).and_then(|messages| messages.first_mut());
                 match (appended, first) {
@@ -211,7 +234,7 @@ impl Outbox {
     ) -> Result<(), StreamError> {
         self.acked.lock().insert(shard, next);
         if next.0.is_multiple_of(SAVE_CURSOR_EVERY) {
-            self.save_cursor(shard, timeline).await?;
+            self.write_cursor(shard, timeline, Purpose::Progress).await?;
         }
         Ok(())
     }
@@ -222,9 +245,19 @@ impl Outbox {
         shard: ShardId,
         timeline: Timeline,
     ) -> Result<(), StreamError> {
+        self.write_cursor(shard, timeline, Purpose::Recovery).await
+    }
+
+    async fn write_cursor(
+        &self,
+        shard: ShardId,
+        timeline: Timeline,
+        purpose: Purpose,
+    ) -> Result<(), StreamError> {
         let cursor = self.waiting(shard).start;
         let encoded = [&cursor.0.to_le_bytes()[..], &timeline.0.to_le_bytes()].concat();
-        self.streams.put_metadata(stream(shard), CURSOR, encoded.into()).await
+        let write = self.streams.put_metadata(stream(shard), CURSOR, encoded.into());
+        self.reserve.write(purpose, SMALL_RECORD_BYTES, write).await
     }
 
     /// The cursor and the timeline that were saved last. If they are damaged, all messages are sent
@@ -248,7 +281,39 @@ impl Outbox {
             return Ok(());
         }
         self.purged.lock().insert(shard, next);
+        if self.reserve.is_disk_full() {
+            // One record for each message would use up the reserve.
+            self.has_deferred_purges.store(true, Ordering::SeqCst);
+            return Ok(());
+        }
         self.streams.purge_lazily(stream(shard), next).await
+    }
+
+    /// Frees the space of the purged messages now, if the disk is or was full.
+    pub(crate) async fn free_space(&self) {
+        let has_deferred_purges = self.has_deferred_purges.swap(false, Ordering::SeqCst);
+        if (has_deferred_purges || self.reserve.is_disk_full())
+            && let Err(error) = self.write_purges().await
+        {
+            self.has_deferred_purges.store(true, Ordering::SeqCst);
+            if !self.reserve.is_disk_full() {
+                warn!(%error, "the outbox could not be purged");
+            }
+        }
+    }
+
+    /// Removes the kept messages if they have filled the disk for too long.
+    pub(crate) async fn evict_if_blocking(&mut self, metrics: &EdgeMetrics) {
+        let is_blocking = self.reserve.is_disk_full()
+            && self.waiting_messages() == 0
+            && self.live_bytes() > self.most_bytes as u64;
+        if !is_blocking {
+            self.blocking_since = None;
+        } else if self.blocking_since.get_or_insert_with(Instant::now).elapsed() > BACKUP_PATIENCE
+            && let Err(error) = self.evict(metrics).await
+        {
+            warn!(%error, "the outbox could not be purged");
+        }
     }
 
     /// Sets the gauges of the outbox.
@@ -257,6 +322,26 @@ impl Outbox {
         metrics.outbox_messages.set(waiting);
         metrics.outbox_kept_messages.set(self.kept_messages());
         metrics.outbox_bytes.set(if waiting == 0 { 0 } else { self.live_bytes() });
+    }
+
+    async fn write_purges(&self) -> Result<(), StreamError> {
+        let mut purged = self.purged.lock().clone();
+        purged.retain(|shard, next| *next > self.bounds(*shard).start);
+        if !purged.is_empty() {
+            // While a shard is down, its messages may keep every segment from being deleted.
+            let purpose =
+                if self.waiting_messages() == 0 { Purpose::Recovery } else { Purpose::Progress };
+            let bytes = purged.len() * SMALL_RECORD_BYTES;
+            let mut purges = Vec::new();
+            for (shard, next) in purged {
+                purges.push(self.streams.purge(stream(shard), next));
+            }
+            self.reserve.write(purpose, bytes, try_join_all(purges)).await?;
+        }
+        if self.live_bytes() == 0 {
+            self.reserve.write(Purpose::Recovery, 0, self.streams.compact()).await?;
+        }
+        Ok(())
     }
 
     /// The size of the waiting and the kept messages, in bytes.
@@ -290,7 +375,7 @@ impl Outbox {
         if messages > 0 {
             warn!(
                 messages,
-                "the outbox is half full, and drops batches that the cores have but their backup lacks: see 'tributary ctl status', or raise edge.outbox.limit"
+                "the outbox is half full or fills the disk, and drops batches that the cores have but their backup lacks: see 'tributary ctl status', or raise edge.outbox.limit"
             );
         }
         metrics.outbox_evicted_messages.add(messages);
@@ -321,7 +406,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_batch_that_does_not_fit_is_replaced_by_an_empty_one_with_its_number() {
-        let opened = Outbox::open(Arc::new(MemoryDisk::new()), "outbox".into(), 8 << 20).await;
+        let opened =
+            Outbox::open(Arc::new(MemoryDisk::new()), "outbox".into(), 8 << 20, Arc::default())
+                .await;
         let (service, outbox) = opened.unwrap();
         let (_runs, stops) = Shutdown::channel();
         tokio::spawn(service.run(stops));
@@ -342,7 +429,9 @@ mod tests {
 
     #[tokio::test]
     async fn kept_messages_are_evicted_only_if_they_fill_much_of_the_outbox() {
-        let opened = Outbox::open(Arc::new(MemoryDisk::new()), "outbox".into(), 8 << 20).await;
+        let opened =
+            Outbox::open(Arc::new(MemoryDisk::new()), "outbox".into(), 8 << 20, Arc::default())
+                .await;
         let (service, mut outbox) = opened.unwrap();
         let (_runs, stops) = Shutdown::channel();
         tokio::spawn(service.run(stops));
@@ -361,5 +450,35 @@ mod tests {
             assert_eq!(outbox.kept_messages(), kept);
         }
         assert_eq!(metrics.outbox_evicted_messages.get(), 10);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn kept_messages_that_fill_the_disk_are_evicted_after_a_minute() {
+        let disk = MemoryDisk::new();
+        disk.create_dir("edge").await.unwrap();
+        let metrics = Arc::new(EdgeMetrics::default());
+        let reserve = DiskReserve::open(&disk, "edge", 64 << 10, metrics.clone()).await;
+        let reserve = Arc::new(reserve.unwrap());
+        reserve.restore().await;
+        let opened =
+            Outbox::open(Arc::new(disk.clone()), "outbox".into(), 8 << 20, reserve.clone());
+        let (service, mut outbox) = opened.await.unwrap();
+        let (_runs, stops) = Shutdown::channel();
+        tokio::spawn(service.run(stops));
+        let producer = ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) };
+        let shard = ShardId(0);
+        let noise = (0..1u32 << 13).flat_map(|at| xxh3_64(&at.to_le_bytes()).to_le_bytes());
+        let message = ProducerMessage::Batch(batch(producer, shard, Seq(1), 5, noise.collect()));
+        outbox.append(&mut [(shard, vec![message; 4])].into(), &metrics).await.unwrap();
+        outbox.acked(shard, Index(4), Timeline::default()).await.unwrap();
+        disk.set_capacity(Some(disk.used_bytes()));
+        reserve.restore().await;
+        for kept in [4, 4, 0] {
+            outbox.evict_if_blocking(&metrics).await;
+            outbox.free_space().await;
+            reserve.restore().await;
+            assert_eq!((outbox.kept_messages(), reserve.is_disk_full()), (kept, kept > 0));
+            tokio::time::sleep(Duration::from_secs(40)).await;
+        }
     }
 }

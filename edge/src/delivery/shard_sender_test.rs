@@ -66,7 +66,8 @@ async fn run(
     });
     let metrics = Arc::new(EdgeMetrics::default());
     let disk = Arc::new(MemoryDisk::new());
-    let (service, outbox) = Outbox::open(disk, "outbox".into(), 1 << 30).await.expect("opens");
+    let (service, outbox) =
+        Outbox::open(disk, "outbox".into(), 1 << 30, Arc::default()).await.expect("opens");
     let (_outbox_runs, outbox_stops) = Shutdown::channel();
     tokio::spawn(service.run(outbox_stops));
     let messages = messages.into_iter().collect();

@@ -291,6 +291,7 @@ impl EdgeHandle {
                 limit_bytes: self.memory_limits.soft_bytes,
             });
         }
+        self.metrics.check_disk()?;
         IngestError::if_full(self.metrics.journal_bytes.get(), self.journal_limit_bytes)?;
         match self.queue_permits.available_permits() {
             0 => Err(IngestError::Overload { waiting_bytes: self.queue_bytes }),

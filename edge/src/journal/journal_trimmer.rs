@@ -8,9 +8,13 @@ use std::collections::VecDeque;
 use tributary_journal::log::{Index, LogError};
 
 use crate::dedup::{Dedup, FingerprintLog, HistoryIndex};
+use crate::disk_reserve::{DiskReserve, Purpose};
 
 /// Number of fingerprints that are copied to their log in one append.
 const COPIED_AT_ONCE: u64 = 64 << 10;
+
+/// The usual size of a fingerprint in its log, in bytes, rounded up.
+const FINGERPRINT_BYTES: usize = 32;
 
 pub(crate) struct JournalTrimmer {
     fingerprints: FingerprintLog,
@@ -51,15 +55,18 @@ impl JournalTrimmer {
         &mut self,
         until: Index,
         dedup: &Dedup,
+        reserve: &DiskReserve,
     ) -> Result<(), LogError> {
         let segment = self.segments.iter().find(|(first, _)| *first >= until);
         let until = segment.map_or_else(|| dedup.end(), |(_, history_end)| *history_end);
         while self.copied_until < until {
             let next = HistoryIndex(self.copied_until.0.saturating_add(COPIED_AT_ONCE)).min(until);
-            self.fingerprints.append(&dedup.entries(self.copied_until..next)).await?;
+            let entries = dedup.entries(self.copied_until..next);
+            let bytes = entries.len() * FINGERPRINT_BYTES;
+            reserve.write(Purpose::Progress, bytes, self.fingerprints.append(&entries)).await?;
             self.copied_until = next;
         }
-        self.fingerprints.trim(dedup.oldest()).await
+        reserve.write(Purpose::Recovery, 0, self.fingerprints.trim(dedup.oldest())).await
     }
 
     /// Notes that the journal was trimmed and now begins with the record `first`.

@@ -65,7 +65,9 @@ impl Sequencer {
             Err(error) => {
                 self.samples_due =
                     has_urgent_samples.then(|| tokio::time::Instant::now() + super::SAMPLES_DELAY);
-                warn!(%error, "windows could not be flushed; will retry");
+                if !self.reserve.is_disk_full() {
+                    warn!(%error, "windows could not be flushed; will retry");
+                }
             }
         }
     }
@@ -99,7 +101,7 @@ impl Sequencer {
         let bytes = self.journal_state.open_bytes(producer);
         let prepare = || self.journal_state.prepare_flush(producer, scope, watermark_ms, shards);
         let Some(flush) = off_runtime_if_large(bytes, prepare) else { return Ok(()) };
-        let at = self.append(vec![Record::Flush(flush.record.clone()).encode().into()]).await?;
+        let at = self.append_record(&Record::Flush(flush.record.clone())).await?;
         self.metrics.flushes.add(1);
         let flushed = off_runtime_if_large(bytes, || self.journal_state.flush(at, flush));
         self.unstored.insert(at, by_shard(flushed));
@@ -126,7 +128,7 @@ impl Sequencer {
     /// Writes a checkpoint to the journal, which no longer names the flush `stored`.
     async fn checkpoint(&mut self, stored: Option<Index>) -> Result<(), EdgeError> {
         let record = self.journal_state.checkpoint(stored);
-        let at = self.append(vec![record.encode().into()]).await?;
+        let at = self.append_record(&record).await?;
         self.apply(at, record);
         self.trimmer.checkpoint_at = Some(at);
         Ok(())
@@ -172,7 +174,9 @@ impl Sequencer {
         if old.is_empty() || self.senders.is_empty() {
             return;
         }
-        if let Err(error) = self.close(&old).await {
+        if let Err(error) = self.close(&old).await
+            && !self.reserve.is_disk_full()
+        {
             warn!(%error, "the producers of earlier processes could not be closed; will retry");
         }
     }
@@ -202,7 +206,7 @@ impl Sequencer {
         stored?;
         for producer in old {
             let record = Record::Closed { producer: *producer };
-            let at = self.append(vec![record.encode().into()]).await?;
+            let at = self.append_record(&record).await?;
             self.apply(at, record);
             info!(%producer, "all data of an earlier process is in the outbox");
         }

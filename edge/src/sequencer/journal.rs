@@ -7,6 +7,8 @@ use tracing::warn;
 use tributary_journal::log::{Index, LogError};
 
 use super::Sequencer;
+use crate::disk_reserve::Purpose;
+use crate::journal::record::Record;
 
 /// Size of the group table, in bytes, above which segments are enlarged. Smaller definitions are
 /// cheap to repeat.
@@ -48,7 +50,9 @@ impl Sequencer {
     /// Deletes the segments that neither an open window nor a flush that is not in the outbox yet
     /// needs. The last checkpoint stays.
     pub(super) async fn trim(&mut self) {
-        if let Err(error) = self.try_trim().await {
+        if let Err(error) = self.try_trim().await
+            && !self.reserve.is_disk_full()
+        {
             warn!(%error, "the journal could not be trimmed; will retry");
         }
     }
@@ -58,13 +62,20 @@ impl Sequencer {
         let needed = self.journal_state.first_needed(checkpoint_at);
         let until = self.log.trimmable(needed);
         if until > self.log.first_index() {
-            self.trimmer.save_fingerprints(until, &self.dedup).await?;
+            self.trimmer.save_fingerprints(until, &self.dedup, &self.reserve).await?;
         }
         self.log.trim(needed).await?;
         // While the journal is full, requests are rejected by this value.
         self.metrics.journal_bytes.set(self.log.bytes());
         self.trimmer.trimmed(self.log.first_index());
         Ok(())
+    }
+
+    /// Appends a record that contains no request, also on a full disk. Returns its index.
+    pub(super) async fn append_record(&mut self, record: &Record) -> Result<Index, LogError> {
+        let encoded = Bytes::from(record.encode());
+        let reserve = self.reserve.clone();
+        reserve.write(Purpose::Recovery, encoded.len(), self.append(vec![encoded])).await
     }
 
     /// Appends records and syncs them. Returns the index of the first one.
@@ -82,6 +93,7 @@ impl Sequencer {
             }
             Err(error) => {
                 self.metrics.journal_failures.add(1);
+                self.reserve.note_failure(&error);
                 Err(error)
             }
         }

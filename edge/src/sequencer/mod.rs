@@ -29,6 +29,7 @@ use self::sync_delay::{DELAY, SyncDelay};
 use crate::dedup::Dedup;
 use crate::delivery::outbox::Outbox;
 use crate::delivery::shard_sender::Latest;
+use crate::disk_reserve::DiskReserve;
 use crate::exemplars::{KeepTraces, OpenExemplars};
 use crate::input::ingest::{Command, CommandPayload, PendingRequest, SampleDelivery};
 use crate::journal::journal_state::{FlushedBatches, JournalState};
@@ -48,6 +49,8 @@ const BATCH_DEFINITION_BYTES: usize = 8 << 20;
 const OBSERVE_EVERY: Duration = Duration::from_secs(1);
 /// The interval at which idle groups are removed.
 const RETIRE_EVERY: Duration = Duration::from_secs(60);
+/// The interval at which an edge whose disk is full tries to free space.
+const FREE_SPACE_EVERY: Duration = Duration::from_secs(1);
 
 pub(crate) struct Sequencer {
     /// The producer of this process. `None` if the edge only sends what earlier processes left.
@@ -79,6 +82,7 @@ pub(crate) struct Sequencer {
     dedup: Dedup,
     trimmer: JournalTrimmer,
     outbox: Outbox,
+    reserve: Arc<DiskReserve>,
     /// The shard senders, by shard. Empty until the number of shards is known. Until then nothing
     /// is flushed.
     senders: SenderChannels,
@@ -114,6 +118,7 @@ pub(crate) struct RecoveredEdge {
     pub(crate) dedup: Dedup,
     pub(crate) trimmer: JournalTrimmer,
     pub(crate) outbox: Outbox,
+    pub(crate) reserve: Arc<DiskReserve>,
     /// Flushes of earlier processes whose batches are not in the outbox yet.
     pub(crate) unstored: BTreeMap<Index, FlushedBatches>,
 }
@@ -127,7 +132,8 @@ impl Sequencer {
         metrics: Arc<EdgeMetrics>,
         inputs: SequencerInputs,
     ) -> Self {
-        let RecoveredEdge { log, journal_state, groups, dedup, trimmer, outbox, unstored } = found;
+        let RecoveredEdge { log, journal_state, groups, dedup, trimmer, outbox, reserve, unstored } =
+            found;
         let unstored = unstored.into_iter().map(|(at, flushed)| (at, by_shard(flushed))).collect();
         let layout = &options.config.layout;
         let definitions = current.map(|producer| SegmentDefinitions::new(producer, groups.clone()));
@@ -157,6 +163,7 @@ impl Sequencer {
             dedup,
             trimmer,
             outbox,
+            reserve,
             senders: Vec::new(),
             inputs,
             watermark_ms: i64::MIN,
@@ -253,9 +260,11 @@ impl Sequencer {
         self.sync_delay.ended(waiting.len(), waiting[waiting.len() - 1].queued_at.elapsed());
     }
 
-    /// Moves the next flush forward if samples are due before it.
+    /// Moves the next flush forward if samples are due before it, or the disk is full.
     fn bring_forward(&self, flush_due: Pin<&mut Sleep>) {
-        if let Some(due) = self.samples_due.filter(|due| *due < flush_due.deadline()) {
+        let space_due = self.reserve.is_disk_full().then(|| Instant::now() + FREE_SPACE_EVERY);
+        let due = self.samples_due.into_iter().chain(space_due).min();
+        if let Some(due) = due.filter(|due| *due < flush_due.deadline()) {
             flush_due.reset(due);
         }
     }
@@ -280,11 +289,14 @@ impl Sequencer {
         #[cfg(feature = "injected-bugs")]
         injected::drop_cancelled(&mut commands);
         while !commands.is_empty() {
-            if let Err(full) = IngestError::if_full(self.log.bytes(), self.journal_limit_bytes) {
+            let room = IngestError::if_full(self.log.bytes(), self.journal_limit_bytes);
+            if let Err(full) = room.and(self.metrics.check_disk()) {
                 return refuse(&full, commands);
             }
             let (pending, batch) = self.next_batch(&mut commands);
-            match self.append_commands(&pending, &batch).await {
+            let appended = self.append_commands(&pending, &batch).await;
+            self.metrics.journal_error.set(appended.as_ref().err().map(LogError::to_string));
+            match appended {
                 Ok(first) => self.count(first, batch),
                 Err(error) => refuse(&IngestError::Journal(error.to_string()), batch),
             }
@@ -374,11 +386,26 @@ impl Sequencer {
 
     async fn tick(&mut self) {
         self.journal_state.set_running_time(self.began.elapsed());
+        self.outbox.evict_if_blocking(&self.metrics).await;
+        self.outbox.free_space().await;
         self.flush_ended_windows().await;
         self.trim().await;
         self.finish_old_producers().await;
+        self.restore_reserve().await;
         self.retire_groups();
         self.observe();
+    }
+
+    /// Accepts requests again if the disk was full and has space now.
+    async fn restore_reserve(&mut self) {
+        if !self.reserve.is_disk_full() {
+            return;
+        }
+        self.reserve.restore().await;
+        if !self.reserve.is_disk_full() {
+            self.metrics.journal_error.set(None);
+            self.outbox.free_space().await;
+        }
     }
 
     fn retire_groups(&mut self) {
@@ -450,7 +477,8 @@ impl Sequencer {
         }
         let next = self.flushable_until_ms() + self.window_ms + self.grace.as_millis() as i64;
         let wait_ms = (next - self.clock.now_ms()).clamp(1, self.window_ms);
-        Duration::from_millis(wait_ms as u64)
+        let wait = Duration::from_millis(wait_ms as u64);
+        if self.reserve.is_disk_full() { wait.min(FREE_SPACE_EVERY) } else { wait }
     }
 }
 

@@ -6,6 +6,7 @@ use super::registry::ComponentHealth;
 
 pub fn edge(metrics: &EdgeMetrics, journal_limit_bytes: u64) -> ComponentHealth {
     let reasons = [
+        disk_failing(metrics),
         journal_full(metrics, journal_limit_bytes),
         core_behind(metrics),
         journal_damaged(metrics),
@@ -17,6 +18,18 @@ pub fn edge(metrics: &EdgeMetrics, journal_limit_bytes: u64) -> ComponentHealth 
     } else {
         ComponentHealth::degraded(reasons.join("; "))
     }
+}
+
+fn disk_failing(metrics: &EdgeMetrics) -> Option<String> {
+    if metrics.disk_full.get() > 0 {
+        let reason = "the disk is full: the edge rejects requests, and clients retry them, until the cores and the \
+            destinations have taken its backlog, or you free space or enlarge the disk";
+        return Some(reason.into());
+    }
+    let error = metrics.journal_error.get()?;
+    Some(format!(
+        "the journal cannot be written, so the edge rejects requests: {error}; check the disk"
+    ))
 }
 
 fn journal_full(metrics: &EdgeMetrics, limit_bytes: u64) -> Option<String> {
@@ -84,6 +97,19 @@ mod tests {
         );
         metrics.journal_bytes.set(9);
         assert_eq!(edge(&metrics, 10), ComponentHealth::Ok);
+    }
+
+    #[test]
+    fn edge_is_degraded_while_its_disk_fails_or_is_full() {
+        let metrics = EdgeMetrics::default();
+        let says = |text: &str| match edge(&metrics, 10) {
+            ComponentHealth::Degraded { reason } => reason.contains(text),
+            _ => false,
+        };
+        metrics.journal_error.set(Some("input/output error".into()));
+        assert!(says("input/output error"));
+        metrics.disk_full.set(1);
+        assert!(says("the disk is full"));
     }
 
     #[test]

@@ -15,9 +15,13 @@ use tributary_proto::SystemClock;
 use super::joining::Joining;
 use super::options::Options;
 
+/// The disk space that an edge sets aside, in bytes. A core keeps a part of its disk free instead.
+const EDGE_RESERVE_BYTES: u64 = 16 << 20;
+
 /// A data folder that is locked for this process.
 pub(crate) struct DataFolder {
     pub(crate) disk: Arc<RealDisk>,
+    pub(super) reserve_bytes: u64,
     path: PathBuf,
     _lock: DataDir,
 }
@@ -27,14 +31,14 @@ impl DataFolder {
         let disk = open_disk(options)?;
         let path = options.data.clone();
         let lock = DataDir::take(&*disk).await.with_context(|| cannot_open(&path))?;
-        Ok(DataFolder { disk, path, _lock: lock })
+        Ok(DataFolder { disk, reserve_bytes: 0, path, _lock: lock })
     }
 
     pub(crate) async fn open_for_edge(options: &Options) -> Result<Self> {
         let disk = open_disk(options)?;
         let path = options.data.clone();
         let lock = DataDir::take_files(&*disk).await.with_context(|| cannot_open(&path))?;
-        Ok(DataFolder { disk, path, _lock: lock })
+        Ok(DataFolder { disk, reserve_bytes: EDGE_RESERVE_BYTES, path, _lock: lock })
     }
 
     /// Reads the node's identity, or gets one at the first start. Only the owner can read the

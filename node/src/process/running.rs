@@ -154,6 +154,7 @@ impl Process {
         tributary_edge::Options {
             access: self.access(),
             pods: self.edges.pods(),
+            reserve_bytes: self.folder.reserve_bytes,
             ..crate::options::edge(&self.options.config.edge, dir, labels)
         }
     }

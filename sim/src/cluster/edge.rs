@@ -29,7 +29,7 @@ use super::surroundings::Surroundings;
 use crate::clock::{self, SteppingClock};
 use crate::disk::SimDisk;
 use crate::oracle::{FUTURE_S, LATENESS_S};
-use crate::random::between;
+use crate::random::{between, one_of};
 use crate::{invariants, network};
 
 pub(crate) const GRACE: Duration = Duration::from_secs(3);
@@ -221,6 +221,8 @@ impl EdgeSetup {
             config,
             grace: GRACE,
             segment_bytes: invariants::SEGMENT_BYTES,
+            // The smaller reserve is used up in some runs.
+            reserve_bytes: one_of([2 << 10, 64 << 10]),
             queue_bytes: QUEUE_BYTES,
             group_idle: GROUP_IDLE,
             dedup_window: self.surroundings.plan.dedup_window,

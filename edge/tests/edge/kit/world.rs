@@ -50,6 +50,15 @@ impl World {
         World { clock, core, edge: edge.handle, tasks: [edge.task, store] }
     }
 
+    /// Kills the edge, and starts it on `files` with the boot id `boot`.
+    pub(crate) async fn restart(self, files: Arc<dyn Files>, options: Options, boot: u64) -> Self {
+        let World { clock, core, tasks: [edge, store], .. } = self;
+        edge.kill().await;
+        let identity = identity(1, boot);
+        let edge = EdgeProcess::start(options, identity, files, clock.clone(), core.clone()).await;
+        World { clock, core, edge: edge.handle, tasks: [edge.task, store] }
+    }
+
     pub(crate) fn metrics(&self) -> &EdgeMetrics {
         self.edge.metrics()
     }

@@ -3,6 +3,7 @@
 mod behind;
 mod clock;
 mod full;
+mod full_disk;
 mod memory;
 mod metrics;
 mod offsets;
