@@ -63,7 +63,7 @@ struct Loaded {
     secrets: Vec<String>,
     proxy: String,
     tls_files: [Option<Vec<u8>>; 3],
-    client: Client,
+    client: Arc<Client>,
 }
 
 impl Endpoint {
@@ -108,9 +108,19 @@ impl Endpoint {
             Some(built.headers().get(name)?.to_str().ok()?.rsplit(' ').next()?.to_owned())
         });
         let secrets = in_headers.chain(loaded.secrets.iter().cloned()).collect();
-        let response = loaded.client.execute(built).await.map_err(unreachable_server)?;
-        let response = Response::read(response, request.max_response_bytes).await;
+        let max_bytes = request.max_response_bytes;
+        let read = move |response| Response::read(response, max_bytes);
+        let response = loaded.client.execute(built).and_then(read).await;
+        if response.as_ref().is_err_and(reqwest::Error::is_timeout) {
+            self.discard(&loaded.client);
+        }
         Ok(Response { secrets, ..response.map_err(unreachable_server)? })
+    }
+
+    /// Makes later requests open new connections. A connection of HTTP/2 outlives a request that
+    /// has timed out, although it may be dead. The requests that use it now are not interrupted.
+    fn discard(&self, client: &Arc<Client>) {
+        self.loaded.lock().take_if(|latest| Arc::ptr_eq(&latest.client, client));
     }
 
     fn build(&self, loaded: &Loaded, request: &mut Request) -> reqwest::Result<reqwest::Request> {
@@ -146,7 +156,7 @@ impl Endpoint {
     }
 
     /// Reads the files again if it is time. The client, and with it the connections, are kept
-    /// unless the proxy or a file for TLS has changed.
+    /// unless the proxy or a file for TLS has changed, or a request has timed out.
     fn load(&self) -> Result<Arc<Loaded>, SettingsError> {
         let mut latest = self.loaded.lock();
         if let Some(loaded) = &*latest
@@ -173,7 +183,7 @@ impl Endpoint {
         let tls_files = [ca_file, certificate_file, key_file].map(|file| std::fs::read(file).ok());
         let client = match &*latest {
             Some(old) if old.proxy == proxy && old.tls_files == tls_files => old.client.clone(),
-            _ => self.new_client(&proxy)?,
+            _ => Arc::new(self.new_client(&proxy)?),
         };
         let at = Instant::now();
         let loaded = Loaded { at, headers, basic_auth, secrets, proxy, tls_files, client };

@@ -104,6 +104,21 @@ async fn silent_server_ends_the_request_at_its_timeout() {
     assert!(failure.log_text().starts_with("it does not answer"), "{failure:?}");
 }
 
+#[tokio::test]
+async fn connection_of_http2_is_not_used_again_after_a_timeout() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let settings = EndpointSettings { timeout: Duration::from_millis(500), ..settings() };
+    let http2 = |client: ClientBuilder| client.no_proxy().http2_prior_knowledge();
+    let endpoint = Endpoint::with_client(&url, settings, http2).unwrap();
+    let mut connections = Vec::new();
+    for _ in 0..2 {
+        assert!(endpoint.send(Request::default()).await.is_err());
+        let accepted = tokio::time::timeout(Duration::from_secs(5), listener.accept()).await;
+        connections.push(accepted.expect("the request has opened a connection").unwrap());
+    }
+}
+
 #[test]
 fn retry_after_is_read_as_seconds_or_as_a_date_on_the_clock_of_the_server() {
     for (value, expected_s) in [
