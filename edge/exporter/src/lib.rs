@@ -1,13 +1,14 @@
 //! Sends OTLP over gRPC or HTTP, and decides from the response whether a request is done, rejected,
 //! or has to wait.
 
+mod partial_success;
+
 use std::time::Duration;
 
 use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use bytes::BufMut;
-use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceResponse;
 use percent_encoding::percent_decode_str;
 use prost::Message;
 use tonic::Code;
@@ -89,7 +90,8 @@ impl Exporter for OtlpExporter {
 fn of_http(mut response: Response) -> Outcome {
     if response.header("content-type").contains("protobuf") {
         if response.status.is_success() {
-            return accepted(&response, &response.body);
+            let is_gzip = response.header("content-encoding") == "gzip";
+            return accepted(&response, &response.body, is_gzip);
         }
         if let Ok(status) = RpcStatus::decode(&*response.body) {
             response.body = status.message.into();
@@ -113,7 +115,8 @@ fn of_grpc(mut response: Response) -> Outcome {
         };
     };
     if code == Code::Ok {
-        return accepted(&response, response.body.get(GRPC_PREFIX_BYTES..).unwrap_or_default());
+        let message = response.body.get(GRPC_PREFIX_BYTES..).unwrap_or_default();
+        return accepted(&response, message, response.body.starts_with(&[1]));
     }
     response.body = Vec::from_iter(percent_decode_str(response.header("grpc-message"))).into();
     let text = response.text();
@@ -144,12 +147,8 @@ fn of_grpc(mut response: Response) -> Outcome {
     response.unavailable(cause, &format!("{code:?}"), retry_after)
 }
 
-/// The messages of all signals have the same field numbers and types.
-fn accepted(response: &Response, message: &[u8]) -> Outcome {
-    let partial = ExportTraceServiceResponse::decode(message)
-        .unwrap_or_default()
-        .partial_success
-        .unwrap_or_default();
+fn accepted(response: &Response, message: &[u8], is_gzip: bool) -> Outcome {
+    let partial = partial_success::read(message, is_gzip);
     Outcome::Accepted {
         rejected: partial.rejected_spans.max(0) as u64,
         reason: response.quote(&partial.error_message),
@@ -158,9 +157,16 @@ fn accepted(response: &Response, message: &[u8]) -> Outcome {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write;
+
     use bytes::Bytes;
+    use flate2::Compression;
+    use flate2::write::GzEncoder;
     use http::header::CONTENT_TYPE;
     use http::{HeaderMap, HeaderValue, StatusCode};
+    use opentelemetry_proto::tonic::collector::trace::v1::{
+        ExportTracePartialSuccess, ExportTraceServiceResponse,
+    };
 
     use super::*;
 
@@ -219,6 +225,31 @@ mod tests {
                 expected,
                 "{code}"
             );
+        }
+    }
+
+    #[test]
+    fn rejected_items_are_counted_in_a_response_that_is_compressed_or_cut() {
+        for (repeats, is_gzip) in [(1, false), (1, true), (10_000, false), (10_000, true)] {
+            let error_message = String::from_iter((0..repeats).map(|n| format!("too old {n};")));
+            let partial = ExportTracePartialSuccess { rejected_spans: 3, error_message };
+            let mut message =
+                ExportTraceServiceResponse { partial_success: Some(partial) }.encode_to_vec();
+            if is_gzip {
+                let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+                encoder.write_all(&message).unwrap();
+                message = encoder.finish().unwrap();
+            }
+            let mut body = vec![u8::from(is_gzip)];
+            body.put_u32(message.len() as u32);
+            body.extend(message);
+            body.truncate(Request::default().max_response_bytes);
+            let mut headers = HeaderMap::new();
+            headers.insert("grpc-status", HeaderValue::from_static("0"));
+            let outcome = of_grpc(Response::new(StatusCode::OK, headers, body.into()));
+            let Outcome::Accepted { rejected, reason } = outcome else { panic!("{outcome:?}") };
+            assert_eq!(rejected, 3);
+            assert!(reason.starts_with("too old 0;"), "{reason}");
         }
     }
 }
