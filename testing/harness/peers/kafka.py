@@ -4,8 +4,10 @@ import contextlib
 import types
 from pathlib import Path
 
+from confluent_kafka import Producer
+
 from testing.harness import ports, processes, tools, write_file
-from testing.harness.waiting import eventually
+from testing.harness.waiting import DEADLINE_SECONDS, eventually
 
 VERSION, USER, PASSWORD, PARTITIONS = "4.4.0", "edge", "secret", 4
 POM = f"""<project><modelVersion>4.0.0</modelVersion>
@@ -28,6 +30,15 @@ def java():
         "-cp",
         tools.installed(f"kafka-{VERSION}", install) / "libs/*",
     ]
+
+
+def produce(broker, topic, messages, partition=0, batch_bytes=1_000_000):
+    """Writes messages with zstd, in batches of at most `batch_bytes` before compression. A larger message is alone."""
+    settings = {"compression.type": "zstd", "batch.size": batch_bytes, "message.max.bytes": 10**9, "linger.ms": 1000}
+    producer, errors = Producer({"bootstrap.servers": broker.plain, "enable.idempotence": True} | settings), []
+    for message in messages:
+        producer.produce(topic, message, partition=partition, on_delivery=lambda error, _: errors.append(error))
+    assert producer.flush(DEADLINE_SECONDS) == 0 and not any(errors), errors
 
 
 @contextlib.contextmanager

@@ -2,16 +2,19 @@
 
 import concurrent.futures
 import random
+import signal
 import threading
 import time
 
 import pytest
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
 
 from testing.harness import otlp, ports, write_file
 from testing.harness.client import CALLS
 from testing.harness.cluster import Cluster
 from testing.harness.peers.collector import collector
-from testing.harness.peers.kafka import PASSWORD, USER, kafka
+from testing.harness.peers.kafka import PARTITIONS, PASSWORD, USER, kafka, produce
 from testing.harness.server import Server, quick
 from testing.harness.waiting import eventually
 
@@ -24,6 +27,28 @@ MESSAGES = "tributary_source_messages_total"
 def broker(tmp_path_factory):
     with kafka(tmp_path_factory.mktemp("broker")) as running:
         yield running
+
+
+@pytest.fixture
+def admin(broker):
+    return AdminClient({"bootstrap.servers": broker.plain})
+
+
+def create(admin, topic):
+    admin.create_topics([NewTopic(topic, PARTITIONS)])[topic].result()
+
+
+def reader_of(directory, broker, topic):
+    """A node that reads a topic, with a soft memory limit of 256 MiB."""
+    source = {"kafka": {"brokers": [broker.plain], "topics": {"traces": topic}}, "group": topic}
+    edge = {"memory": {"soft": "256MiB", "hard": "384MiB"}}
+    return Server(directory, config=quick(sources={"bus": source}, edge=edge))
+
+
+def messages(count, padding_bytes=0):
+    """Requests with one span each, and an unknown field of zeros."""
+    padding = otlp.field(15, bytes(padding_bytes))
+    return [otlp.as_protobuf(otlp.spans(1, "shop", "GET /")) + padding for _ in range(count)]
 
 
 def health(node):
@@ -90,3 +115,54 @@ def test_data_waits_for_the_password_and_the_tenant_and_passes_through_tls(tmp_p
         reader.ctl("tenant", "apply", write_file(tmp_path, "shop.yaml", {"name": "shop"}))
         reader.headers = {"X-Scope-OrgID": "shop"}
         reader.await_total(f"sum({CALLS})", 50_000)
+
+
+def test_a_backlog_that_compresses_well_stays_within_the_memory_limit(tmp_path, broker, admin):
+    create(admin, "zeros")
+    for partition in range(PARTITIONS):
+        produce(broker, "zeros", messages(300, 900_000), partition, batch_bytes=10_000_000)
+    with reader_of(tmp_path, broker, "zeros") as reader:
+        reader.start()
+        reader.await_total(f"sum({CALLS})", 300 * PARTITIONS)
+        assert reader.memory_mib("VmHWM") < 384
+
+
+def test_a_batch_that_is_too_large_to_decompress_costs_only_its_own_messages(tmp_path, broker, admin):
+    create(admin, "large")
+    produce(broker, "large", messages(3, 50 << 20), partition=2, batch_bytes=200 << 20)
+    for partition in range(PARTITIONS):
+        produce(broker, "large", messages(1), partition)
+    with reader_of(tmp_path, broker, "large") as reader:
+        reader.start()
+        reader.await_total(f"sum({CALLS})", PARTITIONS)
+        assert reader.counters_by(MESSAGES, "outcome")["rejected"] == 3
+        assert "too large to decompress" in reader.log.read_text()
+
+
+def test_a_topic_that_is_created_again_and_passes_the_old_offset_is_read_from_its_start(tmp_path, broker, admin):
+    create(admin, "again")
+    produce(broker, "again", messages(100))
+    with reader_of(tmp_path, broker, "again") as reader:
+        reader.start()
+        reader.await_total(f"sum({CALLS})", 100)
+        reader.process.send_signal(signal.SIGSTOP)
+        admin.delete_topics(["again"])["again"].result()
+        create(admin, "again")
+        produce(broker, "again", messages(150))
+        reader.process.send_signal(signal.SIGCONT)
+        reader.await_total(f"sum({CALLS})", 250)
+
+
+def test_messages_that_were_deleted_unread_are_reported(tmp_path, broker, admin):
+    create(admin, "deleted")
+    produce(broker, "deleted", messages(10))
+    with reader_of(tmp_path, broker, "deleted") as reader:
+        reader.start()
+        reader.await_total(f"sum({CALLS})", 10)
+        reader.stop()
+        produce(broker, "deleted", messages(10))
+        for deletion in admin.delete_records([TopicPartition("deleted", 0, 15)]).values():
+            deletion.result()
+        reader.start()
+        reader.await_total(f"sum({CALLS})", 15)
+        assert reader.counters("^tributary_source_offset_resets_total$") == 1
