@@ -126,7 +126,7 @@ fn groups<'a>(
         let begin = at(r);
         Group::skip(r)?;
         let definition = &bytes[begin..at(r)];
-        let id = GroupId(ids.hash(definition));
+        let id = GroupId::of_encoded(ids, definition);
         groups.next(id)?;
         let count = r.varint()?;
         let begin = at(r);

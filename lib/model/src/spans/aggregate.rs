@@ -106,7 +106,7 @@ impl Group {
     pub fn aggregate_id(tenant: &Tenant, member: &[u8]) -> Option<GroupId> {
         let mut w = Writer::onto(Vec::with_capacity(member.len()));
         let has_aggregate = Group::encode_aggregate(member, &mut w).ok()?;
-        has_aggregate.then(|| GroupId(GroupId::hasher(tenant).hash(&w.into_bytes())))
+        has_aggregate.then(|| GroupId::of_encoded(&mut GroupId::hasher(tenant), &w.into_bytes()))
     }
 }
 

@@ -111,8 +111,8 @@ const SUM: u8 = 2;
 const DEPENDENCIES: u8 = 3;
 const INBOUND: u8 = 4;
 const OTLP: u8 = 5;
-const SERVICES: u8 = 6;
-const PEERS: u8 = 7;
+pub(super) const SERVICES: u8 = 6;
+pub(super) const PEERS: u8 = 7;
 
 impl Family {
     pub const MAX_NAME_BYTES: usize = 64;

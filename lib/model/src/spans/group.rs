@@ -10,7 +10,7 @@ use std::fmt;
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::id_hasher::IdHasher;
 use crate::labels::Labels;
-use crate::spans::family::Family;
+use crate::spans::family::{Family, PEERS, SERVICES};
 use crate::tenant::Tenant;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -56,12 +56,15 @@ pub enum StatusCode {
 
 /// The version of the group encoding: the first byte that is hashed.
 const GROUP_V3: u8 = 3;
+/// The bits of an aggregate's id that hold its family. The six bits above them spread aggregates
+/// over up to 64 shards, and the 104 bits below them keep the ids apart.
+const FAMILY_BITS: u128 = ((1 << 18) - 1) << 104;
 
 impl Group {
     pub fn id(&self, tenant: &Tenant) -> GroupId {
         let mut w = Writer::new();
         self.encode(&mut w);
-        GroupId(GroupId::hasher(tenant).hash(&w.into_bytes()))
+        GroupId::of_encoded(&mut GroupId::hasher(tenant), &w.into_bytes())
     }
 
     pub fn encode(&self, w: &mut Writer) {
@@ -128,6 +131,20 @@ impl Group {
 impl GroupId {
     pub(crate) fn hasher(tenant: &Tenant) -> IdHasher {
         IdHasher::new(GROUP_V3, tenant)
+    }
+
+    /// The id of an encoded group. In that of an aggregate, the family takes the place of some bits
+    /// of the hash. Keys are sorted by id, so a shard's aggregates of one family then lie side by
+    /// side, and a query reads them without the label sets that would lie between them.
+    #[inline]
+    pub(crate) fn of_encoded(hasher: &mut IdHasher, group: &[u8]) -> Self {
+        let hash = hasher.hash(group);
+        match group.first() {
+            Some(&family @ (SERVICES | PEERS)) => {
+                GroupId(hash & !FAMILY_BITS | u128::from(family) << FAMILY_BITS.trailing_zeros())
+            }
+            _ => GroupId(hash),
+        }
     }
 
     pub fn shard(self, shards: u16) -> u16 {
@@ -223,6 +240,24 @@ mod tests {
         ];
         assert_eq!(ids.map(|id| id.to_string()), PINNED);
         assert_eq!(ids.map(|id| id.shard(16)), PINNED_SHARDS);
+    }
+
+    #[test]
+    fn aggregates_of_a_family_lie_side_by_side_in_each_shard() {
+        let tenant = Tenant::default();
+        let mut groups = Vec::new();
+        for family in [Family::Spans, Family::Dependencies] {
+            for service in 0..1000 {
+                let group =
+                    Group { family: family.clone(), service: service.to_string(), ..checkout() };
+                groups.extend(group.aggregate());
+                groups.push(group);
+            }
+        }
+        groups.sort_by_cached_key(|group| group.id(&tenant));
+        let place = |group: &Group| (group.id(&tenant).shard(64), group.family.clone());
+        let runs = groups.chunk_by(|a, b| place(a) == place(b));
+        assert_eq!(runs.filter(|run| run[0].family.is_aggregate()).count(), 2 * 64);
     }
 
     #[test]
