@@ -5,6 +5,7 @@
 
 mod histogram;
 mod histogram_sum;
+mod packed_steps;
 mod step_sums;
 
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use tributary_model::Labels;
 
 pub use self::histogram::{FineHistogram, Statistic};
 pub use self::histogram_sum::HistogramSum;
-pub(crate) use self::step_sums::{PackedSums, StepSums};
+use self::packed_steps::PackedSteps;
+pub(crate) use self::step_sums::StepSums;
 
 /// One histogram for each output series of a request and each of its steps.
 #[derive(Debug, Default)]
@@ -42,26 +44,23 @@ pub struct HistogramSeries {
     pub sums: Vec<f64>,
     /// The upper bounds of all buckets but the last, in the unit of the metric.
     pub(crate) bounds: Arc<[f64]>,
-    pub(crate) buckets: PackedSums,
+    pub(crate) buckets: PackedSteps,
 }
 
 impl HistogramSeries {
     /// Returns a function of the histogram of each step.
-    pub fn map_steps<T>(&self, function: impl FnMut(FineHistogram<'_>) -> T) -> Vec<T> {
-        let steps = self.present.len();
-        self.buckets.unpacked(steps).map_steps(&self.bounds, steps, function)
+    pub fn map_steps<T>(&self, mut function: impl FnMut(FineHistogram<'_>) -> T) -> Vec<T> {
+        let mut results = Vec::with_capacity(self.present.len());
+        self.buckets.each_step(|first, units| {
+            results.push(function(FineHistogram { bounds: &self.bounds, first, units }));
+        });
+        results
     }
 
     /// Returns a function of the sum of all steps' histograms.
     pub fn map_total<T>(&self, function: impl FnOnce(FineHistogram<'_>) -> T) -> T {
-        let mut first = 0;
-        let mut units = Vec::<u64>::new();
-        let steps = self.present.len();
-        self.buckets.unpacked(steps).each_step(steps, |first_of_step, of_step| {
-            first = first_of_step;
-            units.resize(of_step.len(), 0);
-            units.iter_mut().zip(of_step).for_each(|(sum, units)| *sum = sum.wrapping_add(*units));
-        });
-        function(FineHistogram { bounds: &self.bounds, first, units: &units })
+        let mut total = HistogramSum::default();
+        self.map_steps(|histogram| total.add(histogram));
+        function(total.histogram())
     }
 }

@@ -9,6 +9,7 @@ use tributary_model::Layout;
 use tributary_model::codec::{DecodeError, Reader, Writer};
 
 use super::FineHistogram;
+use super::packed_steps::{PackedSteps, PackedStepsWriter};
 
 /// The number of neighbouring buckets that are allocated together.
 const PAGE: usize = 16;
@@ -19,18 +20,6 @@ const MAX_PAGES: usize = 2 * Layout::MAX_BOUNDS / PAGE;
 pub(crate) struct StepSums {
     /// Each page has a row for each step and one more. It is empty if its buckets are.
     pages: Vec<Vec<[u64; PAGE]>>,
-}
-
-/// The encoded sums, which take memory only for the buckets that change.
-#[derive(Clone, Debug)]
-pub(crate) struct PackedSums(Box<[u8]>);
-
-impl PackedSums {
-    pub(super) fn unpacked(&self, steps: usize) -> StepSums {
-        let mut sums = StepSums::default();
-        sums.add_encoded(&mut Reader::new(&self.0), steps).expect("this process has encoded them");
-        sums
-    }
 }
 
 impl StepSums {
@@ -63,14 +52,14 @@ impl StepSums {
         results
     }
 
-    pub(crate) fn packed(&self) -> PackedSums {
-        let mut w = Writer::new();
-        self.encode(&mut w);
-        PackedSums(w.into_bytes().into())
+    pub(crate) fn packed(&self, steps: usize) -> PackedSteps {
+        let mut packed = PackedStepsWriter::default();
+        self.each_step(steps, |first, units| packed.add_step(first, units));
+        packed.finish()
     }
 
     /// Passes the buckets of each step to `take`, with the index of the first one.
-    pub(super) fn each_step(&self, steps: usize, mut take: impl FnMut(usize, &[u64])) {
+    fn each_step(&self, steps: usize, mut take: impl FnMut(usize, &[u64])) {
         let first = self.pages.iter().take_while(|rows| rows.is_empty()).count();
         let mut running = vec![[0u64; PAGE]; self.pages.len() - first];
         for step in 0..steps {

@@ -43,7 +43,7 @@ impl SumsReader<'_> {
                 seen: column(1),
                 sums: column(2),
                 bounds: Arc::clone(&bounds),
-                buckets: sums.fine.packed(),
+                buckets: sums.fine.packed(table.steps),
             }
         });
         let outputs = self.add_up(request, (target, Content::Histograms), finish).await?;
