@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 mod attribute_keys;
 mod attributes;
+mod cache;
 mod found_values;
 mod grouping;
 mod known;
@@ -39,6 +40,7 @@ mod timeliness;
 mod walk;
 
 pub use attribute_keys::MAX_ATTRIBUTE_KEYS;
+use cache::WalkerCache;
 use grouping::Grouping;
 use known::KnownGroups;
 use outcome::{Broken, MAX_CELLS, MAX_GROUP_BYTES, walk_error};
@@ -46,7 +48,7 @@ pub use outcome::{WalkError, Walked};
 use pending::PendingSpans;
 use resources::Resources;
 use tributary_model::{LayoutId, Tenant};
-use walk::{Walk, WalkerCache};
+use walk::Walk;
 
 use crate::config::Config;
 use crate::group_table::GroupTable;

@@ -1,0 +1,127 @@
+//! Caches the groups that a request names first, and adds them to the group table at its end.
+
+use tributary_model::codec::Writer;
+use tributary_model::{Family, Group, GroupId};
+
+use super::Walk;
+use crate::group_table::{Generation, GroupIndex, GroupTable};
+use crate::walker::Walked;
+use crate::walker::grouping::SpanGroups;
+use crate::walker::known::Derived;
+use crate::walker::signature::READ_BEHIND;
+
+/// Marks the number of a signature that is made from an encoded group instead of a span's fields.
+const DECODED: u64 = 1 << 63;
+/// The size in bytes of the parts into which an encoded group is split for its signature.
+const ENCODED_PART_BYTES: usize = 32 << 10;
+
+pub(super) struct NewGroup {
+    known: u32,
+    hash: u64,
+    id: GroupId,
+    encoded: Vec<u8>,
+}
+
+impl Walk<'_> {
+    /// Caches the groups of the pending span with this hash and index.
+    #[cold]
+    pub(super) fn cache_groups(&mut self, groups: Option<SpanGroups>, hash: u64, at: usize) -> u32 {
+        let Some(SpanGroups { group, shortened, weight, derived }) = groups else {
+            let known = self.cache.known.add(
+                hash,
+                self.cache.pending.signatures[at].blocks(),
+                0,
+                false,
+                &[],
+            );
+            self.cache.known.get_mut(known).is_left_out = true;
+            return known;
+        };
+        let derived = derived.into_iter().map(|(group, contribution)| Derived {
+            known: self.known_of(&group, false),
+            contribution,
+        });
+        let derived = Vec::from_iter(derived);
+        let encoded = encode(&group);
+        let known = self.cache.known.add(
+            hash,
+            self.cache.pending.signatures[at].blocks(),
+            encoded.len(),
+            shortened,
+            &derived,
+        );
+        self.cache.known.get_mut(known).weight = weight;
+        self.new_groups.push(NewGroup { known, hash, id: group.id(self.tenant), encoded });
+        known
+    }
+
+    /// Finds or adds the cached group whose signature is the encoding of this one.
+    pub(super) fn known_of(&mut self, group: &Group, shortened: bool) -> u32 {
+        let encoded = encode(group);
+        // Groups with and without shortened texts are cached separately, so that shortened spans
+        // are counted correctly.
+        let numbers = DECODED | u64::from(shortened) << 32 | u64::from(self.tenant_at);
+        let parts = encoded.chunks(ENCODED_PART_BYTES);
+        self.signature.begin(numbers, parts.len());
+        for part in parts {
+            let is_signed = self.signature.push(&[part, &[0; READ_BEHIND]].concat(), part.len());
+            debug_assert!(is_signed, "short, and all that is read after it is there");
+        }
+        self.signature.end();
+        let signature = self.signature.blocks();
+        let hash = self.cache.known.hash(signature);
+        self.cache.known.find(hash, signature).unwrap_or_else(|| {
+            let known = self.cache.known.add(hash, signature, encoded.len(), shortened, &[]);
+            self.new_groups.push(NewGroup { known, hash, id: group.id(self.tenant), encoded });
+            known
+        })
+    }
+
+    /// Adds new groups to the group table and sets the groups of all cells.
+    pub(in crate::walker) fn finish(self, groups: &GroupTable, generation: Generation) -> Walked {
+        let Walk { mut walked, cache, new_groups, group_of_cell, tenant, slowest, .. } = self;
+        walked.exemplars = slowest.finish();
+        if !new_groups.is_empty() {
+            let wanted = new_groups.iter().map(|group| (group.id, &group.encoded[..]));
+            groups.intern(tenant, wanted, |at, interned| {
+                cache.known.get_mut(new_groups[at].known).interned = interned;
+            });
+        }
+        let Walked { partial, overflowed, .. } = &mut walked;
+        for (at, known) in group_of_cell.into_iter().enumerate() {
+            let interned = cache.known.get(known).interned;
+            partial.cells[at].slot = interned.slot;
+            partial.cells[at].number = interned.number;
+            // A span counts once here, though it may also overflow in groups of other families.
+            if interned.overflowed && is_of_spans(groups, interned.slot) {
+                *overflowed += u64::from(partial.cells[at].spans);
+            }
+        }
+        // The generation was taken before the new groups were added, so it protects them too.
+        partial.generation = Some(generation);
+        for NewGroup { known, hash, .. } in new_groups {
+            // The group may get its own entry next time, when there is room.
+            let has_overflowed = |known| cache.known.get(known).interned.overflowed;
+            if has_overflowed(known)
+                || cache
+                    .known
+                    .get(known)
+                    .derived()
+                    .any(|at| has_overflowed(cache.known.derived[at].known))
+            {
+                cache.known.forget(known, hash);
+            }
+        }
+        walked
+    }
+}
+
+fn is_of_spans(groups: &GroupTable, slot: GroupIndex) -> bool {
+    Family::of_encoded(groups.read().get(slot).encoded) == Some(Family::Spans)
+}
+
+fn encode(group: &Group) -> Vec<u8> {
+    let mut w = Writer::new();
+    group.encode(&mut w);
+    w.into_bytes()
+}
