@@ -11,7 +11,8 @@ use prost::Message;
 use serde::Serialize;
 use serde_json::Value;
 use tributary_model::{Signal, Tenant, Threshold};
-use tributary_otlp::{count_items, json_to_protobuf};
+use tributary_otlp::count_items;
+use tributary_otlp::testing::json_to_protobuf;
 
 use crate::addressed_entry::AddressedEntry;
 use crate::delivery::check_rounds;

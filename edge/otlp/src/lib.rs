@@ -26,6 +26,8 @@ mod overflow;
 pub mod pod;
 mod request_deltas;
 pub mod schema;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 mod text;
 mod walker;
 mod window_deltas;
@@ -38,7 +40,7 @@ pub use group_table::{
     TenantLimits,
 };
 pub use items::{count_items, without_broken_items};
-pub use json::{Converted, JsonError, convert_json, json_to_protobuf};
+pub use json::{Converted, JsonError, convert_json};
 pub use request_deltas::{BucketCount, Cell, Observation, RequestDeltas};
 pub use walker::{MAX_ATTRIBUTE_KEYS, WalkError, Walked, Walker};
 pub use window_deltas::{Totals, WindowDeltas};

@@ -5,6 +5,7 @@ use tributary_access::{Access, Limits};
 use tributary_model::codec::Reader;
 use tributary_model::{Amount, Labels, Layout, SampleValue, Signal, Tenant};
 use tributary_otlp::GroupTable;
+use tributary_otlp::testing::json_to_protobuf;
 use tributary_receivers::{IngestError, MemoryLimits};
 
 use super::request_series::RequestSeries;
@@ -19,8 +20,7 @@ const NOW_NS: i64 = NOW_MS * 1_000_000;
 fn read(rules: Value, metrics: Value) -> Result<RequestSeries, IngestError> {
     let resource = json!({"attributes": attributes(&[("service.name", "cart"), ("service.namespace", "shop"), ("host.name", "a")])});
     let request = json!({"resourceMetrics": [{"resource": resource, "scopeMetrics": [{"metrics": metrics}]}]});
-    let request =
-        tributary_otlp::json_to_protobuf(Signal::Metrics, request.to_string().as_bytes()).unwrap();
+    let request = json_to_protobuf(Signal::Metrics, request.to_string().as_bytes()).unwrap();
     let tenant = TenantMetrics::new(
         serde_json::from_value(rules).unwrap(),
         &Labels::from_pairs([("region", "eu")]),

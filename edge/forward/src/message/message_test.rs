@@ -5,7 +5,8 @@ use prost::Message;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tributary_model::Signal;
-use tributary_otlp::{count_items, json_to_protobuf};
+use tributary_otlp::count_items;
+use tributary_otlp::testing::json_to_protobuf;
 
 use super::edits::Edits;
 use super::*;

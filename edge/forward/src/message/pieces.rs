@@ -169,9 +169,8 @@ impl<'a> Pieces<'a> {
 mod tests {
     use serde_json::json;
     use tributary_model::Signal;
-    use tributary_otlp::json_to_protobuf;
-
     use tributary_otlp::count_items;
+    use tributary_otlp::testing::json_to_protobuf;
 
     use super::*;
 

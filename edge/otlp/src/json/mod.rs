@@ -67,15 +67,5 @@ pub fn convert_json(
     })
 }
 
-/// Converts a request without a limit, and fails if any item is invalid. Tests and fuzz targets
-/// write their requests with it.
-pub fn json_to_protobuf(signal: Signal, json: &[u8]) -> Result<Vec<u8>, String> {
-    let converted = convert_json(signal, json, usize::MAX, &mut |_| true);
-    match converted.map_err(|error| error.to_string())? {
-        Converted { rejected: 0, protobuf, .. } => Ok(protobuf),
-        Converted { problem, .. } => Err(problem.unwrap_or_default()),
-    }
-}
-
 #[cfg(test)]
 mod json_test;

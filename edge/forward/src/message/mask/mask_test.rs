@@ -2,8 +2,9 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use tributary_model::Signal;
+use tributary_otlp::count_items;
 use tributary_otlp::fields::{put_message, value};
-use tributary_otlp::{count_items, json_to_protobuf};
+use tributary_otlp::testing::json_to_protobuf;
 
 use super::MaskError;
 use crate::Edits;

@@ -59,7 +59,7 @@ impl TestWalker {
 
     pub(crate) fn fold_json(&mut self, json: &[u8], tenant: &Tenant) -> Result<Folded, WalkError> {
         self.fold(
-            &crate::json_to_protobuf(Signal::Traces, json).map_err(WalkError::BadSpans)?,
+            &crate::testing::json_to_protobuf(Signal::Traces, json).map_err(WalkError::BadSpans)?,
             tenant,
         )
     }
