@@ -40,7 +40,7 @@ pub use group_table::{
     TenantLimits,
 };
 pub use items::{count_items, without_broken_items};
-pub use json::{Converted, JsonError, convert_json};
+pub use json::{Converted, JsonError, convert_json, escaped_code_unit};
 pub use request_deltas::{BucketCount, Cell, Observation, RequestDeltas};
 pub use walker::{MAX_ATTRIBUTE_KEYS, WalkError, Walked, Walker};
 pub use window_deltas::{Totals, WindowDeltas};

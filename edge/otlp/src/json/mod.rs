@@ -25,6 +25,7 @@ use thiserror::Error;
 use tributary_model::Signal;
 
 use self::converter::Converter;
+pub use self::scanner::escaped_code_unit;
 use crate::schema;
 
 /// A request that has been converted to protobuf.

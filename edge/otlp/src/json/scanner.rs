@@ -158,7 +158,7 @@ impl<'a> Scanner<'a> {
             self.at += match &self.json[self.at..] {
                 [b'"', ..] => break,
                 [b'\\', b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't', ..] => 2,
-                rest if code_unit(rest).is_some() => 6,
+                rest if escaped_code_unit(rest).is_some() => 6,
                 _ => return Err(self.syntax_error()),
             };
             has_escapes = true;
@@ -241,15 +241,15 @@ impl<'a> Text<'a> {
 
 /// The character of the escapes `\uXXXX` with which `text` begins, and their length.
 fn unicode_escape(text: &[u8]) -> (char, usize) {
-    let units = [code_unit(text), text.get(6..).and_then(code_unit)];
+    let units = [escaped_code_unit(text), text.get(6..).and_then(escaped_code_unit)];
     let decoded =
         char::decode_utf16(units.into_iter().flatten()).next().and_then(std::result::Result::ok);
     let character = decoded.unwrap_or(char::REPLACEMENT_CHARACTER);
     (character, 6 * character.len_utf16())
 }
 
-/// The number in the escape `\uXXXX` with which `text` begins.
-fn code_unit(text: &[u8]) -> Option<u16> {
+/// The UTF-16 code unit of the JSON escape `\uXXXX` with which `text` begins.
+pub fn escaped_code_unit(text: &[u8]) -> Option<u16> {
     let digits = text.strip_prefix(b"\\u")?.first_chunk::<4>()?;
     let add = |unit: u16, digit: &u8| Some(unit << 4 | char::from(*digit).to_digit(16)? as u16);
     digits.iter().try_fold(0, add)

@@ -6,6 +6,8 @@
 
 use std::ops::Range;
 
+use tributary_otlp::escaped_code_unit;
+
 /// Finds the matches of one search in the text as it arrived. They must come in ascending order.
 pub(super) struct Positions<'a> {
     text: &'a [u8],
@@ -75,15 +77,13 @@ fn next_escape(text: &[u8], from: usize) -> Option<Escape> {
         [b'b', ..] => ('\u{8}', 1),
         [b'f', ..] => ('\u{c}', 1),
         [itself @ (b'"' | b'/'), ..] => (char::from(*itself), 1),
-        rest => unicode_escape(rest).map_or(('\\', 0), |character| (character, 5)),
+        _ => unicode_escape(&text[letter - 1..]).map_or(('\\', 0), |character| (character, 5)),
     };
     Some(Escape { range: start..letter + bytes, character })
 }
 
-/// The character of `uXXXX`. Each half of a surrogate pair becomes U+FFFD.
+/// The character of `\uXXXX`. Each half of a surrogate pair becomes U+FFFD.
 fn unicode_escape(text: &[u8]) -> Option<char> {
-    let digits = text.strip_prefix(b"u")?.first_chunk::<4>()?;
-    let add = |unit: u32, digit: &u8| Some(unit << 4 | char::from(*digit).to_digit(16)?);
-    let unit = digits.iter().try_fold(0, add)?;
-    Some(char::from_u32(unit).unwrap_or(char::REPLACEMENT_CHARACTER))
+    let unit = escaped_code_unit(text)?;
+    Some(char::from_u32(unit.into()).unwrap_or(char::REPLACEMENT_CHARACTER))
 }
