@@ -53,7 +53,7 @@ pub struct SourceReader {
     /// The end of the messages that the edge has refused for now, by partition. They are joined in
     /// the same way again, so that forwarding recognises them if it has queued them already.
     refused_ends: Mutex<BTreeMap<Partition, u64>>,
-    /// The partition whose request was last tried alone. The refused partitions take turns.
+    /// The partition whose request was last tried alone. The next is chosen round-robin.
     last_retried: Option<Partition>,
     /// Held while a large request with metrics is counted, which can grow to 20 times its size.
     large_metrics: tokio::sync::Mutex<()>,

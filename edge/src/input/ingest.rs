@@ -104,7 +104,8 @@ pub(crate) struct ReservedRecord {
     permit: OwnedSemaphorePermit,
 }
 
-/// The samples of a request in parts, which take turns in the same room of the journal's queue.
+/// The samples of a request in parts, which are written one after the other under one reservation
+/// in the journal's queue.
 #[must_use = "they are not written yet"]
 pub(crate) struct ReservedParts {
     parts: Vec<RequestSamples>,

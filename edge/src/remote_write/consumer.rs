@@ -19,7 +19,7 @@ use crate::input::ingest::{EdgeHandle, SampleDelivery};
 use crate::input::rate_charge::RateCharge;
 use crate::input::tenants::EdgeTenant;
 
-/// The requests that are decoded at the same time. Further ones wait, and tenants take turns.
+/// The requests that are decoded at the same time. Further ones wait in a fair queue by tenant.
 const MAX_DECODING: usize = 8;
 
 /// Writes the samples of remote write requests to an edge's journal.

@@ -24,9 +24,9 @@ impl RetryLimits {
         RetryLimits { paced: Semaphore::new(PACED_RETRIES), slow: Semaphore::new(slow) }
     }
 
-    /// Runs a retry when it is its turn. A destination that is down gets about ten a second,
-    /// however many senders wait. A retry that hangs delays the next no longer than one that fails
-    /// at once, and one that succeeds lets the next begin.
+    /// Runs a retry when the rate limit allows it. A destination that is down gets about ten a
+    /// second, however many senders wait. A retry that hangs delays the next no longer than one
+    /// that fails at once, and one that succeeds lets the next begin.
     pub(super) async fn pace<E>(
         &self,
         retry: impl Future<Output = Result<(), E>>,

@@ -26,8 +26,8 @@ use crate::record_log::RecordReader;
 
 /// How long a sender that has caught up waits for more entries to join.
 const LINGER: Duration = Duration::from_millis(100);
-/// The retries that a sender makes on its own. For further ones it takes turns with the other
-/// senders that keep failing.
+/// The retries that a sender makes on its own. Further ones share a rate limit with those of the
+/// other senders that keep failing.
 const FREE_RETRIES: u32 = 2;
 /// A request that fails after this time has failed slowly, and its retry may hold a slot as long.
 const SLOW_FAILURE: Duration = Duration::from_secs(1);
@@ -173,7 +173,7 @@ impl Rounds<'_> {
         self.scheduler.destination.concurrency + 1
     }
 
-    /// Waits for the tenant's turn, and prepares a round. Returns `None` if its entries are gone.
+    /// Waits for a slot, and prepares a round. Returns `None` if its entries are gone.
     async fn next_round(&self, kept: &mut KeptReader) -> Result<Option<Round>, Failure> {
         let tenant = &self.queue.key().tenant;
         let is_shared = self.access.is_shared(tenant);

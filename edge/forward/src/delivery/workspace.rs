@@ -12,8 +12,8 @@ const SMALL_SLOTS: usize = 4;
 /// The number of senders that may keep what they have read ahead, which is 256 KiB each.
 const READ_AHEADS: usize = 32;
 
-/// The slots in which all senders prepare their rounds. Tenants take turns, and large requests have
-/// a slot of their own, so they delay no others.
+/// The slots in which all senders prepare their rounds. Tenants get them by fair queueing, and
+/// large requests have a slot of their own, so they delay no others.
 pub(crate) struct Workspace {
     small: FairSlots,
     large: FairSlots,
