@@ -86,6 +86,15 @@ enum Delivery {
     Repeated,
 }
 
+/// The attempts to deliver one message.
+struct Attempts {
+    began: Instant,
+    /// The earliest time at which a failed attempt is logged.
+    log_next: Instant,
+    /// Whether the shard has rejected the message, which is counted only once.
+    is_rejected: bool,
+}
+
 /// The backoff before a message is resent, or the outbox is tried again.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(2));
 /// How long a shard may be unavailable before it is logged. A new leader is elected within this
@@ -336,27 +345,15 @@ impl ShardSender {
         message: &ProducerMessage,
         delivery: Delivery,
     ) -> Result<(), TimelineChanged> {
-        let is_batch = matches!(message, ProducerMessage::Batch(_));
         let shard = self.shard.0;
         let producer = message.producer();
         let mut backoff = BACKOFF;
-        let mut log_next = Instant::now() + UNLOGGED;
-        let began = Instant::now();
-        let mut is_rejected = false;
+        let mut attempts = Attempts::new();
         loop {
-            let answer = self.shards.propose(self.shard, message.clone()).await;
-            let timeline = Timeline(self.shards.progress(self.shard).timeline);
-            if answer.is_ok() && std::mem::replace(&mut self.timeline, timeline) != timeline {
-                return Err(TimelineChanged);
-            }
-            let is_logged = Instant::now() < log_next;
-            let rejection = match answer {
-                Ok(Ack::Applied | Ack::Duplicate) => {
-                    if is_batch && delivery == Delivery::First && answer == Ok(Ack::Applied) {
-                        self.in_step = Some((producer, timeline));
-                    }
-                    self.metrics.batches_acked.add(is_batch.into());
-                    self.metrics.ack_seconds.0.observe_seconds(began.elapsed());
+            match self.propose(message).await? {
+                Ok(ack @ (Ack::Applied | Ack::Duplicate)) => {
+                    let is_new = delivery == Delivery::First && ack == Ack::Applied;
+                    self.record_ack(message, is_new, &attempts);
                     return Ok(());
                 }
                 // The shard has the message, but no longer remembers its digest.
@@ -367,63 +364,100 @@ impl ShardSender {
                     if self.declare_gap(producer, from, message.after()).await {
                         continue;
                     }
-                    None
                 }
                 Ok(Ack::ProducerClosed) if Some(producer) == self.current => {
-                    error!(
-                        shard, %producer,
-                        "the core has closed this edge's producer: the edge was removed, or another process runs with a copy \
-                         of its data folder. The edge ends, and after a start it counts under a new producer"
-                    );
-                    self.metrics.batches_rejected.add(1);
-                    self.closed.notify_one();
-                    std::future::pending().await
+                    self.stop_edge(producer);
+                    return std::future::pending().await;
                 }
-                Ok(answer @ (Ack::DigestMismatch | Ack::ProducerClosed)) => {
-                    Some(format!("{answer:?}"))
+                Ok(ack @ (Ack::DigestMismatch | Ack::ProducerClosed)) => {
+                    if self.drops_rejected(message, &format!("{ack:?}"), &mut attempts) {
+                        return Ok(());
+                    }
                 }
-                Err(reason @ ProposeError::Malformed { .. }) => Some(reason.to_string()),
-                Ok(Ack::OutOfSequence(_)) | Err(ProposeError::Unavailable { .. }) if is_logged => {
-                    None
+                Err(reason @ ProposeError::Malformed { .. }) => {
+                    if self.drops_rejected(message, &reason.to_string(), &mut attempts) {
+                        return Ok(());
+                    }
                 }
                 // Each message is sent after the one before was acknowledged. So a gap means that
                 // the shard has lost data that it had acknowledged.
                 Ok(Ack::OutOfSequence(from)) => {
-                    log_next = Instant::now() + LOG_EVERY;
-                    error!(shard, %from, %producer, "the shard has lost acknowledged data, and accepts no new data: put its data back, or run 'tributary ctl shard rebuild --force' (docs/guides/backup.md)");
-                    None
+                    if attempts.should_log() {
+                        error!(shard, %from, %producer, "the shard has lost acknowledged data, and accepts no new data: put its data back, or run 'tributary ctl shard rebuild --force' (docs/guides/backup.md)");
+                    }
                 }
                 Err(reason @ ProposeError::Unavailable { .. }) => {
-                    log_next = Instant::now() + LOG_EVERY;
-                    warn!(shard, %reason, "the shard does not answer; the message is sent again until it does");
-                    None
-                }
-            };
-            match rejection {
-                Some(reason) if Some(producer) != self.current => {
-                    self.metrics.batches_dropped.add(1);
-                    warn!(shard, %producer, reason, "the shard rejected a batch of an earlier process; the batch is dropped");
-                    return Ok(());
-                }
-                Some(reason) => {
-                    if !is_rejected || !is_logged {
-                        log_next = Instant::now() + LOG_EVERY;
-                        error!(
-                            shard, %producer, reason,
-                            "the shard rejected a message for good: is this edge's folder a copy of another edge's?"
-                        );
-                    }
-                    self.metrics.batches_rejected.add((!is_rejected).into());
-                    is_rejected = true;
-                    if !is_batch {
-                        return Ok(());
+                    if attempts.should_log() {
+                        warn!(shard, %reason, "the shard does not answer; the message is sent again until it does");
                     }
                 }
-                None => {}
             }
             self.metrics.proposals_retried.add(1);
             sleep(backoff.next_delay()).await;
         }
+    }
+
+    /// Sends a message once, and notes the timeline from which the shard responds.
+    async fn propose(
+        &mut self,
+        message: &ProducerMessage,
+    ) -> Result<Result<Ack, ProposeError>, TimelineChanged> {
+        let answer = self.shards.propose(self.shard, message.clone()).await;
+        let timeline = Timeline(self.shards.progress(self.shard).timeline);
+        if answer.is_ok() && std::mem::replace(&mut self.timeline, timeline) != timeline {
+            return Err(TimelineChanged);
+        }
+        Ok(answer)
+    }
+
+    /// Counts an acknowledgement. `is_new`: the shard has applied a message that it never had.
+    fn record_ack(&mut self, message: &ProducerMessage, is_new: bool, attempts: &Attempts) {
+        let is_batch = matches!(message, ProducerMessage::Batch(_));
+        if is_batch && is_new {
+            self.in_step = Some((message.producer(), self.timeline));
+        }
+        self.metrics.batches_acked.add(is_batch.into());
+        self.metrics.ack_seconds.0.observe_seconds(attempts.began.elapsed());
+    }
+
+    /// Stops the edge, because a shard has closed the producer of this process.
+    fn stop_edge(&self, producer: ProducerId) {
+        error!(
+            shard = self.shard.0, %producer,
+            "the core has closed this edge's producer: the edge was removed, or another process runs with a copy \
+             of its data folder. The edge ends, and after a start it counts under a new producer"
+        );
+        self.metrics.batches_rejected.add(1);
+        self.closed.notify_one();
+    }
+
+    /// Counts and logs the rejection of a message. Returns whether the message is dropped, which
+    /// all are except the batches of this process.
+    fn drops_rejected(
+        &self,
+        message: &ProducerMessage,
+        reason: &str,
+        attempts: &mut Attempts,
+    ) -> bool {
+        let shard = self.shard.0;
+        let producer = message.producer();
+        if Some(producer) != self.current {
+            self.metrics.batches_dropped.add(1);
+            warn!(shard, %producer, reason, "the shard rejected a batch of an earlier process; the batch is dropped");
+            return true;
+        }
+        if !attempts.is_rejected {
+            attempts.is_rejected = true;
+            attempts.log_next = Instant::now();
+            self.metrics.batches_rejected.add(1);
+        }
+        if attempts.should_log() {
+            error!(
+                shard, %producer, reason,
+                "the shard rejected a message for good: is this edge's folder a copy of another edge's?"
+            );
+        }
+        !matches!(message, ProducerMessage::Batch(_))
     }
 
     /// Whether there is a known reason why the shard lacks batches in front of this message. The
@@ -445,6 +479,23 @@ impl ShardSender {
             self.metrics.batches_lost.add(until.next().0.saturating_sub(from.0));
         }
         matches!(answer, Ok(Ack::Applied | Ack::Duplicate))
+    }
+}
+
+impl Attempts {
+    fn new() -> Self {
+        let began = Instant::now();
+        Attempts { began, log_next: began + UNLOGGED, is_rejected: false }
+    }
+
+    /// Whether to log a failed attempt now. If so, the next one is logged after [`LOG_EVERY`].
+    fn should_log(&mut self) -> bool {
+        let now = Instant::now();
+        let is_due = now >= self.log_next;
+        if is_due {
+            self.log_next = now + LOG_EVERY;
+        }
+        is_due
     }
 }
 
