@@ -135,9 +135,10 @@ impl Outbox {
         if self.should_evict() {
             self.evict(metrics).await?;
         }
-        // The reserve may have space for only one message.
-        let most_bytes = if self.reserve.is_disk_full() { 0 } else { self.most_bytes };
         while !messages.is_empty() {
+            let was_disk_full = self.reserve.is_disk_full();
+            // The reserve may have space for only one message.
+            let most_bytes = if was_disk_full { 0 } else { self.most_bytes };
             let mut appends = Vec::new();
             let mut encoded_bytes = 0;
             for (shard, messages) in messages.iter() {
@@ -196,7 +197,11 @@ impl Outbox {
                     }
                 }
             }
-            done?;
+            // Appends that have found the disk full are repeated at once, with the reserve. By the
+            // next call, the disk may no longer count as full, and still lack space for them.
+            if was_disk_full || !self.reserve.is_disk_full() {
+                done?;
+            }
         }
         Ok(())
     }

@@ -52,15 +52,12 @@ async fn an_edge_that_is_killed_while_it_frees_its_disk_counts_each_span_once() 
 
 #[tokio::test(start_paused = true)]
 async fn a_flush_that_is_larger_than_the_reserve_passes_a_disk_that_others_have_filled() {
-    let mut rng = StdRng::seed_from_u64(0);
-    let disk = MemoryDisk::new();
-    let world = World::start_on(Arc::new(disk.clone()), options(), Duration::ZERO).await;
-    let requests = 150;
-    for _ in 0..requests {
-        send_noise(&world, &mut rng).await.expect("there is space");
-    }
-    disk.set_capacity(Some(disk.used_bytes()));
-    check_recovery(world, &disk, requests * SPANS_PER_REQUEST).await;
+    check_large_flush(0).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flush_passes_a_disk_that_has_space_for_requests_but_not_for_the_flush() {
+    check_large_flush(RESERVE_BYTES / 3).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -111,6 +108,19 @@ async fn send_noise(world: &World, rng: &mut StdRng) -> Result<TraceResponse, In
     let mut name = || String::from_iter((0..800).map(|_| rng.gen_range('0'..='z')));
     let names = Vec::from_iter((0..SPANS_PER_REQUEST).map(|_| name()));
     world.edge.ingest(request(world.clock.now_ns(), names, &[])).await
+}
+
+/// Leaves `free_bytes` on the disk before a flush that is larger than the reserve.
+async fn check_large_flush(free_bytes: u64) {
+    let mut rng = StdRng::seed_from_u64(0);
+    let disk = MemoryDisk::new();
+    let world = World::start_on(Arc::new(disk.clone()), options(), Duration::ZERO).await;
+    let requests = 150;
+    for _ in 0..requests {
+        send_noise(&world, &mut rng).await.expect("there is space");
+    }
+    disk.set_capacity(Some(disk.used_bytes() + free_bytes));
+    check_recovery(world, &disk, requests * SPANS_PER_REQUEST).await;
 }
 
 async fn check_recovery(world: World, disk: &MemoryDisk, acked: u64) {
