@@ -127,9 +127,10 @@ impl ClientContext for StatusReporter {
     }
 
     fn error(&self, error: NativeError, detail: &str) {
-        if error.rdkafka_error_code() == Some(Code::BadCompression) {
-            *self.undecodable.lock() = undecodable_offset(detail);
-        }
+        // The code of this error depends on the codec and the damage, but its text does not.
+        let undecodable = undecodable_offset(detail);
+        *self.undecodable.lock() = undecodable;
+        let error = undecodable.map_or(error, |_| NativeError::Global(Code::BadCompression));
         report(&self.status.last_error, &error, detail);
     }
 
@@ -163,7 +164,8 @@ fn changed_topic_id(message: &str) -> Option<(&str, &str, &str)> {
 
 /// Reads "Decompression (codec 0x4) of message at 7 of 4000 bytes failed".
 fn undecodable_offset(detail: &str) -> Option<u64> {
-    detail.split_once(" of message at ")?.1.split(' ').next()?.parse().ok()
+    let (_, place) = detail.strip_prefix("Decompression ")?.split_once(" of message at ")?;
+    place.split(' ').next()?.parse().ok()
 }
 
 /// The messages after the committed offset, or after the fetched ones before the first commit.
@@ -171,4 +173,24 @@ fn lag(partition: &Partition) -> u64 {
     let is_uncommitted = partition.committed_offset < 0 && partition.next_offset >= 0;
     let unfetched = partition.ls_offset - partition.next_offset;
     (if is_uncommitted { unfetched } else { partition.consumer_lag }).max(0) as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_failure_to_decompress_is_an_undecodable_batch() {
+        let reporter = StatusReporter { status: Arc::default(), undecodable: Mutex::default() };
+        let failure = "Decompression (codec 0x3) of message at 7 of 4000 bytes failed";
+        for (code, detail, first_offset) in [
+            (Code::BadCompression, failure, Some(7)),
+            // Bytes follow the frame of LZ4.
+            (Code::BadMessage, failure, Some(7)),
+            (Code::BadMessage, "MessageSet at offset 7 (4000 bytes) failed CRC32C check", None),
+        ] {
+            reporter.error(NativeError::Global(code), detail);
+            assert_eq!(reporter.undecodable.lock().take(), first_offset, "{code}");
+        }
+    }
 }
