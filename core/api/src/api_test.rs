@@ -113,7 +113,7 @@ impl World {
     /// Starts another API, which reads from `source`, and considers every query slow.
     async fn read_from(&mut self, source: Arc<dyn SeriesSource>) {
         let storage = storage(&self.rig);
-        let slow_queries = SlowQueries::new(Some(Duration::ZERO));
+        let slow_queries = SlowQueries::new(Some(Duration::ZERO), Default::default());
         let options = Options { slow_queries, ..Options::default() };
         let engine = Engine::default();
         let clock = Arc::new(SystemClock);

@@ -13,11 +13,14 @@ use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, registry};
+use tributary_access::{Access, RegistryChange, TenantRegistry};
 use tributary_model::Tenant;
 use tributary_proto::query as proto;
 
 use super::collector::MAX_READS;
-use super::slow_queries::{KEPT, KEPT_OF_TENANT, LINES, LINES_OF_TENANT, LOG_INTERVAL};
+use super::slow_queries::{
+    KEPT, KEPT_OF_TENANT, LINES, LINES_OF_TENANT, LISTED_WITHOUT_FILE, LOG_INTERVAL,
+};
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -168,7 +171,7 @@ fn tenant(name: &str) -> Tenant {
 #[tokio::test(start_paused = true)]
 async fn cancelled_query_is_logged_with_the_read_that_was_running() {
     let (log, _guard) = Log::start();
-    let slow_queries = SlowQueries::new(Some(3 * SECOND));
+    let slow_queries = SlowQueries::new(Some(3 * SECOND), Default::default());
     let run = async |seconds| {
         let description =
             QueryDescription { end_ms: Some(5), ..QueryDescription::new("/query", "up") };
@@ -199,7 +202,7 @@ async fn cancelled_query_is_logged_with_the_read_that_was_running() {
 #[tokio::test(start_paused = true)]
 async fn flood_of_slow_queries_is_limited_and_leaves_room_for_other_tenants() {
     let (log, _guard) = Log::start();
-    let slow_queries = SlowQueries::new(Some(Duration::ZERO));
+    let slow_queries = SlowQueries::new(Some(Duration::ZERO), Default::default());
     let run = |name: &str, query: &str| {
         drop(slow_queries.watch(Span::none(), &tenant(name), QueryDescription::new("", query)));
     };
@@ -220,4 +223,40 @@ async fn flood_of_slow_queries_is_limited_and_leaves_room_for_other_tenants() {
     assert_eq!(log.take_lines().len(), LINES);
     let kept = names.iter().map(|name| slow_queries.latest(&tenant(name), 0).len());
     assert_eq!(kept.sum::<usize>(), KEPT);
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_tenant_does_not_see_the_slow_queries_of_a_deleted_one_with_its_name() {
+    let access = Arc::new(Access::default());
+    let slow_queries = SlowQueries::new(Some(Duration::ZERO), Arc::clone(&access));
+    let watch = |name: &str, query: &str| {
+        slow_queries.watch(Span::none(), &tenant(name), QueryDescription::new("", query))
+    };
+    let listed = |name: &str| {
+        let latest = slow_queries.latest(&tenant(name), 0);
+        Vec::from_iter(latest.into_iter().map(|slow| slow.description.query))
+    };
+    let create = |name| RegistryChange::PutTenant { name: tenant(name), spec: Box::default() };
+    let mut registry = TenantRegistry::first();
+    registry.apply(create("shop")).unwrap();
+    registry.apply(create("other")).unwrap();
+    access.offer(&Arc::new(registry.clone()));
+    for name in ["shop", "other", "default", "proxied"] {
+        drop(watch(name, "old"));
+    }
+    let still_running = watch("shop", "old");
+    assert_eq!(listed("shop"), ["old"]);
+
+    // A core that lags learns of both changes at once.
+    registry.apply(RegistryChange::DeleteTenant { name: tenant("shop") }).unwrap();
+    registry.apply(create("shop")).unwrap();
+    access.offer(&Arc::new(registry));
+    drop(still_running);
+    drop(watch("shop", "new"));
+    assert_eq!(listed("shop"), ["new"]);
+    assert_eq!(listed("proxied"), ["old"]);
+
+    sleep(LISTED_WITHOUT_FILE).await;
+    assert!(listed("proxied").is_empty());
+    assert_eq!([listed("other"), listed("default")], [["old"], ["old"]]);
 }

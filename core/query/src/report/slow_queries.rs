@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::time::Instant;
 use tracing::{Span, warn};
+use tributary_access::Access;
 use tributary_model::Tenant;
 use ts_rs::TS;
 
@@ -21,6 +22,9 @@ pub(super) const KEPT: usize = 500;
 pub(super) const LINES_OF_TENANT: usize = 10;
 pub(super) const LINES: usize = 100;
 pub(super) const LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// How long the queries of a tenant without a tenant file are listed. The tenant registry does not
+/// show that such a tenant was deleted, so its name may be reused only after this time.
+pub(super) const LISTED_WITHOUT_FILE: Duration = Duration::from_secs(3600);
 /// The lengths of the texts of a slow query, in bytes.
 const MAX_QUERY_BYTES: usize = 2_000;
 const MAX_ORIGIN_BYTES: usize = 300;
@@ -29,6 +33,7 @@ const MAX_ORIGIN_BYTES: usize = 300;
 #[derive(Clone, Default)]
 pub struct SlowQueries {
     threshold: Option<Duration>,
+    access: Arc<Access>,
     state: Arc<Mutex<State>>,
 }
 
@@ -66,6 +71,7 @@ pub struct WatchedQuery {
     slow_queries: SlowQueries,
     recording: Recording,
     tenant: Tenant,
+    revision: Option<u64>,
     description: QueryDescription,
     outcome: &'static str,
 }
@@ -83,6 +89,8 @@ struct State {
 
 struct Kept {
     tenant: Tenant,
+    /// The revision of the tenant's file when the query began.
+    revision: Option<u64>,
     ended: Instant,
     description: QueryDescription,
     outcome: &'static str,
@@ -91,8 +99,8 @@ struct Kept {
 
 impl SlowQueries {
     /// A query is slow if it takes at least `threshold`, including the time that it waits.
-    pub fn new(threshold: Option<Duration>) -> Self {
-        SlowQueries { threshold, state: Arc::default() }
+    pub fn new(threshold: Option<Duration>, access: Arc<Access>) -> Self {
+        SlowQueries { threshold, access, state: Arc::default() }
     }
 
     pub fn threshold(&self) -> Option<Duration> {
@@ -110,15 +118,24 @@ impl SlowQueries {
             slow_queries: self.clone(),
             recording: Recording::start(span),
             tenant: tenant.clone(),
+            revision: self.revision(tenant),
             description,
             outcome: "cancelled",
         }
     }
 
-    /// The latest slow queries of a tenant, beginning with the last.
+    /// The latest slow queries of a tenant, beginning with the last. Those from before the last
+    /// change of its file are left out, since they may be of a deleted tenant with the same name.
     pub fn latest(&self, tenant: &Tenant, now_ms: i64) -> Vec<SlowQuery> {
+        let revision = self.revision(tenant);
+        let is_registered = revision.is_some() || tenant.is_built_in();
+        let is_own = |kept: &&Kept| {
+            kept.tenant == *tenant
+                && kept.revision == revision
+                && (is_registered || kept.ended.elapsed() < LISTED_WITHOUT_FILE)
+        };
         let state = self.state.lock();
-        let of_tenant = state.kept.iter().rev().filter(|kept| kept.tenant == *tenant);
+        let of_tenant = state.kept.iter().rev().filter(is_own);
         let listed = of_tenant.map(|kept| SlowQuery {
             ended_ms: now_ms - kept.ended.elapsed().as_millis() as i64,
             description: kept.description.clone(),
@@ -126,6 +143,15 @@ impl SlowQueries {
             report: kept.report.clone(),
         });
         listed.collect()
+    }
+
+    /// The revision of a tenant's file. The tenant registry never uses a revision twice. It is
+    /// `None` for a built-in tenant, which cannot be deleted.
+    fn revision(&self, tenant: &Tenant) -> Option<u64> {
+        if tenant.is_built_in() {
+            return None;
+        }
+        self.access.tenant_registry().tenants.get(tenant).map(|spec| spec.revision)
     }
 
     fn add(&self, slow: Kept) {
@@ -181,6 +207,7 @@ impl Drop for WatchedQuery {
         if threshold.is_some_and(|threshold| self.recording.elapsed() >= threshold) {
             self.slow_queries.add(Kept {
                 tenant: self.tenant.clone(),
+                revision: self.revision,
                 ended: Instant::now(),
                 description: std::mem::take(&mut self.description),
                 outcome: self.outcome,

@@ -56,7 +56,7 @@ async fn alert_is_pending_fires_keeps_firing_and_is_resolved() {
 
 #[tokio::test(start_paused = true)]
 async fn slow_query_of_a_rule_names_its_group_and_its_outcome() {
-    let slow_queries = SlowQueries::new(Some(Duration::ZERO));
+    let slow_queries = SlowQueries::new(Some(Duration::ZERO), Default::default());
     let options = Options { slow_queries: slow_queries.clone(), ..Options::default() };
     let fails = r#"vector(1) + on () (vector(1) or label_replace(vector(1), "a", "b", "", ""))"#;
     let rules = format!("[{{ record: one, expr: '1' }}, {{ record: two, expr: '{fails}' }}]");

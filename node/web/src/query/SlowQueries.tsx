@@ -17,7 +17,7 @@ export function SlowQueries() {
   return (
     <Card title="Slow queries" note={note}>
       <Problem error={error} />
-      {data?.queries.length === 0 && <p class="muted">No query has been slow since this core started.</p>}
+      {data?.queries.length === 0 && <p class="muted">This core has no recent slow queries of this tenant.</p>}
       {data?.queries.map((slow) => (
         <details key={`${slow.report.seconds} ${slow.query}`} class="slow-query">
           <summary class="clip">
