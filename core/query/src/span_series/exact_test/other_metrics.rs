@@ -147,6 +147,24 @@ async fn increase_of_an_exponential_histogram_is_the_sum_of_its_exports() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn sum_of_a_counter_and_a_histogram_has_a_warning_in_place_of_a_value() {
+    let late = histogram("late", 590, 3, &[(-23, 1.0)]);
+    let source = World::with(merged([counter("work", "a", 10), late]), 1800).await.source();
+    for source in [HalfElsewhere::of(&source), source] {
+        let at = steps(300, 600, 300);
+        let answer = ask(&source, "sum(increase(work[1m]))", at).await;
+        let [series] = matrix(&answer) else { panic!("{answer:?}") };
+        assert_eq!(series.points, [(time_ms(300), 600.0)]);
+        assert!(series.histograms.is_empty(), "{answer:?}");
+        let mixed = "PromQL warning: encountered a mix of histograms and floats for aggregation";
+        assert_eq!(answer.warnings, [mixed]);
+
+        let apart = ask(&source, "sum by (instance) (increase(work[1m]))", at).await;
+        assert_eq!((matrix(&apart).len(), apart.warnings.len()), (2, 0), "{apart:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn coarse_export_of_the_past_does_not_make_quantiles_coarser() {
     let coarse = histogram("living", -21 * DAY_S, 1, &[(-112, 1.0), (-6, 1.0)]);
     let source = World::with(merged([coarse, recent_histograms()]), 600).await.source();

@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tributary_model::{GRID_NS, HistogramPart, Labels, NativeHistogram};
+use tributary_model::{GRID_NS, HistogramPart, Labels, METRIC_NAME, NativeHistogram};
 
 use super::output_sums::OutputSums;
 use super::reader::SumsReader;
 use super::request::{Content, Target};
 use super::table::Table;
+use crate::annotations::Annotations;
 use crate::fine::HistogramSeries;
 use crate::memory::MemoryDenied;
 use crate::native_column::points_of;
@@ -76,7 +77,8 @@ impl SumsReader<'_> {
     }
 
     /// Reads OTLP metrics with delta temporality. A histogram has only the parts with windows in
-    /// the range of its step, so old ones cost nothing and do not lower its resolution.
+    /// the range of its step, so old ones cost nothing and do not lower its resolution. A step
+    /// that has both a counter and a histogram has no value, as in Prometheus.
     pub(super) async fn otlp_deltas(
         &mut self,
         request: AggregateRequest,
@@ -93,7 +95,9 @@ impl SumsReader<'_> {
         }
         let mut answer = AggregatedSeries::default();
         let mut points = 0;
+        let mut notes = Annotations::default();
         for (labels, OtlpSeries { counter, parts }) in all {
+            let metric = labels.get(METRIC_NAME).map(str::to_owned);
             let row = answer.add_row(labels, steps);
             if let Some(counter) = counter {
                 answer.values[row..].copy_from_slice(&counter.sums);
@@ -108,12 +112,16 @@ impl SumsReader<'_> {
                 let of_step = by_part.iter_mut();
                 let of_step = of_step.filter_map(|(name, values)| Some((*name, values.next()?)));
                 let histogram = NativeHistogram::from_parts(of_step);
-                if count.present[step] {
+                if count.present[step] && answer.present[row + step] {
+                    answer.present[row + step] = false;
+                    notes.mixed_floats_and_histograms(metric.as_deref());
+                } else if count.present[step] {
                     self.set_histogram(&mut answer, row + step, histogram, &mut points)?;
                 }
             }
             tokio::task::consume_budget().await;
         }
+        (answer.warnings, _) = notes.into_parts();
         Ok(answer)
     }
 
