@@ -2,7 +2,8 @@
 //!
 //! Where the source computes a selector's function for its deltas, only the stored samples are
 //! selected. Mostly a selector matches just one of the two. If it matches both, the source returns
-//! a result for each series, and the evaluation adds them to its own before it aggregates.
+//! partial sums or a result for each series, and the evaluation adds them to its own before it
+//! aggregates.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -128,8 +129,8 @@ impl Fetcher<'_> {
         let found = if samples.is_empty() {
             self.source.aggregate(request).await?
         } else {
-            let of_series = AggregateRequest { aggregation: None, ..request.clone() };
-            self.source.aggregate(&of_series).await?
+            let stored = Vec::from_iter(samples.iter().map(|series| &series.labels));
+            self.source.aggregate_beside_stored(request, &stored).await?
         };
         let is_empty = found.labels.is_empty();
         let is_final = samples.is_empty() && !found.needs_aggregation;

@@ -315,6 +315,17 @@ pub trait SeriesSource: Send + Sync {
         Ok(AggregatedSeries::default())
     }
 
+    /// The same if the selector also matches stored series with these labels. The caller applies
+    /// the request's aggregation to both, so the result has each series, or else partial sums of
+    /// series that all differ from the stored ones.
+    async fn aggregate_beside_stored(
+        &self,
+        request: &AggregateRequest,
+        _stored: &[&Labels],
+    ) -> Result<AggregatedSeries, SourceError> {
+        self.aggregate(&AggregateRequest { aggregation: None, ..request.clone() }).await
+    }
+
     /// Adds up the fine buckets, the calls and the durations of the spans that the request selects,
     /// in one pass. The request has to select all `_bucket` series of one span metric. Its
     /// aggregation is taken for a sum, and its function may not be `Latest`.

@@ -40,6 +40,8 @@ pub(super) struct RunningRead {
     /// The shards of this core count here.
     pub(super) counters: Arc<ReadCounters>,
     label_sets: u64,
+    /// A reason that replaces the planner's, because the planner does not get the user's request.
+    overriding_reason: Option<String>,
     /// The texts, and what other cores have reported.
     report: ReadReport,
 }
@@ -62,6 +64,7 @@ impl Collector {
             phases: PhaseTimes::default(),
             counters: Arc::default(),
             label_sets: 0,
+            overriding_reason: None,
             report: ReadReport::default(),
         };
         self.reads += 1;
@@ -133,6 +136,7 @@ impl RunningRead {
             seconds: seconds(now - self.began),
             phases: self.phases.until(now),
             counts: self.report.counts.plus(own),
+            reason: self.overriding_reason.clone().or_else(|| self.report.reason.clone()),
             ..self.report.clone()
         }
     }
@@ -160,6 +164,7 @@ impl Visit for RunningRead {
                 self.report.label = None;
             }
             "reason" => self.report.reason = Some(text()),
+            "overriding_reason" => self.overriding_reason = Some(text()),
             "label" => self.report.label = Some(text()),
             _ => {}
         }

@@ -23,6 +23,7 @@
 //! producers, over all shards. A warning names each edge that lags by more than the engine can
 //! compensate for.
 
+mod beside_stored;
 mod boundaries;
 mod call_exemplars;
 mod columns;
@@ -53,7 +54,7 @@ use futures::future::{BoxFuture, try_join, try_join_all};
 use thiserror::Error;
 use tracing::{Instrument, debug, debug_span};
 use tributary_journal::disk::{DiskError, ErrorKind};
-use tributary_model::{Naming, Tenant};
+use tributary_model::{Labels, Naming, Tenant};
 use tributary_proto::{Clock, EdgeId, OtherNodes};
 use tributary_store::{Matcher, ReadBudget, ShardFailure, StoreHandle, View};
 
@@ -267,6 +268,15 @@ impl SeriesSource for SpanSeries {
     async fn aggregate(&self, request: &AggregateRequest) -> Result<AggregatedSeries, SourceError> {
         let span = select_span::of_request("", request);
         with_retries(|| Box::pin(self.read_aggregate(request))).instrument(span).await
+    }
+
+    async fn aggregate_beside_stored(
+        &self,
+        request: &AggregateRequest,
+        stored: &[&Labels],
+    ) -> Result<AggregatedSeries, SourceError> {
+        let span = select_span::of_request("", request);
+        with_retries(|| Box::pin(self.read_beside_stored(request, stored))).instrument(span).await
     }
 
     async fn fine_histograms(

@@ -105,6 +105,15 @@ impl SeriesSource for WithResults<'_> {
         stored.aggregate(request).await
     }
 
+    async fn aggregate_beside_stored(
+        &self,
+        request: &AggregateRequest,
+        labels: &[&Labels],
+    ) -> Result<AggregatedSeries, SourceError> {
+        let Some(stored) = self.stored else { return Ok(AggregatedSeries::default()) };
+        stored.aggregate_beside_stored(request, labels).await
+    }
+
     async fn statistic(
         &self,
         request: &AggregateRequest,

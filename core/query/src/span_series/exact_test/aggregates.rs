@@ -1,12 +1,14 @@
 //! Shows when the planner reads aggregates. The aggregates of these tests are wrong on purpose:
 //! they have two spans for each span of their members.
 
-use tributary_model::{DeltaSet, Family, Group, Labels};
+use tracing::Instrument;
+use tributary_model::{DeltaSet, Family, Group, Labels, METRIC_NAME, Naming, Tenant};
 
 use super::{
-    DAY_S, HOUR_S, HalfElsewhere, World, ask_engine, floats, group, like_prometheus, merged, spans,
-    steps, time_ms, time_range, values,
+    DAY_S, HOUR_S, HalfElsewhere, World, ask, ask_engine, assert_close, floats, group,
+    like_prometheus, merged, spans, steps, time_ms, time_range, values,
 };
+use crate::report::tests::recording;
 
 const OF_LABEL_SETS: f64 = 1.0;
 const OF_AGGREGATES: f64 = 2.0;
@@ -92,7 +94,7 @@ async fn prometheus_semantics_read_no_aggregates() {
     let source = world(&[member("cart")], &[10, 20, 30, 40, 50, 60, 70]).await.source();
     let query = "sum(rate($calls_total[1m])) * 10";
     let answer = ask_engine(&like_prometheus(), &source, query, steps(70, 70, 10)).await;
-    super::assert_close(&floats(&answer), &[OF_LABEL_SETS]);
+    assert_close(&floats(&answer), &[OF_LABEL_SETS]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -132,4 +134,63 @@ async fn delete_sends_only_its_services_and_its_period_to_the_label_sets() {
     world.delete(2, r#"{span_name="other"}"#, time_range(None)).await;
     let found = values(&source, query, steps(2 * HOUR_S, 10 * HOUR_S, 8 * HOUR_S)).await;
     assert_eq!(found, [OF_AGGREGATES, OF_AGGREGATES, OF_LABEL_SETS, OF_LABEL_SETS]);
+}
+
+/// A store with one span of `member`, and a stored series of the calls that has its labels and
+/// these. The stored series rises by 6 in the same minute.
+async fn with_stored_series(member: &Group, more: &[(&str, &str)]) -> World {
+    let tenant = Tenant::default();
+    let naming = Naming::default();
+    let mut labels = naming.labels(member);
+    labels.set(METRIC_NAME, &naming.calls);
+    for (name, value) in more {
+        labels.set(*name, *value);
+    }
+    let mut content = with_wrong_aggregate(member, &[60]);
+    for (time_s, value) in [(5, 100.0), (55, 105.0)] {
+        content.tenant(&tenant).sample(&tenant, labels.clone(), time_ms(time_s), value);
+    }
+    let mut world = World::new().await;
+    world.ship_unchanged(1, content, time_ms(10 * DAY_S)).await;
+    world
+}
+
+#[tokio::test(start_paused = true)]
+async fn stored_series_with_a_job_of_their_own_are_added_to_the_aggregates() {
+    let world = with_stored_series(&member("cart"), &[("job", "collector")]).await;
+    let source = world.source();
+    for source in [HalfElsewhere::of(&source), source] {
+        for (aggregation, expected) in [
+            ("sum", &[OF_AGGREGATES + 6.0][..]),
+            ("sum by (service_name, region)", &[OF_AGGREGATES + 6.0][..]),
+            ("sum by (job)", &[OF_AGGREGATES, 6.0][..]),
+            ("sum by (span_name)", &[OF_LABEL_SETS + 6.0][..]),
+            ("avg", &[(OF_LABEL_SETS + 6.0) / 2.0][..]),
+        ] {
+            let query = format!("{aggregation} (increase($calls_total[1m]))");
+            assert_close(&values(&source, &query, steps(60, 60, 60)).await, expected);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn stored_series_that_may_repeat_a_label_set_are_the_reason_in_the_report() {
+    let with_job = Group { external: Labels::from_pairs([("job", "edge")]), ..member("cart") };
+    for (member, more, is_repeated) in [
+        (member("cart"), &[("instance", "old")][..], false),
+        (member("cart"), &[][..], true),
+        (with_job, &[][..], true),
+    ] {
+        let world = with_stored_series(&member, more).await;
+        let source = world.source();
+        let recording = recording();
+        let asked = ask(&source, "sum(increase($calls_total[1m]))", steps(60, 60, 60));
+        let answer = asked.instrument(recording.span()).await;
+        assert_close(&floats(&answer), &[OF_LABEL_SETS + if is_repeated { 0.0 } else { 6.0 }]);
+        assert_eq!(answer.warnings.len(), usize::from(is_repeated), "{answer:?}");
+        let report = recording.report();
+        let read = report.reads.iter().find(|read| read.source.is_some()).expect("it has one");
+        assert_eq!(read.source.as_deref(), Some("label sets"));
+        assert!(read.reason.as_ref().is_some_and(|why| why.contains("stored series")), "{read:?}");
+    }
 }

@@ -231,7 +231,7 @@ fn with_name(request: &AggregateRequest, name: String) -> AggregateRequest {
     request
 }
 
-fn exact_name(matchers: &[Matcher]) -> Option<&str> {
+pub(super) fn exact_name(matchers: &[Matcher]) -> Option<&str> {
     let is_name = |one: &&Matcher| one.name() == METRIC_NAME && one.op() == MatchOp::Equal;
     matchers.iter().find(is_name).map(Matcher::value)
 }

@@ -18,7 +18,7 @@ use crate::span_series::store_error;
 pub(super) enum NeedsLabelSets {
     #[error("this metric has no aggregates")]
     NoAggregates,
-    #[error("the aggregates only serve `sum by` of `rate` or `increase`")]
+    #[error("the aggregates only serve `sum by` of `rate` or `increase` of one metric")]
     OtherFunction,
     #[error("the aggregates lack the label {0}")]
     Label(String),
