@@ -83,7 +83,6 @@ impl Sending {
     async fn next_chunk(mut self) -> io::Result<Option<(Bytes, Self)>> {
         while self.unsent.is_empty() {
             let Sending { pieces, unsent, slot, .. } = &mut self;
-            slot.memory.count(|| *unsent = Bytes::new());
             let next = poll_fn(|context| slot.memory.count(|| pieces.poll_next_unpin(context)));
             let Some(piece) = next.await else { return Ok(None) };
             *unsent = piece.map_err(io::Error::other)?;
@@ -91,6 +90,11 @@ impl Sending {
         // The server frees the chunk outside of the query, so it is allocated outside of it too.
         let chunk = Bytes::copy_from_slice(&self.unsent[..self.unsent.len().min(CHUNK_BYTES)]);
         self.unsent.advance(chunk.len());
+        // A client that knows the length does not wait for the end of the stream, so the piece is
+        // freed before its last chunk is sent.
+        if self.unsent.is_empty() {
+            self.slot.memory.count(|| self.unsent = Bytes::new());
+        }
         Ok(Some((chunk, self)))
     }
 }
@@ -112,6 +116,23 @@ mod tests {
         let query = SlowQueries::default().watch(Span::none(), &slot.tenant, Default::default());
         let response = send_holding(slot, query, response, &Workers::default(), limit).await;
         response.into_body().into_data_stream()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_response_is_freed_before_its_client_has_the_last_byte() {
+        let admission = Admission::new(&Options::default(), Arc::default());
+        let slot = admission.take_queue_slot(&Tenant::default()).unwrap();
+        let query = SlowQueries::default().watch(Span::none(), &slot.tenant, Default::default());
+        let text = Arc::<[u8]>::from(vec![0; 2 * WHOLE_BYTES]);
+        let response = Response::new(Bytes::from_owner(Arc::clone(&text)).into());
+        let limit = Duration::from_secs(5);
+        let response = send_holding(slot, query, response, &Workers::default(), limit).await;
+        let mut chunks = response.into_body().into_data_stream();
+        let mut received_bytes = 0;
+        while received_bytes < text.len() {
+            received_bytes += chunks.next().await.unwrap().unwrap().len();
+        }
+        assert_eq!(Arc::strong_count(&text), 1);
     }
 
     #[tokio::test(start_paused = true)]

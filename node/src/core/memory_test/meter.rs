@@ -33,6 +33,8 @@ struct PeakAllocator;
 /// The most memory during a request, in bytes.
 #[derive(Clone, Copy)]
 pub(super) struct Peaks {
+    /// The memory that was not charged when the request began.
+    before: usize,
     /// How far the memory has grown that neither a query nor the budget for bodies accounts for.
     uncharged: usize,
     /// The part of it that is still allocated at the end.
@@ -62,7 +64,20 @@ pub(super) async fn measure<T>(request: impl Future<Output = T>) -> (T, Peaks) {
     IS_MEASURING.store(false, Relaxed);
     let uncharged = UNCHARGED_PEAK.load(Relaxed).saturating_sub(before);
     let kept = uncharged_bytes().saturating_sub(before);
-    (outcome, Peaks { uncharged, kept, of_queries: QUERIES_PEAK.load(Relaxed) })
+    (outcome, Peaks { before, uncharged, kept, of_queries: QUERIES_PEAK.load(Relaxed) })
+}
+
+impl Peaks {
+    /// If much memory was kept, measures it again after `background`. A shard that merges batches
+    /// of its head has them twice until the merge and all older reads have ended, which may be
+    /// just after the request.
+    pub(super) async fn with_kept_after(mut self, background: impl Future<Output = ()>) -> Self {
+        if self.kept > ALLOWANCE_BYTES {
+            background.await;
+            self.kept = uncharged_bytes().saturating_sub(self.before);
+        }
+        self
+    }
 }
 
 impl Findings {
@@ -141,4 +156,17 @@ unsafe impl GlobalAlloc for PeakAllocator {
 async fn memory_that_is_freed_before_the_response_is_found() {
     let ((), peaks) = measure(async { drop(std::hint::black_box(vec![1u8; 8 * MIB])) }).await;
     assert!(peaks.uncharged > 7 * MIB && peaks.of_queries == 0);
+}
+
+#[tokio::test]
+async fn memory_that_outlasts_the_background_work_fails_without_a_repeat() {
+    let allocate = async || std::hint::black_box(vec![1u8; 8 * MIB]);
+    let mut findings = Findings::default();
+    let (_cached, peaks) = measure(allocate()).await;
+    assert!(!findings.needs_repeat("cache", peaks.with_kept_after(async {}).await, 0));
+    assert_eq!(findings.problems.len(), 1);
+
+    let (merged, peaks) = measure(allocate()).await;
+    let peaks = peaks.with_kept_after(async { drop(merged) }).await;
+    assert!(findings.needs_repeat("merge", peaks, 0));
 }

@@ -16,6 +16,7 @@ use super::remote_write;
 
 /// The native histogram of the spans of one operation, which change it twice an hour.
 const LATENCY: &str = "llm_traces_span_metrics_latency_seconds{service_name='rare'}";
+const INDEX_CACHE: &str = "tributary_store_index_cache_bytes";
 const CHECKPOINT: &str = "/api/v1/admin/tsdb/checkpoint";
 const DELETE: &str = "/api/v1/admin/tsdb/delete_series";
 
@@ -137,8 +138,12 @@ async fn check(
             for (name, value) in headers {
                 request = request.header(*name, *value);
             }
+            let cached_bytes = node.metric(INDEX_CACHE);
             let (reply, peaks) = measure(send(request)).await;
-            if !findings.needs_repeat(&name, peaks, of_head) {
+            // The cache of the index has a limit of its own too.
+            let of_cache = node.metric(INDEX_CACHE).saturating_sub(cached_bytes);
+            let peaks = peaks.with_kept_after(node.await_delivery()).await;
+            if !findings.needs_repeat(&name, peaks, of_head + of_cache) {
                 break reply;
             }
         };
