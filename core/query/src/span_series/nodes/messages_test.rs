@@ -60,7 +60,7 @@ fn aggregate(function: SampleFunction, aggregation: Option<Aggregation>) -> Sums
 
 fn deletes() -> Vec<DeletedServices> {
     let range = TimeRange { from_ms: TimeMs::MIN, to_ms: 9 };
-    vec![DeletedServices { range, services: ["a".to_owned(), String::new()].into() }]
+    vec![DeletedServices::new(range, vec!["a", ""])]
 }
 
 fn sums() -> NodeSums {

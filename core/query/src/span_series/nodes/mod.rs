@@ -75,10 +75,9 @@ impl OpenShards {
 
     /// The deletes that overlap a time range, which must be that with which the shards were opened.
     pub(super) fn deletes(&self, selection: &Selection, within: TimeRange) -> Vec<DeletedServices> {
-        let of_view = |view| DeletedServices::of_view(view, &selection.tenant, within);
         let others = self.parts.iter().flat_map(|part| &part.states);
-        let others = others.flat_map(|state| state.deletes.iter().cloned());
-        DeletedServices::joined(self.views.iter().flat_map(of_view).chain(others))
+        let others = others.flat_map(|state| &state.deletes);
+        DeletedServices::of_shards(&self.views, others, &selection.tenant, within)
     }
 
     /// The latest cutoffs: shards receive new ones one after the other.

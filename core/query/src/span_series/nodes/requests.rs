@@ -175,13 +175,13 @@ pub(super) fn read_range(proto::TimeRange { from_ms, to_ms }: proto::TimeRange) 
     TimeRange { from_ms, to_ms }
 }
 
-pub(super) fn write_delete(DeletedServices { range, services }: DeletedServices) -> proto::Delete {
-    proto::Delete { range: Some(write_range(range)), services: services.into_iter().collect() }
+pub(super) fn write_delete(delete: DeletedServices) -> proto::Delete {
+    proto::Delete { range: Some(write_range(delete.range)), services: delete.services().to_vec() }
 }
 
 pub(super) fn read_delete(delete: proto::Delete) -> Result<DeletedServices, DecodeError> {
     let range = read_range(delete.range.ok_or(Bad("range of a delete"))?);
-    Ok(DeletedServices { range, services: delete.services.into_iter().collect() })
+    Ok(DeletedServices::new(range, delete.services))
 }
 
 pub(super) fn read_tenant(name: &str) -> Result<Tenant, DecodeError> {

@@ -75,7 +75,14 @@ impl SpanSeries {
             request::Kind::Open(request) => {
                 let tenant = read_tenant(&request.tenant).map_err(invalid)?;
                 let within = request.deletes.map(read_range);
-                let deletes = |view| Some(DeletedServices::of_view(view, &tenant, within?));
+                let deletes = |view: &View| {
+                    Some(DeletedServices::of_shards(
+                        std::slice::from_ref(view),
+                        [],
+                        &tenant,
+                        within?,
+                    ))
+                };
                 answers::write_open(views.iter().map(|view| ShardState {
                     completeness: view.completeness(),
                     cutoffs: view.cutoffs(&tenant),

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::Arc;
 
 use tributary_model::Tenant;
 use tributary_store::{TimeRange, View};
@@ -14,18 +15,29 @@ use crate::span_series::boundaries::HOUR_MS;
 #[derive(Clone, Debug, PartialEq)]
 pub(in crate::span_series) struct DeletedServices {
     pub(in crate::span_series) range: TimeRange,
-    pub(in crate::span_series) services: BTreeSet<String>,
+    /// They ascend without duplicates. There may be very many, so clones share them.
+    services: Arc<[String]>,
 }
 
 /// The time that a request reads, divided at the ends of the periods that deletes have touched.
 pub(super) struct Periods<'a> {
     /// Period `n` lies between the entries `n` and `n + 1`.
     limits: Vec<TimeMs>,
-    /// The periods of each delete, with its services.
-    deletes: Vec<(Range<usize>, &'a BTreeSet<String>)>,
+    /// The deletes, each with its periods.
+    deletes: Vec<(Range<usize>, &'a DeletedServices)>,
 }
 
 impl DeletedServices {
+    pub(in crate::span_series) fn new(
+        range: TimeRange,
+        mut services: Vec<impl Ord + Into<String>>,
+    ) -> Self {
+        // The stable sort only has to merge the sorted lists of the shards.
+        services.sort();
+        services.dedup();
+        DeletedServices { range, services: services.into_iter().map(Into::into).collect() }
+    }
+
     /// The time range in which deletes can affect a selection.
     pub(in crate::span_series) fn relevant(selection: &Selection, idle_ms: TimeMs) -> TimeRange {
         // A window before the selection may be read for its samples, and belong to a period that
@@ -37,33 +49,34 @@ impl DeletedServices {
         }
     }
 
-    /// The deletes of a shard that overlap a time range.
-    pub(in crate::span_series) fn of_view(
-        view: &View,
-        tenant: &Tenant,
+    /// The deletes of some shards that overlap a time range, joined with those that other cores
+    /// have reported. Many shards list the same service, and its name is copied only once.
+    pub(in crate::span_series) fn of_shards<'a>(
+        views: &'a [View],
+        of_others: impl IntoIterator<Item = &'a Self>,
+        tenant: &'a Tenant,
         within: TimeRange,
     ) -> Vec<Self> {
-        let overlapping = view
-            .deleted_services(tenant)
+        let own = views
+            .iter()
+            .flat_map(|view| view.deleted_services(tenant))
             .filter(|(range, _)| range.from_ms < within.to_ms && within.from_ms < range.to_ms);
-        let owned = |(range, services): (TimeRange, &[String])| DeletedServices {
-            range,
-            services: services.iter().cloned().collect(),
-        };
-        overlapping.map(owned).collect()
-    }
-
-    /// Joins what several shards know about the same deletes.
-    pub(in crate::span_series) fn joined(all: impl Iterator<Item = Self>) -> Vec<Self> {
-        let mut by_range = BTreeMap::<_, BTreeSet<String>>::new();
-        for DeletedServices { range, services } in all {
+        let of_others = of_others.into_iter().map(|delete| (delete.range, delete.services()));
+        let mut by_range = BTreeMap::<_, Vec<&String>>::new();
+        for (range, services) in own.chain(of_others) {
             by_range.entry((range.from_ms, range.to_ms)).or_default().extend(services);
         }
-        let delete = |((from_ms, to_ms), services)| DeletedServices {
-            range: TimeRange { from_ms, to_ms },
-            services,
-        };
+        let delete =
+            |((from_ms, to_ms), services)| Self::new(TimeRange { from_ms, to_ms }, services);
         by_range.into_iter().map(delete).collect()
+    }
+
+    pub(in crate::span_series) fn services(&self) -> &[String] {
+        &self.services
+    }
+
+    fn has(&self, service: &str) -> bool {
+        self.services.binary_search_by(|listed| listed.as_str().cmp(service)).is_ok()
     }
 
     /// The windows that have samples in the deleted range. Both ends are whole hours, so that no
@@ -84,7 +97,7 @@ impl<'a> Periods<'a> {
         let limits = Vec::from_iter(BTreeSet::from_iter(ends));
         let with_periods = deletes.iter().map(|delete| {
             let [start, end] = touched(delete).map(|end| limits.partition_point(|at| *at < end));
-            (start..end, &delete.services)
+            (start..end, delete)
         });
         let deletes = with_periods.filter(|(periods, _)| !periods.is_empty()).collect();
         Periods { limits, deletes }
@@ -105,14 +118,22 @@ impl<'a> Periods<'a> {
         Some(self.time_of(start..end))
     }
 
-    pub(super) fn touched_services(&self) -> BTreeSet<&'a String> {
-        self.deletes.iter().flat_map(|(_, services)| *services).collect()
+    /// The services that deletes have touched, or `None` if there are more than `limit`.
+    pub(super) fn touched_services(&self, limit: usize) -> Option<BTreeSet<&'a String>> {
+        let mut touched = BTreeSet::new();
+        for service in self.deletes.iter().flat_map(|&(_, delete)| delete.services()) {
+            touched.insert(service);
+            if touched.len() > limit {
+                return None;
+            }
+        }
+        Some(touched)
     }
 
     /// The runs of periods in which a delete has touched the service, or in which none has.
     pub(super) fn of_service(&self, service: &str, is_touched: bool) -> Vec<Range<usize>> {
         let mut touched = vec![false; self.all().len()];
-        for (periods, _) in self.deletes.iter().filter(|(_, services)| services.contains(service)) {
+        for (periods, _) in self.deletes.iter().filter(|(_, delete)| delete.has(service)) {
             touched[periods.clone()].fill(true);
         }
         let mut runs = Vec::new();
@@ -134,8 +155,7 @@ mod tests {
     #[test]
     fn delete_touches_only_its_services_and_the_whole_hours_around_its_range() {
         let hours = |from, to| TimeRange { from_ms: from * HOUR_MS, to_ms: to * HOUR_MS };
-        let delete =
-            |range, service: &str| DeletedServices { range, services: [service.to_owned()].into() };
+        let delete = |range, service: &str| DeletedServices::new(range, vec![service]);
         let deletes = [
             delete(TimeRange { from_ms: 10 * HOUR_MS + 5, to_ms: 10 * HOUR_MS + 9 }, "cart"),
             delete(TimeRange { from_ms: TimeMs::MIN, to_ms: 3 * HOUR_MS }, "cart"),
@@ -150,6 +170,20 @@ mod tests {
         assert_eq!(times("cart", false), [hours(4, 9), hours(12, 24)]);
         assert_eq!(times("web", false), [hours(0, 24)]);
         assert_eq!(periods.touched_time(), Some(hours(0, 12)));
-        assert_eq!(periods.touched_services().len(), 1);
+        assert_eq!(periods.touched_services(1).map(|services| services.len()), Some(1));
+        assert_eq!(periods.touched_services(0), None);
+    }
+
+    #[test]
+    fn lists_of_shards_are_joined_into_one_that_clones_share() {
+        let range = TimeRange::ALL;
+        let of_shards =
+            [vec!["web", "ads"], vec!["cart", "web"]].map(|list| DeletedServices::new(range, list));
+        let joined = DeletedServices::of_shards(&[], &of_shards, &Tenant::default(), range);
+        let [delete] = &joined[..] else { panic!("{joined:?}") };
+        assert_eq!(delete.services(), ["ads", "cart", "web"]);
+        assert!(delete.has("cart") && !delete.has("db"));
+        let of_request = delete.clone();
+        assert!(std::ptr::eq(of_request.services(), delete.services()));
     }
 }

@@ -153,8 +153,8 @@ impl<'a> Search<'a> {
             Origin::Aggregates(_) => request.named().and_then(|(family, _)| family.aggregate()),
             Origin::LabelSets => None,
         };
-        let services = periods.touched_services();
-        let touched = if (1..=MAX_SERVICES_IN_PATTERN).contains(&services.len()) {
+        let services = periods.touched_services(MAX_SERVICES_IN_PATTERN).unwrap_or_default();
+        let touched = if !services.is_empty() {
             let names = Vec::from_iter(services.into_iter().map(|name| regex_syntax::escape(name)));
             Matcher::new(&*request.reading.naming.service, MatchOp::Regex, names.join("|")).ok()
         } else {
