@@ -8,8 +8,8 @@ use std::fmt;
 use regex_automata::meta::Regex;
 use regex_automata::nfa::thompson::WhichCaptures;
 use regex_automata::util::syntax;
-use regex_syntax::hir::Hir;
 use regex_syntax::hir::literal::Extractor;
+use regex_syntax::hir::{Dot, Hir, HirKind, Look, Repetition};
 use thiserror::Error;
 use tributary_model::Labels;
 use tributary_model::codec::{DecodeError, Reader, Writer};
@@ -132,6 +132,12 @@ impl Matcher {
         }
     }
 
+    /// Whether the matcher is `=~".*"` in any usual spelling, such as `(.*)` or `^.*$`. Grafana
+    /// sends these for a variable that is set to "All". If this is true, every value passes.
+    pub fn matches_all(&self) -> bool {
+        self.candidates.others_pass && self.candidates.prefixes.is_empty()
+    }
+
     /// Whether the labels pass every matcher.
     pub fn all_match<'a>(matchers: impl IntoIterator<Item = &'a Matcher>, labels: &Labels) -> bool {
         let value = |matcher: &Matcher| labels.get(matcher.name()).unwrap_or_default();
@@ -148,10 +154,11 @@ impl CandidateValues {
     }
 
     fn of_pattern(text: &str, pattern: &Hir) -> Self {
-        match text {
-            ".*" => return CandidateValues { others_pass: true, prefixes: Vec::new() },
-            ".+" => return CandidateValues { others_pass: true, ..CandidateValues::of_value("") },
-            _ => {}
+        if is_wildcard(pattern) {
+            return CandidateValues { others_pass: true, prefixes: Vec::new() };
+        }
+        if text == ".+" {
+            return CandidateValues { others_pass: true, ..CandidateValues::of_value("") };
         }
         let starts = Extractor::new().limit_total(MAX_PREFIXES).extract(pattern);
         let prefixes = match starts.literals() {
@@ -165,6 +172,24 @@ impl CandidateValues {
             None => vec![ValuePrefix { start: Vec::new(), is_exact: false }],
         };
         CandidateValues { others_pass: false, prefixes }
+    }
+}
+
+/// Whether the pattern is `.*`, apart from groups, anchors at its ends, and further alternatives.
+/// The parser limits the depth of the recursion.
+fn is_wildcard(pattern: &Hir) -> bool {
+    match pattern.kind() {
+        HirKind::Repetition(Repetition { min: 0, max: None, sub, .. }) => {
+            **sub == Hir::dot(Dot::AnyChar)
+        }
+        HirKind::Capture(group) => is_wildcard(&group.sub),
+        HirKind::Alternation(alternatives) => alternatives.iter().any(is_wildcard),
+        HirKind::Concat(parts) => {
+            let is_anchor = |part: &Hir, anchor| *part.kind() == HirKind::Look(anchor);
+            let mut rest = parts.iter().skip_while(|part| is_anchor(part, Look::Start));
+            rest.next().is_some_and(is_wildcard) && rest.all(|part| is_anchor(part, Look::End))
+        }
+        _ => false,
     }
 }
 
@@ -215,6 +240,19 @@ mod tests {
         assert!(!m.matches("xab") && !m.matches("cdx") && !m.matches(""));
         assert!(matcher(MatchOp::Regex, ".*").matches("two\nlines"));
         assert!(matcher(MatchOp::NotRegex, "ab").matches("abc"));
+    }
+
+    #[test]
+    fn wildcard_is_recognised_in_its_usual_spellings() {
+        for pattern in [".*", "(.*)", "^.*$", "^(.*)$", "(^.*$)", "(?:.*?)", "(?i).*", "(a|.*)"] {
+            assert!(matcher(MatchOp::Regex, pattern).matches_all(), "{pattern}");
+            assert!(!matcher(MatchOp::NotRegex, pattern).matches_all(), "{pattern}");
+            assert!(!matcher(MatchOp::Equal, pattern).matches_all(), "{pattern}");
+            assert!(!matcher(MatchOp::NotEqual, pattern).matches_all(), "{pattern}");
+        }
+        for pattern in ["", ".+", ".?", "a*", "a.*", ".*a", "(?-s).*", "$.*", ".*^", r"\.*"] {
+            assert!(!matcher(MatchOp::Regex, pattern).matches_all(), "{pattern}");
+        }
     }
 
     #[test]

@@ -51,6 +51,7 @@ async fn aggregates_are_read_if_they_have_all_labels_of_a_sum() {
         "sum by (region, deployment_environment) (increase($seen_spans_total[1m]))",
         r#"sum(increase($calls_total{service_name=~"c.+", region="eu"}[1m]))"#,
         r#"sum(increase($calls_total{span_name=~".*", service_version=~".*"}[1m]))"#,
+        r#"sum(increase($calls_total{span_name=~"(.*)", service_version=~"^.*"}[1m]))"#,
         r#"sum by (le) (increase($latency_bucket{le="+Inf"}[1m]))"#,
         r#"sum(increase($calls_total{no_label_set_has_this=""}[1m]))"#,
         "sum(increase($calls_total[1m] @ end()))",

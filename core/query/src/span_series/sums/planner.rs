@@ -6,7 +6,7 @@ use futures::future::try_join_all;
 use thiserror::Error;
 use tracing::debug;
 use tributary_model::{Family, Field, METRIC_NAME, Naming};
-use tributary_store::{MatchOp, Matcher, TimeRange, View};
+use tributary_store::{Matcher, TimeRange, View};
 
 use super::request::SumsRequest;
 use crate::report::TARGET;
@@ -49,7 +49,7 @@ pub(super) fn doubtful_labels(request: &SumsRequest) -> Result<BTreeSet<&str>, N
         }
         _ => return Err(NeedsLabelSets::OtherFunction),
     };
-    let matched = aggregate.matchers.iter().filter(|matcher| !matches_all(matcher));
+    let matched = aggregate.matchers.iter().filter(|matcher| !matcher.matches_all());
     let mut labels = BTreeSet::from_iter(matched.map(Matcher::name));
     labels.extend(grouped.iter().map(String::as_str));
     let naming = &request.reading.naming;
@@ -85,7 +85,7 @@ pub(super) async fn lacking_label(
 
 /// Whether the matcher is `=~".*"`, which Grafana sends for a variable that is set to "All".
 pub(super) fn matches_all(matcher: &Matcher) -> bool {
-    matcher.op() == MatchOp::Regex && matcher.value() == ".*"
+    matcher.matches_all()
 }
 
 fn is_certain(label: &str, aggregates: &Family, naming: &Naming) -> bool {

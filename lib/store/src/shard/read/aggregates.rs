@@ -100,10 +100,7 @@ impl View {
         range: (i64, i64),
     ) -> disk::Result<BTreeMap<GroupId, Group>> {
         let selector = MetricSelector::new(matchers, naming);
-        let narrows = |matcher: &&Matcher| {
-            let matches_all = matcher.op() == MatchOp::Regex && matcher.value() == ".*";
-            matcher.name() != METRIC_NAME && !matches_all
-        };
+        let narrows = |matcher: &&Matcher| matcher.name() != METRIC_NAME && !matcher.matches_all();
         let of_labels = Vec::from_iter(matchers.iter().filter(narrows));
         let mut aggregates = BTreeMap::new();
         for members in Family::BUILT_IN {
