@@ -39,7 +39,7 @@ pub use self::phase::Phase;
 pub use self::query_report::{CoreReport, QueryReport, ReadReport};
 pub use self::recording::{Recording, current_report};
 pub(crate) use self::recording::{add_other_core, current_counters};
-pub use self::slow_queries::{QueryDescription, SlowQueries, SlowQuery, WatchedQuery};
+pub use self::slow_queries::{QueryDescription, Requester, SlowQueries, SlowQuery, WatchedQuery};
 
 /// The target of the spans and events from which reports are made.
 pub const TARGET: &str = "tributary::query";

@@ -226,6 +226,29 @@ async fn flood_of_slow_queries_is_limited_and_leaves_room_for_other_tenants() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn slow_rules_leave_room_for_slow_requests() {
+    let (log, _guard) = Log::start();
+    let slow_queries = SlowQueries::new(Some(Duration::ZERO), Default::default());
+    let run = |name: &str, requester, query: &str| {
+        let description = QueryDescription { requester, ..QueryDescription::new("", query) };
+        drop(slow_queries.watch(Span::none(), &tenant(name), description));
+    };
+    run("shop", Requester::Client, "first");
+    // The rules reach the limits of this tenant, and those of all tenants.
+    (0..2 * KEPT_OF_TENANT).for_each(|_| run("shop", Requester::Evaluator, "rule"));
+    assert_eq!(slow_queries.latest(&tenant("shop"), 0).len(), KEPT_OF_TENANT + 1);
+    (0..KEPT).for_each(|number| run(&format!("t{number}"), Requester::Evaluator, "rule"));
+    run("shop", Requester::Client, "second");
+
+    let lines = log.take_lines();
+    assert_eq!(lines.len(), LINES + 2);
+    assert_eq!(lines[LINES + 1]["query"], "second");
+    let latest = slow_queries.latest(&tenant("shop"), 0);
+    let listed = Vec::from_iter(latest.into_iter().map(|slow| slow.description.query));
+    assert_eq!(listed, ["second", "first"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn new_tenant_does_not_see_the_slow_queries_of_a_deleted_one_with_its_name() {
     let access = Arc::new(Access::default());
     let slow_queries = SlowQueries::new(Some(Duration::ZERO), Arc::clone(&access));

@@ -1,4 +1,7 @@
 //! The log of slow queries, and the latest of them for each tenant.
+//!
+//! Each limit applies to each [`Requester`] separately. Rules repeat their queries all the time,
+//! and would otherwise displace those of users.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -42,6 +45,9 @@ pub struct SlowQueries {
 #[serde(rename_all = "camelCase")]
 #[ts(optional_fields)]
 pub struct QueryDescription {
+    #[serde(skip)]
+    #[ts(skip)]
+    pub requester: Requester,
     /// The path of the request, or the work of the evaluator, such as a rule group.
     pub origin: String,
     /// The PromQL, or what else selects the data. It may be empty.
@@ -53,6 +59,14 @@ pub struct QueryDescription {
     pub end_ms: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub step_ms: Option<i64>,
+}
+
+/// Whether a client has sent a query, or the evaluator of rules and SLOs runs it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Requester {
+    #[default]
+    Client,
+    Evaluator,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, TS)]
@@ -82,7 +96,7 @@ struct State {
     kept: VecDeque<Kept>,
     interval_began: Option<Instant>,
     /// The lines that were logged in this interval.
-    lines: BTreeMap<Tenant, usize>,
+    lines: BTreeMap<Requester, BTreeMap<Tenant, usize>>,
     /// The slow queries since the last line.
     not_logged: u64,
 }
@@ -155,7 +169,7 @@ impl SlowQueries {
     }
 
     fn add(&self, slow: Kept) {
-        let not_logged = self.state.lock().take_line(&slow.tenant, slow.ended);
+        let not_logged = self.state.lock().take_line(&slow);
         if let Some(not_logged) = not_logged {
             let report = serde_json::to_string(&slow.report).expect("its keys are strings");
             warn!(
@@ -220,27 +234,35 @@ impl Drop for WatchedQuery {
 impl State {
     /// Returns `None` if no further line may be logged now, and otherwise the number of slow
     /// queries that have got none since the last line.
-    fn take_line(&mut self, tenant: &Tenant, now: Instant) -> Option<u64> {
+    fn take_line(&mut self, slow: &Kept) -> Option<u64> {
+        let now = slow.ended;
         if self.interval_began.is_none_or(|began| now - began >= LOG_INTERVAL) {
             self.interval_began = Some(now);
             self.lines.clear();
         }
-        let of_tenant = self.lines.get(tenant).copied().unwrap_or(0);
-        if of_tenant >= LINES_OF_TENANT || self.lines.values().sum::<usize>() >= LINES {
+        let lines = self.lines.entry(slow.description.requester).or_default();
+        let of_tenant = lines.get(&slow.tenant).copied().unwrap_or(0);
+        if of_tenant >= LINES_OF_TENANT || lines.values().sum::<usize>() >= LINES {
             self.not_logged += 1;
             return None;
         }
-        self.lines.insert(tenant.clone(), of_tenant + 1);
+        lines.insert(slow.tenant.clone(), of_tenant + 1);
         Some(std::mem::take(&mut self.not_logged))
     }
 
     fn keep(&mut self, slow: Kept) {
-        let is_own = |kept: &Kept| kept.tenant == slow.tenant;
-        if self.kept.iter().filter(|kept| is_own(kept)).count() >= KEPT_OF_TENANT {
-            let oldest = self.kept.iter().position(is_own).expect("the tenant has some");
-            self.kept.remove(oldest);
-        } else if self.kept.len() >= KEPT {
-            self.kept.pop_front();
+        let of_requester = self.kept.iter().enumerate();
+        let of_requester = of_requester
+            .filter(|(_, kept)| kept.description.requester == slow.description.requester);
+        let of_tenant = of_requester.clone().filter(|(_, kept)| kept.tenant == slow.tenant);
+        // The oldest one, if the limit has been reached.
+        let displaced = of_tenant
+            .rev()
+            .nth(KEPT_OF_TENANT - 1)
+            .or_else(|| of_requester.rev().nth(KEPT - 1))
+            .map(|(index, _)| index);
+        if let Some(index) = displaced {
+            self.kept.remove(index);
         }
         self.kept.push_back(slow);
     }

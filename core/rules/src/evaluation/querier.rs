@@ -9,7 +9,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use tracing::{Instrument, debug_span};
 use tributary_model::{Labels, Tenant};
-use tributary_query::report::{QueryDescription, SlowQueries, TARGET};
+use tributary_query::report::{QueryDescription, Requester, SlowQueries, TARGET};
 use tributary_query::source::{SeriesSource, SourceError};
 use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Error, Params, QueryResult, Sample, Steps, Value};
@@ -112,6 +112,7 @@ impl Querier {
         steps: Option<Steps>,
     ) -> Result<QueryResult, Error> {
         let description = QueryDescription {
+            requester: Requester::Evaluator,
             start_ms: steps.map(|steps| steps.start),
             end_ms: Some(steps.map_or(time_ms, |steps| steps.end)),
             step_ms: steps.map(|steps| steps.step),

@@ -9,7 +9,7 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 use tracing::{Instrument, debug_span};
 use tributary_model::Tenant;
-use tributary_query::report::{QueryDescription, TARGET};
+use tributary_query::report::{QueryDescription, Requester, TARGET};
 use tributary_query::source::SourceError;
 use tributary_query::span_series::{Freshness, SpanSeries};
 use tributary_query::{Engine, POINT_BYTES};
@@ -139,7 +139,10 @@ impl Context {
         reads: BoxFuture<'_, Result<T, SourceError>>,
     ) -> Result<T, SourceError> {
         let span = debug_span!(target: TARGET, "rule_query", origin);
-        let description = QueryDescription::new(origin, "");
+        let description = QueryDescription {
+            requester: Requester::Evaluator,
+            ..QueryDescription::new(origin, "")
+        };
         let mut watched = self.rules.slow_queries().watch(span, tenant, description);
         let outcome = reads.instrument(watched.span()).await;
         watched.set_outcome(outcome.as_ref().err().map(|error| error.error_type().as_str()));

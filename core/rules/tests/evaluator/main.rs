@@ -11,7 +11,7 @@ use tributary_model::{
     DeltaSet, Labels, Naming, NativeHistogram, RequestSamplesBuilder, SampleValue, Tenant,
 };
 use tributary_proto::{Ack, ShardId};
-use tributary_query::report::SlowQueries;
+use tributary_query::report::{Requester, SlowQueries};
 use tributary_rules::{Options, RuleFilter, slo};
 use tributary_store::{RuleWrite, ShardCommand};
 
@@ -66,6 +66,7 @@ async fn slow_query_of_a_rule_names_its_group_and_its_outcome() {
     let latest = slow_queries.latest(&Tenant::default(), 0);
     let of = |query| latest.iter().find(|slow| slow.description.query == query).unwrap();
     assert_eq!(of("1").description.origin, "rule group g in rules.yml");
+    assert_eq!(of("1").description.requester, Requester::Evaluator);
     assert_eq!(of("1").description.end_ms, Some(START_MS + 20_000));
     assert_eq!([of("1").outcome, of(fails).outcome], ["success", "execution"]);
 }
