@@ -21,8 +21,9 @@ use crate::source::{
 
 const JOB: &str = "job";
 /// Why label sets are read. Users see this text.
-const REASON: &str = "the selector also matches stored series, which may repeat a label set: \
-    exclude them with a matcher, delete them, or write them with a `job` label of their own";
+pub(super) const REASON: &str = "the selector also matches stored series, which may repeat a \
+    label set: exclude them with a matcher, delete them, or write them with a `job` label of their \
+    own";
 
 impl SpanSeries {
     pub(super) async fn read_beside_stored(

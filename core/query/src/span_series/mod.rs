@@ -52,7 +52,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::{BoxFuture, try_join, try_join_all};
 use thiserror::Error;
-use tracing::{Instrument, debug, debug_span};
+use tracing::{Instrument, debug_span};
 use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_model::{Labels, Naming, Tenant};
 use tributary_proto::{Clock, EdgeId, OtherNodes};
@@ -64,6 +64,7 @@ use self::nodes::with_retries;
 use self::reading::{ReadRequest, Reading};
 use self::requested_series::RequestedSeries;
 use self::shard_reader::ShardReader;
+use self::sums::NeedsLabelSets;
 use crate::fine::{FineHistograms, Statistic};
 use crate::memory::{MemoryCheck, POINT_BYTES};
 use crate::report::{TARGET, current_counters};
@@ -168,9 +169,7 @@ impl SpanSeries {
 
     async fn read(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
         if selects_span_metrics(&selection.matchers, &self.options.naming) {
-            let reason = "the samples of each series are needed, as for most functions other than \
-                          `rate` and `increase`, and always with `query.prometheus_semantics`";
-            debug!(target: TARGET, source = "label sets", reason, "reading");
+            NeedsLabelSets::Samples.report();
         }
         let shards = self.open_shards(selection).await?;
         let requested_to = selection.end.min(self.clock.now_ms());

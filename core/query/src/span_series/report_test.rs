@@ -79,6 +79,34 @@ async fn report_names_the_source_and_the_label_that_the_aggregates_lack() {
 }
 
 #[tokio::test]
+async fn report_names_the_deleted_services_that_the_query_selects() {
+    let (world, source) = two_operations_of_each_service().await;
+    let matcher = |name, value| Matcher::new(name, MatchOp::Regex, value).expect("valid");
+    let matchers = vec![matcher("service_name", "s[1-5]"), matcher("span_name", "op0")];
+    let deletion = DeleteRequest {
+        id: DeleteId(1),
+        tenant: Tenant::default(),
+        groups: Some(matchers.clone()),
+        naming: Naming::default(),
+        series: matchers,
+        range: TimeRange { from_ms: T, to_ms: T + 10_000 },
+    };
+    world.store.delete(deletion).await.expect("every shard answers");
+    for (matchers, expected, services) in [
+        (r#"service_name="s7""#, "aggregates", None),
+        (r#"service_name!~"s[1-5]""#, "aggregates", None),
+        (r#"service_name=~"s2|s7""#, "aggregates and label sets", Some("`s2`")),
+        ("", "aggregates and label sets", Some("`s1`, `s2`, `s3` and others")),
+    ] {
+        let report = report(&source, &format!("sum(increase({CALLS}{{{matchers}}}[1m]))")).await;
+        let read = read_of_spans(&report);
+        assert_eq!(read.source.as_deref(), Some(expected), "{matchers}");
+        let reason = services.map(|names| NeedsLabelSets::Deletes(names.into()).to_string());
+        assert_eq!(read.reason, reason, "{matchers}");
+    }
+}
+
+#[tokio::test]
 async fn report_includes_what_other_cores_have_read() {
     let (_world, source) = two_operations_of_each_service().await;
     for (query, label_sets) in [("sum(rate(M[1m]))", SERVICES), ("resets(M[1m])", 2 * SERVICES)] {

@@ -118,10 +118,15 @@ impl<'a> Periods<'a> {
         Some(self.time_of(start..end))
     }
 
+    /// The services of each delete, so a service may come several times.
+    pub(super) fn services(&self) -> impl Iterator<Item = &'a String> {
+        self.deletes.iter().flat_map(|&(_, delete)| delete.services())
+    }
+
     /// The services that deletes have touched, or `None` if there are more than `limit`.
     pub(super) fn touched_services(&self, limit: usize) -> Option<BTreeSet<&'a String>> {
         let mut touched = BTreeSet::new();
-        for service in self.deletes.iter().flat_map(|&(_, delete)| delete.services()) {
+        for service in self.services() {
             touched.insert(service);
             if touched.len() > limit {
                 return None;

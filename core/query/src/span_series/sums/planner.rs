@@ -3,37 +3,13 @@
 use std::collections::BTreeSet;
 
 use futures::future::try_join_all;
-use thiserror::Error;
-use tracing::debug;
 use tributary_model::{Family, Field, METRIC_NAME, Naming};
 use tributary_store::{Matcher, TimeRange, View};
 
+use super::reason::NeedsLabelSets;
 use super::request::SumsRequest;
-use crate::report::TARGET;
 use crate::source::{AggregateOp, Aggregation, Grouping, SourceError};
 use crate::span_series::store_error;
-
-/// Why a request has to read label sets. Users see these texts.
-#[derive(Clone, Debug, Error, PartialEq, Eq)]
-pub(super) enum NeedsLabelSets {
-    #[error("this metric has no aggregates")]
-    NoAggregates,
-    #[error("the aggregates only serve `sum by` of `rate` or `increase` of one metric")]
-    OtherFunction,
-    #[error("the aggregates lack the label {0}")]
-    Label(String),
-}
-
-impl NeedsLabelSets {
-    /// Says in the report of the query that it reads label sets, and why.
-    pub(super) fn report(&self) {
-        let label = match self {
-            NeedsLabelSets::Label(label) => Some(label.as_str()),
-            NeedsLabelSets::NoAggregates | NeedsLabelSets::OtherFunction => None,
-        };
-        debug!(target: TARGET, source = "label sets", reason = %self, label, "reading");
-    }
-}
 
 /// Returns the labels of a request that the aggregates have only if no dimension has their name.
 /// Which dimensions there are, only the shards know.

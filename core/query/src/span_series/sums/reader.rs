@@ -8,9 +8,10 @@ use tributary_model::{Duration, Labels};
 use tributary_store::{RetentionCutoffs, View};
 
 use super::adder::Findings;
-use super::deleted::DeletedServices;
+use super::deleted::{DeletedServices, Periods};
 use super::job::{Finish, Job, PartialSums, Sums};
-use super::planner::{NeedsLabelSets, doubtful_labels, lacking_label};
+use super::planner::{doubtful_labels, lacking_label};
+use super::reason::NeedsLabelSets;
 use super::request::{Content, Origin, SumsRequest, Target};
 use crate::report::TARGET;
 use crate::source::{AggregateRequest, Selection, SourceError, TimeMs};
@@ -81,9 +82,10 @@ impl<'a> SumsReader<'a> {
                 request.origin = Origin::Aggregates(self.shards.deletes(&self.selection, within));
                 let job =
                     Job::new(request.clone(), &self.source.options, self.shards.views.clone())?;
-                if job.has_deletes() {
-                    let reason = "spans of some services were deleted in this time range";
-                    debug!(target: TARGET, source = "aggregates and label sets", reason, "reading");
+                if job.has_deletes()
+                    && let Some(reason) = reason_of_deletes(&job)
+                {
+                    reason.report();
                 } else {
                     debug!(target: TARGET, source = "aggregates", "reading");
                 }
@@ -167,6 +169,19 @@ pub(in crate::span_series) async fn sums_for_other(
         Some(label) => NodeSums::LackingLabel(label),
         None => NodeSums::Sums(job.read::<()>(None).await?.partial),
     })
+}
+
+/// Names the services that deletes have touched, as far as the request's matchers select them.
+///
+/// The job still gets the other deletes. An external label may have the name of the service label,
+/// and then the matchers select the groups of other services than those that they name.
+fn reason_of_deletes(job: &Job) -> Option<NeedsLabelSets> {
+    let SumsRequest { aggregate, reading, origin, .. } = job.request();
+    let Origin::Aggregates(deletes) = origin else { return None };
+    let of_service = aggregate.matchers.iter().filter(|one| one.name() == reading.naming.service);
+    let is_selected = |service: &&String| of_service.clone().all(|one| one.matches(service));
+    let periods = Periods::new(job.range(), deletes, reading.idle_ms);
+    NeedsLabelSets::of_deletes(periods.services().filter(is_selected))
 }
 
 async fn lacking_label_of(job: &Job) -> Result<Option<String>, SourceError> {
