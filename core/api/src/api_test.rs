@@ -366,15 +366,18 @@ async fn checkpoint_requires_post() {
     assert!(checkpoints() > before);
 }
 
+/// Sends a delete with the parameters in its URL, and returns the status.
+async fn delete(world: &World, parameters: &str) -> u16 {
+    let path = "/api/v1/admin/tsdb/delete_series";
+    let head = "Host: x\r\nConnection: close\r\nContent-Length: 0";
+    send_request(world.at, &format!("POST {path}?{parameters} HTTP/1.1\r\n{head}\r\n\r\n")).await.0
+}
+
 #[tokio::test]
 async fn matching_series_are_deleted_and_single_series_of_a_group_are_rejected() {
     let world = World::start().await;
     let path = "/api/v1/admin/tsdb/delete_series";
-    let head = "Host: x\r\nConnection: close\r\nContent-Length: 0";
-    let by_url = format!("{path}?match[]=sold%7Bshop=%22b%22%7D");
-    let (status, body) =
-        send_request(world.at, &format!("POST {by_url} HTTP/1.1\r\n{head}\r\n\r\n")).await;
-    assert_eq!((status, body.as_str()), (204, ""));
+    assert_eq!(delete(&world, "match[]=sold%7Bshop=%22b%22%7D").await, 204);
     assert_eq!(world.data("/api/v1/label/shop/values").await, json!(["a"]));
     let calls = "match[]=llm_traces_span_metrics_calls_total";
     for (form, expected) in
@@ -577,6 +580,26 @@ async fn slow_queries_are_listed_with_their_outcomes_for_their_own_tenant() {
     let router = routes(world.api.clone()).into_unguarded().layer(Extension(other));
     world.at = world.rig.serve(router).await;
     assert_eq!(world.data("/api/v1/status/slow_queries").await["queries"], json!([]));
+}
+
+#[tokio::test]
+async fn slow_requests_without_promql_say_what_they_select() {
+    let mut world = World::start().await;
+    let source = world.rig.source.clone();
+    world.read_from(source).await;
+    world.data("/api/v1/labels").await;
+    world.data("/api/v1/label/shop/values?match[]=sold&start=1&match[]=up&limit=5&other=x").await;
+    assert_eq!(delete(&world, "match[]=sold").await, 204);
+
+    let listed = world.data("/api/v1/status/slow_queries").await;
+    let listed = listed["queries"].as_array().unwrap();
+    let expected = [
+        "/api/v1/admin/tsdb/delete_series?match[]=sold",
+        "/api/v1/label/shop/values?match[]=sold&match[]=up&limit=5",
+        "/api/v1/labels",
+    ];
+    assert_eq!(Vec::from_iter(listed.iter().map(|slow| slow["query"].clone())), expected);
+    assert!(listed[0]["report"]["phases"]["delete"].is_number(), "{listed:?}");
 }
 
 #[tokio::test]

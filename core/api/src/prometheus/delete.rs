@@ -5,7 +5,9 @@
 //! response has no body.
 
 use axum::http::StatusCode;
+use tracing::{Instrument, debug_span};
 use tributary_proto::ProposeError;
+use tributary_query::report::TARGET;
 use tributary_query::span_series::whole_groups;
 use tributary_store::{DeleteId, DeleteRequest, Matcher, TimeRange};
 
@@ -39,7 +41,7 @@ pub(crate) async fn delete_series(
         return Err(ApiError::new(ApiErrorKind::BadData, "no match[] parameter provided"));
     }
     for request in deletes {
-        delete(&api, request).await?;
+        delete(&api, request).instrument(debug_span!(target: TARGET, "delete")).await?;
     }
     Ok(StatusCode::NO_CONTENT)
 }

@@ -20,6 +20,9 @@ use crate::state::Api;
 
 type Pairs = Vec<(String, String)>;
 
+/// The parameters that say what a request without PromQL reads, apart from its times.
+const SELECTING: [&str; 6] = ["match[]", "match", "service", "metric", "offset", "limit"];
+
 #[derive(Debug, Default)]
 pub(crate) struct Parameters(pub(crate) Pairs);
 
@@ -73,13 +76,25 @@ pub(crate) fn describe(head: &Parts, form: &[u8]) -> QueryDescription {
     let first_of = |names: &[&str]| {
         pairs.iter().find(|(name, _)| names.contains(&&**name)).map(|(_, value)| &**value)
     };
-    let query = first_of(&["query", "match[]", "match", "service"]).unwrap_or_default();
+    let path = head.uri.path();
+    let query = first_of(&["query"]).map_or_else(|| with_selection(path, &pairs).into(), Cow::from);
     QueryDescription {
         start_ms: first_of(&["start"]).and_then(|text| units::time("start", text).ok()),
         end_ms: first_of(&["end", "time"]).and_then(|text| units::time("end", text).ok()),
         step_ms: first_of(&["step"]).and_then(|text| units::duration_ms("step", text).ok()),
-        ..QueryDescription::new(head.uri.path(), query)
+        ..QueryDescription::new(path, &query)
     }
+}
+
+/// The path with the parameters that select data, as in a URL but not escaped.
+fn with_selection(path: &str, pairs: &[(Cow<'_, str>, Cow<'_, str>)]) -> String {
+    let selecting = pairs.iter().filter(|(name, _)| SELECTING.contains(&&**name));
+    let mut text = path.to_owned();
+    for (index, (name, value)) in selecting.enumerate() {
+        let separator = if index == 0 { "?" } else { "&" };
+        text.extend([separator, &**name, "=", &**value]);
+    }
+    text
 }
 
 /// The parameters that are read outside of the workers. A form that is larger than any query is not

@@ -25,6 +25,8 @@ pub enum Phase {
     Merge,
     Evaluate,
     Sort,
+    /// The shards search for the series of a delete, and replicate it.
+    Delete,
     Encode,
     Send,
 }
@@ -43,6 +45,7 @@ impl Phase {
             "merge" => Phase::Merge,
             "evaluate" => Phase::Evaluate,
             "sort" => Phase::Sort,
+            "delete" => Phase::Delete,
             "encode" => Phase::Encode,
             "send" => Phase::Send,
             _ => return None,

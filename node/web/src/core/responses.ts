@@ -253,7 +253,7 @@ samples: number, };
 /**
  * A kind of work or waiting. Its spans have its name.
  */
-export type Phase = "wait_for_slot" | "wait_for_memory" | "parse" | "select" | "open" | "find" | "read" | "read_from_core" | "merge" | "evaluate" | "sort" | "encode" | "send";
+export type Phase = "wait_for_slot" | "wait_for_memory" | "parse" | "select" | "open" | "find" | "read" | "read_from_core" | "merge" | "evaluate" | "sort" | "delete" | "encode" | "send";
 
 /**
  * The work of another core for one read.

@@ -14,6 +14,7 @@ const PHASES: Record<Phase, string> = {
   merge: "merging",
   evaluate: "evaluating",
   sort: "building the result",
+  delete: "deleting",
   encode: "encoding the response",
   send: "sending the response",
 };
