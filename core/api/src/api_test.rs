@@ -13,9 +13,10 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tributary_access::Caller;
 use tributary_control::Control;
-use tributary_edge::{Sample, SampleDelivery};
+use tributary_edge::{Sample, SampleDelivery, TraceRequest};
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_model::{Labels, Metadata, Naming, Tenant};
+use tributary_model::{Labels, Metadata, Naming, Signal, Tenant};
+use tributary_otlp::testing::json_to_protobuf;
 use tributary_proto::testing::ManualClock;
 use tributary_proto::{Clock, Shutdown, SystemClock};
 use tributary_query::Engine;
@@ -387,6 +388,35 @@ async fn matching_series_are_deleted_and_single_series_of_a_group_are_rejected()
         let error = answer["error"].as_str().unwrap_or_default();
         assert!(status == 400 && error.contains(expected), "{form}: {answer}");
     }
+    assert_eq!(world.data("/api/v1/label/shop/values").await, json!(["a"]));
+}
+
+#[tokio::test]
+async fn delete_keeps_the_spans_before_its_start_but_not_a_sample_at_its_start() {
+    let world = World::start().await;
+    // The window that ends at `start` has one span, the next has two, and the third has four.
+    let start = world.now_ms / 1000 - 20;
+    let span = |(id, window): (usize, i64)| {
+        let ns = ((start + window) * 1_000_000_000 - 500_000_000).to_string();
+        let id = format!("{:016x}", id + 1);
+        json!({ "spanId": id, "name": "pay", "startTimeUnixNano": ns, "endTimeUnixNano": ns })
+    };
+    let spans = Vec::from_iter([0, 1, 1, 2, 2, 2, 2].into_iter().enumerate().map(span));
+    let traces = json!({ "resourceSpans": [{ "scopeSpans": [{ "spans": spans }] }] });
+    let body = json_to_protobuf(Signal::Traces, traces.to_string().as_bytes()).unwrap().into();
+    world.rig.edge.ingest(TraceRequest { tenant: Tenant::default(), body }).await.unwrap();
+    let calls = "sum(increase(llm_traces_span_metrics_calls_total[5m]))";
+    world.rig.values(&format!("{calls} == 7"), 1).await;
+
+    let pay = "match[]=%7Bspan_name=%22pay%22%7D";
+    assert_eq!(delete(&world, &format!("{pay}&start={start}&end={}", start + 1)).await, 204);
+    assert_eq!(world.rig.values(calls, 1).await[0].1, 5.0);
+    assert_eq!(delete(&world, pay).await, 204);
+    assert_eq!(world.data("/api/v1/label/shop/values").await, json!(["a", "b"]));
+
+    let at = format!("{}.{:03}", world.now_ms / 1000, world.now_ms % 1000);
+    let one_sample = format!("match[]=%7Bshop=%22b%22%7D&start={at}&end={at}");
+    assert_eq!(delete(&world, &one_sample).await, 204);
     assert_eq!(world.data("/api/v1/label/shop/values").await, json!(["a"]));
 }
 

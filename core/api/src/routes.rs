@@ -87,7 +87,7 @@ fn parsing() -> Routes<Api> {
 #[rustfmt::skip]
 fn deletes() -> Routes<Api> {
     Routes::default()
-        .route(PostOrPut, "/api/v1/admin/tsdb/delete_series", DELETE, delete::delete_series, "Deletes the series that match `match[]` between `start` and `end`.")
+        .route(PostOrPut, "/api/v1/admin/tsdb/delete_series", DELETE, delete::delete_series, "Deletes the series that match `match[]` from `start` to `end`. Of span metrics, it deletes the windows that end after `start`: 12:02 to 12:03 deletes that minute's spans.")
 }
 
 #[rustfmt::skip]

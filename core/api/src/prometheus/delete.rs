@@ -3,13 +3,18 @@
 //!
 //! As in Prometheus, all data of these series is deleted without `start` and `end`, and the
 //! response has no body.
+//!
+//! Prometheus's range includes a sample at `start`. But the window of span metrics that ends at
+//! `start` holds only earlier spans, up to an hour of them in a rollup. So span metrics get a
+//! delete of their own, for exactly the windows that `increase` counts from `start` to `end`.
 
 use axum::http::StatusCode;
 use tracing::{Instrument, debug_span};
+use tributary_model::METRIC_NAME;
 use tributary_proto::ProposeError;
 use tributary_query::report::TARGET;
 use tributary_query::span_series::whole_groups;
-use tributary_store::{DeleteId, DeleteRequest, Matcher, TimeRange};
+use tributary_store::{DeleteId, DeleteRequest, MatchOp, Matcher, TimeRange};
 
 use super::discover::selectors;
 use crate::request::error::{ApiError, ApiErrorKind};
@@ -26,17 +31,25 @@ pub(crate) async fn delete_series(
     api: TenantApi,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
-    let start = parameters.time("start")?.map_or(i64::MIN, |start| start.saturating_sub(1));
+    let start = parameters.time("start")?.unwrap_or(i64::MIN);
     let end = parameters.time("end")?.unwrap_or(i64::MAX);
-    if end <= start {
+    if end < start {
         let problem = "end timestamp must not be before start timestamp";
         return Err(ApiError::bad_parameter("end", problem));
     }
     let latest = api.now_ms().saturating_add(MAX_AHEAD_MS);
-    let range = TimeRange { from_ms: start.min(latest), to_ms: end.min(latest) };
-    let deletes =
-        selectors(&parameters)?.into_iter().map(|series| delete_request(&api, series, range));
-    let deletes = deletes.collect::<Result<Vec<_>, _>>()?;
+    let of_windows = TimeRange { from_ms: start.min(latest), to_ms: end.min(latest) };
+    let of_samples = TimeRange { from_ms: start.saturating_sub(1).min(latest), ..of_windows };
+    // All selectors are checked before anything is deleted.
+    let mut deletes = Vec::new();
+    for series in selectors(&parameters)? {
+        let groups = whole_groups(&series, &api.storage().naming)
+            .map_err(|error| ApiError::bad_parameter("match[]", error))?;
+        if groups.is_some() && !of_windows.is_empty() {
+            deletes.push(delete_request(&api, groups, vec![no_series()], of_windows));
+        }
+        deletes.push(delete_request(&api, None, series, of_samples));
+    }
     if deletes.is_empty() {
         return Err(ApiError::new(ApiErrorKind::BadData, "no match[] parameter provided"));
     }
@@ -46,18 +59,20 @@ pub(crate) async fn delete_series(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// All selectors are checked before anything is deleted.
 fn delete_request(
     api: &TenantApi,
+    groups: Option<Vec<Matcher>>,
     series: Vec<Matcher>,
     range: TimeRange,
-) -> Result<DeleteRequest, ApiError> {
+) -> DeleteRequest {
     let naming = api.storage().naming.clone();
-    let groups = whole_groups(&series, &naming)
-        .map_err(|error| ApiError::bad_parameter("match[]", error))?;
     let id = DeleteId(rand::random());
     let tenant = api.tenant().clone();
-    Ok(DeleteRequest { id, tenant, groups, naming, series, range })
+    DeleteRequest { id, tenant, groups, naming, series, range }
+}
+
+fn no_series() -> Matcher {
+    Matcher::new(METRIC_NAME, MatchOp::NotRegex, ".*").expect("the pattern is valid")
 }
 
 async fn delete(api: &TenantApi, request: DeleteRequest) -> Result<(), ApiError> {

@@ -314,8 +314,8 @@ impl SeriesSource for SpanSeries {
 /// The matchers select some of a group's series, but not all of them.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 #[error(
-    "calls, sum, count and buckets of a group can only be selected together: leave out __name__ and le, \
-     or match all of them"
+    "the calls, sum, count and buckets of span metrics can only be deleted together: select them \
+     without a metric name and without le, as in {{service_name=\"cart\"}}, or match all of them"
 )]
 pub struct PartialGroupMatch;
 
