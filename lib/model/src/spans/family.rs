@@ -58,7 +58,16 @@ impl Metric {
     /// [`Naming::units`](crate::Naming::units).
     #[inline]
     pub fn to_float(self, integer: u128) -> f64 {
-        if self == Metric::Total { Amount::total(integer) } else { integer as f64 }
+        if self == Metric::Total {
+            return Amount::total(integer);
+        }
+        // The processor converts 63 bits, and a slow routine does the rest.
+        #[cold]
+        #[inline(never)]
+        fn of_large(integer: u128) -> f64 {
+            integer as f64
+        }
+        i64::try_from(integer).map_or_else(|_| of_large(integer), |small| small as f64)
     }
 }
 
@@ -111,8 +120,8 @@ const SUM: u8 = 2;
 const DEPENDENCIES: u8 = 3;
 const INBOUND: u8 = 4;
 const OTLP: u8 = 5;
-pub(super) const SERVICES: u8 = 6;
-pub(super) const PEERS: u8 = 7;
+const SERVICES: u8 = 6;
+const PEERS: u8 = 7;
 
 impl Family {
     pub const MAX_NAME_BYTES: usize = 64;

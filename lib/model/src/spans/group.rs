@@ -1,16 +1,25 @@
 //! A group: one label set of a metric family. In the family of spans, it has all spans of a tenant
 //! with the same service, name, kind, status, dimensions and external labels.
 //!
-//! A group's id is a 128-bit hash over a canonical encoding, so every edge computes the same id,
+//! A group's id consists of hashes over a canonical encoding, so every edge computes the same id,
 //! and from it the same shard. The encoding is versioned and pinned by test vectors: if it changed,
 //! each counter would continue as two series.
+//!
+//! ```text
+//! family (8 bits) │ hash of the service (24) │ placement (16) │ hash of the group (80)
+//! ```
+//!
+//! Keys are sorted by id, so in each shard the groups of a family lie side by side, and among them
+//! those of a service. The placement chooses the shard. It is a hash of the whole group, but for an
+//! aggregate one of its service (decision 0079).
 
 use std::fmt;
+use std::ops::RangeInclusive;
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::id_hasher::IdHasher;
 use crate::labels::Labels;
-use crate::spans::family::{Family, PEERS, SERVICES};
+use crate::spans::family::Family;
 use crate::tenant::Tenant;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -56,9 +65,10 @@ pub enum StatusCode {
 
 /// The version of the group encoding: the first byte that is hashed.
 const GROUP_V3: u8 = 3;
-/// The bits of an aggregate's id that hold its family. The six bits above them spread aggregates
-/// over up to 64 shards, and the 104 bits below them keep the ids apart.
-const FAMILY_BITS: u128 = ((1 << 18) - 1) << 104;
+/// The number of bits of an id below its family, below its service, and below its placement.
+const BELOW_FAMILY: u32 = 120;
+const BELOW_SERVICE: u32 = 96;
+const BELOW_PLACEMENT: u32 = 80;
 
 impl Group {
     pub fn id(&self, tenant: &Tenant) -> GroupId {
@@ -133,28 +143,45 @@ impl GroupId {
         IdHasher::new(GROUP_V3, tenant)
     }
 
-    /// The id of an encoded group. In that of an aggregate, the family takes the place of some bits
-    /// of the hash. Keys are sorted by id, so a shard's aggregates of one family then lie side by
-    /// side, and a query reads them without the label sets that would lie between them.
+    /// The id of an encoded group, which must be valid.
     #[inline]
     pub(crate) fn of_encoded(hasher: &mut IdHasher, group: &[u8]) -> Self {
-        let hash = hasher.hash(group);
-        match group.first() {
-            Some(&family @ (SERVICES | PEERS)) => {
-                GroupId(hash & !FAMILY_BITS | u128::from(family) << FAMILY_BITS.trailing_zeros())
-            }
-            _ => GroupId(hash),
-        }
+        let mut r = Reader::new(group);
+        let family = Family::decode(&mut r).unwrap_or_default();
+        let of_service = hasher.hash(r.bytes().unwrap_or_default());
+        let of_group = hasher.hash(group);
+        let placed_by = if family.is_aggregate() { of_service } else { of_group };
+        GroupId(
+            u128::from(family.tag()) << BELOW_FAMILY
+                | bits(of_service, BELOW_SERVICE, BELOW_FAMILY)
+                | bits(placed_by, BELOW_PLACEMENT, BELOW_SERVICE)
+                | bits(of_group, 0, BELOW_PLACEMENT),
+        )
+    }
+
+    /// The range that has the ids of a service's groups in a family. Rarely, it also has those of
+    /// another service.
+    pub fn of_service(tenant: &Tenant, family: &Family, service: &str) -> RangeInclusive<Self> {
+        let of_service = GroupId::hasher(tenant).hash(service.as_bytes());
+        let first = u128::from(family.tag()) << BELOW_FAMILY
+            | bits(of_service, BELOW_SERVICE, BELOW_FAMILY);
+        GroupId(first)..=GroupId(first | bits(u128::MAX, 0, BELOW_SERVICE))
     }
 
     pub fn shard(self, shards: u16) -> u16 {
-        shard_of(self.0, shards)
+        let placement = bits(self.0, BELOW_PLACEMENT, BELOW_SERVICE);
+        shard_of(placement << (u128::BITS - BELOW_SERVICE), shards)
     }
 }
 
-/// The shard of an id: the hash space is divided into `shards` ranges of equal size.
-pub(crate) fn shard_of(id: u128, shards: u16) -> u16 {
-    let top = id >> 64;
+/// Keeps the bits of a number from `lowest` up to `end`, without that one.
+fn bits(number: u128, lowest: u32, end: u32) -> u128 {
+    number & ((1 << end) - (1 << lowest))
+}
+
+/// The shard of a hash: the hash space is divided into `shards` ranges of equal size.
+pub(crate) fn shard_of(hash: u128, shards: u16) -> u16 {
+    let top = hash >> 64;
     ((top * u128::from(shards)) >> 64) as u16
 }
 
@@ -215,6 +242,8 @@ impl fmt::Debug for GroupId {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     fn checkout() -> Group {
@@ -242,22 +271,51 @@ mod tests {
         assert_eq!(ids.map(|id| id.shard(16)), PINNED_SHARDS);
     }
 
-    #[test]
-    fn aggregates_of_a_family_lie_side_by_side_in_each_shard() {
-        let tenant = Tenant::default();
+    /// The label sets of 200 services with 50 operations each, in both families, and their
+    /// aggregates.
+    fn company() -> Vec<Group> {
         let mut groups = Vec::new();
         for family in [Family::Spans, Family::Dependencies] {
-            for service in 0..1000 {
-                let group =
-                    Group { family: family.clone(), service: service.to_string(), ..checkout() };
+            for (service, operation) in (0..10_000).map(|number| (number / 50, number % 50)) {
+                let group = Group {
+                    family: family.clone(),
+                    service: service.to_string(),
+                    span_name: operation.to_string(),
+                    external: Labels::from_pairs([("region", (operation % 3).to_string())]),
+                    ..checkout()
+                };
                 groups.extend(group.aggregate());
                 groups.push(group);
             }
         }
+        groups
+    }
+
+    #[test]
+    fn groups_of_a_family_and_service_lie_side_by_side() {
+        let tenant = Tenant::default();
+        let mut groups = company();
         groups.sort_by_cached_key(|group| group.id(&tenant));
-        let place = |group: &Group| (group.id(&tenant).shard(64), group.family.clone());
-        let runs = groups.chunk_by(|a, b| place(a) == place(b));
-        assert_eq!(runs.filter(|run| run[0].family.is_aggregate()).count(), 2 * 64);
+        assert_eq!(groups.chunk_by(|a, b| a.family == b.family).count(), 4);
+        let runs = groups.chunk_by(|a, b| (&a.family, &a.service) == (&b.family, &b.service));
+        assert_eq!(runs.count(), 4 * 200);
+        for group in &groups {
+            let ids = GroupId::of_service(&tenant, &group.family, &group.service);
+            assert!(ids.contains(&group.id(&tenant)));
+        }
+    }
+
+    #[test]
+    fn a_service_has_its_aggregates_in_one_shard_and_its_label_sets_in_many() {
+        let tenant = Tenant::default();
+        let groups = company();
+        let shards = |is_wanted: &dyn Fn(&Group) -> bool| {
+            let wanted = groups.iter().filter(|group| is_wanted(group));
+            BTreeSet::from_iter(wanted.map(|group| group.id(&tenant).shard(16))).len()
+        };
+        assert_eq!(shards(&|group| group.service == "7" && group.family.is_aggregate()), 1);
+        assert_eq!(shards(&|group| group.service == "7" && !group.family.is_aggregate()), 16);
+        assert_eq!(shards(&|group| group.family.is_aggregate()), 16);
     }
 
     #[test]
@@ -279,10 +337,11 @@ mod tests {
     }
 
     #[test]
-    fn shards_have_equal_ranges_of_ids() {
+    fn shards_have_equal_ranges_of_placements() {
         assert_eq!(GroupId(0).shard(16), 0);
         assert_eq!(GroupId(u128::MAX).shard(16), 15);
-        assert_eq!(GroupId(1 << 124).shard(16), 1);
+        assert_eq!(GroupId(1 << 124).shard(16), 0);
+        assert_eq!(GroupId(1 << 92).shard(16), 1);
     }
 
     const PINNED: [&str; 4] = [

@@ -33,6 +33,13 @@ impl SeriesRef {
         }
     }
 
+    pub(crate) fn shard(self, shards: u16) -> u16 {
+        match self {
+            SeriesRef::Group(id) => id.shard(shards),
+            SeriesRef::Series(id) => id.shard(shards),
+        }
+    }
+
     /// The key of its row.
     pub(crate) fn key(self, tenant: &Tenant) -> Vec<u8> {
         self.kind(tenant).u128(self.id()).done()

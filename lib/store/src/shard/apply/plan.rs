@@ -359,8 +359,7 @@ impl StateChange {
         payload: &[u8],
         received_ms: i64,
     ) -> Result<HeadBatch, String> {
-        // Series are assigned to shards in the same way as groups.
-        let is_home = |id| GroupId(id).shard(context.shards) == context.shard.0;
+        let is_home = |of: SeriesRef| of.shard(context.shards) == context.shard.0;
         let mut expired = 0;
         let mut ahead = 0;
         let mut too_large = 0;

@@ -100,8 +100,8 @@ impl Hasher for IdHasher {
     }
 
     fn write(&mut self, bytes: &[u8]) {
-        // Ids are hashes already. The low half is used, since the first bits are equal for all ids
-        // of a shard.
+        // Ids are hashes already. The low half is used, since many ids of a shard have the same
+        // first bits.
         if let Some(low) = bytes.first_chunk() {
             self.0 = u64::from_le_bytes(*low);
         }

@@ -84,7 +84,7 @@ impl HeadBatch {
     pub(crate) fn read(
         payload: &[u8],
         received_ms: i64,
-        is_home: impl Fn(u128) -> bool,
+        is_home: impl Fn(SeriesRef) -> bool,
         active_series: &ActiveSeriesCache,
         mut wanted: impl for<'p> FnMut(&Tenant, &[u8], &'p [Point]) -> &'p [Point],
     ) -> Result<(Self, usize), InvalidBatch> {
@@ -110,7 +110,7 @@ impl HeadBatch {
                     of_tenant.layouts.push(LayoutBatch::new(id, Arc::new(layout), received_ms));
                 }
                 Section::Group { id, definition, deltas } => {
-                    has_strays |= !is_home(id.0);
+                    has_strays |= !is_home(SeriesRef::Group(id));
                     let of_layout =
                         of_tenant.layouts.last_mut().expect("a layout section precedes its groups");
                     let family = Family::of_encoded(definition).unwrap_or_default();
@@ -127,7 +127,7 @@ impl HeadBatch {
                     of_layout.push(id, deltas.bytes());
                 }
                 Section::Series { id, labels, points } => {
-                    has_strays |= !is_home(id.0);
+                    has_strays |= !is_home(SeriesRef::Series(id));
                     let points = wanted(tenant, labels, points);
                     if points.is_empty() {
                         return Ok(());
