@@ -1,8 +1,9 @@
 //! The real disk: files of the operating system, and RocksDB for families.
 //!
 //! Blocking calls run on the blocking threads of the runtime, with one switch of threads for each
-//! call. Operations on one file run one after another. An operation that has started is completed
-//! even if its caller is dropped, so the next one finds it done.
+//! call. Only short reads of rows that RocksDB has in memory stay on their caller's thread.
+//! Operations on one file run one after another. An operation that has started is completed even if
+//! its caller is dropped, so the next one finds it done.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,6 +23,7 @@ mod files;
 mod manifest;
 mod open_snapshots;
 mod options;
+mod range_reader;
 mod sizes;
 mod snapshot;
 mod sys;
@@ -165,6 +167,44 @@ mod tests {
         }
         let names = std::fs::read_dir(dir.path().join("s/0/db")).unwrap().count();
         assert!(names < 40, "{names} files in one database");
+    }
+
+    #[tokio::test]
+    async fn ranges_in_any_order_have_the_same_rows_from_the_disk_and_from_the_cache() {
+        let dir = tempfile::tempdir().unwrap();
+        let key = |number: u32| number.to_be_bytes().to_vec();
+        let disk = RealDisk::open(dir.path().to_owned(), Options::default()).unwrap();
+        let families = disk.families("db", &NAMES).await.unwrap();
+        let mut stored = std::collections::BTreeMap::new();
+        // The three tables overlap, and have more bytes than a read copies on its own thread.
+        for table in 0..3 {
+            let mut batch = Batch::default();
+            for number in (table..6000).step_by(5) {
+                let value = vec![number as u8; number as usize * 37 % 1500];
+                batch.put(0, key(number), value.clone());
+                stored.insert(key(number), value);
+            }
+            families.write(batch).await.unwrap();
+            families.flush().await.unwrap();
+        }
+        let neighbours = (0..3100).map(|at| (2 * at, 2 * at + 2));
+        let with_gaps = (0..70).map(|at| (at * at, at * at + 3));
+        let overlapping = (0..500).map(|at| (at, at + 7));
+        let descending = (0..500).rev().map(|at| (13 * at, 13 * at + at % 9));
+        let lists: [Vec<_>; 4] =
+            [with_gaps.collect(), descending.collect(), overlapping.collect(), neighbours.collect()];
+        let snapshot = families.snapshot();
+        for list in lists.iter().chain(&lists) {
+            let ranges = Vec::from_iter(list.iter().map(|(from, to)| (key(*from), key(*to))));
+            let rows_of = |(from, to): &(Vec<u8>, Vec<u8>)| {
+                let rows = stored.range(from.clone()..to.clone());
+                Vec::from_iter(rows.map(|(key, value)| (key.clone().into(), value.clone().into())))
+            };
+            let expected: Vec<Vec<(Bytes, Bytes)>> = ranges.iter().map(rows_of).collect();
+            assert!(snapshot.scan(0, ranges.clone()).await.unwrap() == expected);
+            let firsts = Vec::from_iter(expected.iter().map(|rows| rows.first().cloned()));
+            assert!(snapshot.firsts(0, ranges).await.unwrap() == firsts);
+        }
     }
 
     #[tokio::test]

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use bytes::Bytes;
-use rocksdb::{
-    ColumnFamily, DB, DBRawIterator, FlushOptions, Range, ReadOptions, WriteBatch, WriteOptions,
-};
+use rocksdb::{ColumnFamily, DB, FlushOptions, Range, WriteBatch, WriteOptions};
+use tokio::task::yield_now;
 
 use super::open_snapshots::OpenSnapshots;
+use super::range_reader::{RangeReader, Reach, Stop};
 use super::sys::OwnedSnapshot;
 use super::{Reads, run_blocking, run_read};
 use crate::disk::{
@@ -39,6 +38,27 @@ impl RealSnapshot {
         let snapshot = OwnedSnapshot::take(Arc::clone(db));
         RealSnapshot { version: Arc::new(Version { snapshot, info, deletes_before }) }
     }
+
+    /// Returns up to `limit` rows of each range. A switch of threads costs more than a short read,
+    /// so the first ranges are read on this thread, as far as RocksDB has them in memory.
+    async fn read(
+        &self,
+        family: ColumnFamilyId,
+        mut ranges: Vec<KeyRange>,
+        limit: usize,
+    ) -> Result<Vec<Vec<KeyValue>>> {
+        let mut found = self.version.scan(family, &ranges, limit, Reach::Memory)?;
+        if found.len() == ranges.len() {
+            // Callers count on other tasks running during a read.
+            yield_now().await;
+            return Ok(found);
+        }
+        let rest = ranges.split_off(found.len());
+        let version = Arc::clone(&self.version);
+        let read = move || version.scan(family, &rest, limit, Reach::Disk);
+        found.extend(run_read(&self.version.info.reads, read).await?);
+        Ok(found)
+    }
 }
 
 #[async_trait]
@@ -48,8 +68,7 @@ impl Snapshot for RealSnapshot {
         family: ColumnFamilyId,
         ranges: Vec<KeyRange>,
     ) -> Result<Vec<Vec<KeyValue>>> {
-        let version = Arc::clone(&self.version);
-        run_read(&self.version.info.reads, move || version.scan(family, &ranges, usize::MAX)).await
+        self.read(family, ranges, usize::MAX).await
     }
 
     async fn page(
@@ -58,11 +77,7 @@ impl Snapshot for RealSnapshot {
         range: KeyRange,
         limit: usize,
     ) -> Result<Vec<KeyValue>> {
-        let version = Arc::clone(&self.version);
-        let rows =
-            run_read(&self.version.info.reads, move || version.scan(family, &[range], limit))
-                .await?;
-        Ok(rows.into_iter().flatten().collect())
+        Ok(self.read(family, vec![range], limit).await?.pop().unwrap_or_default())
     }
 
     async fn firsts(
@@ -70,9 +85,7 @@ impl Snapshot for RealSnapshot {
         family: ColumnFamilyId,
         ranges: Vec<KeyRange>,
     ) -> Result<Vec<Option<KeyValue>>> {
-        let version = Arc::clone(&self.version);
-        let rows =
-            run_read(&self.version.info.reads, move || version.scan(family, &ranges, 1)).await?;
+        let rows = self.read(family, ranges, 1).await?;
         Ok(rows.into_iter().map(|mut rows| rows.pop()).collect())
     }
 
@@ -89,83 +102,30 @@ impl Snapshot for RealSnapshot {
 }
 
 impl Version {
-    /// Reads all ranges with one iterator, since creating an iterator costs more than moving it.
+    /// Reads ranges with one iterator, since creating an iterator costs more than moving it. It
+    /// stops before the first range that is beyond its reach.
     fn scan(
         &self,
         family: ColumnFamilyId,
         ranges: &[KeyRange],
         limit: usize,
+        reach: Reach,
     ) -> Result<Vec<Vec<KeyValue>>> {
         let family = self.info.family(self.snapshot.db(), family)?;
-        let mut options = ReadOptions::default();
-        if let Some((least, _)) = ranges.iter().min() {
-            options.set_iterate_lower_bound(least.clone());
-        }
-        if let Some(most) = ranges.iter().map(|(_, to)| to).max() {
-            options.set_iterate_upper_bound(most.clone());
-        }
-        let mut iterator = self.snapshot.get().raw_iterator_cf_opt(family, options);
-        ranges.iter().map(|range| self.rows(&mut iterator, range, limit)).collect()
-    }
-
-    fn rows(
-        &self,
-        iterator: &mut DBRawIterator<'_>,
-        (from, to): &KeyRange,
-        limit: usize,
-    ) -> Result<Vec<KeyValue>> {
-        let info = &self.info;
-        let refused = |reason| DiskError::new(ErrorKind::OverBudget, &info.dir, "scan", reason);
-        let mut buffer = RowBuffer::default();
-        if from < to && limit > 0 {
-            iterator.seek(from);
-            while let Some((key, value)) = iterator.item().filter(|(key, _)| *key < to.as_slice()) {
-                if let Some(bytes) = buffer.growth_for(key.len() + value.len()) {
-                    (info.reads.check)(bytes).map_err(refused)?;
+        let iterator = self.snapshot.get().raw_iterator_cf_opt(family, reach.options(ranges));
+        let mut reader = RangeReader::new(iterator, reach, self.info.reads.check);
+        let mut found = Vec::with_capacity(ranges.len());
+        for range in ranges {
+            match reader.rows(range, limit) {
+                Ok(rows) => found.push(rows),
+                Err(Stop::OutOfReach) => break,
+                Err(Stop::OverBudget(reason)) => {
+                    return Err(DiskError::new(ErrorKind::OverBudget, &self.info.dir, "scan", reason));
                 }
-                buffer.push(key, value);
-                if buffer.ends.len() == limit {
-                    break;
-                }
-                iterator.next();
+                Err(Stop::Failed(error)) => return Err(self.info.error("scan", &error)),
             }
-            iterator.status().map_err(|error| info.error("scan", &error))?;
         }
-        Ok(buffer.rows())
-    }
-}
-
-/// The rows of one range in a single buffer. This takes two allocations in all, not two for each
-/// row.
-#[derive(Default)]
-struct RowBuffer {
-    bytes: Vec<u8>,
-    ends: Vec<(usize, usize)>,
-}
-
-impl RowBuffer {
-    /// The bytes that the buffer allocates for a row of this size. `None` if it has room.
-    fn growth_for(&self, row_bytes: usize) -> Option<usize> {
-        let capacity = self.bytes.capacity();
-        (self.bytes.len() + row_bytes > capacity).then_some(capacity.max(row_bytes))
-    }
-
-    fn push(&mut self, key: &[u8], value: &[u8]) {
-        self.bytes.extend_from_slice(key);
-        let key_end = self.bytes.len();
-        self.bytes.extend_from_slice(value);
-        self.ends.push((key_end, self.bytes.len()));
-    }
-
-    fn rows(self) -> Vec<KeyValue> {
-        let bytes = Bytes::from(self.bytes);
-        let mut at = 0;
-        let row = |(key_end, end): (usize, usize)| {
-            let row = (bytes.slice(at..key_end), bytes.slice(key_end..end));
-            at = end;
-            row
-        };
-        self.ends.into_iter().map(row).collect()
+        Ok(found)
     }
 }
 
