@@ -160,6 +160,7 @@ pub(crate) fn store(store: &Store) -> tributary_store::Options {
     let segment_bytes = usual.log.segment_bytes.min(max_bytes / streams::MIN_SEGMENTS);
     tributary_store::Options {
         head_bytes: store.head_size.in_memory(),
+        index_cache_bytes: store.head_size.in_memory() / 2,
         log: streams::Options { segment_bytes, max_bytes, ..usual.log },
         ..usual
     }

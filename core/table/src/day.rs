@@ -43,7 +43,9 @@ impl<'a> Day<'a> {
         let naming = Naming::default();
         let find = async {
             let found = view.find_groups(tenant, &[], &naming, start_ms, end_ms).await?;
-            let mut groups = Vec::from_iter(found);
+            let mut groups = Vec::from_iter(
+                found.into_iter().map(|(id, group)| (id, Arc::unwrap_or_clone(group))),
+            );
             // The other families count the same spans a second time.
             groups.retain(|(_, group)| matches!(group.family, Family::Spans | Family::Sum(_)));
             groups.sort_unstable_by(|(_, a), (_, b)| a.cmp(b));

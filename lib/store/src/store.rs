@@ -27,6 +27,8 @@ pub struct Options {
     pub shards: u16,
     /// Limits the memory for data that no checkpoint has written yet, in bytes, over all shards.
     pub head_bytes: usize,
+    /// Limits the memory for index rows and labels that queries have read, over all shards.
+    pub index_cache_bytes: usize,
     pub log: streams::Options,
 }
 
@@ -34,7 +36,7 @@ impl Default for Options {
     fn default() -> Self {
         // So that the largest batches, of a million groups, fit into a segment many times.
         let log = streams::Options { segment_bytes: 64 << 20, ..Default::default() };
-        Options { shards: 16, head_bytes: 128 << 20, log }
+        Options { shards: 16, head_bytes: 128 << 20, index_cache_bytes: 64 << 20, log }
     }
 }
 
@@ -96,6 +98,7 @@ impl Store {
                     shard,
                     shards: options.shards,
                     head_bytes: options.head_bytes / usize::from(options.shards),
+                    index_cache_bytes: options.index_cache_bytes / usize::from(options.shards),
                     log_bytes: usize::try_from(part).unwrap_or(usize::MAX).min(LOG_BYTES),
                 };
                 Shard::open(

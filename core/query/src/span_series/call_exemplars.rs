@@ -7,6 +7,7 @@
 //! the lowest few of each aggregate are returned.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures::future::{try_join, try_join_all};
@@ -103,7 +104,7 @@ async fn find_ends(
     Selection { tenant, matchers, start, .. }: &Selection,
     naming: &Naming,
     to_ms: TimeMs,
-) -> disk::Result<BTreeMap<GroupId, Group>> {
+) -> disk::Result<BTreeMap<GroupId, Arc<Group>>> {
     let equal = |name: &str, value: &str| {
         Matcher::new(name, MatchOp::Equal, value).expect("it is no pattern")
     };

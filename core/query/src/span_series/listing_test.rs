@@ -250,12 +250,17 @@ async fn listings_read_no_samples_and_no_windows() {
     world.ship(1, variety("", T - 2 * DAY_MS), T + 20_000).await;
     delete(&world, 1, "s1", i64::MIN, T - DAY_MS).await;
     let subjects = [ListingSubject::Names, ListingSubject::Series];
+    let mut all_rows = 0;
     for subject in subjects.into_iter().chain([METRIC_NAME, "service_name", "region"].map(values)) {
         let counts = reads(&world, "", subject, usize::MAX).await;
         let ReadCounts { rows, bytes, head_bytes, .. } = counts;
-        assert!(rows > 0 && head_bytes > 0, "{counts:?}");
+        assert!(head_bytes > 0, "{counts:?}");
         assert_eq!(counts, ReadCounts { rows, bytes, head_bytes, ..ReadCounts::default() });
+        all_rows += rows;
     }
+    assert!(all_rows > 0);
+    // The rows of the index and the dictionary are in the cache now.
+    assert_eq!(reads(&world, "", ListingSubject::Series, usize::MAX).await.rows, 0);
 }
 
 #[tokio::test]
@@ -277,8 +282,9 @@ async fn names_and_values_need_no_dictionary_and_a_limit_ends_a_listing_of_serie
             assert!(counts.rows <= of_index && counts.head_bytes == 0, "{selector} {counts:?}");
         }
     }
-    assert!(reads(&world, "up", ListingSubject::Series, usize::MAX).await.rows > PODS);
-    assert!(reads(&world, "up", ListingSubject::Series, 10).await.rows < PODS / 10);
+    let of_first = reads(&world, "up", ListingSubject::Series, 10).await.rows;
+    assert!((1..PODS / 10).contains(&of_first), "{of_first}");
+    assert!(of_first + reads(&world, "up", ListingSubject::Series, usize::MAX).await.rows >= PODS);
 }
 
 #[tokio::test]

@@ -151,7 +151,7 @@ impl ShardReader<'_> {
         {
             let base = naming.labels(&group);
             if self.requested.matches_group(&base) {
-                by_family.entry(group.family).or_default().push((id, base));
+                by_family.entry(group.family.clone()).or_default().push((id, base));
             }
         }
         Ok(by_family)

@@ -20,6 +20,7 @@ use crate::codec::{DecodeError, Reader, Writer};
 use crate::id_hasher::IdHasher;
 use crate::labels::Labels;
 use crate::spans::family::Family;
+use crate::spans::field::Field;
 use crate::tenant::Tenant;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -120,14 +121,17 @@ impl Group {
         Ok((family, texts, kind, status))
     }
 
-    /// Passes the name of each dimension of an encoded group to `take`, without allocating.
-    pub fn read_dimension_names<'a>(
+    /// Passes the field of each dimension and external label of an encoded group to `take`, without
+    /// allocating.
+    pub fn read_label_fields<'a>(
         encoded: &'a [u8],
-        mut take: impl FnMut(&'a str),
+        mut take: impl FnMut(Field<'a>),
     ) -> Result<(), DecodeError> {
         let r = &mut Reader::new(encoded);
-        Self::read_head(r)?;
-        Labels::read(r, |name, _| take(name))
+        let (family, ..) = Self::read_head(r)?;
+        let of_dimension = if family == Family::Otlp { Field::Label } else { Field::Dimension };
+        Labels::read(r, |name, _| take(of_dimension(name)))?;
+        Labels::read(r, |name, _| take(Field::External(name)))
     }
 
     /// Skips an encoded group, with the checks of `decode`.
@@ -159,13 +163,21 @@ impl GroupId {
         )
     }
 
-    /// The range that has the ids of a service's groups in a family. Rarely, it also has those of
-    /// another service.
-    pub fn of_service(tenant: &Tenant, family: &Family, service: &str) -> RangeInclusive<Self> {
-        let of_service = GroupId::hasher(tenant).hash(service.as_bytes());
-        let first = u128::from(family.tag()) << BELOW_FAMILY
-            | bits(of_service, BELOW_SERVICE, BELOW_FAMILY);
-        GroupId(first)..=GroupId(first | bits(u128::MAX, 0, BELOW_SERVICE))
+    /// The range that has the ids of a family's groups, or only those of one service. It may have
+    /// others too: all sums share one range, and rarely two services do.
+    pub fn range_of(
+        tenant: &Tenant,
+        family: &Family,
+        service: Option<&str>,
+    ) -> RangeInclusive<Self> {
+        let mut first = u128::from(family.tag()) << BELOW_FAMILY;
+        let mut free_bits = BELOW_FAMILY;
+        if let Some(service) = service {
+            let of_service = GroupId::hasher(tenant).hash(service.as_bytes());
+            first |= bits(of_service, BELOW_SERVICE, BELOW_FAMILY);
+            free_bits = BELOW_SERVICE;
+        }
+        GroupId(first)..=GroupId(first | bits(u128::MAX, 0, free_bits))
     }
 
     pub fn shard(self, shards: u16) -> u16 {
@@ -300,8 +312,10 @@ mod tests {
         let runs = groups.chunk_by(|a, b| (&a.family, &a.service) == (&b.family, &b.service));
         assert_eq!(runs.count(), 4 * 200);
         for group in &groups {
-            let ids = GroupId::of_service(&tenant, &group.family, &group.service);
-            assert!(ids.contains(&group.id(&tenant)));
+            let is_among = |service| {
+                GroupId::range_of(&tenant, &group.family, service).contains(&group.id(&tenant))
+            };
+            assert!(is_among(None) && is_among(Some(&group.service)) && !is_among(Some("other")));
         }
     }
 
@@ -345,10 +359,10 @@ mod tests {
     }
 
     const PINNED: [&str; 4] = [
-        "03e84a5a51ef3466c03acc2057d103b6",
-        "30772a01e84674fef92ba71b457fd5a4",
-        "19cd3858a929914ce60b260ac9e9bde9",
-        "55c2ae65b3e46ad2f15e5bdf8dcaf62e",
+        "00a7e30e51ef3466c03acc2057d103b6",
+        "0066c39ee84674fef92ba71b457fd5a4",
+        "0066c39ea929914ce60b260ac9e9bde9",
+        "0066c39eb3e46ad2f15e5bdf8dcaf62e",
     ];
-    const PINNED_SHARDS: [u16; 4] = [0, 3, 1, 5];
+    const PINNED_SHARDS: [u16; 4] = [5, 14, 10, 11];
 }

@@ -175,7 +175,20 @@ impl Naming {
     /// of a conflict. If exactly one field of a group may be held by a label that
     /// [was not renamed](Naming::is_exported_label), it is that field.
     pub fn carries(&self, label: &str, field: Field<'_>) -> bool {
-        let prefix = label.strip_suffix(&self.label(field));
+        // A search tests every field of every index part, so this does not allocate for most.
+        let prefix = match field {
+            Field::Family => label.strip_suffix(METRIC_NAME),
+            Field::Service => label.strip_suffix(&self.service),
+            Field::SpanName => label.strip_suffix(&self.span_name),
+            Field::Kind => label.strip_suffix(&self.kind),
+            Field::Status => label.strip_suffix(&self.status),
+            Field::Label(name) => label.strip_suffix(name),
+            Field::Dimension(name) | Field::External(name) => {
+                let mut ends = name.chars().rev().zip(label.chars().rev());
+                let may_fit = ends.all(|(of_name, of_label)| label_char(of_name) == of_label);
+                if may_fit { label.strip_suffix(&label_name(name)) } else { None }
+            }
+        };
         prefix.is_some_and(|prefix| prefix.split(EXPORTED_PREFIX).all(str::is_empty))
     }
 

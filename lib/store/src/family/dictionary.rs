@@ -1,6 +1,8 @@
 //! The dictionary: the labels of each group and series, by the ids that are in the keys of other
 //! families.
 
+use std::sync::Arc;
+
 use tributary_model::codec::{DecodeError, Reader};
 use tributary_model::{Group, GroupId, Labels, SeriesId, Tenant};
 
@@ -15,7 +17,7 @@ pub(crate) enum SeriesRef {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Definition {
-    Group(GroupId, Group),
+    Group(GroupId, Arc<Group>),
     Series(SeriesId, Labels),
 }
 
@@ -76,7 +78,7 @@ impl Definition {
     /// Decodes a group or series without the row's version and checksum.
     pub(crate) fn read(series_ref: SeriesRef, r: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(match series_ref {
-            SeriesRef::Group(id) => Definition::Group(id, Group::decode(r)?),
+            SeriesRef::Group(id) => Definition::Group(id, Group::decode(r)?.into()),
             SeriesRef::Series(id) => Definition::Series(id, Labels::decode(r)?),
         })
     }
@@ -123,7 +125,7 @@ mod tests {
         let definitions = [
             (
                 SeriesRef::Group(GroupId(0x0102)),
-                Definition::Group(GroupId(0x0102), group),
+                Definition::Group(GroupId(0x0102), group.into()),
                 of_group,
             ),
             (

@@ -6,7 +6,7 @@ use tributary_model::Tenant;
 use super::{Day, KeyReader, KeyWriter, RetentionCutoffs};
 
 /// What a part indexes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub(crate) enum SeriesKind {
     /// All groups but the aggregates.
@@ -26,7 +26,7 @@ impl SeriesKind {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct PartKey {
     pub(crate) tenant: Tenant,
     pub(crate) of: SeriesKind,

@@ -40,7 +40,7 @@ pub(crate) mod totals;
 
 pub use calendar::date;
 pub(crate) use check::check;
-pub(crate) use envelope::{Damaged, open, seal};
+pub(crate) use envelope::{Damaged, check as check_envelope, open, seal};
 pub(crate) use key::{KeyReader, KeyWriter, after_key, after_prefix, all_of, one};
 pub(crate) use partition::{DAY, DAY_MS, Day, HOUR, MAX_WINDOWS, OF_SAMPLES, TimePartition};
 pub(crate) use tier::CutoffsByTenant;

@@ -38,6 +38,7 @@ pub(crate) use build::build;
 pub(crate) use directory::{Directory, Field as IndexField};
 pub(crate) use largest::largest;
 pub(crate) use merge::merge;
+pub(crate) use row::MISSING;
 pub(crate) use search::{Condition, MatchedOrdinals, Search};
 pub(crate) use term_scan::TermScan;
 

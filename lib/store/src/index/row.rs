@@ -6,7 +6,7 @@ use tributary_model::codec::{DecodeError, Reader, Writer};
 use crate::family::{self, Damaged};
 
 const ROW_V1: u8 = 1;
-pub(super) const MISSING: Damaged = Damaged::Content(DecodeError::Bad("index: a row is missing"));
+pub(crate) const MISSING: Damaged = Damaged::Content(DecodeError::Bad("index: a row is missing"));
 
 pub(super) fn seal(number: u32, write: impl FnOnce(&mut Writer)) -> Vec<u8> {
     family::seal(ROW_V1, |w| {

@@ -11,7 +11,7 @@ use super::row;
 use super::term::TermRange;
 use super::term_rows::{MAX_TERMS, TermRow};
 use crate::family::Damaged;
-use crate::matcher::Matcher;
+use crate::matcher::{Matcher, ValuePrefix};
 
 /// A matcher, and the test for fields that may carry its label.
 #[derive(Clone, Copy)]
@@ -110,7 +110,10 @@ impl<'a> Test<'a> {
         for field in fields {
             let mut lookups = Vec::new();
             let mut values = 0;
-            for prefix in &candidates.prefixes {
+            // A pattern may list hundreds of values, and a part may have far fewer.
+            let all = [ValuePrefix { start: Vec::new(), is_exact: false }];
+            let has_few_values = (field.values as usize) < candidates.prefixes.len();
+            for prefix in if has_few_values { &all[..] } else { &candidates.prefixes } {
                 let terms = TermRange::of(&field.name, prefix);
                 let rows = directory.rows_in(&terms);
                 values += if prefix.is_exact { 1 } else { rows.len() * MAX_TERMS };

@@ -34,6 +34,11 @@ impl TermRange {
         TermRange { from, to }
     }
 
+    /// The key, if the range has room for just one.
+    pub(super) fn only_key(&self) -> Option<&[u8]> {
+        self.to.strip_suffix(&[0]).filter(|key| *key == self.from)
+    }
+
     /// All values of a field but the empty one.
     pub(super) fn of_values(field: &str) -> Self {
         let from = key(field, b"\0");

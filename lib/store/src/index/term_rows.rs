@@ -147,6 +147,10 @@ impl<'a> TermRow<'a> {
         range: &TermRange,
         mut take: impl FnMut(&str, u64) -> Result<(), DecodeError>,
     ) -> Result<(), DecodeError> {
+        if let Some(key) = range.only_key() {
+            let Some(number) = self.map.get(key) else { return Ok(()) };
+            return take(term::split(key)?.1, number);
+        }
         let mut terms = self.map.range().ge(&range.from).lt(&range.to).into_stream();
         while let Some((key, number)) = terms.next() {
             take(term::split(key)?.1, number)?;

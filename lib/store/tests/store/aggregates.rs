@@ -98,7 +98,7 @@ fn names<'a>(groups: impl Iterator<Item = &'a Group>) -> String {
 async fn found(view: &View, family: Family, matchers: &[&Matcher], range: (i64, i64)) -> String {
     let tenant = Tenant::default();
     let found = view.find_aggregates(&tenant, &family, matchers, &Naming::default(), range).await;
-    names(found.expect("it can be read").values())
+    names(found.expect("it can be read").values().map(AsRef::as_ref))
 }
 
 #[tokio::test]

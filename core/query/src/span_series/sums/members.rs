@@ -1,6 +1,7 @@
 //! Finds the groups that a request reads, and the output to which each adds.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use futures::future::try_join_all;
 use tributary_journal::disk;
@@ -99,7 +100,12 @@ impl Members {
         (outputs, members)
     }
 
-    fn add_groups(&mut self, search: &Search<'_>, first: usize, all: Vec<Vec<(GroupId, Group)>>) {
+    fn add_groups(
+        &mut self,
+        search: &Search<'_>,
+        first: usize,
+        all: Vec<Vec<(GroupId, Arc<Group>)>>,
+    ) {
         let request = search.request;
         let named = request.keeps_name().then(|| request.metric());
         let naming = &request.reading.naming;
@@ -164,7 +170,7 @@ impl<'a> Search<'a> {
     }
 
     /// The groups of a shard that may match.
-    async fn groups(&self, view: &View) -> disk::Result<Vec<(GroupId, Group)>> {
+    async fn groups(&self, view: &View) -> disk::Result<Vec<(GroupId, Arc<Group>)>> {
         let tenant = &self.request.aggregate.tenant;
         let naming = &self.request.reading.naming;
         let whole = self.periods.time_of(self.periods.all());

@@ -191,8 +191,12 @@ mod tests {
         let with_gaps = (0..70).map(|at| (at * at, at * at + 3));
         let overlapping = (0..500).map(|at| (at, at + 7));
         let descending = (0..500).rev().map(|at| (13 * at, 13 * at + at % 9));
-        let lists: [Vec<_>; 4] =
-            [with_gaps.collect(), descending.collect(), overlapping.collect(), neighbours.collect()];
+        let lists: [Vec<_>; 4] = [
+            with_gaps.collect(),
+            descending.collect(),
+            overlapping.collect(),
+            neighbours.collect(),
+        ];
         let snapshot = families.snapshot();
         for list in lists.iter().chain(&lists) {
             let ranges = Vec::from_iter(list.iter().map(|(from, to)| (key(*from), key(*to))));

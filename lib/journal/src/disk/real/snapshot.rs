@@ -120,7 +120,12 @@ impl Version {
                 Ok(rows) => found.push(rows),
                 Err(Stop::OutOfReach) => break,
                 Err(Stop::OverBudget(reason)) => {
-                    return Err(DiskError::new(ErrorKind::OverBudget, &self.info.dir, "scan", reason));
+                    return Err(DiskError::new(
+                        ErrorKind::OverBudget,
+                        &self.info.dir,
+                        "scan",
+                        reason,
+                    ));
                 }
                 Err(Stop::Failed(error)) => return Err(self.info.error("scan", &error)),
             }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tributary_model::{GroupId, Limit, MAX_AHEAD_MS, Tenant, decode_exemplars};
+use tributary_model::{Limit, MAX_AHEAD_MS, Tenant, decode_exemplars};
 use tributary_proto::{
     Ack, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, ProposeError, Seq, ShardId,
 };
@@ -14,6 +14,7 @@ use crate::command::{RuleWrite, SetRetention, ShardCommand, TimestampedCommand};
 use crate::delete::{DeleteCommand, DeleteId, TimeRange};
 use crate::expire_series::ExpireSeries;
 use crate::family::commit::{ExpiredProducers, ProducerState};
+use crate::family::dictionary::SeriesRef;
 use crate::family::tombstone::Tombstone;
 use crate::family::{CutoffsByTenant, RetentionCutoffs, TimePartition};
 use crate::shard::model::active_series::ActiveSeriesCache;

@@ -27,6 +27,9 @@ pub(crate) struct Catalogue {
     pub(crate) days_of_exemplars: BTreeSet<(Tenant, i64)>,
     /// The parts of the label index.
     pub(crate) parts: BTreeMap<PartKey, PartSummary>,
+    /// The last checkpoint that removed expired series from the dictionary, or 0 if none has since
+    /// the shard was loaded.
+    pub(crate) last_expiry: u64,
 }
 
 /// What is known of an index part without reading it.

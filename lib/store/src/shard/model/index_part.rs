@@ -1,6 +1,7 @@
 //! Builds parts of the index from the head, for checkpoints and for statistics.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use tributary_model::{Group, GroupId, Labels, SeriesId, Tenant};
 
@@ -20,9 +21,9 @@ pub(crate) struct IndexPart {
 /// Groups and series that one day's index does not contain yet.
 #[derive(Clone, Debug, Default)]
 struct DayEntries {
-    groups: Vec<(GroupId, Group)>,
+    groups: Vec<(GroupId, Arc<Group>)>,
     series: Vec<(SeriesId, Labels)>,
-    aggregates: Vec<(GroupId, Group)>,
+    aggregates: Vec<(GroupId, Arc<Group>)>,
 }
 
 /// Returns the index parts for all groups and series of a tenant that the head has seen on days
@@ -66,7 +67,7 @@ impl DayEntries {
     }
 }
 
-fn index_groups(groups: &[(GroupId, Group)]) -> IndexPart {
+fn index_groups(groups: &[(GroupId, Arc<Group>)]) -> IndexPart {
     let mut names = BTreeMap::new();
     for (field, _) in groups.iter().flat_map(|(_, group)| group.fields()) {
         names.entry(field).or_insert_with(|| field.name());

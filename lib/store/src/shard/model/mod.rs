@@ -7,6 +7,7 @@ pub(crate) mod checkpoint;
 pub(crate) mod damage;
 pub(crate) mod error;
 pub(crate) mod head;
+pub(crate) mod index_cache;
 pub(crate) mod index_part;
 pub(crate) mod ingested_samples;
 pub(crate) mod options;

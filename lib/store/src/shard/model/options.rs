@@ -9,6 +9,8 @@ pub(crate) struct ShardOptions {
     /// Size of the head, in bytes, above which a checkpoint writes it as rows. 0: after each
     /// commit.
     pub head_bytes: usize,
+    /// The memory for index rows and definitions that queries have read, in bytes.
+    pub index_cache_bytes: usize,
     /// Size of the shard's part of the log, in bytes, above which a checkpoint is due, however
     /// small the head is.
     pub log_bytes: usize,

@@ -19,6 +19,7 @@ use crate::family::{
 use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::damage::Damage;
 use crate::shard::model::head::Head;
+use crate::shard::model::index_cache::IndexCache;
 use crate::shard::model::ingested_samples::IngestedSamples;
 use crate::shard::model::producers::{Completeness, Producers};
 use crate::shard::model::read_counters::{ReadCounters, ReadCounts};
@@ -33,6 +34,7 @@ pub struct View {
     pub(crate) snapshot: Arc<dyn Snapshot>,
     /// The partitions, months and days for which the snapshot has rows.
     pub(crate) catalogue: Arc<Catalogue>,
+    pub(crate) index_cache: Arc<IndexCache>,
     /// Data that is not in the snapshot yet.
     pub(crate) head: Head,
     pub(crate) layouts: Arc<Layouts>,

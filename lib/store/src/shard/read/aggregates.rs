@@ -4,15 +4,14 @@
 //! and no search for other groups, and no statistic, can come across them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use tributary_journal::disk;
 use tributary_model::{Family, Field, Group, GroupId, METRIC_NAME, Naming, Tenant};
 
-use super::find::{PARTS_PER_READ, Wanted, groups_of, service_of};
+use super::find::{PARTS_PER_READ, Wanted, groups_of};
 use crate::delete::TimeRange;
 use crate::family::index::SeriesKind;
-use crate::family::one;
-use crate::index::Directory;
 use crate::matcher::{MatchOp, Matcher};
 use crate::metric_selector::MetricSelector;
 use crate::shard::model::view::View;
@@ -27,14 +26,15 @@ impl View {
         matchers: &[&Matcher],
         naming: &Naming,
         range: (i64, i64),
-    ) -> disk::Result<BTreeMap<GroupId, Group>> {
+    ) -> disk::Result<BTreeMap<GroupId, Arc<Group>>> {
         let of_family =
             Matcher::new(METRIC_NAME, MatchOp::Equal, family.key()).expect("it is no pattern");
         let matchers = Vec::from_iter(matchers.iter().copied().chain([&of_family]));
         let wanted = Wanted {
             kind: SeriesKind::Aggregates,
             families: std::slice::from_ref(family),
-            text: service_of(&matchers, naming),
+            service: self.service_in_head(tenant, &matchers, naming),
+            text: "",
         };
         Ok(groups_of(self.find_by_fields(tenant, wanted, &matchers, naming, range).await?))
     }
@@ -55,19 +55,18 @@ impl View {
                 names.insert(name.to_owned());
             }
         };
-        for head_batch in self.head.of_tenant(tenant) {
-            for family in Family::BUILT_IN.iter().chain([&Family::Sum(String::new())]) {
-                let entries = head_batch.pending_index.groups(family);
-                for entry in entries.filter(|entry| days.contains(&entry.day)) {
-                    entry.dimension_names(&mut add);
+        let pending = self.head.of_tenant(tenant).map(|batch| &batch.pending_index);
+        for index in pending.filter(|index| index.has_groups_on(&days)) {
+            for field in index.label_fields() {
+                if let Field::Dimension(name) = field {
+                    add(name);
                 }
             }
         }
         let parts = Vec::from_iter(self.catalogue.parts_of(tenant, SeriesKind::Groups, days));
         for parts in parts.chunks(PARTS_PER_READ) {
-            let first_rows = parts.iter().map(|part| one(part.row(0))).collect();
-            for (part, rows) in parts.iter().zip(self.index_rows(first_rows).await?) {
-                for field in self.index_row(part, &rows, Directory::decode)?.fields() {
+            for directory in self.directories(parts).await? {
+                for field in directory.fields() {
                     if let Some(Field::Dimension(name)) = Field::of_name(&field.name) {
                         add(name);
                     }
@@ -98,7 +97,7 @@ impl View {
         matchers: &[Matcher],
         naming: &Naming,
         range: (i64, i64),
-    ) -> disk::Result<BTreeMap<GroupId, Group>> {
+    ) -> disk::Result<BTreeMap<GroupId, Arc<Group>>> {
         let selector = MetricSelector::new(matchers, naming);
         let narrows = |matcher: &&Matcher| matcher.name() != METRIC_NAME && !matcher.matches_all();
         let of_labels = Vec::from_iter(matchers.iter().filter(narrows));

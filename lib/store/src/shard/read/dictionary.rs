@@ -2,6 +2,7 @@
 //! no retained data.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use tributary_journal::disk;
 use tributary_model::{Family, Group, GroupId, Labels, SeriesId, Tenant};
@@ -25,7 +26,7 @@ impl View {
         let mut groups = BTreeMap::new();
         self.definitions(tenant, |definition| {
             if let Definition::Group(id, group) = definition {
-                groups.insert(id, group);
+                groups.insert(id, Arc::unwrap_or_clone(group));
             }
         })
         .await?;
@@ -53,15 +54,16 @@ impl View {
     ) -> disk::Result<Vec<(GroupId, Labels)>> {
         let numbers = Vec::from_iter(ids.iter().map(|id| id.0));
         let mut found = self.read_definitions(tenant, SeriesKind::Groups, &numbers).await?;
+        let of_otlp = GroupId::range_of(tenant, &Family::Otlp, None);
         for head_batch in self.head.of_tenant(tenant) {
-            let entries = head_batch.pending_index.groups(&Family::Otlp);
+            let entries = head_batch.pending_index.groups_among(&of_otlp);
             let wanted =
                 entries.filter(|entry| numbers.binary_search(&entry.series_ref.id()).is_ok());
             found.extend(wanted.map(|entry| entry.definition()));
         }
         let counters =
             groups_of(found).into_iter().filter(|(_, group)| group.family == Family::Otlp);
-        Ok(counters.map(|(id, group)| (id, group.dimensions)).collect())
+        Ok(counters.map(|(id, group)| (id, group.dimensions.clone())).collect())
     }
 
     /// Calls `take` with the definition of each group and series of a tenant, of some more than

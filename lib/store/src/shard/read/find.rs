@@ -10,7 +10,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use tributary_journal::disk::{self, DiskError, KeyRange, KeyValue};
+use tributary_journal::disk;
 use tributary_model::{
     Family, Field, Group, GroupId, Labels, METRIC_NAME, Naming, SeriesId, Tenant,
 };
@@ -18,7 +18,7 @@ use tributary_model::{
 use crate::delete::{DeleteCommand, DeleteRequest, TimeRange};
 use crate::family::dictionary::{Definition, SeriesRef};
 use crate::family::index::{PartKey, SeriesKind};
-use crate::family::{self, DAY_MS, Day, one};
+use crate::family::{DAY_MS, Day};
 use crate::index::{Condition, Search};
 use crate::matcher::{MatchOp, Matcher};
 use crate::metric_selector::MetricSelector;
@@ -27,10 +27,6 @@ use crate::shard::model::view::View;
 
 /// Number of index parts whose ids are read into memory together.
 pub(super) const PARTS_PER_READ: usize = 32;
-/// Number of definitions that are read from the dictionary together: at first, and at most. In
-/// between, as many are read as probably have `DEFINITION_BYTES_PER_READ`.
-const DEFINITIONS_PER_READ: RangeInclusive<usize> = 256..=4096;
-const DEFINITION_BYTES_PER_READ: usize = 1 << 20;
 
 /// What a search looks for. The head's entries of anything else are not decoded.
 #[derive(Clone, Copy)]
@@ -38,6 +34,8 @@ pub(super) struct Wanted<'a> {
     pub(super) kind: SeriesKind,
     /// The families of the groups. There are none in a search for stored series.
     pub(super) families: &'a [Family],
+    /// The service of all wanted groups in the head, if they have the same one.
+    pub(super) service: Option<&'a str>,
     /// A text that the definitions of all wanted groups contain.
     pub(super) text: &'a str,
 }
@@ -62,19 +60,19 @@ impl View {
         naming: &Naming,
         from_ms: i64,
         to_ms: i64,
-    ) -> disk::Result<BTreeMap<GroupId, Group>> {
+    ) -> disk::Result<BTreeMap<GroupId, Arc<Group>>> {
         let selector = MetricSelector::new(matchers.iter().copied(), naming);
         let Some(of_family) = selector.family_matchers() else { return Ok(BTreeMap::new()) };
         let of_labels = matchers.iter().copied().filter(|matcher| matcher.name() != METRIC_NAME);
         let matchers: Vec<_> = of_labels.chain(&of_family).collect();
-        // A sum is much rarer than a service.
         let sum = selector
             .named()
             .map(|(family, _)| family)
             .filter(|family| matches!(family, Family::Sum(_)));
-        let text = sum.as_ref().map_or(service_of(&matchers, naming), Family::key);
+        let text = sum.as_ref().map_or("", Family::key);
+        let service = self.service_in_head(tenant, &matchers, naming);
         let families = selector.families();
-        let wanted = Wanted { kind: SeriesKind::Groups, families: &families, text };
+        let wanted = Wanted { kind: SeriesKind::Groups, families: &families, service, text };
         let found =
             self.find_by_fields(tenant, wanted, &matchers, naming, (from_ms, to_ms)).await?;
         let mut groups = groups_of(found);
@@ -122,16 +120,14 @@ impl View {
         };
         let text = name.unwrap_or(METRIC_NAME);
         let families = [Family::Otlp];
-        let wanted = Wanted { kind: SeriesKind::Groups, families: &families, text };
+        let wanted = Wanted { kind: SeriesKind::Groups, families: &families, service: None, text };
         let found = self.find(tenant, wanted, &matchers, carries, range).await?;
-        let counters = found.into_iter().filter_map(|definition| match definition {
-            Definition::Group(id, Group { family: Family::Otlp, dimensions, .. }) => {
-                Matcher::all_match(matchers.iter().copied(), &dimensions)
-                    .then_some((id, dimensions))
-            }
-            Definition::Group(..) | Definition::Series(..) => None,
-        });
-        Ok(Vec::from_iter(BTreeMap::from_iter(counters)))
+        let is_selected = |group: &Group| {
+            group.family == Family::Otlp
+                && Matcher::all_match(matchers.iter().copied(), &group.dimensions)
+        };
+        let counters = groups_of(found).into_iter().filter(|(_, group)| is_selected(group));
+        Ok(counters.map(|(id, group)| (id, group.dimensions.clone())).collect())
     }
 
     /// Returns on how many days of the range the tenant's groups have data. Data that no checkpoint
@@ -154,7 +150,7 @@ impl View {
         to_ms: i64,
     ) -> disk::Result<BTreeMap<SeriesId, Labels>> {
         let carries = |matcher: &Matcher, field: &str| matcher.name() == field;
-        let wanted = Wanted { kind: SeriesKind::Series, families: &[], text: "" };
+        let wanted = Wanted { kind: SeriesKind::Series, families: &[], service: None, text: "" };
         let found = self.find(tenant, wanted, matchers, carries, (from_ms, to_ms)).await?;
         let series = found.into_iter().filter_map(|definition| match definition {
             Definition::Series(id, labels) => Some((id, labels)),
@@ -219,7 +215,7 @@ impl View {
                 let range = (day_before_ms, to_ms);
                 of_spans.extend(self.aggregates_to_delete(tenant, matchers, naming, range).await?);
             }
-            let services = aggregated_services(of_spans.values());
+            let services = aggregated_services(of_spans.values().map(Arc::as_ref));
             let mut of_groups = Vec::from_iter(of_spans.into_keys());
             let matchers: Vec<_> = series.iter().collect();
             let counters =
@@ -274,34 +270,18 @@ impl View {
         Ok(found)
     }
 
-    /// Reads the definitions that the dictionary has for these ids.
-    pub(super) async fn read_definitions(
+    /// The service that all matching groups of the head have, if the matchers name one. An external
+    /// label that is called like the label of the service takes its place, and then any may match.
+    pub(super) fn service_in_head<'a>(
         &self,
         tenant: &Tenant,
-        kind: SeriesKind,
-        ids: &[u128],
-    ) -> disk::Result<Vec<Definition>> {
-        let mut found = Vec::new();
-        let mut left = ids;
-        let mut at_once = *DEFINITIONS_PER_READ.start();
-        while let Some(ids) =
-            left.split_off(..at_once.min(left.len())).filter(|ids| !ids.is_empty())
-        {
-            let key = |id: &u128| one(kind.series_ref(*id).key(tenant));
-            let rows = self.scan(family::DICTIONARY, ids.iter().map(key).collect()).await?;
-            let bytes: usize = rows.iter().flatten().map(|(_, value)| value.len()).sum();
-            self.charge(bytes)?;
-            at_once = (DEFINITION_BYTES_PER_READ * ids.len() / bytes.max(1))
-                .clamp(1, *DEFINITIONS_PER_READ.end());
-            for rows in rows {
-                // A series without a definition has expired.
-                let Some((key, value)) = rows.first() else { continue };
-                let (_, definition) = Definition::decode(key, value)
-                    .map_err(|damage| self.damaged(family::DICTIONARY, key, damage))?;
-                found.push(definition);
-            }
-        }
-        Ok(found)
+        matchers: &[&'a Matcher],
+        naming: &Naming,
+    ) -> Option<&'a str> {
+        let service = required_value(matchers, &naming.service)?;
+        let mut fields =
+            self.head.of_tenant(tenant).flat_map(|batch| batch.pending_index.label_fields());
+        (!fields.any(|field| naming.carries(&naming.service, field))).then_some(service)
     }
 
     fn find_in_head(
@@ -316,9 +296,11 @@ impl View {
         let mut previous = None;
         let mut bytes = 0;
         let metric = metric_name(matchers);
+        let ids = |family| GroupId::range_of(tenant, family, wanted.service);
+        let id_ranges = Vec::from_iter(wanted.families.iter().map(ids));
         for head_batch in self.head.of_tenant(tenant) {
             let index = &head_batch.pending_index;
-            let groups = wanted.families.iter().flat_map(|family| index.groups(family));
+            let groups = id_ranges.iter().flat_map(|ids| index.groups_among(ids));
             let series = (wanted.kind == SeriesKind::Series).then(|| index.series(metric));
             for entry in groups.chain(series.into_iter().flatten()) {
                 // The entries for several days of a series follow each other.
@@ -351,20 +333,21 @@ impl View {
         matchers: &[&Matcher],
         carries: impl Fn(&Matcher, &str) -> bool + Send + Sync,
     ) -> disk::Result<Vec<u128>> {
-        let first = parts.iter().map(|part| one(part.row(0))).collect();
-        let directories = self.index_rows(first).await?;
+        if parts.is_empty() {
+            return Ok(Vec::new());
+        }
+        let directories = self.directories(parts).await?;
         let carries = &carries;
         let carried: Vec<_> =
             matchers.iter().map(|matcher| move |field: &str| carries(matcher, field)).collect();
         let mut searches = Vec::new();
-        for (part, rows) in parts.iter().zip(&directories) {
-            let directory = self.index_row(part, rows, crate::index::Directory::decode)?;
+        for (part, directory) in parts.iter().zip(&directories) {
             let conditions: Vec<_> = matchers
                 .iter()
                 .zip(&carried)
                 .map(|(matcher, carries)| Condition { matcher, carries })
                 .collect();
-            searches.extend(Search::new(&directory, &conditions).map(|search| (part, search)));
+            searches.extend(Search::new(directory, &conditions).map(|search| (part, search)));
         }
         let wanted = searches.iter().flat_map(|(part, search)| rows_of(part, search.rows()));
         let rows = self.index_rows(wanted.collect()).await?;
@@ -373,7 +356,7 @@ impl View {
         for (part, search) in &searches {
             let (own_rows, rest) = rows.split_at(search.rows().len());
             rows = rest;
-            let series_refs = search.series_refs(&values(own_rows));
+            let series_refs = search.series_refs(own_rows);
             found.push((*part, series_refs.map_err(|damage| self.damaged_part(part, damage))?));
         }
         let mut ids = Vec::new();
@@ -384,11 +367,7 @@ impl View {
             for (part, found) in found {
                 let (own_rows, rest) = rows.split_at(found.rows().len());
                 rows = rest;
-                ids.extend(
-                    found
-                        .ids(&values(own_rows))
-                        .map_err(|damage| self.damaged_part(part, damage))?,
-                );
+                ids.extend(found.ids(own_rows).map_err(|damage| self.damaged_part(part, damage))?);
             }
             // Most series occur on every day.
             ids.sort_unstable();
@@ -396,43 +375,15 @@ impl View {
         }
         Ok(ids)
     }
-
-    pub(super) async fn index_rows(
-        &self,
-        ranges: Vec<KeyRange>,
-    ) -> disk::Result<Vec<Vec<KeyValue>>> {
-        self.scan(family::INDEX, ranges).await
-    }
-
-    pub(super) fn index_row<T>(
-        &self,
-        part: &PartKey,
-        rows: &[KeyValue],
-        read: impl Fn(&[u8]) -> Result<T, family::Damaged>,
-    ) -> disk::Result<T> {
-        let value = rows.first().map_or(&[][..], |(_, value)| value);
-        read(value).map_err(|damage| self.damaged_part(part, damage))
-    }
-
-    pub(super) fn damaged_part(&self, part: &PartKey, damage: family::Damaged) -> DiskError {
-        self.damaged(family::INDEX, &part.row(0), damage)
-    }
 }
 
 /// The groups among some definitions.
-pub(super) fn groups_of(found: Vec<Definition>) -> BTreeMap<GroupId, Group> {
+pub(super) fn groups_of(found: Vec<Definition>) -> BTreeMap<GroupId, Arc<Group>> {
     let groups = found.into_iter().filter_map(|definition| match definition {
         Definition::Group(id, group) => Some((id, group)),
         Definition::Series(..) => None,
     });
     groups.collect()
-}
-
-/// The one service that the matchers select by its name, or an empty text.
-pub(super) fn service_of<'a>(matchers: &[&'a Matcher], naming: &Naming) -> &'a str {
-    let named =
-        matchers.iter().find(|one| one.name() == naming.service && one.op() == MatchOp::Equal);
-    named.map_or("", |matcher| matcher.value())
 }
 
 /// The sorted services of those groups that are aggregates or members of one.
@@ -445,10 +396,12 @@ fn aggregated_services<'a>(groups: impl Iterator<Item = &'a Group>) -> Vec<Strin
 
 /// The one metric that the matchers select by its name.
 pub(super) fn metric_name<'a>(matchers: &[&'a Matcher]) -> Option<&'a str> {
-    let named = matchers.iter().find(|one| {
-        one.name() == METRIC_NAME && one.op() == MatchOp::Equal && !one.value().is_empty()
-    });
-    named.map(|matcher| matcher.value())
+    required_value(matchers, METRIC_NAME)
+}
+
+fn required_value<'a>(matchers: &[&'a Matcher], label: &str) -> Option<&'a str> {
+    let equal = matchers.iter().filter(|one| one.name() == label && one.op() == MatchOp::Equal);
+    equal.map(|matcher| matcher.value()).find(|value| !value.is_empty())
 }
 
 /// Adds `others` to `found`. The result is sorted and has no duplicates.
@@ -458,13 +411,8 @@ fn merge_ids<T: Ord>(found: &mut Vec<T>, others: Vec<T>) {
     found.dedup();
 }
 
-fn rows_of<'a>(part: &'a PartKey, rows: &'a [u32]) -> impl Iterator<Item = KeyRange> + 'a {
-    rows.iter().map(|row| one(part.row(*row)))
-}
-
-/// Returns the value of each row. A missing row has an empty value, which then fails its checksum.
-fn values(rows: &[Vec<KeyValue>]) -> Vec<&[u8]> {
-    rows.iter().map(|rows| rows.first().map_or(&[][..], |(_, value)| value)).collect()
+fn rows_of<'a>(part: &'a PartKey, rows: &'a [u32]) -> impl Iterator<Item = (&'a PartKey, u32)> {
+    rows.iter().map(move |row| (part, *row))
 }
 
 impl SeriesKind {

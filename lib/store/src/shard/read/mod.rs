@@ -9,6 +9,7 @@ mod dump;
 mod exemplars;
 pub(crate) mod find;
 pub(crate) mod history;
+mod index_rows;
 pub(crate) mod listing;
 mod samples;
 pub(crate) mod windows;

@@ -5,14 +5,16 @@
 use std::sync::Arc;
 
 use tributary_journal::disk;
-use tributary_proto::ShardId;
 
 use crate::family;
 use crate::family::CutoffsByTenant;
 use crate::family::commit::{CheckpointRow, StateRow};
+use crate::metrics::StoreMetrics;
 use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::head::Head;
+use crate::shard::model::index_cache::IndexCache;
 use crate::shard::model::ingested_samples::IngestedSamples;
+use crate::shard::model::options::ShardOptions;
 use crate::shard::model::producers::Producers;
 use crate::shard::model::tombstones::TombstoneSet;
 use crate::shard::model::view::{Layouts, View, damaged_row};
@@ -33,7 +35,8 @@ pub(crate) struct LoadedShard {
 /// Then cutoffs and layouts are taken from it.
 pub(crate) async fn load(
     database: &Database,
-    shard: ShardId,
+    options: &ShardOptions,
+    metrics: Arc<StoreMetrics>,
     dir: Arc<str>,
     memory: Option<&View>,
 ) -> disk::Result<LoadedShard> {
@@ -81,6 +84,7 @@ pub(crate) async fn load(
     let view = View {
         snapshot,
         catalogue: Arc::new(catalogue),
+        index_cache: Arc::new(IndexCache::new(options.index_cache_bytes, metrics)),
         head: Head::default(),
         layouts: Arc::new(layouts),
         layouts_used_ms: Arc::new(layouts_used_ms),
@@ -89,7 +93,7 @@ pub(crate) async fn load(
         producers: Arc::new(producers),
         ingested: Arc::new(ingested),
         applied: written.applied,
-        shard,
+        shard: options.shard,
         dir,
         damage: database.damage.clone(),
         budget: None,

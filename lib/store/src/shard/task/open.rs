@@ -45,7 +45,7 @@ impl Shard {
         metrics: Arc<StoreMetrics>,
         consensus: Arc<dyn Consensus>,
     ) -> (Shard, ShardChannels) {
-        let mut storage = ShardStorage::new(disk, streams, options.shard);
+        let mut storage = ShardStorage::new(disk, streams, options, metrics.clone());
         storage.may_create = may_create;
         let found = storage.find().await;
         let (published, watching) = watch::channel(None);

@@ -7,11 +7,12 @@ use bytes::Bytes;
 use tributary_journal::disk::{self, Disk, DiskError, ErrorKind};
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{MetadataKey, StreamsHandle};
-use tributary_proto::ShardId;
 
 use crate::export::{self, ExportError, Import, Part};
 use crate::family::commit::CheckpointRow;
+use crate::metrics::StoreMetrics;
 use crate::shard::apply::state::ShardState;
+use crate::shard::model::options::ShardOptions;
 use crate::shard::storage::database::Database;
 use crate::shard::storage::load::load;
 use crate::shard::storage::place::Place;
@@ -21,6 +22,8 @@ use crate::shard::writer::Writer as RowWriter;
 pub(crate) struct ShardStorage {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) streams: StreamsHandle,
+    options: ShardOptions,
+    metrics: Arc<StoreMetrics>,
     pub(crate) place: Place,
     /// Whether the next start may use the next folder, since an attempt to switch failed. Until
     /// this is settled, nothing may be acknowledged.
@@ -46,11 +49,18 @@ pub(crate) struct OpenShard {
 
 impl ShardStorage {
     /// Starts with the first folder; `find` looks for the current one.
-    pub(crate) fn new(disk: Arc<dyn Disk>, streams: StreamsHandle, shard: ShardId) -> Self {
-        let place = Place::first(shard);
+    pub(crate) fn new(
+        disk: Arc<dyn Disk>,
+        streams: StreamsHandle,
+        options: ShardOptions,
+        metrics: Arc<StoreMetrics>,
+    ) -> Self {
+        let place = Place::first(options.shard);
         ShardStorage {
             disk,
             streams,
+            options,
+            metrics,
             place,
             is_uncertain: false,
             may_create: false,
@@ -76,7 +86,7 @@ impl ShardStorage {
     async fn open(&self, place: Place) -> disk::Result<OpenShard> {
         let dir: Arc<str> = place.dir().into();
         let database = Database::open(self.disk.clone(), dir.clone()).await?;
-        let loaded = load(&database, place.shard(), dir, None).await?;
+        let loaded = load(&database, &self.options, self.metrics.clone(), dir, None).await?;
         let log =
             ShardLog::open(self.streams.reader().clone(), place, Index(loaded.written.applied))?;
         let writer = Box::new(RowWriter::new(database, &loaded));

@@ -223,8 +223,9 @@ impl ShardService {
         let WriterSlot::Idle(writer) = &mut self.writer else { return Ok(()) };
         writer.database.reopen().await?;
         let dir = self.state.view.dir.clone();
-        let loaded =
-            load(&writer.database, self.options.shard, dir.clone(), Some(&self.state.view)).await?;
+        let metrics = self.metrics.clone();
+        let memory = Some(&self.state.view);
+        let loaded = load(&writer.database, &self.options, metrics, dir.clone(), memory).await?;
         let found = loaded.written;
         if found.id < writer.written.id {
             let reason = format!(
@@ -238,7 +239,8 @@ impl ShardService {
         }
         // The checkpoint may be durable although it seemed to fail. The new snapshot is published
         // only after the head has dropped what it contains, so that no query counts data twice.
-        let View { snapshot, catalogue, .. } = loaded.view;
+        let View { snapshot, catalogue, index_cache, .. } = loaded.view;
+        self.state.view.index_cache = index_cache;
         self.state.set_snapshot(snapshot, catalogue);
         self.state.drop_written(found);
         self.checkpoint = found.position();

@@ -256,7 +256,9 @@ async fn find(
     let mut numbers = BTreeSet::new();
     for (group, history) in found.iter().zip(histories) {
         if history.layouts.values().any(|of_layout| !of_layout.windows.is_empty()) {
-            let Some(number) = known.iter().position(|known| known == group) else {
+            let Some(number) =
+                known.iter().position(|known| (known.0, &known.1) == (group.0, &*group.1))
+            else {
                 return Ok(Err(format!("group {} is unheard of", group.0)));
             };
             numbers.insert(number);

@@ -1,8 +1,11 @@
 //! Index entries that no checkpoint has written yet: groups and series with the days on which they
 //! had data.
 
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
 use tributary_model::codec::Reader;
-use tributary_model::{Family, Group, Labels, METRIC_NAME};
+use tributary_model::{Field, Group, GroupId, Labels, METRIC_NAME};
 
 use crate::family::Day;
 use crate::family::dictionary::{Definition, SeriesRef};
@@ -11,19 +14,24 @@ use crate::shard::model::active_series::ActiveSeriesCache;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PendingIndex {
-    /// In the order of their keys, once the batch is complete.
+    /// In the order of their keys and ids, once the batch is complete.
     entries: Vec<PackedEntry>,
     /// The entries for several days of a series share one definition.
     definitions: Vec<u8>,
     /// The size of the definitions of all entries, which the checkpoint writes into the index of
     /// each day.
     indexed_bytes: usize,
+    /// The names of the dimensions, and of the external labels, that any of its groups has.
+    dimensions: BTreeSet<String>,
+    external_labels: BTreeSet<String>,
+    /// The days on which it has groups.
+    days_of_groups: BTreeSet<Day>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct PackedEntry {
-    /// The [tag](Family::tag) of its family for a group, and the [`key_of`] its metric name for a
-    /// series. So a query looks only at a few of the entries.
+    /// It is [`GROUP_KEY`] for a group, whose id begins with its family and service, and the
+    /// [`key_of`] its metric name for a series. So a query looks only at a few of the entries.
     key: u16,
     series_ref: SeriesRef,
     day: Day,
@@ -54,11 +62,6 @@ impl IndexEntry<'_> {
         text.is_empty() || self.definition.windows(text.len()).any(|part| part == text.as_bytes())
     }
 
-    /// Passes the name of each dimension of a group's entry to `take`.
-    pub(crate) fn dimension_names(&self, take: impl FnMut(&str)) {
-        Group::read_dimension_names(self.definition, take).expect(CHECKED);
-    }
-
     /// Whether the entry of a stored series passes all matchers. If so, `labels` are its labels.
     pub(crate) fn matches(&self, matchers: &[&Matcher], labels: &mut Labels) -> bool {
         labels.decode_over(&mut Reader::new(self.definition)).expect(CHECKED);
@@ -79,10 +82,10 @@ fn metric_name(labels: &[u8]) -> &[u8] {
         .map_or(&[], |(_, value)| value)
 }
 
-/// The keys below this one are the tags of families.
-const FIRST_SERIES_KEY: u16 = 1 << u8::BITS;
+const GROUP_KEY: u16 = 0;
+const FIRST_SERIES_KEY: u16 = 1;
 
-/// A hash of a metric's name that is not the key of any group.
+/// A hash of a metric's name that is not the key of groups.
 fn key_of(metric: &[u8]) -> u16 {
     metric
         .iter()
@@ -107,7 +110,11 @@ impl PendingIndex {
         let (begin, end) = self.push_definitions(definition);
         self.indexed_bytes += days.len() * definition.len();
         let key = match series_ref {
-            SeriesRef::Group(_) => Family::of_encoded(definition).expect(CHECKED).tag().into(),
+            SeriesRef::Group(_) => {
+                self.add_fields(definition);
+                self.days_of_groups.extend(&days);
+                GROUP_KEY
+            }
             SeriesRef::Series(_) => key_of(metric_name(definition)),
         };
         self.entries.extend(days.into_iter().map(|day| PackedEntry {
@@ -123,6 +130,9 @@ impl PendingIndex {
     pub(crate) fn add(&mut self, later: &PendingIndex) {
         let (offset, _) = self.push_definitions(&later.definitions);
         self.indexed_bytes += later.indexed_bytes;
+        self.days_of_groups.extend(&later.days_of_groups);
+        self.dimensions.extend(later.dimensions.iter().cloned());
+        self.external_labels.extend(later.external_labels.iter().cloned());
         self.entries.extend(later.entries.iter().map(|entry| PackedEntry {
             begin: offset + entry.begin,
             end: offset + entry.end,
@@ -133,20 +143,33 @@ impl PendingIndex {
 
     /// Has to follow the last [`insert`](Self::insert). The entries of a series stay together.
     pub(crate) fn sort(&mut self) {
-        self.entries.sort_by_key(|entry| entry.key);
+        self.entries.sort_by_key(|entry| (entry.key, entry.series_ref));
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = IndexEntry<'_>> {
         self.entries.iter().map(|entry| self.unpack(entry))
     }
 
-    /// The entries of a family's groups. For a sum, they are those of all sums.
-    pub(crate) fn groups<'a>(
+    pub(crate) fn has_groups_on(&self, days: &RangeInclusive<Day>) -> bool {
+        self.days_of_groups.range(days.clone()).next().is_some()
+    }
+
+    /// The fields of the dimensions and external labels of all its groups of spans.
+    pub(crate) fn label_fields(&self) -> impl Iterator<Item = Field<'_>> {
+        let dimensions = self.dimensions.iter().map(|name| Field::Dimension(name));
+        dimensions.chain(self.external_labels.iter().map(|name| Field::External(name)))
+    }
+
+    /// The entries of the groups in a [range of ids](GroupId::range_of).
+    pub(crate) fn groups_among<'a>(
         &'a self,
-        family: &Family,
+        ids: &RangeInclusive<GroupId>,
     ) -> impl Iterator<Item = IndexEntry<'a>> + use<'a> {
-        let key = u16::from(family.tag());
-        self.with_keys(key, key)
+        // All groups sort before all series.
+        let [first, last] = [ids.start(), ids.end()].map(|id| SeriesRef::Group(*id));
+        let from = self.entries.partition_point(|entry| entry.series_ref < first);
+        let wanted = self.entries[from..].iter().take_while(move |entry| entry.series_ref <= last);
+        wanted.map(|entry| self.unpack(entry))
     }
 
     /// The entries of stored series. With the name of a metric, most series of other metrics are
@@ -174,6 +197,20 @@ impl PendingIndex {
     /// The memory that the entries take when a checkpoint writes them.
     pub(crate) fn bytes(&self) -> usize {
         self.entries.len() * size_of::<PackedEntry>() + self.indexed_bytes
+    }
+
+    fn add_fields(&mut self, group: &[u8]) {
+        let read = Group::read_label_fields(group, |field| {
+            let (names, name) = match field {
+                Field::Dimension(name) => (&mut self.dimensions, name),
+                Field::External(name) => (&mut self.external_labels, name),
+                _ => return,
+            };
+            if !names.contains(name) {
+                names.insert(name.to_owned());
+            }
+        });
+        read.expect(CHECKED);
     }
 
     /// Returns where the bytes begin and end.

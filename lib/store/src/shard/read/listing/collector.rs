@@ -98,9 +98,9 @@ impl<'a> Collector<'a> {
         let (family, mut labels) = match (self.request.data, definition) {
             (ListedData::SpanMetrics { naming, .. }, Definition::Group(_, group)) => {
                 let labels = naming.labels(&group);
-                (Some(group.family), labels)
+                (Some(group.family.clone()), labels)
             }
-            (_, Definition::Group(_, group)) => (None, group.dimensions),
+            (_, Definition::Group(_, group)) => (None, group.dimensions.clone()),
             (_, Definition::Series(_, labels)) => (None, labels),
         };
         let derived = self.derived_labels(family);

@@ -24,7 +24,7 @@ use std::ops::RangeInclusive;
 
 use tokio::task::yield_now;
 use tributary_journal::disk;
-use tributary_model::{Family, METRIC_NAME};
+use tributary_model::{Family, GroupId, METRIC_NAME};
 
 use self::collector::Collector;
 use self::part::PartListing;
@@ -33,7 +33,6 @@ use self::request::{ListedData, ListingRequest};
 use super::find::metric_name;
 use crate::family::Day;
 use crate::family::index::PartKey;
-use crate::index::Directory;
 use crate::listing::Listing;
 use crate::matcher::{MatchOp, Matcher};
 use crate::shard::model::head::IndexEntry;
@@ -104,8 +103,11 @@ impl<'a> Collector<'a> {
     }
 
     fn pending_entries(&mut self, days: &RangeInclusive<Day>) -> Vec<IndexEntry<'a>> {
+        let mut service = None;
         let families = match self.request.data {
-            ListedData::SpanMetrics { .. } => {
+            ListedData::SpanMetrics { naming, .. } => {
+                service =
+                    self.view.service_in_head(self.request.tenant, self.request.matchers, naming);
                 let mut families = Vec::from(Family::BUILT_IN);
                 families.retain(|family| !self.derived_labels(Some(family.clone())).is_empty());
                 // One sum stands for all of them.
@@ -117,11 +119,13 @@ impl<'a> Collector<'a> {
         };
         let view = self.view;
         let is_in_range = |entry: &IndexEntry<'_>| days.contains(&entry.day);
+        let ids = |family| GroupId::range_of(self.request.tenant, family, service);
+        let id_ranges = Vec::from_iter(families.iter().map(ids));
         let mut entries = Vec::new();
         for head_batch in view.head.of_tenant(self.request.tenant) {
             let index = &head_batch.pending_index;
-            for family in &families {
-                entries.extend(index.groups(family).filter(is_in_range));
+            for ids in &id_ranges {
+                entries.extend(index.groups_among(ids).filter(is_in_range));
             }
             if matches!(self.request.data, ListedData::StoredSeries) {
                 let metric = metric_name(self.request.matchers);
@@ -134,13 +138,7 @@ impl<'a> Collector<'a> {
     /// Each step reads the rows of all these parts in one scan.
     async fn add_parts(&mut self, keys: &[PartKey], needed: &mut NeededIds) -> disk::Result<()> {
         let view = self.view;
-        let wanted = keys.iter().map(|key| (key, BTreeSet::from([0]))).collect();
-        let first_rows = PartRows::read(view, wanted).await?;
-        let mut directories = Vec::new();
-        for (key, rows) in keys.iter().zip(first_rows) {
-            let directory = Directory::decode(rows.row(0));
-            directories.push(directory.map_err(|damage| view.damaged_part(key, damage))?);
-        }
+        let directories = view.directories(keys).await?;
         let mut parts = Vec::new();
         for (key, directory) in keys.iter().zip(&directories) {
             parts.extend(PartListing::new(key, directory, self));

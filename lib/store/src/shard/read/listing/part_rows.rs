@@ -6,7 +6,6 @@ use bytes::Bytes;
 use tributary_journal::disk;
 
 use crate::family::index::PartKey;
-use crate::family::one;
 use crate::shard::model::view::View;
 
 /// Some rows of one index part, by their numbers.
@@ -18,20 +17,19 @@ impl PartRows {
         view: &View,
         wanted: Vec<(&PartKey, BTreeSet<u32>)>,
     ) -> disk::Result<Vec<Self>> {
-        let mut ranges = Vec::new();
+        let mut rows = Vec::new();
         for (part, numbers) in &wanted {
-            ranges.extend(numbers.iter().map(|number| one(part.row(*number))));
+            rows.extend(numbers.iter().map(|number| (*part, *number)));
         }
-        let mut found = view.index_rows(ranges).await?.into_iter();
+        let mut found = view.index_rows(rows).await?.into_iter();
         let of_part = |(_, numbers): (&PartKey, BTreeSet<u32>)| {
-            let rows = numbers.into_iter().zip(found.by_ref());
-            PartRows(rows.filter_map(|(number, mut rows)| Some((number, rows.pop()?.1))).collect())
+            PartRows(numbers.into_iter().zip(found.by_ref()).collect())
         };
         Ok(wanted.into_iter().map(of_part).collect())
     }
 
-    /// A missing row has an empty value, which then fails its checksum.
-    pub(super) fn row(&self, number: u32) -> &[u8] {
+    /// A row that was not read has an empty value, which then fails its checksum.
+    fn row(&self, number: u32) -> &[u8] {
         self.0.get(&number).map_or(&[][..], |value| &value[..])
     }
 
