@@ -30,9 +30,9 @@ pub struct Exemplar {
     pub ids: SpanIds,
 }
 
-/// The exemplars of one group: one for each minute, by the minute's end.
+/// The exemplars of one group: one for each minute, in ascending order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Exemplars(BTreeMap<i64, Exemplar>);
+pub struct Exemplars(Vec<Exemplar>);
 
 pub type ExemplarsByGroup = BTreeMap<Tenant, BTreeMap<GroupId, Exemplars>>;
 
@@ -62,22 +62,40 @@ impl Exemplar {
 
 impl Exemplars {
     pub fn add(&mut self, exemplar: Exemplar) {
-        let slowest = self.0.entry(exemplar.minute_ms()).or_insert(exemplar);
-        *slowest = exemplar.max(*slowest);
+        let minute_ms = exemplar.minute_ms();
+        if self.0.last().is_none_or(|last| last.minute_ms() < minute_ms) {
+            return self.0.push(exemplar);
+        }
+        match self.0.binary_search_by_key(&minute_ms, Exemplar::minute_ms) {
+            Ok(at) => self.0[at] = exemplar.max(self.0[at]),
+            Err(at) => self.0.insert(at, exemplar),
+        }
     }
 
     pub fn merge(&mut self, other: &Exemplars) {
-        other.0.values().for_each(|exemplar| self.add(*exemplar));
+        let ends = self.0.last().zip(other.0.first());
+        let is_later = ends.is_none_or(|(last, first)| last.minute_ms() < first.minute_ms());
+        self.0.extend_from_slice(&other.0);
+        if !is_later {
+            self.0.sort_by_key(Exemplar::minute_ms);
+            self.0.dedup_by(|later, earlier| {
+                let has_same_minute = later.minute_ms() == earlier.minute_ms();
+                if has_same_minute {
+                    *earlier = (*earlier).max(*later);
+                }
+                has_same_minute
+            });
+        }
     }
 
     /// Removes the minutes for whose end `keep` returns false.
     pub fn retain(&mut self, mut keep: impl FnMut(i64) -> bool) {
-        self.0.retain(|minute_ms, _| keep(*minute_ms));
+        self.0.retain(|exemplar| keep(exemplar.minute_ms()));
     }
 
     /// All exemplars in ascending order, each with the end of its minute.
     pub fn iter(&self) -> impl Iterator<Item = (i64, &Exemplar)> {
-        self.0.iter().map(|(minute_ms, exemplar)| (*minute_ms, exemplar))
+        self.0.iter().map(|exemplar| (exemplar.minute_ms(), exemplar))
     }
 
     pub fn len(&self) -> usize {
@@ -91,7 +109,7 @@ impl Exemplars {
     pub fn encode(&self, w: &mut Writer) {
         w.varint_u64(self.0.len() as u64);
         let mut before_ms = 0i64;
-        for exemplar in self.0.values() {
+        for exemplar in &self.0 {
             w.signed(exemplar.end_ms.wrapping_sub(before_ms));
             before_ms = exemplar.end_ms;
             w.varint_u64(exemplar.duration_ns);
@@ -101,18 +119,19 @@ impl Exemplars {
     }
 
     pub fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let mut exemplars = Exemplars::default();
+        let count = r.varint()?;
+        let room = r.left() / size_of::<SpanIds>();
+        let mut exemplars = Exemplars(Vec::with_capacity(room.min(count as usize)));
         let mut end_ms = 0i64;
-        for _ in 0..r.varint()? {
+        for _ in 0..count {
             end_ms = end_ms.wrapping_add(r.signed()?);
             let duration_ns = r.varint()?;
             let ids = SpanIds { trace: r.fixed()?, span: r.fixed()? };
             let exemplar = Exemplar { duration_ns, end_ms, ids };
-            let last = exemplars.0.last_key_value();
-            if last.is_some_and(|(minute_ms, _)| *minute_ms >= exemplar.minute_ms()) {
+            if exemplars.0.last().is_some_and(|last| last.minute_ms() >= exemplar.minute_ms()) {
                 return Err(DecodeError::Bad("exemplars: order"));
             }
-            exemplars.0.insert(exemplar.minute_ms(), exemplar);
+            exemplars.0.push(exemplar);
         }
         Ok(exemplars)
     }

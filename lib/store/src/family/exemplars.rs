@@ -1,9 +1,10 @@
 //! Exemplars: a row for each hour of a group. Keys begin with the day, as whole days expire at
-//! once.
+//! once, and go on with the hour, as most reads are for many groups and the last hour.
 
+use tributary_journal::disk::KeyRange;
 use tributary_model::{Exemplars, GroupId, Tenant};
 
-use super::{DAY, Damaged, HOUR, KeyReader, KeyWriter};
+use super::{DAY, Damaged, HOUR, KeyReader, KeyWriter, all_of};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ExemplarKey {
@@ -29,14 +30,25 @@ impl ExemplarKey {
     }
 
     pub(crate) fn prefix(&self) -> KeyWriter {
-        Self::of_day(&self.tenant, self.day_ms()).u128(self.group.0).time(self.hour_ms)
+        Self::of_day(&self.tenant, self.day_ms()).time(self.hour_ms).u128(self.group.0)
+    }
+
+    /// The range of all rows of this group and hour.
+    pub(crate) fn rows(&self) -> KeyRange {
+        all_of(self.prefix().done())
+    }
+
+    /// The starts of the hours of a day, which is given by its own start.
+    pub(crate) fn hours_of(day_ms: i64) -> impl Iterator<Item = i64> {
+        let starts = std::iter::successors(Some(day_ms), |hour_ms| Some(HOUR.end(*hour_ms)));
+        starts.take_while(move |hour_ms| *hour_ms < DAY.end(day_ms))
     }
 
     pub(crate) fn decode(row: &[u8]) -> Option<Self> {
         let (tenant, mut r) = KeyReader::tenant(row)?;
         r.time()?;
-        let group = GroupId(r.u128()?);
-        Some(ExemplarKey { tenant, group, hour_ms: r.time()? })
+        let hour_ms = r.time()?;
+        Some(ExemplarKey { tenant, hour_ms, group: GroupId(r.u128()?) })
     }
 }
 
@@ -72,7 +84,7 @@ mod tests {
     }
 
     const PINNED: [&str; 2] = [
-        "73686f70008000000000000000000000000000000000000000000000078000000004ef6d800000000000000009",
+        "73686f700080000000000000008000000004ef6d80000000000000000000000000000000070000000000000009",
         "01010aac02010101010101010101010101010101010202020202020202a32ffd6e",
     ];
 }

@@ -11,7 +11,7 @@
 //! | totals | as in blocks; or tenant, group, month, layout | the sum of a partition, and the summaries of each raw block; the sum of a month |
 //! | rollups | as in blocks | the deltas of a time partition in wider windows, after those in blocks have expired |
 //! | samples | tenant, month, series, partition, version | the samples of a time partition |
-//! | exemplars | tenant, day, group, hour, version | the slowest span of each minute |
+//! | exemplars | tenant, day, hour, group, version | the slowest span of each minute |
 //!
 //! A row's **version** tells which checkpoint wrote it, and orders the rows of one partition. Their
 //! deltas are summed when they are read, so late data is written as a new row without reading the

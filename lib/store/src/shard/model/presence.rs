@@ -1,7 +1,7 @@
 //! Finds the groups and series that have no retained data any more, so that they can be removed.
 
 use tributary_journal::disk::{self, ColumnFamilyId, KeyRange, Snapshot};
-use tributary_model::Tenant;
+use tributary_model::{GroupId, Tenant};
 
 use crate::family::dictionary::SeriesRef;
 use crate::family::exemplars::ExemplarKey;
@@ -56,8 +56,12 @@ impl<'a> DataPresence<'a> {
         let days = self.catalogue.days_of_exemplars.iter();
         let is_retained = |day_ms: i64| DAY.end(day_ms) > cutoffs.exemplars_ms;
         for (_, day_ms) in days.filter(|(of, day_ms)| of == tenant && is_retained(*day_ms)) {
-            let rows = |id| all_of(ExemplarKey::of_day(tenant, *day_ms).u128(id).done());
-            series_refs = self.without_rows(family::EXEMPLARS, series_refs, is_group, rows).await?;
+            for hour_ms in ExemplarKey::hours_of(*day_ms) {
+                let rows =
+                    |id| ExemplarKey { tenant: tenant.clone(), hour_ms, group: GroupId(id) }.rows();
+                series_refs =
+                    self.without_rows(family::EXEMPLARS, series_refs, is_group, rows).await?;
+            }
         }
         Ok(series_refs)
     }
@@ -94,7 +98,7 @@ impl<'a> DataPresence<'a> {
 }
 
 fn of_group(tenant: &Tenant, id: u128) -> family::KeyWriter {
-    MonthKey::of_group(tenant, tributary_model::GroupId(id))
+    MonthKey::of_group(tenant, GroupId(id))
 }
 
 fn is_group(series_ref: &SeriesRef) -> bool {

@@ -26,33 +26,36 @@ impl View {
         }
         let tombstones = groups.iter().map(|id| self.deletes.of(tenant, SeriesRef::Group(*id)));
         let tombstones: Vec<_> = tombstones.collect();
-        let first_ms = HOUR.start(from_ms.saturating_add(1));
         let days =
             self.catalogue.days_of_exemplars.iter().filter(|(of, day_ms)| {
                 of == tenant && *day_ms < to_ms && DAY.end(*day_ms) > from_ms
             });
         for (_, day_ms) in days {
-            let of_group = |id: &GroupId| ExemplarKey::of_day(tenant, *day_ms).u128(id.0);
-            let hours = groups
-                .iter()
-                .map(|id| (of_group(id).time(first_ms).done(), of_group(id).time(to_ms).done()));
-            let scanned = self.snapshot.scan(family::EXEMPLARS, hours.collect()).await?;
-            for ((history, tombstones), rows) in histories.iter_mut().zip(&tombstones).zip(&scanned)
+            let hours = ExemplarKey::hours_of(*day_ms);
+            let mut ranges = Vec::new();
+            for hour_ms in hours.filter(|hour_ms| *hour_ms < to_ms && HOUR.end(*hour_ms) > from_ms)
             {
+                let key = |group| ExemplarKey { tenant: tenant.clone(), hour_ms, group };
+                ranges.extend(groups.iter().map(|group| key(*group).rows()));
+            }
+            let scanned = self.scan(family::EXEMPLARS, ranges).await?;
+            for (at, rows) in (0..groups.len()).cycle().zip(&scanned) {
                 for (key, value) in rows {
                     let mut more = exemplars::decode(value)
                         .map_err(|damage| self.damaged(family::EXEMPLARS, key, damage))?;
-                    tombstones.hide_exemplars(WriteVersion::in_row(key), &mut more);
-                    history.merge(&more);
+                    tombstones[at].hide_exemplars(WriteVersion::in_row(key), &mut more);
+                    histories[at].merge(&more);
                 }
             }
         }
-        for ((history, id), tombstones) in histories.iter_mut().zip(groups).zip(&tombstones) {
-            for (entry, head_batch) in self.head.by_entry(tenant) {
+        for (entry, head_batch) in self.head.by_entry(tenant) {
+            for ((history, id), tombstones) in histories.iter_mut().zip(groups).zip(&tombstones) {
                 let Some(mut more) = head_batch.exemplars.get(id).cloned() else { continue };
                 tombstones.hide_exemplars(WriteVersion::Entry(entry), &mut more);
                 history.merge(&more);
             }
+        }
+        for history in &mut histories {
             history.retain(|minute_ms| from_ms < minute_ms && minute_ms <= to_ms);
         }
         Ok(histories)

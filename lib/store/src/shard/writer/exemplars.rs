@@ -7,9 +7,9 @@ use tributary_journal::disk::Batch;
 use tributary_model::{Exemplars, Tenant};
 
 use super::Writer;
+use crate::family;
 use crate::family::dictionary::SeriesRef;
 use crate::family::exemplars::{self, ExemplarKey};
-use crate::family::{self, all_of};
 use crate::shard::model::checkpoint::CheckpointInput;
 use crate::shard::model::error::ShardError;
 use crate::shard::model::tombstones::WriteVersion;
@@ -30,8 +30,7 @@ impl Writer {
         for tenant in input.head.tenants() {
             let new_exemplars: Vec<_> = by_hour(input, tenant).into_iter().collect();
             for new_exemplars in new_exemplars.chunks(ROWS_PER_READ) {
-                let rows =
-                    new_exemplars.iter().map(|(key, _)| all_of(key.prefix().done())).collect();
+                let rows = new_exemplars.iter().map(|(key, _)| key.rows()).collect();
                 let rows = self.database.snapshot().scan(family::EXEMPLARS, rows).await?;
                 for ((key, exemplars), rows) in new_exemplars.iter().zip(rows) {
                     let mut exemplars = exemplars.clone();

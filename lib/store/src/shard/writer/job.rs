@@ -85,7 +85,7 @@ pub(super) enum PurgeTarget {
     RecentRows(RecentRows),
     MonthOfBlocks(Tier, i64),
     MonthOfSamples(i64),
-    DayOfExemplars(i64),
+    HourOfExemplars(i64),
 }
 
 /// Identifies a job, regardless of its progress.

@@ -7,8 +7,8 @@
 
 use tokio::task::yield_now;
 use tributary_journal::disk::{Batch, ColumnFamilyId, KeyRange, KeyValue};
-use tributary_model::Tenant;
 use tributary_model::codec::DecodeError;
+use tributary_model::{GroupId, Tenant};
 
 use super::Writer;
 use crate::family::blocks::summary::{delete_block, put_block};
@@ -19,7 +19,7 @@ use crate::family::exemplars::{self, ExemplarKey};
 use crate::family::recent::{Kind, RecentRows};
 use crate::family::samples::{self, SampleKey};
 use crate::family::tombstone::Tombstone;
-use crate::family::{self, DAY, Damaged, Tier, TimePartition, all_of};
+use crate::family::{self, Damaged, HOUR, Tier, TimePartition, all_of};
 use crate::shard::model::error::ShardError;
 use crate::shard::model::tombstones::{SeriesTombstones, WriteVersion};
 use crate::shard::writer::job::{PurgeJob, PurgeTarget};
@@ -38,8 +38,10 @@ impl Writer {
             month_ms < delete.range.to_ms
                 && TimePartition::Month.end(month_ms) > delete.range.from_ms
         };
-        let overlaps_day =
-            |day_ms: i64| day_ms < delete.range.to_ms && DAY.end(day_ms) > delete.range.from_ms;
+        // An exemplar is stored under the end of its minute.
+        let overlaps_hour = |hour_ms: i64| {
+            hour_ms <= delete.range.to_ms && HOUR.end(hour_ms) > delete.range.from_ms
+        };
         let recent_rows =
             self.catalogue.recent_rows_before(&delete.tenant, delete.range.to_ms).cloned();
         let months_of_blocks = self.catalogue.months.iter();
@@ -51,14 +53,16 @@ impl Writer {
             .filter(|(tenant, month_ms)| *tenant == delete.tenant && overlaps_month(*month_ms))
             .map(|(_, month_ms)| PurgeTarget::MonthOfSamples(*month_ms));
         let days_of_exemplars = self.catalogue.days_of_exemplars.iter();
-        let days_of_exemplars = days_of_exemplars
-            .filter(|(tenant, day_ms)| *tenant == delete.tenant && overlaps_day(*day_ms))
-            .map(|(_, day_ms)| PurgeTarget::DayOfExemplars(*day_ms));
+        let hours_of_exemplars = days_of_exemplars
+            .filter(|(tenant, _)| *tenant == delete.tenant)
+            .flat_map(|(_, day_ms)| ExemplarKey::hours_of(*day_ms))
+            .filter(|hour_ms| overlaps_hour(*hour_ms))
+            .map(PurgeTarget::HourOfExemplars);
         let targets = recent_rows
             .map(PurgeTarget::RecentRows)
             .chain(months_of_blocks)
             .chain(months_of_samples)
-            .chain(days_of_exemplars)
+            .chain(hours_of_exemplars)
             .collect();
         Some(PurgeJob { tombstone, targets, purged: 0 })
     }
@@ -139,7 +143,7 @@ impl Writer {
                     None => {}
                 }
             }
-            PurgeTarget::DayOfExemplars(_) => {
+            PurgeTarget::HourOfExemplars(_) => {
                 let mut exemplars = exemplars::decode(value)?;
                 if tombstones.hide_exemplars(version, &mut exemplars) {
                     if exemplars.is_empty() {
@@ -170,7 +174,7 @@ impl PurgeTarget {
             PurgeTarget::RecentRows(_) => family::RECENT,
             PurgeTarget::MonthOfBlocks(tier, _) => tier.family(),
             PurgeTarget::MonthOfSamples(_) => family::SAMPLES,
-            PurgeTarget::DayOfExemplars(_) => family::EXEMPLARS,
+            PurgeTarget::HourOfExemplars(_) => family::EXEMPLARS,
         }
     }
 
@@ -189,7 +193,7 @@ impl PurgeTarget {
                 .collect(),
             PurgeTarget::RecentRows(_)
             | PurgeTarget::MonthOfBlocks(..)
-            | PurgeTarget::DayOfExemplars(_) => groups
+            | PurgeTarget::HourOfExemplars(_) => groups
                 .iter()
                 .skip(purged)
                 .take(SERIES_PER_STEP)
@@ -209,8 +213,9 @@ impl PurgeTarget {
             PurgeTarget::MonthOfSamples(month_ms) => {
                 SampleKey::of_month(tenant, *month_ms).u128(series_ref.id())
             }
-            PurgeTarget::DayOfExemplars(day_ms) => {
-                ExemplarKey::of_day(tenant, *day_ms).u128(series_ref.id())
+            PurgeTarget::HourOfExemplars(hour_ms) => {
+                let group = GroupId(series_ref.id());
+                ExemplarKey { tenant: tenant.clone(), hour_ms: *hour_ms, group }.prefix()
             }
         };
         all_of(key_prefix.done())
