@@ -6,6 +6,7 @@
 use tributary_model::codec::{DecodeError, Reader};
 use tributary_model::{Delta, Deltas, Layout, WindowEnd};
 
+use super::with_sums::{WITH_SUMS_V8, has_sums};
 use super::{BLOCK_V6, BlockReader, MAX_WINDOWS, Wanted, Windows, is_plain, write};
 use crate::family::totals::CounterSum;
 use crate::family::{self, Damaged, RetentionCutoffs};
@@ -86,6 +87,16 @@ impl Block {
         if is_plain(value) {
             let visible = family::open(BLOCK_V6, value, |r| windows(r, width_ms, MAX_WINDOWS))?;
             return Ok(Block { visible, hidden: Windows::default() });
+        }
+        if has_sums(value) {
+            return family::open(WITH_SUMS_V8, value, |r| {
+                r.varint()?;
+                r.bytes()?;
+                Ok(Block {
+                    visible: windows(r, width_ms, MAX_WINDOWS)?,
+                    hidden: Windows::default(),
+                })
+            });
         }
         family::open(WITH_HIDDEN_V7, value, |r| {
             r.varint()?;

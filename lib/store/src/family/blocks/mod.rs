@@ -17,6 +17,7 @@ mod reader;
 pub(crate) mod summary;
 mod sums;
 mod windows;
+pub(crate) mod with_sums;
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::{Delta, GroupId, Layout, LayoutId, Tenant, WindowEnd};

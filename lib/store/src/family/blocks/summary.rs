@@ -15,6 +15,7 @@
 //! it. A summary by five minutes that would save little is only a reference to its block.
 
 use tributary_journal::disk::Batch;
+use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::{Delta, Layout, Tenant, WindowEnd};
 
 use super::{Block, BlockKey, BlockReader, Wanted, rows, write};
@@ -96,22 +97,32 @@ pub(crate) fn each_sum(
     value: &[u8],
     layout: &Layout,
     wanted: Wanted<'_>,
-    mut take: impl FnMut(WindowEnd, WindowEnd, &Delta),
+    take: impl FnMut(WindowEnd, WindowEnd, &Delta),
 ) -> Result<usize, Damaged> {
+    family::open(SUMS_V1, value, |r| read_sums(reader, r, layout, wanted, take))
+}
+
+/// The same for a summary without its envelope.
+#[inline]
+pub(super) fn read_sums(
+    reader: &mut BlockReader,
+    r: &mut Reader<'_>,
+    layout: &Layout,
+    wanted: Wanted<'_>,
+    mut take: impl FnMut(WindowEnd, WindowEnd, &Delta),
+) -> Result<usize, DecodeError> {
     let width_ms = Tier::Raw.width_ms(layout);
-    family::open(SUMS_V1, value, |r| {
-        let sums = rows(r, MAX_WINDOWS)?;
-        let distances = column::read(r, sums)?;
-        reader.read(r, (layout, width_ms), MAX_WINDOWS, wanted, |row, last, delta| {
-            let distance = distances.get(row).copied().unwrap_or(0) as i64;
-            take(WindowEnd(last.0.wrapping_sub(distance.wrapping_mul(width_ms))), last, delta);
-        })
+    let sums = rows(r, MAX_WINDOWS)?;
+    let distances = column::read(r, sums)?;
+    reader.read(r, (layout, width_ms), MAX_WINDOWS, wanted, |row, last, delta| {
+        let distance = distances.get(row).copied().unwrap_or(0) as i64;
+        take(WindowEnd(last.0.wrapping_sub(distance.wrapping_mul(width_ms))), last, delta);
     })
 }
 
 /// The sum of consecutive windows.
 #[derive(Debug, PartialEq, Eq)]
-struct IntervalSum {
+pub(super) struct IntervalSum {
     /// The ends of the first and the last window with spans. If none has spans, both are the end of
     /// the first window.
     first: WindowEnd,
@@ -137,7 +148,7 @@ fn summaries(block: &Block, layout: &Layout) -> [(Resolution, Vec<u8>); 2] {
 
 /// Adds up windows, or finer sums, by interval. An interval gets several sums if one would
 /// overflow.
-fn add_up<'a>(
+pub(super) fn add_up<'a>(
     parts: impl Iterator<Item = (WindowEnd, WindowEnd, &'a Delta)>,
     resolution: Resolution,
 ) -> Vec<IntervalSum> {
@@ -185,13 +196,15 @@ fn narrowed(total: &CounterSum) -> Delta {
 }
 
 fn encode(sums: &[IntervalSum], layout: &Layout) -> Vec<u8> {
+    family::seal(SUMS_V1, |w| write_sums(sums, layout, w))
+}
+
+pub(super) fn write_sums(sums: &[IntervalSum], layout: &Layout, w: &mut Writer) {
     let width_ms = Tier::Raw.width_ms(layout);
     let distance = |sum: &IntervalSum| ((sum.last.0 - sum.first.0) / width_ms) as u64;
-    family::seal(SUMS_V1, |w| {
-        w.varint(sums.len() as u64);
-        column::write(&Vec::from_iter(sums.iter().map(distance)), w);
-        write(sums.iter().map(|sum| (sum.last, &sum.delta)), layout, width_ms, w);
-    })
+    w.varint(sums.len() as u64);
+    column::write(&Vec::from_iter(sums.iter().map(distance)), w);
+    write(sums.iter().map(|sum| (sum.last, &sum.delta)), layout, width_ms, w);
 }
 
 fn with_tag(tenant: &Tenant, row: &[u8], tag: u8) -> Vec<u8> {

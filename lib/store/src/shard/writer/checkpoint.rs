@@ -12,13 +12,14 @@ use tributary_model::{GroupId, Layout, LayoutId, Point, SeriesId, Tenant, keep_f
 
 use super::Writer;
 use crate::family::blocks::Block;
+use crate::family::blocks::with_sums::encode_recent;
 use crate::family::commit::{CheckpointRow, StateRow, row_version};
 use crate::family::dictionary::{Definition, SeriesRef};
 use crate::family::index::PartKey;
 use crate::family::recent::{Kind, RecentRows};
 use crate::family::samples::{self, Points};
 use crate::family::tombstone::Tombstone;
-use crate::family::{self, OF_SAMPLES, Tier, TimePartition};
+use crate::family::{self, OF_SAMPLES, TimePartition};
 use crate::shard::model::catalogue::PartSummary;
 use crate::shard::model::checkpoint::{CheckpointInput, WrittenCheckpoint};
 use crate::shard::model::error::ShardError;
@@ -35,6 +36,7 @@ impl Writer {
         let row =
             CheckpointRow { id: self.written.id + 1, applied: input.applied, leader: input.leader };
         let mut output = CheckpointBatch::of(row.id, input.deletes.clone());
+        let expires_series = input.deletes.fresh().any(|tombstone| tombstone.is_expired_series);
         self.expire_series(&input, &mut output.batch).await?;
         for tenant in input.head.tenants() {
             output.add_tenant(tenant, &input.head);
@@ -95,6 +97,9 @@ impl Writer {
             run_count.last_end_ms = run_count.last_end_ms.max(last_end_ms);
             run_count.commits = run_count.commits.saturating_add(1);
             run_count.last = row.id;
+        }
+        if expires_series {
+            catalogue.last_expiry = row.id;
         }
         catalogue.parts.extend(output.parts);
         catalogue.days_of_exemplars.extend(days);
@@ -209,11 +214,10 @@ impl CheckpointBatch {
         block: &Block,
     ) {
         let partition = TimePartition::of(layout);
-        let width_ms = Tier::Raw.width_ms(layout);
         let mut put = |partition_ms, block: &Block| {
             let recent =
                 RecentRows { tenant: tenant.clone(), partition_ms, kind: Kind::Deltas(id) };
-            self.put(recent, SeriesRef::Group(group), block.encode(layout, width_ms));
+            self.put(recent, SeriesRef::Group(group), encode_recent(block, layout));
         };
         let starts = [block.first(), block.last()].map(|end| end.map(|end| partition.start(end.0)));
         match starts {

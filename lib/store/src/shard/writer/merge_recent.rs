@@ -11,6 +11,7 @@ use tributary_model::{GroupId, Layout, SeriesId, WindowEnd};
 use super::Writer;
 use super::merge::{MergePolicy, add_to_partition, first_to_merge, merge_blocks};
 use super::series_rows::{SeriesRows, next_series};
+use crate::family::blocks::with_sums::encode_recent;
 use crate::family::blocks::{self, Block, BlockKey};
 use crate::family::dictionary::SeriesRef;
 use crate::family::recent::{Kind, RecentRows};
@@ -245,7 +246,7 @@ impl Writer {
                 self.deletes.of(&job.recent.tenant, SeriesRef::Group(GroupId(id_of(&prefix))));
             if merged.len() > 1 {
                 let block = merge_blocks(merged, layout, &tombstones, width_ms)?;
-                let row = (!block.is_empty()).then(|| block.encode(layout, width_ms));
+                let row = (!block.is_empty()).then(|| encode_recent(&block, layout));
                 self.replace(batch, &prefix, merged, row);
                 yield_now().await;
             }

@@ -12,6 +12,7 @@ use tributary_model::{GroupId, Tenant};
 
 use super::Writer;
 use crate::family::blocks::summary::{delete_block, put_block};
+use crate::family::blocks::with_sums::encode_recent;
 use crate::family::blocks::{Block, BlockKey};
 use crate::family::commit::StateRow;
 use crate::family::dictionary::SeriesRef;
@@ -125,11 +126,9 @@ impl Writer {
             PurgeTarget::RecentRows(RecentRows { tenant, kind: Kind::Deltas(layout), .. }) => {
                 match purged(tenant, *layout, Tier::Raw)? {
                     Some((block, _)) if block.is_empty() => batch.delete(family, key.to_vec()),
-                    Some((block, layout)) => batch.put(
-                        family,
-                        key.to_vec(),
-                        block.encode(layout, Tier::Raw.width_ms(layout)),
-                    ),
+                    Some((block, layout)) => {
+                        batch.put(family, key.to_vec(), encode_recent(&block, layout));
+                    }
                     None => {}
                 }
             }

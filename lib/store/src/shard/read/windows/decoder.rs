@@ -12,6 +12,7 @@ use super::sink::Sink;
 use super::visitor::WindowVisitor;
 use crate::delete::TimeRange;
 use crate::family::blocks::summary::{Resolution, each_sum};
+use crate::family::blocks::with_sums::{each_window_or_sum, has_sums};
 use crate::family::blocks::{self, Block, BlockReader, KeySuffix, Wanted};
 use crate::family::totals::{CounterSum, MonthKey};
 use crate::family::{DAY, Damaged, Tier, TimePartition};
@@ -132,6 +133,13 @@ impl<'a, V: WindowVisitor> Decoder<'a, V> {
             each_sum(&mut self.reader, value, layout, wanted, |first, last, delta| {
                 sink.add(first, last, delta);
             })?
+        } else if group.tombstones.is_empty() && has_sums(value) {
+            let may_add_up = |first, last| self.plan.may_add_up(first, last);
+            let take = |first, last, delta: &Delta| sink.add(first, last, delta);
+            let passed =
+                each_window_or_sum(&mut self.reader, value, layout, wanted, may_add_up, take)?;
+            self.counts.hour_sums += passed.sums as u64;
+            passed.windows
         } else if group.tombstones.is_empty() && blocks::is_plain(value) {
             self.reader.each_window(value, (layout, width_ms), wanted, |end, delta| {
                 sink.add(end, end, delta);

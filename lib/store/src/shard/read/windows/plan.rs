@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use tributary_model::{GroupId, Tenant};
+use tributary_model::{GroupId, Tenant, WindowEnd};
 
 use super::read_range::{ReadRange, WindowRequest};
 use super::resolutions::Resolutions;
@@ -139,6 +139,17 @@ impl<'a> ReadPlan<'a> {
             starts.end = starts.end.min(partition.end(partition.start(range.to_ms)));
         }
         starts
+    }
+
+    /// Whether a group's windows from `first` to `last` may be passed as one sum.
+    pub(super) fn may_add_up(&self, first: WindowEnd, last: WindowEnd) -> bool {
+        let Some(cuts_ms) = self.request.cuts_ms else { return false };
+        let separates = |cut_ms: &i64| (first.0..last.0).contains(cut_ms);
+        let next_cut = cuts_ms.get(cuts_ms.partition_point(|cut_ms| *cut_ms < first.0));
+        // Older windows count with the ends of their rollups.
+        first.0 > self.range.cutoffs.raw_ms
+            && !separates(&self.range.from_ms)
+            && !next_cut.is_some_and(separates)
     }
 
     fn add(&mut self, rows: PartRows<'a>, windows: u64) {
