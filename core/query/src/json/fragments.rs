@@ -4,6 +4,8 @@
 //! fragments, a server writes only as much of it as its client has room for.
 
 use std::iter::once;
+use std::ops::Range;
+use std::sync::Arc;
 
 use serde::Serialize;
 use tributary_model::{Labels, NativeHistogram};
@@ -12,7 +14,10 @@ use super::{Float, Metric, Seconds};
 use crate::answer::{RangeSeries, Sample, Value};
 use crate::source::TimeMs;
 
-/// A part of a JSON text: at most one label set, point or bucket, and the punctuation before it.
+/// The number of points in a fragment. They usually take 1 KB, and at most 11 KB.
+const POINTS_AT_ONCE: usize = 32;
+
+/// A part of a JSON text: at most one label set, one bucket or a few points, and the punctuation before it.
 #[derive(Debug)]
 pub struct Fragment {
     prefix: &'static str,
@@ -24,6 +29,8 @@ enum Content {
     Nothing,
     Labels(Labels),
     Point(TimeMs, f64),
+    /// Some of the points of a series, with commas between them.
+    Points(Arc<Vec<(TimeMs, f64)>>, Range<usize>),
     Text(TimeMs, String),
     /// The start of a histogram sample, up to its buckets.
     Totals {
@@ -66,7 +73,15 @@ impl Fragment {
         match self.content {
             Content::Nothing => {}
             Content::Labels(labels) => write(&Metric(&labels), out),
-            Content::Point(time, value) => write(&(Seconds(time), Float(value)), out),
+            Content::Point(time, value) => write_point(time, value, out),
+            Content::Points(all, indexes) => {
+                for (at, (time, value)) in all[indexes].iter().enumerate() {
+                    if at > 0 {
+                        out.push(b',');
+                    }
+                    write_point(*time, *value, out);
+                }
+            }
             Content::Text(time, text) => write(&(Seconds(time), text), out),
             Content::Totals { time, count, sum } => {
                 out.push(b'[');
@@ -79,6 +94,15 @@ impl Fragment {
             Content::Bucket(bucket) => write(&bucket, out),
         }
     }
+}
+
+#[inline]
+fn write_point(time: TimeMs, value: f64, out: &mut Vec<u8>) {
+    out.push(b'[');
+    write(&Seconds(time), out);
+    out.extend_from_slice(b",\"");
+    Float(value).write(out);
+    out.extend_from_slice(b"\"]");
 }
 
 fn write(value: &impl Serialize, out: &mut Vec<u8>) {
@@ -113,9 +137,10 @@ fn of_series((index, series): (usize, RangeSeries)) -> impl Iterator<Item = Frag
     let RangeSeries { labels, points, histograms } = series;
     let end_of_points = (!points.is_empty()).then(|| text("]"));
     let end_of_histograms = (!histograms.is_empty()).then(|| text("]"));
-    let points = points.into_iter().enumerate().map(|(index, (time, value))| Fragment {
-        prefix: if index == 0 { r#","values":["# } else { "," },
-        content: Content::Point(time, value),
+    let points = Arc::new(points);
+    let points = (0..points.len()).step_by(POINTS_AT_ONCE).map(move |first| Fragment {
+        prefix: if first == 0 { r#","values":["# } else { "," },
+        content: Content::Points(points.clone(), first..points.len().min(first + POINTS_AT_ONCE)),
     });
     let histograms = histograms.into_iter().enumerate().flat_map(|(index, (time, histogram))| {
         of_histogram(if index == 0 { r#","histograms":["# } else { "," }, time, &histogram)

@@ -86,6 +86,20 @@ impl Serialize for Float {
     }
 }
 
+impl Float {
+    /// Appends the same text as `Display`, in a fraction of its time.
+    fn write(self, out: &mut Vec<u8>) {
+        // Outside of this range, the faster formatter writes an exponent.
+        if self.0 == 0.0 || (1e-4..1e15).contains(&self.0.abs()) {
+            let mut buffer = zmij::Buffer::new();
+            let text = buffer.format_finite(self.0);
+            out.extend_from_slice(text.strip_suffix(".0").unwrap_or(text).as_bytes());
+        } else {
+            out.extend_from_slice(self.to_string().as_bytes());
+        }
+    }
+}
+
 impl fmt::Display for Float {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
@@ -116,7 +130,17 @@ mod tests {
 
     #[test]
     fn floats_are_written_without_exponents() {
-        let written = |v: f64| Float(v).to_string();
+        let written = |value: f64| {
+            let mut text = Vec::new();
+            Float(value).write(&mut text);
+            assert_eq!(text, Float(value).to_string().as_bytes());
+            Float(value).to_string()
+        };
+        for exponent in -30..30 {
+            for digits in [1.0, -2.5, 1.0 / 3.0, 123_456_789.0] {
+                written(digits * 10f64.powi(exponent));
+            }
+        }
         assert_eq!(written(f64::NAN), "NaN");
         assert_eq!(written(f64::INFINITY), "+Inf");
         assert_eq!(written(f64::NEG_INFINITY), "-Inf");
