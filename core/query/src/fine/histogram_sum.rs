@@ -1,23 +1,27 @@
 //! The sum of fine histograms of several series or steps.
 
-use super::FineHistogram;
+use std::sync::Arc;
+
+use super::{FineHistogram, HistogramSeries};
 
 /// All histograms that are added must be from one answer, so that they have the same bounds.
 #[derive(Debug, Default)]
 pub struct HistogramSum {
-    bounds: Vec<f64>,
+    bounds: Arc<[f64]>,
     units: Vec<u64>,
 }
 
 impl HistogramSum {
-    pub fn add(&mut self, FineHistogram { bounds, first, units }: FineHistogram<'_>) {
-        if self.bounds.is_empty() {
-            self.bounds = bounds.to_vec();
-        }
-        self.units.resize(self.units.len().max(first + units.len()), 0);
-        for (sum, units) in self.units[first..].iter_mut().zip(units) {
-            *sum = sum.wrapping_add(*units);
-        }
+    /// Adds the histograms of all steps.
+    pub fn add(&mut self, series: &HistogramSeries) {
+        self.bounds = Arc::clone(&series.bounds);
+        series.each_step(|buckets| {
+            let end = buckets.last().map_or(0, |(bucket, _)| bucket + 1);
+            self.units.resize(self.units.len().max(end), 0);
+            for (bucket, units) in buckets {
+                self.units[*bucket] = self.units[*bucket].wrapping_add(*units);
+            }
+        });
     }
 
     pub fn histogram(&self) -> FineHistogram<'_> {
@@ -27,16 +31,27 @@ impl HistogramSum {
 
 #[cfg(test)]
 mod tests {
-    use tributary_model::SPAN_WEIGHT;
+    use tributary_model::{Labels, SPAN_WEIGHT};
 
     use super::*;
+    use crate::fine::StepSums;
 
     #[test]
     fn histograms_that_begin_at_different_buckets_add_up() {
-        let bounds = &[1.0, 4.0, 16.0];
+        let mut buckets = StepSums::default();
+        buckets.add_buckets(&[(2, SPAN_WEIGHT)], 0..1, 2);
+        buckets.add_buckets(&[(1, SPAN_WEIGHT), (2, SPAN_WEIGHT)], 1..2, 2);
+        let series = HistogramSeries {
+            labels: Labels::default(),
+            present: vec![true; 2],
+            calls: vec![1.0, 2.0],
+            seen: vec![1.0, 2.0],
+            sums: vec![10.0, 12.0],
+            bounds: [1.0, 4.0, 16.0].into(),
+            buckets: buckets.packed(2),
+        };
         let mut sum = HistogramSum::default();
-        sum.add(FineHistogram { bounds, first: 2, units: &[SPAN_WEIGHT] });
-        sum.add(FineHistogram { bounds, first: 1, units: &[SPAN_WEIGHT; 2] });
+        sum.add(&series);
         assert_eq!(Vec::from_iter(sum.histogram().buckets()), [(4.0, 1.0), (16.0, 2.0)]);
     }
 }

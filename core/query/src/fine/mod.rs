@@ -51,16 +51,36 @@ impl HistogramSeries {
     /// Returns a function of the histogram of each step.
     pub fn map_steps<T>(&self, mut function: impl FnMut(FineHistogram<'_>) -> T) -> Vec<T> {
         let mut results = Vec::with_capacity(self.present.len());
-        self.buckets.each_step(|first, units| {
-            results.push(function(FineHistogram { bounds: &self.bounds, first, units }));
+        let mut units = Vec::new();
+        self.buckets.each_step(|buckets| {
+            let first = buckets.first().map_or(0, |(bucket, _)| *bucket);
+            units.clear();
+            for (bucket, more) in buckets {
+                units.resize(bucket - first, 0);
+                units.push(*more);
+            }
+            results.push(function(FineHistogram { bounds: &self.bounds, first, units: &units }));
         });
         results
+    }
+
+    /// Passes the buckets of each step that have spans to `take`, in ascending order. Each is an
+    /// index into [`bounds`](Self::bounds), with its spans in units of [`SPAN_WEIGHT`].
+    ///
+    /// [`SPAN_WEIGHT`]: tributary_model::SPAN_WEIGHT
+    pub fn each_step(&self, take: impl FnMut(&[(usize, u64)])) {
+        self.buckets.each_step(take);
+    }
+
+    /// The upper bounds of all buckets but the last, in the unit of the metric.
+    pub fn bounds(&self) -> &[f64] {
+        &self.bounds
     }
 
     /// Returns a function of the sum of all steps' histograms.
     pub fn map_total<T>(&self, function: impl FnOnce(FineHistogram<'_>) -> T) -> T {
         let mut total = HistogramSum::default();
-        self.map_steps(|histogram| total.add(histogram));
+        total.add(self);
         function(total.histogram())
     }
 }

@@ -2,7 +2,11 @@
 //!
 //! As all sums of a query, they are kept as their differences from step to step: a window is added
 //! at its first step and subtracted after its last one.
+//!
+//! Most calls between services have a few spans in each step. As long as a series has that few, and
+//! the ranges of its steps do not overlap, its buckets are only listed.
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use tributary_model::Layout;
@@ -15,9 +19,13 @@ use super::packed_steps::{PackedSteps, PackedStepsWriter};
 const PAGE: usize = 16;
 /// More pages than any layout needs.
 const MAX_PAGES: usize = 2 * Layout::MAX_BOUNDS / PAGE;
+/// Sorting so many listed buckets takes as long as adding up the pages of one step.
+const LISTED_PER_STEP: usize = 6;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StepSums {
+    /// Steps and buckets with their units, in any order. It is empty once there are pages.
+    listed: Vec<(u32, u16, u64)>,
     /// Each page has a row for each step and one more. It is empty if its buckets are.
     pages: Vec<Vec<[u64; PAGE]>>,
 }
@@ -26,6 +34,36 @@ impl StepSums {
     /// Adds buckets to some of all `steps`.
     #[inline(never)]
     pub(crate) fn add_buckets(&mut self, buckets: &[(u16, u64)], to: Range<usize>, steps: usize) {
+        let is_few = self.listed.len() + buckets.len() <= LISTED_PER_STEP * steps;
+        if self.pages.is_empty() && to.len() == 1 && is_few {
+            let step = to.start as u32;
+            self.listed.extend(buckets.iter().map(|(bucket, units)| (step, *bucket, *units)));
+            return;
+        }
+        if !self.listed.is_empty() {
+            self.move_to_pages(steps);
+        }
+        self.add_to_pages(buckets, to, steps);
+    }
+
+    #[cold]
+    fn move_to_pages(&mut self, steps: usize) {
+        for (step, bucket, units) in std::mem::take(&mut self.listed) {
+            self.add_to_pages(&[(bucket, units)], step as usize..step as usize + 1, steps);
+        }
+    }
+
+    /// The same sums, with all of them in pages.
+    fn paged(&self, steps: usize) -> Cow<'_, Self> {
+        let mut paged = Cow::Borrowed(self);
+        if !self.listed.is_empty() {
+            paged.to_mut().move_to_pages(steps);
+        }
+        paged
+    }
+
+    #[inline(always)]
+    fn add_to_pages(&mut self, buckets: &[(u16, u64)], to: Range<usize>, steps: usize) {
         for &(bucket, units) in buckets {
             let page = usize::from(bucket) / PAGE;
             let at = usize::from(bucket) % PAGE;
@@ -46,7 +84,7 @@ impl StepSums {
         mut function: impl FnMut(FineHistogram<'_>) -> T,
     ) -> Vec<T> {
         let mut results = Vec::with_capacity(steps);
-        self.each_step(steps, |first, units| {
+        self.paged(steps).each_step(steps, |first, units| {
             results.push(function(FineHistogram { bounds, first, units }));
         });
         results
@@ -54,7 +92,21 @@ impl StepSums {
 
     pub(crate) fn packed(&self, steps: usize) -> PackedSteps {
         let mut packed = PackedStepsWriter::default();
-        self.each_step(steps, |first, units| packed.add_step(first, units));
+        if !self.pages.is_empty() {
+            self.each_step(steps, |first, units| packed.add_step(first, units));
+            return packed.finish();
+        }
+        let mut listed = self.listed.clone();
+        listed
+            .sort_unstable_by_key(|(step, bucket, _)| u64::from(*step) << 16 | u64::from(*bucket));
+        let mut alike = listed.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)).peekable();
+        for step in 0..steps {
+            while let Some(parts) = alike.next_if(|parts| parts[0].0 as usize == step) {
+                let units = parts.iter().map(|(.., units)| *units).fold(0, u64::wrapping_add);
+                packed.add_bucket(parts[0].1.into(), units);
+            }
+            packed.end_step();
+        }
         packed.finish()
     }
 
@@ -76,9 +128,10 @@ impl StepSums {
     }
 
     /// Encodes the sums as `query.proto` describes.
-    pub(crate) fn encode(&self, w: &mut Writer) {
-        w.varint_u64(self.pages.len() as u64);
-        for values in self.pages.iter().map(|rows| rows.as_flattened()) {
+    pub(crate) fn encode(&self, steps: usize, w: &mut Writer) {
+        let pages = &self.paged(steps).pages;
+        w.varint_u64(pages.len() as u64);
+        for values in pages.iter().map(|rows| rows.as_flattened()) {
             let shift =
                 values.iter().fold(0, |all, value| all | value).trailing_zeros() % u64::BITS;
             w.varint_u64(values.iter().filter(|value| **value != 0).count() as u64);
@@ -98,6 +151,7 @@ impl StepSums {
         steps: usize,
     ) -> Result<(), DecodeError> {
         const INVALID: DecodeError = DecodeError::Bad("fine buckets");
+        self.move_to_pages(steps);
         let pages = r.varint()? as usize;
         if pages > MAX_PAGES {
             return Err(INVALID);
@@ -127,6 +181,37 @@ impl StepSums {
         self.pages.resize(self.pages.len().max(page + 1), Vec::new());
         if self.pages[page].is_empty() {
             self.pages[page] = vec![[0; PAGE]; steps + 1];
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn listed_buckets_give_the_same_histograms_as_pages() {
+        const STEPS: usize = 5;
+        let mut sums = StepSums::default();
+        let mut in_pages = StepSums::default();
+        let histograms = |sums: &StepSums| {
+            let mut all = Vec::new();
+            sums.packed(STEPS).each_step(|buckets| all.push(buckets.to_vec()));
+            all
+        };
+        let encoded = |sums: &StepSums| {
+            let mut w = Writer::new();
+            sums.encode(STEPS, &mut w);
+            w.into_bytes()
+        };
+        for window in 0..40 {
+            let step = window * 3 % (STEPS - 1);
+            let buckets = [(window as u16 % 3, 1024), (70 - window as u16, window as u64 + 1)];
+            sums.add_buckets(&buckets, step..step + 1, STEPS);
+            in_pages.add_to_pages(&buckets, step..step + 1, STEPS);
+            assert_eq!(sums.pages.is_empty(), window < 15);
+            assert_eq!(histograms(&sums), histograms(&in_pages));
+            assert_eq!(encoded(&sums), encoded(&in_pages));
         }
     }
 }

@@ -70,7 +70,7 @@ pub async fn budgets(
     for series in found.series.iter().filter(|series| series.calls[0] > 0.0) {
         let service = series.labels.get(&naming.service).unwrap_or_default();
         let requests = services.entry(service).or_default();
-        series.map_total(|histogram| requests.latencies.add(histogram));
+        requests.latencies.add(series);
         requests.seen += series.seen[0];
         if series.labels.get(&naming.status) == Some(FAILED) {
             requests.failed += series.calls[0];

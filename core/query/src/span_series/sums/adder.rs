@@ -24,9 +24,16 @@ pub(in crate::span_series) struct Findings {
     pub(in crate::span_series) has_other_bounds: bool,
 }
 
-pub(super) struct Adder {
-    pub(super) table: Table,
-    pub(super) outputs: Vec<OutputSums>,
+/// Receives the index and the sums of an output that has values, as soon as its last group is added.
+/// So the next output can reuse its memory, which is still in the processor's cache.
+pub(super) type TakeOutput<'a> = &'a mut (dyn FnMut(usize, &OutputSums, &mut Table) + Send);
+
+pub(super) struct Adder<'a> {
+    table: Table,
+    outputs: Vec<OutputSums>,
+    /// For each output, the number of its groups that have not been added yet.
+    groups_left: Vec<usize>,
+    take_output: TakeOutput<'a>,
     /// For each of the groups that are read, the index of its output.
     pub(super) output_of_groups: Vec<usize>,
     pub(super) findings: Findings,
@@ -62,11 +69,14 @@ impl Findings {
     }
 }
 
-impl Adder {
-    pub(super) fn new(table: Table, outputs: usize) -> Self {
+impl<'a> Adder<'a> {
+    /// `groups` has the number of groups of each output.
+    pub(super) fn new(table: Table, groups: Vec<usize>, take_output: TakeOutput<'a>) -> Self {
         let reading = &table.request.reading;
         Adder {
-            outputs: vec![OutputSums::new(table.steps, table.columns.len()); outputs],
+            outputs: vec![OutputSums::default(); groups.len()],
+            groups_left: groups,
+            take_output,
             output_of_groups: Vec::new(),
             findings: Findings::default(),
             output: 0,
@@ -174,9 +184,12 @@ impl Adder {
     }
 }
 
-impl WindowVisitor for Adder {
+impl WindowVisitor for Adder<'_> {
     fn begin(&mut self, group: usize, deleted: &[TimeRange]) {
         self.output = self.output_of_groups[group];
+        if self.outputs[self.output].is_unused() {
+            self.outputs[self.output] = OutputSums::new(self.table.steps, self.table.columns.len());
+        }
         self.stretches.begin(deleted);
         if self.table.sums_groups_alone() {
             self.single = Some(OutputSums::new(self.table.steps, self.table.columns.len()));
@@ -217,6 +230,13 @@ impl WindowVisitor for Adder {
             && !steps.is_empty()
         {
             self.add_single(&single, &steps);
+        }
+        self.groups_left[self.output] -= 1;
+        if self.groups_left[self.output] == 0 {
+            let sums = std::mem::take(&mut self.outputs[self.output]);
+            if sums.has_values() {
+                (self.take_output)(self.output, &sums, &mut self.table);
+            }
         }
     }
 }

@@ -155,14 +155,43 @@ impl Job {
         Members::find(self.request(), &self.periods(), &self.views, searched).await
     }
 
-    async fn read_unit<T>(
+    async fn read_unit<T: Send>(
         self: Arc<Self>,
-        Unit { outputs, mut members, has_whole_outputs }: Unit,
+        Unit { outputs, members, has_whole_outputs }: Unit,
         labels: Arc<Vec<Labels>>,
         finish: Option<Finish<T>>,
     ) -> Result<Sums<T>, SourceError> {
         self.options.memory.check_more(outputs.len() * self.table.output_bytes())?;
-        let mut adder = Adder::new(self.table.clone(), outputs.len());
+        let finish = if has_whole_outputs { finish } else { None };
+        let mut finished = Vec::new();
+        let mut partial = PartialSums::default();
+        let mut counted = Ok(());
+        let mut take_output = |output: usize, sums: &OutputSums, table: &mut Table| {
+            let labels = &labels[outputs.start + output];
+            let Some(finish) = &finish else {
+                return partial.outputs.push((labels.clone(), sums.encode().into()));
+            };
+            if counted.is_ok() {
+                counted = self.count_output(labels);
+            }
+            if counted.is_ok() {
+                finished.push((labels.clone(), finish(sums, table)));
+            }
+        };
+        let groups = members.chunk_by(|a, b| a.output == b.output).map(<[_]>::len).collect();
+        let mut adder = Adder::new(self.table.clone(), groups, &mut take_output);
+        self.add_members(members, outputs.start, &mut adder).await?;
+        partial.findings = adder.findings;
+        counted.map(|()| Sums { finished, partial })
+    }
+
+    /// `first_output` is the one that has the index 0 in the adder.
+    async fn add_members(
+        &self,
+        mut members: Vec<Member>,
+        first_output: usize,
+        adder: &mut Adder<'_>,
+    ) -> Result<(), SourceError> {
         members.sort_unstable_by_key(|member| (member.view, member.periods, member.id));
         let periods = self.periods();
         let groups_per_read = self.table.groups_per_read();
@@ -175,10 +204,10 @@ impl Job {
             let Member { view, periods: (start, end), .. } = together[0];
             let ids = Vec::from_iter(together.iter().map(|member| member.id));
             adder.output_of_groups =
-                together.iter().map(|member| member.output as usize - outputs.start).collect();
+                together.iter().map(|member| member.output as usize - first_output).collect();
             let windows = self.windows(periods.time_of(start as usize..end as usize));
             let tenant = &self.request().aggregate.tenant;
-            let read = self.views[view as usize].read_windows(tenant, &ids, &windows, &mut adder);
+            let read = self.views[view as usize].read_windows(tenant, &ids, &windows, adder);
             read.await.map_err(store_error)?;
             since_yield += together.len();
             if since_yield >= groups_per_read {
@@ -186,23 +215,7 @@ impl Job {
                 yield_now().await;
             }
         }
-        let Adder { mut table, outputs: sums, findings, .. } = adder;
-        let mut finished = Vec::new();
-        let mut partial = PartialSums { outputs: Vec::new(), findings };
-        for (labels, sums) in labels[outputs].iter().zip(sums) {
-            if !sums.has_values() {
-                continue;
-            }
-            match &finish {
-                Some(finish) if has_whole_outputs => {
-                    self.count_output(labels)?;
-                    finished.push((labels.clone(), finish(&sums, &mut table)));
-                }
-                _ => partial.outputs.push((labels.clone(), sums.encode().into())),
-            }
-            consume_budget().await;
-        }
-        Ok(Sums { finished, partial })
+        Ok(())
     }
 
     async fn merge_output<T>(

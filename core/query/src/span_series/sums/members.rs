@@ -35,6 +35,8 @@ pub(super) struct Member {
 
 #[derive(Debug, Default)]
 pub(super) struct Members {
+    /// The index of the first shard that was searched.
+    first_view: usize,
     outputs: Outputs,
     members: Vec<Member>,
 }
@@ -58,7 +60,7 @@ impl Members {
         views: &[View],
         searched: Range<usize>,
     ) -> Result<Self, SourceError> {
-        let mut found = Members::default();
+        let mut found = Members { first_view: searched.start, ..Members::default() };
         let requested = RequestedSeries::of(&request.aggregate.matchers, &request.reading.naming);
         let search = Search::new(request, &requested, periods);
         for first in searched.clone().step_by(SHARDS_AT_ONCE) {
@@ -74,30 +76,22 @@ impl Members {
         Ok(found)
     }
 
-    /// Joins the results of several searches. Returns the labels of the outputs in ascending order,
-    /// and the members by their outputs.
-    pub(super) fn joined(all: Vec<Members>) -> (Vec<Labels>, Vec<Member>) {
-        let mut numbered = Vec::new();
-        let mut members = Vec::with_capacity(all.iter().map(|found| found.members.len()).sum());
+    /// Joins the results of several searches. Returns the labels of the outputs, and the members by
+    /// their outputs. The outputs are in the order in which their first members are stored, so that
+    /// neighbouring outputs read neighbouring rows.
+    pub(super) fn joined(mut all: Vec<Members>) -> (Vec<Labels>, Vec<Member>) {
+        all.sort_unstable_by_key(|found| found.first_view);
+        let mut all = all.into_iter();
+        let Members { mut outputs, mut members, .. } = all.next().unwrap_or_default();
         for found in all {
-            let before = numbered.len() as u32;
-            let outputs = found.outputs.0.into_iter();
-            numbered.extend(outputs.map(|(labels, output)| (labels, before + output as u32)));
-            let moved = |member: Member| Member { output: before + member.output, ..member };
+            let labels = found.outputs.into_labels().into_iter();
+            let numbers = Vec::from_iter(labels.map(|labels| outputs.index(labels) as u32));
+            let moved =
+                |member: Member| Member { output: numbers[member.output as usize], ..member };
             members.extend(found.members.into_iter().map(moved));
         }
-        numbered.sort_unstable();
-        let mut new_numbers = vec![0; numbered.len()];
-        let mut outputs = Vec::<Labels>::new();
-        for (labels, number) in numbered {
-            if outputs.last() != Some(&labels) {
-                outputs.push(labels);
-            }
-            new_numbers[number as usize] = outputs.len() as u32 - 1;
-        }
-        members.iter_mut().for_each(|member| member.output = new_numbers[member.output as usize]);
         members.sort_unstable();
-        (outputs, members)
+        (outputs.into_labels(), members)
     }
 
     fn add_groups(

@@ -13,12 +13,19 @@ use crate::span_series::requested_series::RequestedSeries;
 
 /// The labels of outputs, each with its number.
 #[derive(Debug, Default)]
-pub(super) struct Outputs(pub(super) HashMap<Labels, usize>);
+pub(super) struct Outputs(HashMap<Labels, usize>);
 
 impl Outputs {
     pub(super) fn index(&mut self, labels: Labels) -> usize {
         let next = self.0.len();
         *self.0.entry(labels).or_insert(next)
+    }
+
+    /// The labels in the order of their numbers.
+    pub(super) fn into_labels(self) -> Vec<Labels> {
+        let mut all = vec![Labels::default(); self.0.len()];
+        self.0.into_iter().for_each(|(labels, number)| all[number] = labels);
+        all
     }
 }
 
@@ -78,7 +85,8 @@ impl<'a> OutputIndex<'a> {
                 });
         }
         let Shape { tested, kept, .. } = &self.shapes[self.latest];
-        let value = |field: usize| group.fields().nth(field).map_or("", |(_, value)| value);
+        let values = Vec::from_iter(group.fields().map(|(_, value)| value));
+        let value = |field: usize| values[field];
         let mut matchers = self.requested.group_matchers().iter().zip(tested);
         if !matchers.all(|(matcher, field)| matcher.matches(field.map_or("", value))) {
             return None;

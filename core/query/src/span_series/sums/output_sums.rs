@@ -16,7 +16,7 @@ use crate::source::TimeMs;
 /// More widths of windows than a tenant can have had: so many whole seconds divide a day.
 const MAX_WIDTHS: usize = 96;
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct OutputSums {
     columns: usize,
     /// The number of groups that have a value. This has a row for each step and one more, as all
@@ -45,6 +45,11 @@ impl OutputSums {
             fine: StepSums::default(),
             extremes: Vec::new(),
         }
+    }
+
+    /// Whether these are the default sums, which have no memory for steps.
+    pub(super) fn is_unused(&self) -> bool {
+        self.groups.is_empty()
     }
 
     /// Counts a group that has a value at these steps.
@@ -120,7 +125,7 @@ impl OutputSums {
                 w.varint(((difference << 1) ^ (difference >> 127)) as u128);
             }
         }
-        self.fine.encode(&mut w);
+        self.fine.encode(self.steps(), &mut w);
         self.extremes.iter().for_each(|value| w.fixed(value.to_le_bytes()));
         w.into_bytes()
     }

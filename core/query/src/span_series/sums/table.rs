@@ -14,9 +14,9 @@ use crate::span_series::requested_series::RequestedSeries;
 
 /// The fine buckets that the latencies of one output usually spread over.
 const USUAL_FINE_BUCKETS: usize = 96;
-/// A group that is summed alone takes time for each cell of the table, however few windows it has,
-/// and a subquery may have millions of steps.
-const MAX_CELLS_PER_READ: usize = 1 << 22;
+/// A group that is summed alone, or is the last of its output, takes time for each cell of the table,
+/// however few windows it has. And a subquery may have millions of steps.
+const MAX_BYTES_PER_READ: usize = 64 << 20;
 
 /// Has a row for each step, and a column for each number that windows add to. It is the same for
 /// all outputs of a request.
@@ -69,11 +69,7 @@ impl Table {
 
     /// The most groups that are read without yielding, besides the store's own limit.
     pub(super) fn groups_per_read(&self) -> usize {
-        if self.sums_groups_alone() {
-            (MAX_CELLS_PER_READ / (self.steps * self.columns.len().max(1))).max(1)
-        } else {
-            usize::MAX
-        }
+        (MAX_BYTES_PER_READ / self.output_bytes()).max(1)
     }
 
     /// The memory that the sums of one output usually take.
