@@ -143,7 +143,7 @@ impl Detector<'_> {
         let now = self.now.tails();
         let earlier = self.earlier.map(History::tails);
         let above = |level| (now.above(level), earlier.as_ref().map(|tails| tails.above(level)));
-        let by_share = self.now.exceeded_levels().map(|level| {
+        let by_share = now.exceeded_levels().map(|level| {
             let lower = LEVELS_MS.iter().rposition(|lower| lower * SLOWER <= LEVELS_MS[level])?;
             let change = self.higher_share(ChangeKind::Slow, above(level), above(lower))?;
             Some(Change { slower_than_ms: Some(LEVELS_MS[level]), ..change })
@@ -171,20 +171,22 @@ impl Detector<'_> {
         let steps = unusual_steps(&sums, &self.now.requests, SEARCHED_FACTOR);
         let (usual, before) = self.usual(steps.start);
         let limit_ms = DRIFT * usual.totals(before.clone()).mean_ms();
-        let excess_ms = self.now.totals(steps.clone()).mean_ms() - limit_ms;
-        let variance = self.now.variance_of_mean(steps.clone())
-            + DRIFT.powi(2) * usual.variance_of_mean(before.clone());
         let seen = self.seen_share(ChangeKind::Slow);
-        let score = seen * excess_ms.max(0.0).powi(2) / variance / 2.0;
         let is_slow = |step| self.now.totals([step]).mean_ms() > limit_ms;
         let is_steady = self.lasts(&steps, is_slow)
             && 4 * steps.clone().filter(|step| is_slow(*step)).count() >= 3 * steps.len();
         let has_enough = |totals: Totals| seen * totals.requests >= MISSED_COUNT;
         if !(is_steady
-            && score >= LEAST_SCORE
             && has_enough(self.now.totals(steps.clone()))
             && has_enough(usual.totals(before.clone())))
         {
+            return None;
+        }
+        let excess_ms = self.now.totals(steps.clone()).mean_ms() - limit_ms;
+        let variance = self.now.variance_of_mean(steps.clone())
+            + DRIFT.powi(2) * usual.variance_of_mean(before.clone());
+        let score = seen * excess_ms.max(0.0).powi(2) / variance / 2.0;
+        if score.is_nan() || score < LEAST_SCORE {
             return None;
         }
         let level = self.now.separating_level(
@@ -229,6 +231,10 @@ impl Detector<'_> {
         };
         best(self.first_steps().map(|first| {
             let Share { count, of } = usual(limit, first.end);
+            // No share can exceed all requests, which rules out the lower half of the levels.
+            if self.earlier.is_some() && DRIFT * count >= of {
+                return None;
+            }
             let expected = Vec::from_iter(
                 requests.iter().map(|requests| requests * (count + 0.5) / (of + 1.0)),
             );

@@ -36,7 +36,6 @@ pub(crate) struct Call {
     pub(crate) observed: Observed,
 }
 
-#[derive(Default)]
 pub(crate) struct Observed {
     pub(crate) now: History,
     pub(crate) earlier: Option<History>,

@@ -11,13 +11,13 @@ use futures::future::{try_join, try_join3};
 use tributary_model::{Family, Labels, PEER, PEER_KIND, PeerKind};
 use tributary_proto::off_runtime;
 use tributary_query::source::SourceError;
-use tributary_query::{Callees, Node};
+use tributary_query::{Callees, HistogramSeries, Node};
 use tributary_store::MatchOp;
 
 use crate::change::Detector;
 use crate::graph::{Call, Graph, Observed};
-use crate::histories::{Histories, read_histories};
-use crate::history::Timeline;
+use crate::histories::Latencies;
+use crate::history::{History, Timeline};
 use crate::incident::nodes_of_incidents;
 use crate::offset::choose_offset;
 use crate::reader::{Period, Reader, Scope};
@@ -78,8 +78,8 @@ impl GraphReader<'_> {
         if let Some(focus) = focus {
             let mut names = focus.clone();
             // An address such as `localhost:8080` leads some callers to other services.
-            calls_now.retain(|labels, _| {
-                let ends = self.ends(labels).map(|node| node.name);
+            calls_now.series.retain(|series| {
+                let ends = self.ends(&series.labels).map(|node| node.name);
                 let is_in_focus = ends.iter().any(|name| focus.contains(name));
                 if is_in_focus {
                     names.extend(ends);
@@ -88,7 +88,7 @@ impl GraphReader<'_> {
             });
             requests = requests.with_any(&self.reader.naming.service, MatchOp::Regex, &names);
         }
-        let offset_of_calls = if calls_now.is_empty() { None } else { self.offset_ms };
+        let offset_of_calls = if calls_now.series.is_empty() { None } else { self.offset_ms };
         let (now, earlier, calls_earlier) = try_join3(
             self.requests(&requests, Some(0)),
             self.requests(&requests, self.offset_ms),
@@ -96,8 +96,8 @@ impl GraphReader<'_> {
         )
         .await?;
         Ok(off_runtime(|| {
-            let mut graph = self.graph_of(now, earlier);
-            graph.calls = self.calls_between(&graph, calls_now, calls_earlier);
+            let mut graph = self.graph_of(&now, &earlier);
+            graph.calls = self.calls_between(&graph, &calls_now, &calls_earlier);
             graph.index_calls();
             graph
         }))
@@ -118,17 +118,10 @@ impl GraphReader<'_> {
         &self,
         scopes: &[Scope],
         offset_ms: Option<i64>,
-    ) -> Result<Histories, SourceError> {
-        let mut all = Histories::new();
-        let Some(offset_ms) = offset_ms else { return Ok(all) };
+    ) -> Result<Latencies, SourceError> {
         let naming = self.reader.naming;
         let labels = [&*naming.service, &*naming.kind, PEER, PEER_KIND];
-        for scope in scopes {
-            all.extend(
-                read_histories(self.reader, scope, &labels, self.timeline, offset_ms).await?,
-            );
-        }
-        Ok(all)
+        Latencies::read(self.reader, scopes, &labels, self.timeline, offset_ms).await
     }
 
     /// There are none without an offset.
@@ -136,33 +129,37 @@ impl GraphReader<'_> {
         &self,
         scope: &Scope,
         offset_ms: Option<i64>,
-    ) -> Result<Histories, SourceError> {
-        let Some(offset_ms) = offset_ms else { return Ok(Histories::new()) };
+    ) -> Result<Latencies, SourceError> {
         let labels = [&*self.reader.naming.service];
-        read_histories(self.reader, scope, &labels, self.timeline, offset_ms).await
+        let scopes = std::slice::from_ref(scope);
+        Latencies::read(self.reader, scopes, &labels, self.timeline, offset_ms).await
     }
 
     /// The services with their changes, and no calls yet.
-    fn graph_of(&self, now: Histories, mut earlier: Histories) -> Graph {
+    fn graph_of(&self, now: &Latencies, earlier: &Latencies) -> Graph {
         let GraphReader { reader, timeline, offset_ms, .. } = *self;
+        let mut of_now = now.history_maker(reader);
+        let mut of_earlier = earlier.history_maker(reader);
+        let mut former = grouped(earlier, |labels| reader.service_of(labels));
         let mut services = BTreeMap::new();
-        for (labels, now) in now {
-            let earlier = earlier.remove(&labels);
+        for (service, series) in grouped(now, |labels| reader.service_of(labels)) {
+            let now = History { p95_ms: Some(of_now.p95_ms(&series)), ..of_now.add_up(&series) };
+            let earlier = former.remove(&service).map(|series| of_earlier.add_up(&series));
             let changes = Detector { timeline, now: &now, earlier: earlier.as_ref() }.changes();
-            services.insert(reader.service_of(&labels), Observed { now, earlier, changes });
+            services.insert(service, Observed { now, earlier, changes });
         }
         Graph {
             timeline,
             offset_ms,
             services,
-            former_services: earlier.keys().map(|labels| reader.service_of(labels)).collect(),
+            former_services: former.into_keys().collect(),
             calls: Vec::new(),
             by_callee: Vec::new(),
         }
     }
 
     /// Adds up the calls to all addresses of each callee, and finds their changes.
-    fn calls_between(&self, graph: &Graph, now: Histories, earlier: Histories) -> Vec<Call> {
+    fn calls_between(&self, graph: &Graph, now: &Latencies, earlier: &Latencies) -> Vec<Call> {
         // A name stands for one node, also if a span calls a service a database.
         let node = |node: Node| {
             if graph.services.contains_key(&node.name) {
@@ -171,22 +168,20 @@ impl GraphReader<'_> {
                 node
             }
         };
-        let mut calls = BTreeMap::<_, (BTreeSet<String>, Observed)>::new();
-        for (labels, history) in now {
-            let (peers, observed) = calls.entry(self.ends(&labels).map(node)).or_default();
-            peers.insert(labels.get(PEER).unwrap_or_default().into());
-            observed.now.merge(&history);
-        }
-        for (labels, history) in earlier {
-            calls.entry(self.ends(&labels).map(node)).and_modify(|(_, observed)| {
-                observed.earlier.get_or_insert_default().merge(&history);
-            });
-        }
-        let calls = calls.into_iter().map(|([caller, callee], (peers, mut observed))| {
-            let Observed { now, earlier, .. } = &observed;
-            let detector = Detector { timeline: self.timeline, now, earlier: earlier.as_ref() };
-            observed.changes = detector.changes_of_requests();
-            Call { caller, callee, peers, observed }
+        let ends = |labels: &Labels| self.ends(labels).map(node);
+        let mut of_now = now.history_maker(self.reader);
+        let mut of_earlier = earlier.history_maker(self.reader);
+        let earlier = grouped(earlier, ends);
+        let calls = grouped(now, ends).into_iter().map(|(ends, series)| {
+            let peer = |one: &&HistogramSeries| one.labels.get(PEER).unwrap_or_default().to_owned();
+            let peers = series.iter().map(peer).collect();
+            let now = of_now.add_up(&series);
+            let earlier = earlier.get(&ends).map(|series| of_earlier.add_up(series));
+            let detector =
+                Detector { timeline: self.timeline, now: &now, earlier: earlier.as_ref() };
+            let changes = detector.changes_of_requests();
+            let [caller, callee] = ends;
+            Call { caller, callee, peers, observed: Observed { now, earlier, changes } }
         });
         calls.collect()
     }
@@ -194,4 +189,16 @@ impl GraphReader<'_> {
     fn ends(&self, labels: &Labels) -> [Node; 2] {
         self.callees.ends(labels, self.reader.naming)
     }
+}
+
+/// The series by a function of their labels.
+fn grouped<K: Ord>(
+    latencies: &Latencies,
+    key_of: impl Fn(&Labels) -> K,
+) -> BTreeMap<K, Vec<&HistogramSeries>> {
+    let mut groups = BTreeMap::<K, Vec<_>>::new();
+    for series in &latencies.series {
+        groups.entry(key_of(&series.labels)).or_default().push(series);
+    }
+    groups
 }

@@ -1,104 +1,122 @@
-//! Reads the histories of some requests or calls, in one pass over their aggregates.
+//! Makes histories from the latencies of requests or calls.
 
-use std::collections::BTreeMap;
-
-use tributary_model::Labels;
-use tributary_proto::off_runtime;
 use tributary_query::source::SourceError;
-use tributary_query::{FineHistogram, HistogramSeries, HistogramSum};
+use tributary_query::{HistogramSeries, HistogramSum};
 
-use crate::history::{History, LEVELS_MS, Timeline};
+use crate::history::{History, Timeline};
 use crate::reader::{FAILED, Reader, Scope, by};
 
-/// Histories by the values of some labels.
-pub(crate) type Histories = BTreeMap<Labels, History>;
-
-/// The histories that have requests in the timeline's period, moved back by an offset.
-pub(crate) async fn read_histories(
-    reader: &Reader<'_>,
-    scope: &Scope,
-    labels: &[&str],
-    timeline: Timeline,
-    offset_ms: i64,
-) -> Result<Histories, SourceError> {
-    let status = &*reader.naming.status;
-    let grouping = by(&[labels, &[status]].concat());
-    let period = timeline.period.earlier_by(offset_ms);
-    let found = reader.latencies(scope, grouping, period, timeline.step_ms).await?;
-    let mut by_labels = BTreeMap::<Labels, Vec<HistogramSeries>>::new();
-    for series in found {
-        let mut labels = series.labels.clone();
-        labels.remove(status);
-        by_labels.entry(labels).or_default().push(series);
-    }
-    let histories = by_labels.into_iter().map(|(labels, statuses)| {
-        (labels, history_of(reader, &statuses, timeline.steps(), !scope.has_calls()))
-    });
-    Ok(off_runtime(|| histories.filter(|(_, history)| !history.active().is_empty()).collect()))
+/// The latencies of one period, by some labels and by status.
+#[derive(Default)]
+pub(crate) struct Latencies {
+    /// All of them have requests.
+    pub(crate) series: Vec<HistogramSeries>,
+    steps: usize,
 }
 
-/// Adds up the series of all statuses.
-fn history_of(
-    reader: &Reader<'_>,
-    statuses: &[HistogramSeries],
+/// Adds up series to histories.
+pub(crate) struct HistoryMaker<'a> {
+    status_label: &'a str,
+    unit_ms: f64,
     steps: usize,
-    needs_p95: bool,
-) -> History {
-    let unit_ms = reader.unit_ms();
-    let mut history = History::empty(steps);
-    let mut total = HistogramSum::default();
-    let mut seen = 0.0;
-    let mut seen_failures = 0.0;
-    for series in statuses {
-        let has_failed = series.labels.get(&reader.naming.status) == Some(FAILED);
+    /// The bounds of the latest series, and the level of each of their buckets.
+    bounds: &'a [f64],
+    levels: Vec<usize>,
+}
+
+impl Latencies {
+    /// Reads the timeline's period, moved back by an offset. There are none without an offset. The
+    /// scopes may overlap.
+    pub(crate) async fn read(
+        reader: &Reader<'_>,
+        scopes: &[Scope],
+        labels: &[&str],
+        timeline: Timeline,
+        offset_ms: Option<i64>,
+    ) -> Result<Self, SourceError> {
+        let Some(offset_ms) = offset_ms else { return Ok(Latencies::default()) };
+        let period = timeline.period.earlier_by(offset_ms);
+        let mut series = Vec::new();
+        for scope in scopes {
+            let grouping = by(&[labels, &[&*reader.naming.status]].concat());
+            series.extend(reader.latencies(scope, grouping, period, timeline.step_ms).await?);
+        }
+        series.retain(|series| series.calls.iter().any(|calls| *calls > 0.0));
+        if scopes.len() > 1 {
+            series.sort_by(|a, b| a.labels.cmp(&b.labels));
+            series.dedup_by(|a, b| a.labels == b.labels);
+        }
+        Ok(Latencies { series, steps: timeline.steps() })
+    }
+
+    pub(crate) fn history_maker<'a>(&'a self, reader: &Reader<'a>) -> HistoryMaker<'a> {
+        HistoryMaker {
+            status_label: &reader.naming.status,
+            unit_ms: reader.unit_ms(),
+            steps: self.steps,
+            bounds: &[],
+            levels: Vec::new(),
+        }
+    }
+}
+
+impl<'a> HistoryMaker<'a> {
+    /// The history has no p95.
+    pub(crate) fn add_up(&mut self, all: &[&'a HistogramSeries]) -> History {
+        let mut history = History::empty(self.steps);
+        let mut seen = 0.0;
+        let mut seen_failures = 0.0;
+        for series in all {
+            self.add_levels(series, &mut history);
+            for (sum_ms, sum) in history.sums_ms.iter_mut().zip(&series.sums) {
+                *sum_ms += sum * self.unit_ms;
+            }
+            let seen_here: f64 = series.seen.iter().sum();
+            seen += seen_here;
+            if series.labels.get(self.status_label) == Some(FAILED) {
+                seen_failures += seen_here;
+                history.failures.iter_mut().zip(&series.calls).for_each(|(sum, more)| *sum += more);
+            }
+        }
+        history.unseen = unseen_share(seen, history.requests.iter().sum());
+        // A tail sampler may keep all failures, or as few as of other requests.
+        history.unseen_failures = if seen_failures > 0.0 {
+            unseen_share(seen_failures, history.failures.iter().sum())
+        } else {
+            history.unseen
+        };
+        history
+    }
+
+    pub(crate) fn p95_ms(&self, all: &[&HistogramSeries]) -> f64 {
+        let mut total = HistogramSum::default();
+        all.iter().for_each(|series| total.add(series));
+        total.histogram().quantile(0.95) * self.unit_ms
+    }
+
+    /// Adds the requests of a series by their levels.
+    fn add_levels(&mut self, series: &'a HistogramSeries, history: &mut History) {
+        if self.levels.is_empty() || !std::ptr::eq(self.bounds, series.bounds()) {
+            self.bounds = series.bounds();
+            // This is about the middle of each bucket.
+            let level = |bound: &f64| History::level_of(0.96 * bound * self.unit_ms);
+            self.levels = self.bounds.iter().chain([&f64::INFINITY]).map(level).collect();
+        }
+        let levels = &self.levels;
+        let units_of = |buckets: &[(usize, u64)]| {
+            buckets.iter().map(|(_, units)| *units).fold(0, u64::wrapping_add) as f64
+        };
         let mut step = 0;
-        series.map_steps(|histogram| {
-            let calls = series.calls[step];
-            if calls > 0.0 {
-                add_buckets(&mut history, step, histogram, calls, unit_ms);
-                history.sums_ms[step] += series.sums[step] * unit_ms;
-                seen += series.seen[step];
-                if has_failed {
-                    history.failures[step] += calls;
-                    seen_failures += series.seen[step];
-                }
-                if needs_p95 {
-                    total.add(histogram);
+        series.each_step(|buckets| {
+            // If a step is shorter than a rollup, its calls are only a share of the histogram.
+            let calls_per_unit = series.calls[step] / units_of(buckets);
+            if calls_per_unit > 0.0 {
+                for of_level in buckets.chunk_by(|a, b| levels[a.0] == levels[b.0]) {
+                    history.add(step, levels[of_level[0].0], calls_per_unit * units_of(of_level));
                 }
             }
             step += 1;
         });
-    }
-    history.p95_ms = needs_p95.then(|| total.histogram().quantile(0.95) * unit_ms);
-    history.unseen = unseen_share(seen, history.requests.iter().sum());
-    // A tail sampler may keep all failures, or as few as of other requests.
-    history.unseen_failures = if seen_failures > 0.0 {
-        unseen_share(seen_failures, history.failures.iter().sum())
-    } else {
-        history.unseen
-    };
-    history
-}
-
-/// Adds the requests of one step by their levels. If the step is shorter than a rollup, `calls` is
-/// only its share of the rollup's histogram.
-fn add_buckets(
-    history: &mut History,
-    step: usize,
-    histogram: FineHistogram<'_>,
-    calls: f64,
-    unit_ms: f64,
-) {
-    let share = calls / histogram.calls();
-    // This is about the middle of each bucket.
-    let mut buckets =
-        histogram.buckets().map(|(bound, count)| (0.96 * bound * unit_ms, count)).peekable();
-    while let Some((duration_ms, mut count)) = buckets.next() {
-        let level_ms = LEVELS_MS[History::level_of(duration_ms)];
-        while let Some((_, more)) = buckets.next_if(|(next_ms, _)| *next_ms <= level_ms) {
-            count += more;
-        }
-        history.add(step, duration_ms, share * count);
     }
 }
 

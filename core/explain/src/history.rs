@@ -1,13 +1,12 @@
 //! The counts of some requests or calls, step by step.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use tributary_proto::DAY_MS;
 
+use crate::level_counts::{LevelCounts, TailCounts};
 use crate::reader::Period;
 use crate::statistics::Share;
-use crate::tail_counts::TailCounts;
 
 pub(crate) const HOUR_MS: i64 = 3_600_000;
 /// The lengths of steps, in seconds. Longer ones are whole days.
@@ -33,8 +32,7 @@ pub(crate) struct History {
     pub(crate) failures: Vec<f64>,
     /// The durations of all requests together.
     pub(crate) sums_ms: Vec<f64>,
-    /// The requests by the lowest level that they do not exceed.
-    pub(crate) by_level: BTreeMap<usize, Vec<f64>>,
+    pub(crate) by_level: LevelCounts,
     /// The 95th percentile of latency over the whole period.
     pub(crate) p95_ms: Option<f64>,
     /// The shares of the requests, and of the failures, that a sampler has dropped.
@@ -101,32 +99,17 @@ impl History {
     }
 
     /// Adds requests, but not their durations to the sums.
-    pub(crate) fn add(&mut self, step: usize, duration_ms: f64, requests: f64) {
-        let level = History::level_of(duration_ms);
-        self.by_level.entry(level).or_insert_with(|| vec![0.0; self.requests.len()])[step] +=
-            requests;
+    pub(crate) fn add(&mut self, step: usize, level: usize, requests: f64) {
+        self.by_level.add(step, level, requests);
         self.requests[step] += requests;
-    }
-
-    /// Adds a history of the same steps. The p95 is lost.
-    pub(crate) fn merge(&mut self, other: &History) {
-        for (level, counts) in &other.by_level {
-            add_to(self.by_level.entry(*level).or_default(), counts);
-        }
-        add_to(&mut self.requests, &other.requests);
-        add_to(&mut self.failures, &other.failures);
-        add_to(&mut self.sums_ms, &other.sums_ms);
-        self.unseen = self.unseen.max(other.unseen);
-        self.unseen_failures = self.unseen_failures.max(other.unseen_failures);
-        self.p95_ms = None;
     }
 
     /// Removes the requests of some steps.
     pub(crate) fn clear(&mut self, steps: Range<usize>) {
-        let columns = [&mut self.requests, &mut self.failures, &mut self.sums_ms];
-        for column in columns.into_iter().chain(self.by_level.values_mut()) {
+        for column in [&mut self.requests, &mut self.failures, &mut self.sums_ms] {
             column.iter_mut().take(steps.end).skip(steps.start).for_each(|value| *value = 0.0);
         }
+        self.by_level.clear(&steps);
     }
 
     /// Returns the range from the first step with requests to the last one.
@@ -137,13 +120,7 @@ impl History {
     }
 
     pub(crate) fn tails(&self) -> TailCounts {
-        TailCounts::new(&self.by_level, self.requests.len())
-    }
-
-    /// The levels that some requests exceed, from that below the fastest on.
-    pub(crate) fn exceeded_levels(&self) -> Range<usize> {
-        let ends = self.by_level.keys().next().zip(self.by_level.keys().next_back());
-        ends.map_or(0..0, |(first, last)| first.saturating_sub(1)..*last)
+        self.by_level.tails(self.requests.len())
     }
 
     /// The level that best separates the requests of some steps from the usual ones.
@@ -157,7 +134,7 @@ impl History {
             });
             now.exceeds(usual, 1.0)
         };
-        let scores = self.exceeded_levels().map(|level| (level, score(level)));
+        let scores = periods[0].1.exceeded_levels().map(|level| (level, score(level)));
         scores.max_by(|a, b| a.1.total_cmp(&b.1)).map_or(0, |(level, _)| level)
     }
 
@@ -173,10 +150,10 @@ impl History {
     /// Returns the variance of the mean duration over some steps.
     pub(crate) fn variance_of_mean(&self, steps: Range<usize>) -> f64 {
         let totals = self.totals(steps.clone());
-        let squares = self.by_level.iter().map(|(level, counts)| {
-            counts[steps.clone()].iter().sum::<f64>()
-                * (LEVELS_MS[*level] - totals.mean_ms()).powi(2)
-        });
+        let mean_ms = totals.mean_ms();
+        let counts = self.by_level.in_steps(steps);
+        let squares =
+            counts.map(|(level, requests)| requests * (LEVELS_MS[level] - mean_ms).powi(2));
         squares.sum::<f64>() / totals.requests.powi(2)
     }
 }
@@ -194,9 +171,4 @@ impl Totals {
     pub(crate) fn per_step(self) -> f64 {
         Share { count: self.requests, of: self.steps }.value()
     }
-}
-
-fn add_to(sums: &mut Vec<f64>, values: &[f64]) {
-    sums.resize(values.len(), 0.0);
-    sums.iter_mut().zip(values).for_each(|(sum, value)| *sum += value);
 }

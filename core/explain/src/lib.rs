@@ -22,6 +22,7 @@ mod heatmap;
 mod histories;
 mod history;
 mod incident;
+mod level_counts;
 mod offset;
 mod overview;
 mod reader;
@@ -30,7 +31,6 @@ mod reads_test;
 mod scan;
 mod sentence;
 mod statistics;
-mod tail_counts;
 mod text;
 mod tracer;
 
