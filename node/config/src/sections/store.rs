@@ -15,7 +15,7 @@ section! {
         /// cores. 0: 64, or 16 for `tributary dev`.
         pub shards: u64 = 0,
         /// Memory, over all shards, for data that is in the log and not yet in tables. 0: write
-        /// tables at once.
+        /// tables at once. The cache of the label index takes up to half as much again.
         pub head_size: Size = Size::mib(128),
         /// Maximum size of the shards' write-ahead log. A full log rejects batches, which edges
         /// send again, until tables are written.
