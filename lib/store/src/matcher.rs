@@ -4,12 +4,14 @@
 //! dot matches a newline.
 
 use std::fmt;
+use std::sync::Arc;
 
 use regex_automata::meta::Regex;
 use regex_automata::nfa::thompson::WhichCaptures;
 use regex_automata::util::syntax;
 use regex_syntax::hir::literal::Extractor;
 use regex_syntax::hir::{Dot, Hir, HirKind, Look, Repetition};
+use regex_syntax::is_escapeable_character;
 use thiserror::Error;
 use tributary_model::Labels;
 use tributary_model::codec::{DecodeError, Reader, Writer};
@@ -39,8 +41,16 @@ pub struct Matcher {
     name: String,
     op: MatchOp,
     value: String,
-    regex: Option<Regex>,
+    pattern: Option<Pattern>,
     candidates: CandidateValues,
+}
+
+#[derive(Clone, Debug)]
+enum Pattern {
+    /// The sorted values of a pattern that only lists some, as `(cart|pay)` does. Dashboards and
+    /// the service map list thousands, for which an automaton would take long to build.
+    Values(Arc<[String]>),
+    Regex(Regex),
 }
 
 /// Says which label values a matcher must be tested with. All other values give the same result.
@@ -87,17 +97,25 @@ impl Matcher {
     ) -> Result<Self, InvalidRegex> {
         let name = name.into();
         let value = value.into();
-        let (regex, mut candidates) = match op {
+        let (pattern, mut candidates) = match op {
             MatchOp::Equal | MatchOp::NotEqual => (None, CandidateValues::of_value(&value)),
             MatchOp::Regex | MatchOp::NotRegex => {
-                let invalid =
-                    |reason| InvalidRegex { name: name.clone(), pattern: value.clone(), reason };
-                let (regex, pattern) = anchored(&value).map_err(invalid)?;
-                (Some(regex), CandidateValues::of_pattern(&value, &pattern))
+                if let Some(values) = listed_values(&value) {
+                    let candidates = CandidateValues::of_values(&values);
+                    (Some(Pattern::Values(values.into())), candidates)
+                } else {
+                    let invalid = |reason| InvalidRegex {
+                        name: name.clone(),
+                        pattern: value.clone(),
+                        reason,
+                    };
+                    let (regex, pattern) = anchored(&value).map_err(invalid)?;
+                    (Some(Pattern::Regex(regex)), CandidateValues::of_pattern(&value, &pattern))
+                }
             }
         };
         candidates.others_pass ^= matches!(op, MatchOp::NotEqual | MatchOp::NotRegex);
-        Ok(Matcher { name, op, value, regex, candidates })
+        Ok(Matcher { name, op, value, pattern, candidates })
     }
 
     pub fn name(&self) -> &str {
@@ -114,7 +132,11 @@ impl Matcher {
 
     /// The memory of the compiled regular expression, if the matcher has one.
     pub fn regex_bytes(&self) -> usize {
-        self.regex.as_ref().map_or(0, Regex::memory_usage)
+        match &self.pattern {
+            None => 0,
+            Some(Pattern::Values(values)) => size_of_val(&**values) + self.value.len(),
+            Some(Pattern::Regex(regex)) => regex.memory_usage(),
+        }
     }
 
     pub(crate) fn candidates(&self) -> &CandidateValues {
@@ -123,7 +145,11 @@ impl Matcher {
 
     /// Whether a label with this value passes; an absent label has the empty value.
     pub fn matches(&self, value: &str) -> bool {
-        let by_regex = || self.regex.as_ref().is_some_and(|r| r.is_match(value));
+        let by_regex = || match &self.pattern {
+            None => false,
+            Some(Pattern::Values(all)) => all.binary_search_by(|one| (**one).cmp(value)).is_ok(),
+            Some(Pattern::Regex(regex)) => regex.is_match(value),
+        };
         match self.op {
             MatchOp::Equal => value == self.value,
             MatchOp::NotEqual => value != self.value,
@@ -153,6 +179,16 @@ impl CandidateValues {
         CandidateValues { others_pass: false, prefixes }
     }
 
+    fn of_values(values: &[String]) -> Self {
+        let exact = |value: &String| ValuePrefix { start: value.clone().into(), is_exact: true };
+        let prefixes = if values.len() <= MAX_PREFIXES {
+            values.iter().map(exact).collect()
+        } else {
+            vec![ValuePrefix { start: Vec::new(), is_exact: false }]
+        };
+        CandidateValues { others_pass: false, prefixes }
+    }
+
     fn of_pattern(text: &str, pattern: &Hir) -> Self {
         if is_wildcard(pattern) {
             return CandidateValues { others_pass: true, prefixes: Vec::new() };
@@ -173,6 +209,30 @@ impl CandidateValues {
         };
         CandidateValues { others_pass: false, prefixes }
     }
+}
+
+/// The sorted values of a pattern that consists of alternatives without any operator, and may be in
+/// parentheses. `None` for all other patterns, and for one that is too large for a matcher.
+fn listed_values(pattern: &str) -> Option<Vec<String>> {
+    let inner = pattern.strip_prefix('(').and_then(|rest| rest.strip_suffix(')'));
+    let mut characters = inner.unwrap_or(pattern).chars();
+    let mut values = Vec::new();
+    let mut value = String::new();
+    while let Some(character) = characters.next() {
+        match character {
+            '|' => values.push(std::mem::take(&mut value)),
+            '\\' => value.push(characters.next().filter(|next| is_escapeable_character(*next))?),
+            '.' | '+' | '*' | '?' | '(' | ')' | '[' | ']' | '{' | '}' | '^' | '$' => return None,
+            _ => value.push(character),
+        }
+        if pattern.len() + size_of_val(&values[..]) > REGEX_SIZE_LIMIT_BYTES {
+            return None;
+        }
+    }
+    values.push(value);
+    values.sort_unstable();
+    values.dedup();
+    Some(values)
 }
 
 /// Whether the pattern is `.*`, apart from groups, anchors at its ends, and further alternatives.
@@ -252,6 +312,21 @@ mod tests {
         }
         for pattern in ["", ".+", ".?", "a*", "a.*", ".*a", "(?-s).*", "$.*", ".*^", r"\.*"] {
             assert!(!matcher(MatchOp::Regex, pattern).matches_all(), "{pattern}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn list_of_values_matches_what_its_automaton_matches(
+            pattern in r"\(?([ab|é #&~<-]|\\[.|)\\d<-]|[.)]){0,8}\)?",
+            values in proptest::collection::vec(r"[abé.|)\\<-]{0,2}", 50),
+        ) {
+            let Some(listed) = listed_values(&pattern) else { return Ok(()) };
+            let (regex, _) = anchored(&pattern).expect("a list is a valid pattern");
+            let matcher = matcher(MatchOp::Regex, &pattern);
+            for value in values.iter().chain(&listed) {
+                assert_eq!(matcher.matches(value), regex.is_match(value), "{pattern} {value}");
+            }
         }
     }
 
