@@ -47,17 +47,27 @@ pub(crate) fn edge(edge: &Edge, dir: &str, labels: &Labels) -> tributary_edge::O
     }
 }
 
-/// RocksDB's cache and write buffers together get at most an eighth of the hard memory limit.
+/// RocksDB's write buffers get at most a sixteenth of the hard memory limit, and its cache what
+/// [`cache_bytes`] says.
 pub(crate) fn disk(edge: &Edge) -> real::Options {
     let usual = real::Options::default();
     let share_bytes = edge.memory.hard.in_memory() / 16;
     real::Options {
-        cache_bytes: usual.cache_bytes.min(share_bytes),
+        cache_bytes: cache_bytes(edge.memory.hard.in_memory()),
         write_buffer_bytes: usual.write_buffer_bytes.min(share_bytes),
         wrap_read: memory::count_read,
         check_read: check_query_memory,
         ..usual
     }
+}
+
+/// A sixteenth of the first GiB of the hard memory limit, and an eighth of the rest. The cache
+/// counts towards the limit, so it must leave room for receiving spans.
+fn cache_bytes(hard_bytes: usize) -> usize {
+    const BASE_BYTES: usize = 1 << 30;
+    const MAX_CACHE_BYTES: usize = 1 << 30;
+    let of_rest = hard_bytes.saturating_sub(BASE_BYTES) / 8;
+    (hard_bytes.min(BASE_BYTES) / 16 + of_rest).min(MAX_CACHE_BYTES)
 }
 
 /// The span processing configuration, which decides how spans are counted.
@@ -293,7 +303,7 @@ receivers:
             let real::Options { cache_bytes, write_buffer_bytes, .. } = disk(&parsed(text).edge);
             (cache_bytes >> 20, write_buffer_bytes >> 20)
         };
-        assert_eq!(engine("{}"), (64, 32));
+        assert_eq!(engine("{}"), (128, 32));
         assert_eq!(engine("edge: { memory: { soft: 192MiB, hard: 256MiB } }"), (16, 16));
     }
 
