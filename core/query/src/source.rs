@@ -328,7 +328,8 @@ pub trait SeriesSource: Send + Sync {
 
     /// Adds up the fine buckets, the calls and the durations of the spans that the request selects,
     /// in one pass. The request has to select all `_bucket` series of one span metric. Its
-    /// aggregation is taken for a sum, and its function may not be `Latest`.
+    /// aggregation is taken for a sum, and its function may not be `Latest`. Series without spans
+    /// in any step may be missing.
     async fn fine_histograms(
         &self,
         _request: &AggregateRequest,

@@ -8,7 +8,6 @@ use tributary_model::codec::{DecodeError, Reader, Writer};
 #[derive(Clone, Debug)]
 pub(crate) struct PackedSteps(Box<[u8]>);
 
-#[derive(Default)]
 pub(super) struct PackedStepsWriter {
     bytes: Writer,
     /// The lowest bucket that the current step may still get.
@@ -20,6 +19,11 @@ const STRIDE: usize = 8;
 const WEIGHT_BITS: u32 = SPAN_WEIGHT.trailing_zeros();
 
 impl PackedStepsWriter {
+    /// `buckets` is about the number of those that have spans, in all steps together.
+    pub(super) fn new(steps: usize, buckets: usize) -> Self {
+        PackedStepsWriter { bytes: Writer::onto(Vec::with_capacity(steps + 2 * buckets)), next: 0 }
+    }
+
     /// `first` is the bucket to which the first of `units` belongs.
     pub(super) fn add_step(&mut self, first: usize, units: &[u64]) {
         for (start, units) in (first..).step_by(STRIDE).zip(units.chunks(STRIDE)) {

@@ -21,6 +21,8 @@ const PAGE: usize = 16;
 const MAX_PAGES: usize = 2 * Layout::MAX_BOUNDS / PAGE;
 /// Sorting so many listed buckets takes as long as adding up the pages of one step.
 const LISTED_PER_STEP: usize = 6;
+/// The room with which a list begins, unless there are fewer steps.
+const FIRST_LISTED: usize = 64;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StepSums {
@@ -37,6 +39,9 @@ impl StepSums {
         let is_few = self.listed.len() + buckets.len() <= LISTED_PER_STEP * steps;
         if self.pages.is_empty() && to.len() == 1 && is_few {
             let step = to.start as u32;
+            if self.listed.is_empty() {
+                self.listed.reserve(steps.min(FIRST_LISTED));
+            }
             self.listed.extend(buckets.iter().map(|(bucket, units)| (step, *bucket, *units)));
             return;
         }
@@ -91,7 +96,8 @@ impl StepSums {
     }
 
     pub(crate) fn packed(&self, steps: usize) -> PackedSteps {
-        let mut packed = PackedStepsWriter::default();
+        let mut packed =
+            PackedStepsWriter::new(steps, self.listed.len() + self.pages.len() * steps * PAGE / 4);
         if !self.pages.is_empty() {
             self.each_step(steps, |first, units| packed.add_step(first, units));
             return packed.finish();

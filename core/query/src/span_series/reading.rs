@@ -12,7 +12,8 @@ use crate::source::{Selection, TimeMs};
 #[derive(Clone, Debug)]
 pub(super) struct Reading {
     pub(super) naming: Naming,
-    /// How long a group's series continue after its last delta.
+    /// How long a group's series continue after its last delta. With 0, it does not matter at which
+    /// steps without spans they have values.
     pub(super) idle_ms: TimeMs,
     /// The time up to which all shards are complete.
     pub(super) complete_to: Option<TimeMs>,

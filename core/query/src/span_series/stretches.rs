@@ -14,6 +14,8 @@ use crate::source::TimeMs;
 #[derive(Debug)]
 pub(super) struct Stretches {
     idle_ms: TimeMs,
+    /// The longest time between two windows of a run.
+    max_gap_ms: TimeMs,
     complete_to: Option<TimeMs>,
     cutoffs: RetentionCutoffs,
     deleted: Vec<TimeRange>,
@@ -44,7 +46,16 @@ impl Stretches {
         complete_to: Option<TimeMs>,
         cutoffs: RetentionCutoffs,
     ) -> Self {
-        Stretches { idle_ms, complete_to, cutoffs, deleted: Vec::new(), runs: Vec::new() }
+        // Without an idle time, each window would be a run of its own, and nobody needs the gaps.
+        let max_gap_ms = if idle_ms > 0 { idle_ms } else { TimeMs::MAX };
+        Stretches {
+            idle_ms,
+            max_gap_ms,
+            complete_to,
+            cutoffs,
+            deleted: Vec::new(),
+            runs: Vec::new(),
+        }
     }
 
     /// Forgets the windows so far, and begins a group in which these ranges were deleted.
@@ -59,7 +70,7 @@ impl Stretches {
     pub(super) fn add(&mut self, window_ms: TimeMs, first_end: TimeMs, last_end: TimeMs) {
         if let Some(run) = self.runs.last_mut()
             && run.window_ms == window_ms
-            && (run.first_end..=run.last_end.saturating_add(self.idle_ms)).contains(&first_end)
+            && (run.first_end..=run.last_end.saturating_add(self.max_gap_ms)).contains(&first_end)
             && last_end <= run.latest_end
         {
             run.last_end = run.last_end.max(last_end);

@@ -5,8 +5,17 @@
 use tributary_journal::disk::KeyRange;
 use tributary_model::Tenant;
 
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct KeyWriter(Vec<u8>);
+
+/// A copy keeps the room for further fields.
+impl Clone for KeyWriter {
+    fn clone(&self) -> Self {
+        let mut key = Vec::with_capacity(self.0.capacity());
+        key.extend_from_slice(&self.0);
+        KeyWriter(key)
+    }
+}
 
 impl KeyWriter {
     pub(crate) fn tenant(tenant: &Tenant) -> Self {

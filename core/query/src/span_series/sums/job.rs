@@ -27,6 +27,7 @@ use super::units::{Unit, Workload};
 use crate::memory::POINT_BYTES;
 use crate::report::TARGET;
 use crate::source::{SourceError, TimeMs};
+use crate::span_series::boundaries::HOUR_MS;
 use crate::span_series::{Options, store_error, task};
 
 /// The memory for both ends of a step's range and for their cuts, for one width of windows.
@@ -110,7 +111,8 @@ impl Job {
         let labels = Arc::new(labels);
         let job = Arc::clone(self);
         let read = move |unit| job.clone().read_unit(unit, labels.clone(), finish.clone());
-        let units = workload.units(members);
+        let TimeRange { from_ms, to_ms } = self.needed.range;
+        let units = workload.units(members, (to_ms.abs_diff(from_ms) / HOUR_MS as u64) as usize);
         let of_units = task::map(&self.options, workload.tasks, units, read);
         for of_unit in of_units.instrument(debug_span!(target: TARGET, "read")).await? {
             all.finished.extend(of_unit.finished);

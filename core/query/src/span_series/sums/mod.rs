@@ -90,6 +90,8 @@ impl SpanSeries {
             return Err(SourceError::Store("only a span latency has fine buckets".into()));
         };
         let mut reader = SumsReader::open(self, &request).await?;
+        // These callers only need the spans, so the hour before the first range is not read.
+        reader.reading.idle_ms = 0;
         let series = reader.histograms(request, Target::Named).await?;
         let bounds_ns = reader.reading.bounds_ns.to_vec();
         let has_exact_bounds = !reader.findings.has_other_bounds;

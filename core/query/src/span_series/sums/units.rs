@@ -16,7 +16,10 @@ const MAX_TASKS: usize = 8;
 /// Units differ in their numbers of windows. With several for each task, all end at about the same
 /// time. But each unit has to ask each shard, so they should be few.
 const UNITS_PER_TASK: usize = 2;
+/// A unit is not divided further if it has so few groups, or so few hours of them together. Asking
+/// the shards would then take longer than adding up the windows.
 const MIN_UNIT_MEMBERS: usize = 16;
+const MIN_UNIT_HOURS: usize = 768;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Workload {
@@ -41,10 +44,12 @@ impl Workload {
         Workload { tasks, max_unit_outputs: outputs / tasks }
     }
 
-    /// The members must be sorted by their outputs, each of which must have some.
-    pub(super) fn units(self, members: Vec<Member>) -> Vec<Unit> {
+    /// The members must be sorted by their outputs, each of which must have some. `hours` is the
+    /// length of the time range that is read.
+    pub(super) fn units(self, members: Vec<Member>, hours: usize) -> Vec<Unit> {
         let wanted = if self.tasks > 1 { self.tasks * UNITS_PER_TASK } else { 1 };
-        let max_members = members.len().div_ceil(wanted).max(MIN_UNIT_MEMBERS);
+        let max_members =
+            members.len().div_ceil(wanted).max(MIN_UNIT_MEMBERS).max(MIN_UNIT_HOURS / hours.max(1));
         let mut units = Vec::<Unit>::new();
         for of_output in members.chunk_by(|a, b| a.output == b.output) {
             let output = of_output[0].output as usize;
@@ -80,7 +85,7 @@ mod tests {
         let members = (0..).zip(sizes).flat_map(|(output, size)| vec![member(output); *size]);
         let workload =
             Workload::new(&Options { parallel_tasks, ..Options::default() }, output_bytes);
-        (workload.tasks, workload.units(members.collect()))
+        (workload.tasks, workload.units(members.collect(), 24))
     }
 
     #[test]
