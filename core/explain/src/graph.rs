@@ -106,7 +106,7 @@ impl Call {
         let op = if is_consumed { MatchOp::Regex } else { MatchOp::NotRegex };
         Scope::of(Family::Dependencies)
             .with(&reader.naming.service, &service.name)
-            .with_any(&reader.naming.kind, op, [&SpanKind::Consumer.name().into()])
+            .with_any(&reader.naming.kind, op, [SpanKind::Consumer.name()])
             .with_any(PEER, MatchOp::Regex, &self.peers)
     }
 

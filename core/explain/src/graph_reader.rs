@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures::future::{try_join, try_join3};
+use futures::future::try_join;
 use tributary_model::{Family, Labels, PEER, PEER_KIND, PeerKind};
 use tributary_proto::off_runtime;
 use tributary_query::source::SourceError;
@@ -27,9 +27,6 @@ use crate::reader::{Period, Reader, Scope};
 const MAX_FOCUS: usize = 100;
 const MAX_ROUNDS: usize = 6;
 
-/// The names of the nodes whose calls are read. `None` stands for all nodes.
-type Focus<'a> = Option<&'a BTreeSet<String>>;
-
 struct GraphReader<'a> {
     reader: &'a Reader<'a>,
     timeline: Timeline,
@@ -46,17 +43,24 @@ pub(crate) async fn read_graph(
 ) -> Result<Graph, SourceError> {
     let timeline = Timeline::covering(period, reader.complete_to_ms);
     let range = timeline.period.start_ms..timeline.period.end_ms;
-    let (offset_ms, callees) = try_join(
-        Box::pin(choose_offset(reader, timeline, offset_ms, node)),
-        Callees::read(reader.source, reader.tenant, reader.naming, range),
-    )
-    .await?;
+    let callees = Callees::read(reader.source, reader.tenant, reader.naming, range);
+    let all = Scope::requests(Family::Spans);
+    let requests_and_offset = async {
+        let mut requests = None;
+        if node.is_none() {
+            requests = Some(read_requests(reader, &all, timeline, Some(0)).await?);
+        }
+        let busiest = requests.as_ref().and_then(|requests| busiest_service(reader, requests));
+        let offset_ms = choose_offset(reader, timeline, offset_ms, node.or(busiest)).await?;
+        Ok((requests, offset_ms))
+    };
+    let ((requests, offset_ms), callees) = try_join(Box::pin(requests_and_offset), callees).await?;
     reader.warn(callees.warnings.clone());
     let graphs = GraphReader { reader, timeline, offset_ms, callees };
     if let Some(node) = node {
         let mut focus = BTreeSet::from([node.to_owned()]);
         for _ in 0..MAX_ROUNDS {
-            let graph = Box::pin(graphs.read(Some(&focus))).await?;
+            let graph = Box::pin(graphs.read_around(&focus)).await?;
             let involved = off_runtime(|| nodes_of_incidents(&graph, node));
             if involved.is_subset(&focus) {
                 return Ok(graph);
@@ -67,50 +71,87 @@ pub(crate) async fn read_graph(
             }
         }
     }
-    Box::pin(graphs.read(None)).await
+    Box::pin(graphs.read_all(requests)).await
 }
 
 impl GraphReader<'_> {
-    async fn read(&self, focus: Focus<'_>) -> Result<Graph, SourceError> {
-        let calls = self.call_scopes(focus);
-        let mut calls_now = self.calls(&calls, Some(0)).await?;
-        let mut requests = Scope::requests(Family::Spans);
-        if let Some(focus) = focus {
-            let mut names = focus.clone();
-            // An address such as `localhost:8080` leads some callers to other services.
-            calls_now.series.retain(|series| {
-                let ends = self.ends(&series.labels).map(|node| node.name);
-                let is_in_focus = ends.iter().any(|name| focus.contains(name));
-                if is_in_focus {
-                    names.extend(ends);
-                }
-                is_in_focus
-            });
-            requests = requests.with_any(&self.reader.naming.service, MatchOp::Regex, &names);
-        }
-        let offset_of_calls = if calls_now.series.is_empty() { None } else { self.offset_ms };
-        let (now, earlier, calls_earlier) = try_join3(
-            self.requests(&requests, Some(0)),
-            self.requests(&requests, self.offset_ms),
-            self.calls(&calls, offset_of_calls),
-        )
-        .await?;
-        Ok(off_runtime(|| {
-            let mut graph = self.graph_of(&now, &earlier);
-            graph.calls = self.calls_between(&graph, &calls_now, &calls_earlier);
-            graph.index_calls();
-            graph
-        }))
+    /// `requests_now` are read here, unless they are given.
+    async fn read_all(&self, requests_now: Option<Latencies>) -> Result<Graph, SourceError> {
+        let requests = Scope::requests(Family::Spans);
+        let scopes = [Scope::of(Family::Dependencies)];
+        let calls = async {
+            let now = self.calls(&scopes, Some(0)).await?;
+            Ok((self.earlier_calls(&scopes, &now).await?, now))
+        };
+        let (graph, (earlier, now)) =
+            try_join(self.services(&requests, requests_now), calls).await?;
+        Ok(self.with_calls(graph, &now, &earlier))
+    }
+
+    /// Reads the calls from and to the nodes in focus, and the services at their ends.
+    async fn read_around(&self, focus: &BTreeSet<String>) -> Result<Graph, SourceError> {
+        let scopes = self.call_scopes(focus);
+        let mut now = self.calls(&scopes, Some(0)).await?;
+        let mut names = focus.clone();
+        // An address such as `localhost:8080` leads some callers to other services.
+        now.series.retain(|series| {
+            let ends = self.ends(&series.labels).map(|node| node.name);
+            let is_in_focus = ends.iter().any(|name| focus.contains(name));
+            if is_in_focus {
+                names.extend(ends);
+            }
+            is_in_focus
+        });
+        let service = &self.reader.naming.service;
+        let requests = Scope::requests(Family::Spans).with_any(service, MatchOp::Regex, &names);
+        let (graph, earlier) =
+            try_join(self.services(&requests, None), self.earlier_calls(&scopes, &now)).await?;
+        Ok(self.with_calls(graph, &now, &earlier))
+    }
+
+    /// The services with their changes, and no calls yet.
+    async fn services(&self, scope: &Scope, now: Option<Latencies>) -> Result<Graph, SourceError> {
+        let GraphReader { reader, timeline, offset_ms, .. } = *self;
+        let now = async {
+            match now {
+                Some(known) => Ok(known),
+                None => read_requests(reader, scope, timeline, Some(0)).await,
+            }
+        };
+        let (now, earlier) =
+            try_join(now, read_requests(reader, scope, timeline, offset_ms)).await?;
+        Ok(off_runtime(|| self.graph_of(&now, &earlier)))
+    }
+
+    fn with_calls(&self, mut graph: Graph, now: &Latencies, earlier: &Latencies) -> Graph {
+        graph.calls = off_runtime(|| self.calls_between(&graph, now, earlier));
+        graph.index_calls();
+        graph
     }
 
     /// The groups that have the calls from and to the nodes in focus. The scopes may overlap.
-    fn call_scopes(&self, focus: Focus<'_>) -> Vec<Scope> {
+    fn call_scopes(&self, focus: &BTreeSet<String>) -> Vec<Scope> {
         let all = Scope::of(Family::Dependencies);
-        let Some(focus) = focus else { return vec![all] };
         vec![
             all.with_any(&self.reader.naming.service, MatchOp::Regex, focus),
             all.with_pattern(PEER, MatchOp::Regex, self.callees.peer_pattern(focus)),
         ]
+    }
+
+    /// Reads the earlier period, without the addresses that can belong to no present call. After a
+    /// day with deployments, those are most.
+    async fn earlier_calls(
+        &self,
+        scopes: &[Scope],
+        now: &Latencies,
+    ) -> Result<Latencies, SourceError> {
+        if now.series.is_empty() {
+            return Ok(Latencies::default());
+        }
+        let called = now.series.iter().map(|series| series.labels.get(PEER).unwrap_or_default());
+        let peers = BTreeSet::from_iter(called.chain(self.callees.addresses()));
+        let scopes = scopes.iter().map(|scope| scope.with_any(PEER, MatchOp::Regex, &peers));
+        self.calls(&Vec::from_iter(scopes), self.offset_ms).await
     }
 
     /// There are none without an offset.
@@ -124,18 +165,6 @@ impl GraphReader<'_> {
         Latencies::read(self.reader, scopes, &labels, self.timeline, offset_ms).await
     }
 
-    /// There are none without an offset.
-    async fn requests(
-        &self,
-        scope: &Scope,
-        offset_ms: Option<i64>,
-    ) -> Result<Latencies, SourceError> {
-        let labels = [&*self.reader.naming.service];
-        let scopes = std::slice::from_ref(scope);
-        Latencies::read(self.reader, scopes, &labels, self.timeline, offset_ms).await
-    }
-
-    /// The services with their changes, and no calls yet.
     fn graph_of(&self, now: &Latencies, earlier: &Latencies) -> Graph {
         let GraphReader { reader, timeline, offset_ms, .. } = *self;
         let mut of_now = now.history_maker(reader);
@@ -189,6 +218,23 @@ impl GraphReader<'_> {
     fn ends(&self, labels: &Labels) -> [Node; 2] {
         self.callees.ends(labels, self.reader.naming)
     }
+}
+
+/// There are none without an offset.
+async fn read_requests(
+    reader: &Reader<'_>,
+    scope: &Scope,
+    timeline: Timeline,
+    offset_ms: Option<i64>,
+) -> Result<Latencies, SourceError> {
+    let scopes = std::slice::from_ref(scope);
+    Latencies::read(reader, scopes, &[&reader.naming.service], timeline, offset_ms).await
+}
+
+fn busiest_service<'a>(reader: &Reader<'_>, requests: &'a Latencies) -> Option<&'a str> {
+    let totals = requests.series.iter().map(|series| (series, series.calls.iter().sum::<f64>()));
+    let (busiest, _) = totals.max_by(|a, b| a.1.total_cmp(&b.1))?;
+    busiest.labels.get(&reader.naming.service)
 }
 
 /// The series by a function of their labels.

@@ -4,6 +4,7 @@ use tributary_query::source::SourceError;
 use tributary_query::{HistogramSeries, HistogramSum};
 
 use crate::history::{History, Timeline};
+use crate::level_counts::LevelCounts;
 use crate::reader::{FAILED, Reader, Scope, by};
 
 /// The latencies of one period, by some labels and by status.
@@ -22,6 +23,8 @@ pub(crate) struct HistoryMaker<'a> {
     /// The bounds of the latest series, and the level of each of their buckets.
     bounds: &'a [f64],
     levels: Vec<usize>,
+    /// The memory in which the counts of each history are collected.
+    counts: LevelCounts,
 }
 
 impl Latencies {
@@ -56,6 +59,7 @@ impl Latencies {
             steps: self.steps,
             bounds: &[],
             levels: Vec::new(),
+            counts: LevelCounts::default(),
         }
     }
 }
@@ -63,7 +67,8 @@ impl Latencies {
 impl<'a> HistoryMaker<'a> {
     /// The history has no p95.
     pub(crate) fn add_up(&mut self, all: &[&'a HistogramSeries]) -> History {
-        let mut history = History::empty(self.steps);
+        let by_level = std::mem::take(&mut self.counts);
+        let mut history = History { by_level, ..History::empty(self.steps) };
         let mut seen = 0.0;
         let mut seen_failures = 0.0;
         for series in all {
@@ -78,6 +83,8 @@ impl<'a> HistoryMaker<'a> {
                 history.failures.iter_mut().zip(&series.calls).for_each(|(sum, more)| *sum += more);
             }
         }
+        self.counts = std::mem::take(&mut history.by_level);
+        history.by_level = self.counts.take();
         history.unseen = unseen_share(seen, history.requests.iter().sum());
         // A tail sampler may keep all failures, or as few as of other requests.
         history.unseen_failures = if seen_failures > 0.0 {

@@ -3,6 +3,7 @@
 use tributary_model::Family;
 use tributary_proto::DAY_MS;
 use tributary_query::source::SourceError;
+use tributary_store::MatchOp;
 
 use crate::history::{HOUR_MS, Timeline};
 use crate::reader::{Reader, Scope, by};
@@ -13,20 +14,23 @@ const OFFSETS_MS: [i64; 3] = [7 * DAY_MS, DAY_MS, HOUR_MS];
 /// Returns the first offset at which the tenant has requests in more than half as many steps as
 /// now. A given offset is ignored only if there are none at all.
 ///
-/// The page of a service gets the same offset as the overview. Its own requests mostly suffice to
-/// accept an offset, and an offset without any data costs nothing to reject.
+/// The requests of `services` mostly suffice to decide: they are that of a page, or the busiest
+/// ones. If they had a long gap then, the offset is rejected although other services had requests.
+/// Otherwise the page of a service gets the same offset as the overview. An offset without any data
+/// costs nothing to reject.
 pub(crate) async fn choose_offset(
     reader: &Reader<'_>,
     timeline: Timeline,
     given_ms: Option<i64>,
-    service: Option<&str>,
+    services: &[&str],
 ) -> Result<Option<i64>, SourceError> {
     let usual = OFFSETS_MS
         .into_iter()
         .filter(|offset_ms| offset_ms + timeline.step_ms >= timeline.period.length_ms());
     let candidates = given_ms.map_or(usual.collect(), |given_ms| vec![given_ms]);
     let mut all = Scope::requests(Family::Spans);
-    let mut own = service.map(|service| all.with(&reader.naming.service, service));
+    let of_services = || all.with_any(&reader.naming.service, MatchOp::Regex, services);
+    let mut own = (!services.is_empty()).then(of_services);
     // A filter by operation or version would read the label sets of all services.
     if let Some(own) = own.take_if(|_| needs_label_sets(reader)) {
         all = own;
@@ -37,6 +41,12 @@ pub(crate) async fn choose_offset(
             let steps = steps_with_requests(reader, own, timeline, offset_ms).await?;
             if 2 * steps > steps_now.unwrap_or(timeline.steps()) {
                 return Ok(Some(offset_ms));
+            }
+            // They have requests in nearly all steps now, so those that they lacked then are a gap.
+            if steps > 0
+                && 10 * steps_with_requests(reader, own, timeline, 0).await? >= 9 * timeline.steps()
+            {
+                continue;
             }
         }
         let steps = steps_with_requests(reader, &all, timeline, offset_ms).await?;

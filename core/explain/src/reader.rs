@@ -66,18 +66,19 @@ impl Scope {
     }
 
     /// `op` takes a pattern. If the values are too many for one, the scope stays as it is.
-    pub(crate) fn with_any<'a>(
+    pub(crate) fn with_any(
         &self,
         label: &str,
         op: MatchOp,
-        values: impl IntoIterator<Item = &'a String>,
+        values: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Self {
         let values = Vec::from_iter(values);
         match (&values[..], op) {
             ([], _) => self.clone(),
-            ([value], MatchOp::Regex) => self.with(label, value),
+            ([value], MatchOp::Regex) => self.with(label, value.as_ref()),
             _ => {
-                let escaped = Vec::from_iter(values.iter().map(|value| regex::escape(value)));
+                let escaped =
+                    Vec::from_iter(values.iter().map(|value| regex::escape(value.as_ref())));
                 self.with_pattern(label, op, escaped.join("|"))
             }
         }

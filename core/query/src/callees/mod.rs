@@ -15,7 +15,7 @@ mod unnamed;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 
-use tributary_model::{Labels, Naming, PEER, PEER_KIND, PeerKind, SpanKind, Tenant};
+use tributary_model::{Exemplar, Labels, Naming, PEER, PEER_KIND, PeerKind, SpanKind, Tenant};
 
 use self::search::Search;
 use crate::source::{ExemplarSet, SeriesExemplars, SeriesSource, SourceError, TimeMs};
@@ -60,21 +60,28 @@ impl Callees {
     /// Joins the exemplars of both ends of calls.
     fn learn(&mut self, found: &ExemplarSet, naming: &Naming) {
         found.infos.iter().for_each(|reason| self.warn(reason));
-        let mut sent = HashMap::new();
+        // Two numbers are hashed faster than two arrays.
+        let key_of = |Exemplar { ids, .. }: &Exemplar| {
+            (u128::from_ne_bytes(ids.trace), u64::from_ne_bytes(ids.span))
+        };
+        let calls = found.series.iter().filter(|series| series.labels.get(PEER).is_some());
+        let mut sent = HashMap::with_capacity(calls.map(|series| series.exemplars.len()).sum());
         for SeriesExemplars { labels, exemplars, .. } in &found.series {
             if let Some(address) = labels.get(PEER) {
                 let caller = labels.get(&naming.service).unwrap_or_default();
-                let ids = exemplars.iter().map(|call| (call.ids.trace, call.ids.span));
-                sent.extend(ids.map(|ids| (ids, (caller, address))));
+                sent.extend(exemplars.iter().map(|call| (key_of(call), (caller, address))));
             }
         }
         for inbound in found.series.iter().filter(|series| series.labels.get(PEER).is_none()) {
             let callee = inbound.labels.get(&naming.service).unwrap_or_default();
             self.services.insert(callee.into());
-            let ids = inbound.exemplars.iter().map(|call| (call.ids.trace, call.ids.span));
-            for &(caller, address) in ids.filter_map(|ids| sent.get(&ids)) {
+            let calls = inbound.exemplars.iter();
+            let mut matched = Vec::from_iter(calls.filter_map(|call| sent.get(&key_of(call))));
+            matched.sort_unstable();
+            for alike in matched.chunk_by(|a, b| a == b) {
+                let (caller, address) = *alike[0];
                 let reached = self.reached.entry(address.into()).or_default();
-                *reached.entry((caller.into(), callee.into())).or_default() += 1;
+                *reached.entry((caller.into(), callee.into())).or_default() += alike.len();
             }
         }
     }
@@ -107,6 +114,11 @@ impl Callees {
             patterns.push(String::new());
         }
         patterns.join("|")
+    }
+
+    /// The addresses at which calls are known to have reached a service.
+    pub fn addresses(&self) -> impl Iterator<Item = &str> {
+        self.reached.keys().map(String::as_str)
     }
 
     /// The caller and the callee of a series of dependencies. A queue is the caller of its

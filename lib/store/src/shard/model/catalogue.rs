@@ -178,6 +178,7 @@ impl Catalogue {
         let parts = self.parts.iter().filter(|(part, _)| is_later(part));
         Catalogue {
             parts: parts.map(|(part, summary)| (part.clone(), *summary)).collect(),
+            last_expiry: self.last_expiry,
             ..Catalogue::default()
         }
     }
