@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tributary_journal::disk;
 use tributary_model::{Delta, Family, Group, GroupId, Layout, Naming, Tenant, WindowEnd};
 use tributary_proto::{DAY_MS, poll_off_runtime};
-use tributary_store::{TimeRange, View, WindowRequest, WindowVisitor};
+use tributary_store::{GroupSelector, TimeRange, View, WindowRequest, WindowVisitor};
 
 use crate::row::{GroupColumns, Row};
 
@@ -42,7 +42,8 @@ impl<'a> Day<'a> {
         let end_ms = start_ms + DAY_MS;
         let naming = Naming::default();
         let find = async {
-            let found = view.find_groups(tenant, &[], &naming, start_ms, end_ms).await?;
+            let all = GroupSelector::new(&[], &naming);
+            let found = view.find_groups(tenant, &all, (start_ms, end_ms)).await?;
             let mut groups = Vec::from_iter(
                 found.into_iter().map(|(id, group)| (id, Arc::unwrap_or_clone(group))),
             );

@@ -14,6 +14,7 @@ mod delete;
 mod expire_series;
 pub mod export;
 mod family;
+mod group_selector;
 mod index;
 mod listing;
 mod log_position;
@@ -31,6 +32,7 @@ pub use delete::{DeleteCommand, DeleteId, DeleteRequest, PartlyDeleted, TimeRang
 pub use expire_series::ExpireSeries;
 pub use family::totals::CounterSum;
 pub use family::{RetentionCutoffs, Tier, date};
+pub use group_selector::GroupSelector;
 pub use listing::{Listing, ListingSubject};
 pub use log_position::{EntryId, Leader, LogPosition};
 pub use matcher::{InvalidRegex, MatchOp, Matcher, REGEX_SIZE_LIMIT_BYTES};

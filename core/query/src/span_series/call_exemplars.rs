@@ -16,7 +16,7 @@ use tributary_model::{
     Exemplar, Exemplars, Family, Group, GroupId, Labels, METRIC_NAME, Metric, Naming, PEER,
     PEER_KIND,
 };
-use tributary_store::{MatchOp, Matcher, View};
+use tributary_store::{GroupSelector, MatchOp, Matcher, View};
 
 use super::reading::ReadRequest;
 use super::{SpanSeries, store_error};
@@ -110,10 +110,10 @@ async fn find_ends(
     };
     let is_inbound = equal(METRIC_NAME, &naming.metric(&Family::Inbound, Metric::Calls));
     let is_address = equal(PEER_KIND, "");
-    let of_inbound = [&is_inbound];
+    let of_inbound = GroupSelector::new(&[&is_inbound], naming);
     let of_addresses = Vec::from_iter(matchers.iter().chain([&is_address]));
     let (mut groups, mut outbound) = try_join(
-        view.find_groups(tenant, &of_inbound, naming, *start, to_ms),
+        view.find_groups(tenant, &of_inbound, (*start, to_ms)),
         view.find_aggregates(tenant, &Family::Peers, &of_addresses, naming, (*start, to_ms)),
     )
     .await?;

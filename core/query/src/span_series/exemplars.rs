@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use futures::future::{try_join, try_join_all};
 use tributary_model::{Exemplar, Exemplars, Family, GroupId, Labels, Metric, SampleExemplar};
-use tributary_store::{MatchOp, Matcher, View};
+use tributary_store::{GroupSelector, MatchOp, Matcher, View};
 
 use super::reading::{ReadRequest, Reading};
 use super::requested_series::{GroupSeries, RequestedSeries};
@@ -141,7 +141,8 @@ async fn find_groups<'v>(
 ) -> Result<ShardGroups<'v>, SourceError> {
     let naming = &reading.naming;
     let to_ms = end.saturating_add(MINUTE_MS);
-    let groups = view.find_groups(tenant, &requested.store_matchers(), naming, *start, to_ms).await;
+    let selector = GroupSelector::new(&requested.store_matchers(), naming);
+    let groups = view.find_groups(tenant, &selector, (*start, to_ms)).await;
     let groups =
         groups.map_err(store_error)?.into_iter().filter(|(_, group)| group.family == Family::Spans);
     let named = groups.map(|(id, group)| (id, naming.labels(&group)));

@@ -10,7 +10,7 @@ use tributary_model::{
     SampleExemplar, SeriesId,
 };
 use tributary_proto::DAY_MS;
-use tributary_store::{Projection, Tier, View};
+use tributary_store::{GroupSelector, Projection, Tier, View};
 
 use super::columns::CounterColumns;
 use super::grid::Grid;
@@ -143,11 +143,11 @@ impl ShardReader<'_> {
         (from, to): (TimeMs, TimeMs),
     ) -> Result<BTreeMap<Family, Vec<(GroupId, Labels)>>, SourceError> {
         let tenant = &self.selection.tenant;
-        let matchers = self.requested.store_matchers();
         let naming = &self.reading.naming;
+        let selector = GroupSelector::new(&self.requested.store_matchers(), naming);
         let mut by_family = BTreeMap::<_, Vec<_>>::new();
         for (id, group) in
-            self.view.find_groups(tenant, &matchers, naming, from, to).await.map_err(store_error)?
+            self.view.find_groups(tenant, &selector, (from, to)).await.map_err(store_error)?
         {
             let base = naming.labels(&group);
             if self.requested.matches_group(&base) {

@@ -172,6 +172,10 @@ impl MatchedOrdinals {
         MatchedOrdinals { matching, first_id_row, rows }
     }
 
+    pub(crate) fn len(&self) -> u64 {
+        self.matching.len()
+    }
+
     pub(crate) fn into_ordinals(self) -> RoaringBitmap {
         self.matching
     }

@@ -11,8 +11,8 @@ use tributary_model::{
 use tributary_proto::{Ack, DAY_MS, ShardId};
 use tributary_store::MatchOp::{Equal, NotEqual, Regex};
 use tributary_store::{
-    DeleteId, DeleteRequest, MatchOp, Matcher, Options, RetentionCutoffs, SetRetention, TimeRange,
-    View,
+    DeleteId, DeleteRequest, GroupSelector, MatchOp, Matcher, Options, RetentionCutoffs,
+    SetRetention, TimeRange, View,
 };
 
 use crate::support::{RunningStore, batch_of};
@@ -133,8 +133,16 @@ async fn aggregates_change_no_search_and_no_statistic() {
     let any_metric = matcher(METRIC_NAME, Regex, ".+");
     let observe = async |view: &View| {
         (
-            view.find_groups(&tenant, &[], &naming, i64::MIN, i64::MAX).await.unwrap(),
-            view.find_groups(&tenant, &[&any_metric], &naming, i64::MIN, i64::MAX).await.unwrap(),
+            view.find_groups(&tenant, &GroupSelector::new(&[], &naming), (i64::MIN, i64::MAX))
+                .await
+                .unwrap(),
+            view.find_groups(
+                &tenant,
+                &GroupSelector::new(&[&any_metric], &naming),
+                (i64::MIN, i64::MAX),
+            )
+            .await
+            .unwrap(),
             view.find_otlp_counters(&tenant, &[], ALWAYS).await.unwrap(),
             view.cardinality(&tenant, 10).await.unwrap(),
             view.groups_today(&tenant, NOON_MS).await.unwrap(),
@@ -159,9 +167,15 @@ async fn a_search_loads_no_definitions_of_other_families() {
         view.set_budget(Arc::new(|bytes| if bytes > 0 { Err("loaded".into()) } else { Ok(()) }));
         assert_eq!(found(&view, Family::Services, &[], ALWAYS).await, "");
         assert!(view.find_otlp_counters(&tenant, &[], ALWAYS).await.unwrap().is_empty());
-        let instances = view.find_groups(&tenant, &[&of_instances], &naming, 0, i64::MAX).await;
+        let instances = view
+            .find_groups(&tenant, &GroupSelector::new(&[&of_instances], &naming), (0, i64::MAX))
+            .await;
         assert!(instances.unwrap().is_empty());
-        assert!(view.find_groups(&tenant, &[], &naming, 0, i64::MAX).await.is_err());
+        assert!(
+            view.find_groups(&tenant, &GroupSelector::new(&[], &naming), (0, i64::MAX))
+                .await
+                .is_err()
+        );
     }
 }
 
@@ -183,7 +197,7 @@ async fn after_delete(content: &DeltaSet, matchers: &[Matcher]) -> (String, Stri
     store.checkpoint().await.expect("writes");
     store.stop().await;
     let view = open(&disk.reopen()).await.views().remove(0);
-    assert_eq!(view.deleted_services(&Tenant::new("other").unwrap()).count(), 0);
+    assert_eq!(view.deleted_services(&Tenant::new("other").expect("valid")).count(), 0);
     let services = view.deleted_services(&tenant).map(|(range, services)| {
         assert_eq!(range, DELETED);
         services.join(" ")

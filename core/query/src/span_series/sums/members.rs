@@ -6,11 +6,10 @@ use std::sync::Arc;
 use futures::future::try_join_all;
 use tributary_journal::disk;
 use tributary_model::{Family, Group, GroupId, Labels, METRIC_NAME, NativeHistogram};
-use tributary_store::{MatchOp, Matcher, TimeRange, View};
+use tributary_store::{GroupSelector, MatchOp, Matcher, TimeRange, View};
 
 use super::deleted::Periods;
 use super::output_index::{OutputIndex, Outputs};
-use super::planner::matches_all;
 use super::request::{Origin, SumsRequest, Target};
 use crate::source::SourceError;
 use crate::span_series::requested_series::RequestedSeries;
@@ -48,8 +47,9 @@ struct Search<'a> {
     periods: &'a Periods<'a>,
     /// The family of the aggregates, if they are read.
     aggregates: Option<Family>,
-    /// The matcher for the services that deletes have touched.
-    touched: Option<Matcher>,
+    /// The matchers for the aggregates, and the selector for label sets.
+    of_aggregates: Vec<&'a Matcher>,
+    of_label_sets: GroupSelector<'a>,
 }
 
 impl Members {
@@ -62,7 +62,8 @@ impl Members {
     ) -> Result<Self, SourceError> {
         let mut found = Members { first_view: searched.start, ..Members::default() };
         let requested = RequestedSeries::of(&request.aggregate.matchers, &request.reading.naming);
-        let search = Search::new(request, &requested, periods);
+        let touched = touched_services(request, periods);
+        let search = Search::new(request, &requested, periods, touched.as_ref());
         for first in searched.clone().step_by(SHARDS_AT_ONCE) {
             let views = &views[first..searched.end.min(first + SHARDS_AT_ONCE)];
             if request.target == Target::OtlpDeltas {
@@ -148,19 +149,19 @@ impl<'a> Search<'a> {
         request: &'a SumsRequest,
         requested: &'a RequestedSeries<'a>,
         periods: &'a Periods<'a>,
+        touched: Option<&'a Matcher>,
     ) -> Self {
         let aggregates = match request.origin {
             Origin::Aggregates(_) => request.named().and_then(|(family, _)| family.aggregate()),
             Origin::LabelSets => None,
         };
-        let services = periods.touched_services(MAX_SERVICES_IN_PATTERN).unwrap_or_default();
-        let touched = if !services.is_empty() {
-            let names = Vec::from_iter(services.into_iter().map(|name| regex_syntax::escape(name)));
-            Matcher::new(&*request.reading.naming.service, MatchOp::Regex, names.join("|")).ok()
-        } else {
-            None
-        };
-        Search { request, requested, periods, aggregates, touched }
+        let mut of_aggregates = requested.group_matchers().to_vec();
+        of_aggregates.retain(|matcher| !matcher.matches_all());
+        let mut matchers = requested.store_matchers();
+        matchers.retain(|matcher| !matcher.matches_all());
+        matchers.extend(touched);
+        let of_label_sets = GroupSelector::new(&matchers, &request.reading.naming);
+        Search { request, requested, periods, aggregates, of_aggregates, of_label_sets }
     }
 
     /// The groups of a shard that may match.
@@ -171,17 +172,14 @@ impl<'a> Search<'a> {
         let mut of_label_sets = Some(whole);
         let mut found = Vec::new();
         if let Some(family) = &self.aggregates {
-            let mut matchers = self.requested.group_matchers().to_vec();
-            matchers.retain(|matcher| !matches_all(matcher));
             let range = (whole.from_ms, whole.to_ms);
-            found.extend(view.find_aggregates(tenant, family, &matchers, naming, range).await?);
+            found.extend(
+                view.find_aggregates(tenant, family, &self.of_aggregates, naming, range).await?,
+            );
             of_label_sets = self.periods.touched_time();
         }
         if let Some(TimeRange { from_ms, to_ms }) = of_label_sets {
-            let mut matchers = self.requested.store_matchers();
-            matchers.retain(|matcher| !matches_all(matcher));
-            matchers.extend(&self.touched);
-            found.extend(view.find_groups(tenant, &matchers, naming, from_ms, to_ms).await?);
+            found.extend(view.find_groups(tenant, &self.of_label_sets, (from_ms, to_ms)).await?);
         }
         if self.request.target == Target::AttributeSums {
             found.retain(|(_, group)| matches!(group.family, Family::Sum(_)));
@@ -203,4 +201,14 @@ impl<'a> Search<'a> {
             Vec::from([self.periods.all()])
         }
     }
+}
+
+/// The matcher for the services that deletes have touched, if there are some, but not too many.
+fn touched_services(request: &SumsRequest, periods: &Periods<'_>) -> Option<Matcher> {
+    let services = periods.touched_services(MAX_SERVICES_IN_PATTERN)?;
+    if services.is_empty() {
+        return None;
+    }
+    let names = Vec::from_iter(services.into_iter().map(|name| regex_syntax::escape(name)));
+    Matcher::new(&*request.reading.naming.service, MatchOp::Regex, names.join("|")).ok()
 }

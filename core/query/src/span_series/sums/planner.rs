@@ -59,11 +59,6 @@ pub(super) async fn lacking_label(
     Ok(names.find(|name| labels.contains(name.as_str())))
 }
 
-/// Whether the matcher is `=~".*"`, which Grafana sends for a variable that is set to "All".
-pub(super) fn matches_all(matcher: &Matcher) -> bool {
-    matcher.matches_all()
-}
-
 fn is_certain(label: &str, aggregates: &Family, naming: &Naming) -> bool {
     [METRIC_NAME, "le", &naming.service, &naming.kind, &naming.status].contains(&label)
         || aggregates.keeps_label(label)

@@ -2,8 +2,9 @@
 //! range, and through the index entries in the head, which no checkpoint has written yet.
 //!
 //! The result may contain groups without data in the range, and groups that do not match: which
-//! field an `exported_…` label stands for depends on the group's other labels. A caller that needs
-//! exact matches checks the labels itself.
+//! field an `exported_…` label stands for depends on the group's other labels, and the few groups
+//! of one service are not narrowed down further. A caller that needs exact matches checks the labels
+//! itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -19,14 +20,17 @@ use crate::delete::{DeleteCommand, DeleteRequest, TimeRange};
 use crate::family::dictionary::{Definition, SeriesRef};
 use crate::family::index::{PartKey, SeriesKind};
 use crate::family::{DAY_MS, Day};
-use crate::index::{Condition, Search};
+use crate::group_selector::GroupSelector;
+use crate::index::{Condition, MatchedOrdinals, Search};
 use crate::matcher::{MatchOp, Matcher};
-use crate::metric_selector::MetricSelector;
 use crate::shard::model::read_counters::ReadCounts;
 use crate::shard::model::view::View;
 
 /// Number of index parts whose ids are read into memory together.
 pub(super) const PARTS_PER_READ: usize = 32;
+/// If a service or a metric has at most so many series in a part, the other matchers are not looked
+/// up there. Testing the labels of these series takes less time.
+const MAX_UNFILTERED: u64 = 16;
 
 /// What a search looks for. The head's entries of anything else are not decoded.
 #[derive(Clone, Copy)]
@@ -50,33 +54,22 @@ pub(crate) struct DeleteCandidates {
 }
 
 impl View {
-    /// Returns the groups that may match and may have windows that end in the range. `naming` maps
-    /// label names to the fields of a group. Matchers on the metric name select the families of
-    /// which they match a metric. Aggregates are never returned.
+    /// Returns the groups that may match and may have windows that end in the range. Aggregates are
+    /// never returned.
     pub async fn find_groups(
         &self,
         tenant: &Tenant,
-        matchers: &[&Matcher],
-        naming: &Naming,
-        from_ms: i64,
-        to_ms: i64,
+        selector: &GroupSelector<'_>,
+        range: (i64, i64),
     ) -> disk::Result<BTreeMap<GroupId, Arc<Group>>> {
-        let selector = MetricSelector::new(matchers.iter().copied(), naming);
-        let Some(of_family) = selector.family_matchers() else { return Ok(BTreeMap::new()) };
-        let of_labels = matchers.iter().copied().filter(|matcher| matcher.name() != METRIC_NAME);
-        let matchers: Vec<_> = of_labels.chain(&of_family).collect();
-        let sum = selector
-            .named()
-            .map(|(family, _)| family)
-            .filter(|family| matches!(family, Family::Sum(_)));
+        let Some(matchers) = selector.index_matchers() else { return Ok(BTreeMap::new()) };
+        let GroupSelector { naming, metrics, families, sum, .. } = selector;
         let text = sum.as_ref().map_or("", Family::key);
         let service = self.service_in_head(tenant, &matchers, naming);
-        let families = selector.families();
-        let wanted = Wanted { kind: SeriesKind::Groups, families: &families, service, text };
-        let found =
-            self.find_by_fields(tenant, wanted, &matchers, naming, (from_ms, to_ms)).await?;
-        let mut groups = groups_of(found);
-        groups.retain(|_, group| !selector.metrics(&group.family).is_empty());
+        let wanted = Wanted { kind: SeriesKind::Groups, families, service, text };
+        let mut groups =
+            groups_of(self.find_by_fields(tenant, wanted, &matchers, naming, range).await?);
+        groups.retain(|_, group| !metrics.metrics(&group.family).is_empty());
         Ok(groups)
     }
 
@@ -99,7 +92,7 @@ impl View {
             let of_spans = Field::of_name(field).filter(|field| !matches!(field, Field::Label(_)));
             of_spans.is_some_and(|field| naming.carries(matcher.name(), field))
         };
-        self.find(tenant, wanted, &matchers, carries, range).await
+        self.find(tenant, wanted, (&matchers, &naming.service), carries, range).await
     }
 
     /// Returns the counters of OTLP's delta metrics that match, and may have windows that end in
@@ -121,7 +114,7 @@ impl View {
         let text = name.unwrap_or(METRIC_NAME);
         let families = [Family::Otlp];
         let wanted = Wanted { kind: SeriesKind::Groups, families: &families, service: None, text };
-        let found = self.find(tenant, wanted, &matchers, carries, range).await?;
+        let found = self.find(tenant, wanted, (&matchers, METRIC_NAME), carries, range).await?;
         let is_selected = |group: &Group| {
             group.family == Family::Otlp
                 && Matcher::all_match(matchers.iter().copied(), &group.dimensions)
@@ -151,7 +144,8 @@ impl View {
     ) -> disk::Result<BTreeMap<SeriesId, Labels>> {
         let carries = |matcher: &Matcher, field: &str| matcher.name() == field;
         let wanted = Wanted { kind: SeriesKind::Series, families: &[], service: None, text: "" };
-        let found = self.find(tenant, wanted, matchers, carries, (from_ms, to_ms)).await?;
+        let found =
+            self.find(tenant, wanted, (matchers, METRIC_NAME), carries, (from_ms, to_ms)).await?;
         let series = found.into_iter().filter_map(|definition| match definition {
             Definition::Series(id, labels) => Some((id, labels)),
             Definition::Group(..) => None,
@@ -205,14 +199,14 @@ impl View {
             // A group without data since the day before may still have samples in the range.
             let day_before_ms = from_ms.saturating_sub(DAY_MS);
             if let Some(matchers) = groups {
-                let all: Vec<_> = matchers.iter().collect();
-                of_spans = self.find_groups(tenant, &all, naming, day_before_ms, to_ms).await?;
+                let selector = GroupSelector::new(&Vec::from_iter(matchers), naming);
+                let range = (day_before_ms, to_ms);
+                of_spans = self.find_groups(tenant, &selector, range).await?;
                 let of_labels =
                     Vec::from_iter(matchers.iter().filter(|one| one.name() != METRIC_NAME));
                 of_spans.retain(|_, group| {
                     Matcher::all_match(of_labels.iter().copied(), &naming.labels(group))
                 });
-                let range = (day_before_ms, to_ms);
                 of_spans.extend(self.aggregates_to_delete(tenant, matchers, naming, range).await?);
             }
             let services = aggregated_services(of_spans.values().map(Arc::as_ref));
@@ -246,11 +240,12 @@ impl View {
         (from_ms < to_ms).then(|| Day::of(from_ms.saturating_add(1))..=Day::of(to_ms))
     }
 
+    /// `main_label` is the one whose value mostly leaves few series in a shard.
     async fn find(
         &self,
         tenant: &Tenant,
         wanted: Wanted<'_>,
-        matchers: &[&Matcher],
+        (matchers, main_label): (&[&Matcher], &str),
         carries: impl Fn(&Matcher, &str) -> bool + Send + Sync,
         range: (i64, i64),
     ) -> disk::Result<Vec<Definition>> {
@@ -264,8 +259,22 @@ impl View {
         if matches!(wanted.families, [Family::Otlp]) {
             parts.retain(|part| self.catalogue.parts[part].has_otlp_counters);
         }
-        let mut ids = self.search_index(&parts, matchers, carries).await?;
-        ids.retain(|id| in_head.binary_search(id).is_err());
+        let mut matched = Vec::new();
+        if let Some(main) = equal_matcher(matchers, main_label) {
+            let by_main = self.search_index(&parts, &[main], &carries).await?;
+            let (few, many): (Vec<_>, Vec<_>) =
+                by_main.into_iter().partition(|(_, found)| found.len() <= MAX_UNFILTERED);
+            matched = few;
+            parts = many.into_iter().map(|(part, _)| part).collect();
+        }
+        matched.extend(self.search_index(&parts, matchers, &carries).await?);
+        let mut ids = self.ids_of(&matched).await?;
+        let of_families = |family| GroupId::range_of(tenant, family, None);
+        let of_families = Vec::from_iter(wanted.families.iter().map(of_families));
+        ids.retain(|id| {
+            let has_family = of_families.iter().any(|ids| ids.contains(&GroupId(*id)));
+            (has_family || wanted.kind == SeriesKind::Series) && in_head.binary_search(id).is_err()
+        });
         found.extend(self.read_definitions(tenant, wanted.kind, &ids).await?);
         Ok(found)
     }
@@ -324,20 +333,18 @@ impl View {
         Ok(found)
     }
 
-    /// Searches index parts, and returns the ids that may match. It reads first the directories of
-    /// all parts, then the rows for the matchers' values, and last the ids, `PARTS_PER_READ` parts
-    /// at a time.
+    /// Returns the series that may match, of each part that has some. It reads first the directories
+    /// of all parts, and then the rows for the matchers' values.
     async fn search_index(
         &self,
         parts: &[PartKey],
         matchers: &[&Matcher],
-        carries: impl Fn(&Matcher, &str) -> bool + Send + Sync,
-    ) -> disk::Result<Vec<u128>> {
+        carries: &(impl Fn(&Matcher, &str) -> bool + Send + Sync),
+    ) -> disk::Result<Vec<(PartKey, MatchedOrdinals)>> {
         if parts.is_empty() {
             return Ok(Vec::new());
         }
         let directories = self.directories(parts).await?;
-        let carries = &carries;
         let carried: Vec<_> =
             matchers.iter().map(|matcher| move |field: &str| carries(matcher, field)).collect();
         let mut searches = Vec::new();
@@ -356,11 +363,19 @@ impl View {
         for (part, search) in &searches {
             let (own_rows, rest) = rows.split_at(search.rows().len());
             rows = rest;
-            let series_refs = search.series_refs(own_rows);
-            found.push((*part, series_refs.map_err(|damage| self.damaged_part(part, damage))?));
+            let matched = search.series_refs(own_rows);
+            let matched = matched.map_err(|damage| self.damaged_part(part, damage))?;
+            if matched.len() > 0 {
+                found.push(((*part).clone(), matched));
+            }
         }
+        Ok(found)
+    }
+
+    /// Returns the sorted ids of series. It reads those of `PARTS_PER_READ` parts at a time.
+    async fn ids_of(&self, matched: &[(PartKey, MatchedOrdinals)]) -> disk::Result<Vec<u128>> {
         let mut ids = Vec::new();
-        for found in found.chunks(PARTS_PER_READ) {
+        for found in matched.chunks(PARTS_PER_READ) {
             let wanted = found.iter().flat_map(|(part, found)| rows_of(part, found.rows()));
             let rows = self.index_rows(wanted.collect()).await?;
             let mut rows = rows.as_slice();
@@ -400,8 +415,13 @@ pub(super) fn metric_name<'a>(matchers: &[&'a Matcher]) -> Option<&'a str> {
 }
 
 fn required_value<'a>(matchers: &[&'a Matcher], label: &str) -> Option<&'a str> {
-    let equal = matchers.iter().filter(|one| one.name() == label && one.op() == MatchOp::Equal);
-    equal.map(|matcher| matcher.value()).find(|value| !value.is_empty())
+    equal_matcher(matchers, label).map(Matcher::value)
+}
+
+/// A matcher that requires a label to have one value, which is not empty.
+fn equal_matcher<'a>(matchers: &[&'a Matcher], label: &str) -> Option<&'a Matcher> {
+    let mut all = matchers.iter().copied();
+    all.find(|one| one.name() == label && one.op() == MatchOp::Equal && !one.value().is_empty())
 }
 
 /// Adds `others` to `found`. The result is sorted and has no duplicates.

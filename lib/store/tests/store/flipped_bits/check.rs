@@ -1,6 +1,7 @@
 //! Checks that all read results are correct, unless the shard has failed.
 
 use tributary_model::{Naming, Tenant};
+use tributary_store::GroupSelector;
 
 use crate::flipped_bits::fixture::{OfGroup, Running, Told};
 use crate::support::everything;
@@ -13,7 +14,9 @@ pub(crate) async fn check(running: &Running, told: &Told, from_ms: i64) -> Resul
         view.group_histories(&tenant, &told.ids(), (from_ms, i64::MAX), &everything()).await;
     let series = view.samples(&tenant, &told.series(), from_ms, i64::MAX).await;
     let exemplars = view.exemplars(&tenant, &told.ids(), from_ms, i64::MAX).await;
-    let found = view.find_groups(&tenant, &[], &Naming::default(), 0, i64::MAX).await;
+    let found = view
+        .find_groups(&tenant, &GroupSelector::new(&[], &Naming::default()), (0, i64::MAX))
+        .await;
     let (Ok(groups), Ok(series), Ok(exemplars), Ok(found)) = (groups, series, exemplars, found)
     else {
         return Ok(false);

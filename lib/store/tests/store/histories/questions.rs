@@ -8,7 +8,9 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use tributary_journal::disk;
 use tributary_model::{Group, GroupId, LayoutId, Naming, Tenant};
-use tributary_store::{CounterSum, DeltaColumns, GroupHistory, MatchOp, Matcher, Projection, View};
+use tributary_store::{
+    CounterSum, DeltaColumns, GroupHistory, GroupSelector, MatchOp, Matcher, Projection, View,
+};
 
 use crate::histories::calendar::{DAY_MS, HOUR_MS, month_of, month_start, text};
 use crate::histories::names::{BOUNDS_NS, Names};
@@ -249,7 +251,9 @@ async fn find(
     (from, to): (i64, i64),
 ) -> disk::Result<Result<BTreeSet<usize>, String>> {
     let matchers_of: Vec<_> = matchers.iter().collect();
-    let found = view.find_groups(tenant, &matchers_of, &Naming::default(), from, to).await?;
+    let found = view
+        .find_groups(tenant, &GroupSelector::new(&matchers_of, &Naming::default()), (from, to))
+        .await?;
     let found: Vec<_> = found.into_iter().filter(|(_, group)| matches(matchers, group)).collect();
     let ids: Vec<_> = found.iter().map(|(id, _)| *id).collect();
     let histories = view.group_histories(tenant, &ids, (from, to), &Projection::default()).await?;
