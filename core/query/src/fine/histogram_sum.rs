@@ -14,14 +14,22 @@ pub struct HistogramSum {
 impl HistogramSum {
     /// Adds the histograms of all steps.
     pub fn add(&mut self, series: &HistogramSeries) {
-        self.bounds = Arc::clone(&series.bounds);
-        series.each_step(|buckets| {
-            let end = buckets.last().map_or(0, |(bucket, _)| bucket + 1);
-            self.units.resize(self.units.len().max(end), 0);
-            for (bucket, units) in buckets {
-                self.units[*bucket] = self.units[*bucket].wrapping_add(*units);
-            }
-        });
+        series.each_step(|buckets| self.add_step(series, buckets));
+    }
+
+    /// Adds what [`HistogramSeries::each_step`] has passed for one step.
+    #[inline]
+    pub fn add_step(&mut self, series: &HistogramSeries, buckets: &[(usize, u64)]) {
+        if self.units.is_empty() {
+            self.bounds = Arc::clone(&series.bounds);
+        }
+        let end = buckets.last().map_or(0, |(bucket, _)| bucket + 1);
+        if self.units.len() < end {
+            self.units.resize(end, 0);
+        }
+        for (bucket, units) in buckets {
+            self.units[*bucket] = self.units[*bucket].wrapping_add(*units);
+        }
     }
 
     pub fn histogram(&self) -> FineHistogram<'_> {

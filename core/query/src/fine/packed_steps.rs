@@ -15,27 +15,40 @@ pub(super) struct PackedStepsWriter {
 }
 
 /// So many buckets are tested for spans at once.
-const STRIDE: usize = 8;
+const STRIDE: usize = u64::BITS as usize;
 const WEIGHT_BITS: u32 = SPAN_WEIGHT.trailing_zeros();
 
 impl PackedStepsWriter {
     /// `buckets` is about the number of those that have spans, in all steps together.
     pub(super) fn new(steps: usize, buckets: usize) -> Self {
-        PackedStepsWriter { bytes: Writer::onto(Vec::with_capacity(steps + 2 * buckets)), next: 0 }
+        PackedStepsWriter {
+            bytes: Writer::onto(Vec::with_capacity(Self::usual_bytes(steps, buckets))),
+            next: 0,
+        }
+    }
+
+    /// A bucket with up to 127 spans takes two bytes.
+    pub(super) fn usual_bytes(steps: usize, buckets: usize) -> usize {
+        steps + 2 * buckets
     }
 
     /// `first` is the bucket to which the first of `units` belongs.
     pub(super) fn add_step(&mut self, first: usize, units: &[u64]) {
         for (start, units) in (first..).step_by(STRIDE).zip(units.chunks(STRIDE)) {
-            if units.iter().fold(0, |any, units| any | units) != 0 {
-                (start..).zip(units).for_each(|(bucket, units)| self.add_bucket(bucket, *units));
+            // Whether a bucket has spans cannot be predicted, so this loop does not branch on it.
+            let mut left =
+                units.iter().rev().fold(0, |all, units| all << 1 | u64::from(*units > 0));
+            while left != 0 {
+                let at = left.trailing_zeros() as usize;
+                self.add_bucket(start + at, units[at]);
+                left &= left - 1;
             }
         }
         self.end_step();
     }
 
     /// The buckets of a step must ascend.
-    #[inline]
+    #[inline(always)]
     pub(super) fn add_bucket(&mut self, bucket: usize, units: u64) {
         if units > 0 {
             self.bytes.varint_u64((bucket + 1 - self.next) as u64);
@@ -68,7 +81,7 @@ impl PackedSteps {
     }
 }
 
-#[inline]
+#[inline(always)]
 fn read_step(r: &mut Reader<'_>, buckets: &mut Vec<(usize, u64)>) -> Result<(), DecodeError> {
     buckets.clear();
     let mut next = 0;

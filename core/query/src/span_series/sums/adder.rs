@@ -46,6 +46,8 @@ pub(super) struct Adder<'a> {
     /// The steps of the last window.
     steps: Range<usize>,
     stretches: Stretches,
+    /// The memory for the stretches of a group.
+    found: Vec<Stretch>,
     /// The current group's deleted windows.
     hidden: Vec<(Arc<Layout>, TimeMs, Delta)>,
     /// The buckets of a delta whose layout has other bounds. Its memory is reused.
@@ -84,6 +86,7 @@ impl<'a> Adder<'a> {
             sources: Vec::new(),
             steps: 0..0,
             stretches: Stretches::new(reading.idle_ms, reading.complete_to, table.request.cutoffs),
+            found: Vec::new(),
             hidden: Vec::new(),
             converted: Vec::new(),
             table,
@@ -221,10 +224,11 @@ impl WindowVisitor for Adder<'_> {
     }
 
     fn end(&mut self) {
-        let mut stretches = Vec::new();
+        let mut stretches = std::mem::take(&mut self.found);
         self.stretches.find(&mut stretches);
         self.add_hidden(&stretches);
         let steps = self.steps_with_samples(&stretches);
+        self.found = stretches;
         steps.iter().for_each(|steps| self.outputs[self.output].add_group(steps.clone()));
         if let Some(single) = self.single.take()
             && !steps.is_empty()

@@ -34,18 +34,14 @@ impl SumsReader<'_> {
         target: Target,
     ) -> Result<Vec<HistogramSeries>, SourceError> {
         let bounds = self.fine_bounds();
-        let finish = Arc::new(move |sums: &OutputSums, table: &mut Table| {
-            let values = table.values(sums);
-            let column = |index: usize| values[index * table.steps..][..table.steps].to_vec();
-            HistogramSeries {
-                labels: Labels::default(),
-                present: sums.present(),
-                calls: column(0),
-                seen: column(1),
-                sums: column(2),
-                bounds: Arc::clone(&bounds),
-                buckets: sums.fine.packed(table.steps),
-            }
+        let finish = Arc::new(move |sums: &OutputSums, table: &mut Table| HistogramSeries {
+            labels: Labels::default(),
+            present: sums.present(),
+            calls: table.column(sums, 0),
+            seen: table.column(sums, 1),
+            sums: table.column(sums, 2),
+            bounds: Arc::clone(&bounds),
+            buckets: sums.fine.packed(table.steps),
         });
         let outputs = self.add_up(request, (target, Content::Histograms), finish).await?;
         let with_labels = |(labels, series)| HistogramSeries { labels, ..series };

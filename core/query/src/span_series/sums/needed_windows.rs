@@ -43,6 +43,10 @@ impl NeededWindows {
         // The stable sort merges the ascending runs in linear time.
         cuts_ms.sort();
         cuts_ms.dedup();
+        if idle_ms > 0 {
+            // Only the existence of these windows matters, which the sums of whole hours tell.
+            from_ms = from_ms.saturating_sub(from_ms.rem_euclid(HOUR_MS));
+        }
         let from_ms = from_ms.max(request.cutoffs.hours_ms);
         let values_after_ms = match cuts_ms.first() {
             Some(first) if !is_latest => *first,

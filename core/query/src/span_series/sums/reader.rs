@@ -18,7 +18,7 @@ use crate::source::{AggregateRequest, Selection, SourceError, TimeMs};
 use crate::span_series::lag::Lag;
 use crate::span_series::nodes::OpenShards;
 use crate::span_series::reading::Reading;
-use crate::span_series::{Options, SpanSeries, resolution};
+use crate::span_series::{Options, SpanSeries, resolution, task};
 
 pub(in crate::span_series) struct SumsReader<'a> {
     pub(super) source: &'a SpanSeries,
@@ -115,8 +115,11 @@ impl<'a> SumsReader<'a> {
     pub(in crate::span_series) fn into_notes(self) -> (Vec<String>, Vec<String>) {
         let mut warnings = self.shards.warnings;
         let mut infos = Vec::new();
-        if let Some(first_sample) = self.findings.first_sample {
+        // Without the idle time, the series of an edge that lags far behind are not found at all.
+        if self.findings.first_sample.is_some() || self.reading.idle_ms == 0 {
             warnings.extend(self.lag.warnings);
+        }
+        if let Some(first_sample) = self.findings.first_sample {
             infos = resolution::infos(self.cutoffs, first_sample, self.selection.end);
         }
         if let Some(window_ms) = self.findings.wider_window_ms {
@@ -141,7 +144,10 @@ impl<'a> SumsReader<'a> {
         let parts = &self.shards.parts;
         let finish_here = parts.is_empty().then(|| Arc::clone(finish));
         let of_others = self.source.sums_of_others(parts, job.request());
-        let (own, of_others) = try_join(job.read(finish_here), of_others).await?;
+        // On a task of its own, the read goes on while the caller computes something else.
+        let own = Arc::clone(job);
+        let own = task::spawn(&self.source.options, async move { own.read(finish_here).await });
+        let (own, of_others) = try_join(async { own.await? }, of_others).await?;
         let Sums { mut finished, mut partial } = own;
         for answer in of_others {
             match answer {

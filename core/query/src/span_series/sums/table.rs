@@ -106,27 +106,47 @@ impl Table {
         &self.ranges[at]
     }
 
+    /// The function's value at each step, for a column that is no classic bucket.
+    pub(super) fn column(&mut self, sums: &OutputSums, column: usize) -> Vec<f64> {
+        let metric = self.columns[column];
+        let columns = self.columns.len();
+        let units = self.request.reading.naming.units(metric);
+        let mut values = vec![0.0; self.steps];
+        for (window_ms, cells) in sums.by_width() {
+            let ranges = self.ranges(window_ms);
+            let differences = cells[column..].iter().step_by(columns);
+            let mut integer = 0u128;
+            for ((step, value), difference) in values.iter_mut().enumerate().zip(differences) {
+                integer = integer.wrapping_add(*difference);
+                if integer > 0 {
+                    *value += ranges.value(step, metric.to_float(integer) / units);
+                }
+            }
+        }
+        values
+    }
+
     /// The function's value at each step, for one column after the other. A classic bucket
     /// includes those below it.
     pub(super) fn values(&mut self, sums: &OutputSums) -> Vec<f64> {
         let columns = Arc::clone(&self.columns);
-        let units = Vec::from_iter(columns.iter().map(|of| self.request.reading.naming.units(*of)));
-        let is_cumulative = self.has_classic_buckets();
+        if !self.has_classic_buckets() {
+            return Vec::from_iter((0..columns.len()).map(|at| self.column(sums, at))).concat();
+        }
+        let units = self.request.reading.naming.units(Metric::Buckets);
         let steps = self.steps;
         let mut values = vec![0.0; columns.len() * steps];
         for (window_ms, cells) in sums.by_width() {
             let ranges = self.ranges(window_ms);
             let mut running = vec![0u128; columns.len()];
-            for (step, row) in cells.chunks_exact(columns.len().max(1)).take(steps).enumerate() {
+            for (step, row) in cells.chunks_exact(columns.len()).take(steps).enumerate() {
                 let mut below = 0;
                 for (column, difference) in row.iter().enumerate() {
                     running[column] = running[column].wrapping_add(*difference);
                     let integer = running[column].wrapping_add(below);
-                    if is_cumulative {
-                        below = integer;
-                    }
+                    below = integer;
                     if integer > 0 {
-                        let sum = columns[column].to_float(integer) / units[column];
+                        let sum = Metric::Buckets.to_float(integer) / units;
                         values[column * steps + step] += ranges.value(step, sum);
                     }
                 }
