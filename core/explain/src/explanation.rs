@@ -11,7 +11,7 @@ use ts_rs::TS;
 use crate::causes::{Cause, Question};
 use crate::change::{ChangeKind, Detector};
 use crate::graph::{Call, CallSummary, Graph, Observed};
-use crate::graph_reader::read_graph;
+use crate::graph_reader::{read_graph, read_service};
 use crate::incident::{Incident, incidents};
 use crate::reader::{Period, Reader};
 
@@ -42,37 +42,25 @@ pub fn explain<'a>(
             .calls
             .iter()
             .filter(|call| is_meant(&call.caller.name) || is_meant(&call.callee.name));
-        let services = graph.services.iter().filter(|(name, _)| is_meant(name));
-        let mut explanation = Explanation {
-            offset: graph.offset_ms,
-            requests: services
-                .flat_map(|(_, observed)| &observed.now.requests)
-                .fold(0.0, |sum, count| sum + count),
-            causes: Vec::new(),
-            calls: calls.map(Call::summary).collect(),
-            incidents: incidents(reader, &graph, |incident| {
-                incident.services.iter().chain([&incident.root]).any(is_meant)
-            })
-            .await?,
-        };
-        let Some((service, observed)) =
-            service.and_then(|service| graph.services.get_key_value(service))
-        else {
-            return Ok(explanation);
-        };
-        for question in questions(
-            &graph,
-            observed,
-            offset_ms.and(graph.offset_ms).map(|_| period),
-            reader.complete_to_ms,
-        ) {
-            if question.now.length_ms() > 0
-                && explanation.causes.iter().all(|cause| cause.kind != question.kind)
-            {
-                explanation.causes.extend(question.ask_service(reader, service).await?);
-            }
-        }
-        Ok(explanation)
+        let incidents = incidents(reader, &graph, |incident| {
+            incident.services.iter().chain([&incident.root]).any(is_meant)
+        })
+        .await?;
+        let own = explain_requests(reader, &graph, service, offset_ms.map(|_| period)).await?;
+        Ok(Explanation { incidents, calls: calls.map(Call::summary).collect(), ..own })
+    })
+}
+
+/// The same without incidents and calls, for which the service's neighbours have to be read.
+pub fn explain_alone<'a>(
+    reader: &'a Reader<'a>,
+    service: &'a str,
+    period: Period,
+    offset_ms: Option<i64>,
+) -> BoxFuture<'a, Result<Explanation, SourceError>> {
+    Box::pin(async move {
+        let graph = read_service(reader, service, period, offset_ms).await?;
+        explain_requests(reader, &graph, Some(service), offset_ms.map(|_| period)).await
     })
 }
 
@@ -91,6 +79,31 @@ pub fn ongoing_incidents<'a>(
         })
         .await
     })
+}
+
+/// The requests of all services or of one, and the causes of that one's changes. `whole` is the
+/// period that is compared with the earlier one, if there is one.
+async fn explain_requests(
+    reader: &Reader<'_>,
+    graph: &Graph,
+    service: Option<&str>,
+    whole: Option<Period>,
+) -> Result<Explanation, SourceError> {
+    let services = graph.services.iter().filter(|(name, _)| service.is_none_or(|own| own == *name));
+    let counts = services.flat_map(|(_, observed)| &observed.now.requests);
+    let requests = counts.fold(0.0, |sum, count| sum + count);
+    let mut causes = Vec::<Cause>::new();
+    if let Some((service, observed)) = service.and_then(|own| graph.services.get_key_value(own)) {
+        let whole = graph.offset_ms.and(whole);
+        for question in questions(graph, observed, whole, reader.complete_to_ms) {
+            if question.now.length_ms() > 0
+                && causes.iter().all(|cause| cause.kind != question.kind)
+            {
+                causes.extend(question.ask_service(reader, service).await?);
+            }
+        }
+    }
+    Ok(Explanation { offset: graph.offset_ms, requests, causes, ..Explanation::default() })
 }
 
 /// `whole` is the period that is compared, unless each change has its own.

@@ -3,7 +3,7 @@
 use tributary_query::source::SourceError;
 use tributary_query::{HistogramSeries, HistogramSum};
 
-use crate::history::{History, Timeline};
+use crate::history::{History, LEVELS_MS, Timeline};
 use crate::level_counts::LevelCounts;
 use crate::reader::{FAILED, Reader, Scope, by};
 
@@ -67,12 +67,26 @@ impl Latencies {
 impl<'a> HistoryMaker<'a> {
     /// The history has no p95.
     pub(crate) fn add_up(&mut self, all: &[&'a HistogramSeries]) -> History {
+        self.history(all, None)
+    }
+
+    pub(crate) fn add_up_with_p95(&mut self, all: &[&'a HistogramSeries]) -> History {
+        let mut total = HistogramSum::default();
+        let history = self.history(all, Some(&mut total));
+        History { p95_ms: Some(total.histogram().quantile(0.95) * self.unit_ms), ..history }
+    }
+
+    fn history(
+        &mut self,
+        all: &[&'a HistogramSeries],
+        mut total: Option<&mut HistogramSum>,
+    ) -> History {
         let by_level = std::mem::take(&mut self.counts);
         let mut history = History { by_level, ..History::empty(self.steps) };
         let mut seen = 0.0;
         let mut seen_failures = 0.0;
         for series in all {
-            self.add_levels(series, &mut history);
+            self.add_levels(series, &mut history, total.as_deref_mut());
             for (sum_ms, sum) in history.sums_ms.iter_mut().zip(&series.sums) {
                 *sum_ms += sum * self.unit_ms;
             }
@@ -95,14 +109,13 @@ impl<'a> HistoryMaker<'a> {
         history
     }
 
-    pub(crate) fn p95_ms(&self, all: &[&HistogramSeries]) -> f64 {
-        let mut total = HistogramSum::default();
-        all.iter().for_each(|series| total.add(series));
-        total.histogram().quantile(0.95) * self.unit_ms
-    }
-
-    /// Adds the requests of a series by their levels.
-    fn add_levels(&mut self, series: &'a HistogramSeries, history: &mut History) {
+    /// Adds the requests of a series by their levels, and its buckets to `total`.
+    fn add_levels(
+        &mut self,
+        series: &'a HistogramSeries,
+        history: &mut History,
+        mut total: Option<&mut HistogramSum>,
+    ) {
         if self.levels.is_empty() || !std::ptr::eq(self.bounds, series.bounds()) {
             self.bounds = series.bounds();
             // This is about the middle of each bucket.
@@ -110,16 +123,28 @@ impl<'a> HistoryMaker<'a> {
             self.levels = self.bounds.iter().chain([&f64::INFINITY]).map(level).collect();
         }
         let levels = &self.levels;
-        let units_of = |buckets: &[(usize, u64)]| {
-            buckets.iter().map(|(_, units)| *units).fold(0, u64::wrapping_add) as f64
-        };
         let mut step = 0;
         series.each_step(|buckets| {
-            // If a step is shorter than a rollup, its calls are only a share of the histogram.
-            let calls_per_unit = series.calls[step] / units_of(buckets);
-            if calls_per_unit > 0.0 {
-                for of_level in buckets.chunk_by(|a, b| levels[a.0] == levels[b.0]) {
-                    history.add(step, levels[of_level[0].0], calls_per_unit * units_of(of_level));
+            let calls = series.calls[step];
+            if calls > 0.0
+                && let Some((first, _)) = buckets.first()
+            {
+                // The buckets of a level are added up first, without a branch for each.
+                let mut by_level = [0u64; LEVELS_MS.len()];
+                let mut all_units = 0u64;
+                let mut highest = 0;
+                for (bucket, units) in buckets {
+                    highest = levels[*bucket];
+                    by_level[highest] = by_level[highest].wrapping_add(*units);
+                    all_units = all_units.wrapping_add(*units);
+                }
+                // If a step is shorter than a rollup, its calls are only a share of the histogram.
+                let calls_per_unit = calls / all_units as f64;
+                for level in (levels[*first]..=highest).filter(|level| by_level[*level] > 0) {
+                    history.add(step, level, calls_per_unit * by_level[level] as f64);
+                }
+                if let Some(total) = &mut total {
+                    total.add_step(series, buckets);
                 }
             }
             step += 1;

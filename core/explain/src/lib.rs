@@ -36,9 +36,9 @@ mod tracer;
 
 pub use causes::Cause;
 pub use change::{Change, ChangeKind};
-pub use explanation::{Explanation, explain, ongoing_incidents};
+pub use explanation::{Explanation, explain, explain_alone, ongoing_incidents};
 pub use graph::CallSummary;
 pub use heatmap::{Heatmap, heatmap};
 pub use incident::Incident;
-pub use overview::{Overview, Service, overview};
+pub use overview::{Count, Overview, Service, overview};
 pub use reader::{Period, Reader};

@@ -74,7 +74,7 @@ class Service(Page):
             self.load_instances,
             partial(self.get, "rules", type="alert"),
             partial(self.get, "slos", service=self.service),
-            partial(self.get, "causes", service=self.service, **self.period),
+            partial(self.get, "causes", service=self.service, neighbours="false", **self.period),
         )
         if causes["offset"]:
             together(*(partial(self.chart, query, causes["offset"] // 1000) for query in self.main_lines()))

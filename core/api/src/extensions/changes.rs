@@ -102,8 +102,17 @@ async fn explain(
         ));
     }
     let reader = reader(api, matchers).await?;
-    let explanation =
-        Box::pin(tributary_explain::explain(&reader, service, period, offset_ms)).await?;
+    let explanation = match (parameters.get("neighbours"), service) {
+        (None | Some("true"), _) => tributary_explain::explain(&reader, service, period, offset_ms),
+        (Some("false"), Some(service)) => {
+            tributary_explain::explain_alone(&reader, service, period, offset_ms)
+        }
+        (Some(_), _) => {
+            let problem = "it has to be true, or false together with a service";
+            return Err(ApiError::bad_parameter("neighbours", problem));
+        }
+    };
+    let explanation = explanation.await?;
     Ok((explanation, reader.into_warnings()))
 }
 

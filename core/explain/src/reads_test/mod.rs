@@ -10,7 +10,9 @@ use tributary_model::{Naming, Tenant};
 use self::recording::{ALL, Reads, Recording};
 use self::shop::{END_MS, NEW_SERVICE, shop};
 use crate::history::HOUR_MS;
-use crate::{Incident, Period, Reader, explain, ongoing_incidents, overview};
+use crate::{
+    Explanation, Incident, Period, Reader, explain, explain_alone, ongoing_incidents, overview,
+};
 
 const LAST_HOUR: Period = Period { start_ms: END_MS - HOUR_MS, end_ms: END_MS };
 const AFFECTED: [&str; 4] = ["gateway", "inventory", "orders", "reports"];
@@ -57,7 +59,8 @@ async fn the_overview_reads_each_family_of_aggregates_once_for_each_period() {
     let world = World::new(false).await;
     let found = overview(&world.reader(), None, LAST_HOUR).await.unwrap();
     let reads = world.reads();
-    assert_eq!((reads.passes, reads.label_sets), (4, set(&[])));
+    // The earlier calls to host names and those to IP addresses are read apart.
+    assert_eq!((reads.passes, reads.label_sets), (5, set(&[])));
     assert_eq!((found.offset, found.services.len(), found.calls.len()), (Some(HOUR_MS), 8, 8));
     assert_eq!(texts(&found.incidents), [""; 0]);
     for service in found.services {
@@ -85,6 +88,18 @@ async fn the_page_of_a_healthy_service_reads_only_it_and_its_neighbours() {
     let reads = world.reads();
     assert_eq!(reads.aggregates, set(&["avatars", "comments", "users"]));
     assert_eq!(reads.label_sets, set(&["users"]));
+}
+
+#[tokio::test]
+async fn the_causes_of_a_service_need_none_of_its_neighbours() {
+    let world = World::new(true).await;
+    let whole = explain(&world.reader(), Some("inventory"), LAST_HOUR, None).await.unwrap();
+    assert!(!whole.causes.is_empty() && !whole.incidents.is_empty() && !whole.calls.is_empty());
+    world.reads();
+    let alone = explain_alone(&world.reader(), "inventory", LAST_HOUR, None).await.unwrap();
+    let expected = Explanation { incidents: Vec::new(), calls: Vec::new(), ..whole };
+    assert_eq!(format!("{alone:?}"), format!("{expected:?}"));
+    assert_eq!(world.reads().aggregates, set(&["inventory"]));
 }
 
 #[tokio::test]
@@ -126,7 +141,7 @@ async fn each_page_has_the_whole_incident_and_reads_no_other_services() {
 async fn the_alerts_of_all_services_share_one_search() {
     let world = World::new(true).await;
     let found = ongoing_incidents(&world.reader(), &set(&AFFECTED), LAST_HOUR).await.unwrap();
-    assert_eq!((found.len(), world.reads().passes), (1, 4));
+    assert_eq!((found.len(), world.reads().passes), (1, 5));
 
     let others = set(&["comments", "users"]);
     let found = ongoing_incidents(&world.reader(), &others, LAST_HOUR).await.unwrap();

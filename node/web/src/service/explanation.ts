@@ -8,6 +8,7 @@ import { period } from "../core/time";
 export function useExplanation(service: string, labels: Labels = {}) {
   return useLoad([service, labels], async (signal) => {
     const match = selector("", [...regionMatchers(), ...equal(labels)]) || undefined;
-    return (await api<Explanation>("causes", { service, ...period.value, match }, { signal })).data;
+    const parameters = { service, ...period.value, match, neighbours: "false" };
+    return (await api<Explanation>("causes", parameters, { signal })).data;
   });
 }
