@@ -19,7 +19,7 @@ use std::cell::RefCell;
 use pco::data_types::Number;
 use pco::errors::PcoResult;
 use pco::wrapped::{FileCompressor, FileDecompressor};
-use pco::{ChunkConfig, DecompressorScratch, PagingSpec};
+use pco::{ChunkConfig, DecompressorScratch, FULL_BATCH_N, PagingSpec};
 use tributary_model::codec::{DecodeError, Reader, Writer};
 
 use super::bits;
@@ -105,20 +105,21 @@ fn write_sparse(values: &[u64], nonzero: usize, w: &mut Writer) {
 /// Reads a column of `len` values. Returns an empty one if all values are zero.
 pub(super) fn read(r: &mut Reader<'_>, len: usize) -> Result<Vec<u64>, DecodeError> {
     let mut column = Vec::new();
-    read_into(r, len, &mut column)?;
+    read_first(r, len, len, &mut column)?;
     Ok(column)
 }
 
-/// The same, into memory that is reused.
-pub(super) fn read_into(
+/// The same for only the first `wanted` values, into memory that is reused.
+pub(super) fn read_first(
     r: &mut Reader<'_>,
     len: usize,
+    wanted: usize,
     column: &mut Vec<u64>,
 ) -> Result<(), DecodeError> {
     column.clear();
     match r.u8()? {
         ZERO => {}
-        SAME => column.resize(len, r.varint()?),
+        SAME => column.resize(wanted, r.varint()?),
         PACKED => {
             let min = r.varint()?;
             let bit_width = u32::from(r.u8()?);
@@ -126,7 +127,7 @@ pub(super) fn read_into(
                 return Err(DecodeError::Bad("column: more than 64 bits for each value"));
             }
             let packed = r.raw(bits::bytes(len, bit_width))?;
-            column.extend(bits::unpack(packed, len, min, bit_width));
+            column.extend(bits::unpack(packed, len, min, bit_width).take(wanted));
         }
         SPARSE => {
             let nonzero = usize::try_from(r.varint()?).unwrap_or(usize::MAX);
@@ -147,12 +148,13 @@ pub(super) fn read_into(
                 next = index.unwrap_or(next) + 1;
             }
         }
-        PCO_8 => decompress::<u8>(r.bytes()?, len, column)?,
-        PCO_16 => decompress::<u16>(r.bytes()?, len, column)?,
-        PCO_32 => decompress::<u32>(r.bytes()?, len, column)?,
-        PCO_64 => decompress::<u64>(r.bytes()?, len, column)?,
+        PCO_8 => decompress::<u8>(r.bytes()?, len, wanted, column)?,
+        PCO_16 => decompress::<u16>(r.bytes()?, len, wanted, column)?,
+        PCO_32 => decompress::<u32>(r.bytes()?, len, wanted, column)?,
+        PCO_64 => decompress::<u64>(r.bytes()?, len, wanted, column)?,
         _ => return Err(DecodeError::Bad("column: unknown tag")),
     }
+    column.truncate(wanted);
     Ok(())
 }
 
@@ -195,6 +197,7 @@ impl_pco_integer!(u8, u16, u32, u64);
 fn decompress<T: PcoInteger>(
     bytes: &[u8],
     len: usize,
+    wanted: usize,
     column: &mut Vec<u64>,
 ) -> Result<(), DecodeError> {
     thread_local! {
@@ -205,9 +208,12 @@ fn decompress<T: PcoInteger>(
         let (chunk, rest) = file.chunk_decompressor::<T, _>(rest)?;
         let mut page = chunk.page_decompressor_with_scratch(rest, len, scratch)?;
         let progress = page.read(values)?;
-        Ok(progress.finished && progress.n_processed == len && page.into_src().is_empty())
+        let is_whole = || progress.finished && page.into_src().is_empty();
+        Ok(progress.n_processed == values.len() && (values.len() < len || is_whole()))
     };
     T::with_buffer(|buffer| {
+        // Only the last batch that pco decodes may be shorter.
+        let len = wanted.next_multiple_of(FULL_BATCH_N).min(len);
         buffer.resize(len, T::default());
         buffer.shrink_to(MAX_KEPT_BUFFER_LEN);
         let values = &mut buffer[..len];

@@ -17,6 +17,8 @@ pub(super) struct StepRanges {
     pub(super) lasts: Vec<TimeMs>,
     /// Whether some range has no boundary, as if the lookback is shorter than a rollup.
     has_empty_ranges: bool,
+    /// Whether some range is shorter than its last window.
+    has_wider_windows: bool,
 }
 
 /// How many times are compared one by one before a binary search.
@@ -42,7 +44,9 @@ impl StepRanges {
         };
         let (firsts, lasts): (Vec<_>, Vec<_>) = request.steps.iter().map(range).unzip();
         let has_empty_ranges = firsts.iter().zip(&lasts).any(|(first, last)| first == last);
-        StepRanges { boundaries, function, firsts, lasts, has_empty_ranges }
+        let is_wider = |last: &TimeMs| function.range_ms() < boundaries.width_at(*last);
+        let has_wider_windows = !function.is_latest() && lasts.iter().any(is_wider);
+        StepRanges { boundaries, function, firsts, lasts, has_empty_ranges, has_wider_windows }
     }
 
     /// The steps to which the window with this end adds. The search begins at `near`, which should
@@ -71,12 +75,15 @@ impl StepRanges {
     }
 
     /// The width of a step's last window, if the range is shorter than that.
+    #[inline]
     pub(super) fn wider_window_ms(&self, step: usize) -> Option<TimeMs> {
-        let width_ms = self.boundaries.width_at(self.lasts[step]);
-        (self.function.range_ms() < width_ms && !self.function.is_latest()).then_some(width_ms)
+        let width_ms =
+            self.has_wider_windows.then(|| self.boundaries.width_at(self.lasts[step]))?;
+        (self.function.range_ms() < width_ms).then_some(width_ms)
     }
 
     /// The value of the function at a step whose windows add up to `sum`.
+    #[inline]
     pub(super) fn value(&self, step: usize, sum: f64) -> f64 {
         let rate = || sum / seconds(self.lasts[step] - self.firsts[step]);
         match self.function {

@@ -54,7 +54,7 @@ impl BlockReader {
     }
 
     /// The same for a block without its envelope. `take` also gets the index of each window. If no
-    /// range overlaps the block, all that `r` has left is skipped.
+    /// range overlaps the block, or its last chunks, all that `r` has left is skipped.
     #[inline]
     pub(super) fn read(
         &mut self,
@@ -64,24 +64,27 @@ impl BlockReader {
         wanted: Wanted<'_>,
         mut take: impl FnMut(usize, WindowEnd, &Delta),
     ) -> Result<usize, DecodeError> {
-        let rows = rows(r, max_rows)?;
-        self.read_ends(r, rows, width_ms)?;
+        let all_rows = rows(r, max_rows)?;
+        let until_ms = wanted.ranges.last().map_or(i64::MIN, |range| range.to_ms);
+        self.read_ends(r, all_rows, width_ms, until_ms)?;
+        let rows = self.ends.len();
         let BlockReader { ends, spans, weights, remainders, delta, .. } = self;
         let extent = TimeRange { from_ms: ends[0].0.saturating_sub(1), to_ms: ends[rows - 1].0 };
         let ranges = extent.overlapping(wanted.ranges);
         let Some(last_range) = ranges.last() else { return r.raw(r.left()).map(|_| 0) };
         for values in [&mut *spans, &mut *weights, &mut *remainders] {
-            column::read_into(r, rows, values)?;
+            column::read_first(r, all_rows, rows, values)?;
             values.resize(rows, 0);
         }
         let encoded_sums = r.bytes()?;
         let needs_sums = wanted.sums && wanted.values_after_ms < last_range.to_ms.min(extent.to_ms);
-        let sums = needs_sums.then(|| Sums::decode(encoded_sums, rows, layout)).transpose()?;
+        let sums =
+            needs_sums.then(|| Sums::decode(encoded_sums, (all_rows, rows), layout)).transpose()?;
         let count =
             |row: usize| spans[row].wrapping_mul(weights[row]).wrapping_add(remainders[row]);
         let rows_until = |time_ms: i64| ends.partition_point(|end| end.0 <= time_ms);
         let first_with_values = rows_until(wanted.values_after_ms);
-        let mut chunks = Chunks::new(r, spans, weights, layout);
+        let mut chunks = Chunks::new(&mut *r, spans, weights, layout);
         let mut passed = 0;
         for range in ranges {
             let first = rows_until(range.from_ms);
@@ -100,17 +103,26 @@ impl BlockReader {
                 take(row, *end, delta);
             }
         }
-        chunks.finish().map(|()| passed)
+        chunks.finish()?;
+        if rows < all_rows {
+            r.raw(r.left())?;
+        }
+        Ok(passed)
     }
 
+    /// Decodes the ends of the first windows: whole chunks, and at least all up to `until_ms`.
     fn read_ends(
         &mut self,
         r: &mut Reader<'_>,
-        rows: usize,
+        all_rows: usize,
         width_ms: i64,
+        until_ms: i64,
     ) -> Result<(), DecodeError> {
         let mut end = r.signed()?;
-        column::read_into(r, rows - 1, &mut self.gaps)?;
+        let widths = (i128::from(until_ms) - i128::from(end)) / i128::from(width_ms);
+        let rows = widths.clamp(0, all_rows as i128) as usize + 1;
+        let rows = rows.next_multiple_of(CHUNK_WINDOWS).min(all_rows);
+        column::read_first(r, all_rows - 1, rows - 1, &mut self.gaps)?;
         self.gaps.resize(rows - 1, 0);
         let windows: i128 = self.gaps.iter().map(|gap| i128::from(*gap) + 1).sum();
         if i64::try_from(i128::from(end) + windows * i128::from(width_ms)).is_err() {
@@ -122,6 +134,8 @@ impl BlockReader {
             end = end.wrapping_add((*gap as i64).wrapping_add(1).wrapping_mul(width_ms));
             WindowEnd(end)
         }));
+        let needed = self.ends.partition_point(|end| end.0 <= until_ms).max(1);
+        self.ends.truncate(needed.next_multiple_of(CHUNK_WINDOWS));
         Ok(())
     }
 }

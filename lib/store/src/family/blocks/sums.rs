@@ -38,17 +38,19 @@ pub(super) fn encode_sums(deltas: &[&Delta], layout: &Layout) -> Vec<u8> {
 }
 
 impl<'a> Sums<'a> {
+    /// Decodes the sums of the first `wanted` of all `rows`.
     pub(super) fn decode(
         bytes: &[u8],
-        rows: usize,
+        (rows, wanted): (usize, usize),
         layout: &'a Layout,
     ) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
         let divisor = r.varint_u128()?.max(1);
         let zigzag = r.varint_u128()?;
         let least = (zigzag >> 1) ^ (zigzag & 1).wrapping_neg();
-        let low = column::read(&mut r, rows)?;
-        let high = column::read(&mut r, rows)?;
+        let [mut low, mut high] = [Vec::new(), Vec::new()];
+        column::read_first(&mut r, rows, wanted, &mut low)?;
+        column::read_first(&mut r, rows, wanted, &mut high)?;
         r.finish().map(|()| Sums { layout, divisor, least, low, high })
     }
 
