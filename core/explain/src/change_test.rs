@@ -10,7 +10,9 @@ pub(crate) fn hour(counts: impl Fn(usize) -> [u32; 4]) -> History {
         let [requests, failures, all, slowest] = counts(minute).map(f64::from);
         for (share, duration_ms) in [(0.7, 10.0), (0.27, 20.0), (0.03, 0.8 * slowest)] {
             if requests > 0.0 {
-                history.add(minute, History::level_of(duration_ms * all / 100.0), share * requests);
+                let level = History::level_of(duration_ms * all / 100.0);
+                history.by_level.add(minute, level, share * requests);
+                history.requests[minute] += share * requests;
                 history.sums_ms[minute] += duration_ms * all / 100.0 * share * requests;
             }
         }

@@ -13,6 +13,9 @@ pub(crate) struct Latencies {
     /// All of them have requests.
     pub(crate) series: Vec<HistogramSeries>,
     steps: usize,
+    /// Whether the buckets are known only for all steps together. That suffices to tell what is
+    /// usual, so it is what the earlier period has.
+    are_totals: bool,
 }
 
 /// Adds up series to histories.
@@ -20,6 +23,7 @@ pub(crate) struct HistoryMaker<'a> {
     status_label: &'a str,
     unit_ms: f64,
     steps: usize,
+    are_totals: bool,
     /// The bounds of the latest series, and the level of each of their buckets.
     bounds: &'a [f64],
     levels: Vec<usize>,
@@ -39,17 +43,23 @@ impl Latencies {
     ) -> Result<Self, SourceError> {
         let Some(offset_ms) = offset_ms else { return Ok(Latencies::default()) };
         let period = timeline.period.earlier_by(offset_ms);
+        let are_totals = offset_ms > 0;
+        let step_ms = timeline.step_ms;
         let mut series = Vec::new();
         for scope in scopes {
             let grouping = by(&[labels, &[&*reader.naming.status]].concat());
-            series.extend(reader.latencies(scope, grouping, period, timeline.step_ms).await?);
+            series.extend(if are_totals {
+                reader.total_latencies(scope, grouping, period, step_ms).await?
+            } else {
+                reader.latencies(scope, grouping, period, step_ms).await?
+            });
         }
         series.retain(|series| series.calls.iter().any(|calls| *calls > 0.0));
         if scopes.len() > 1 {
             series.sort_by(|a, b| a.labels.cmp(&b.labels));
             series.dedup_by(|a, b| a.labels == b.labels);
         }
-        Ok(Latencies { series, steps: timeline.steps() })
+        Ok(Latencies { series, steps: timeline.steps(), are_totals })
     }
 
     pub(crate) fn history_maker<'a>(&'a self, reader: &Reader<'a>) -> HistoryMaker<'a> {
@@ -57,6 +67,7 @@ impl Latencies {
             status_label: &reader.naming.status,
             unit_ms: reader.unit_ms(),
             steps: self.steps,
+            are_totals: self.are_totals,
             bounds: &[],
             levels: Vec::new(),
             counts: LevelCounts::default(),
@@ -82,7 +93,8 @@ impl<'a> HistoryMaker<'a> {
         mut total: Option<&mut HistogramSum>,
     ) -> History {
         let by_level = std::mem::take(&mut self.counts);
-        let mut history = History { by_level, ..History::empty(self.steps) };
+        let mut history =
+            History { by_level, has_total_levels: self.are_totals, ..History::empty(self.steps) };
         let mut seen = 0.0;
         let mut seen_failures = 0.0;
         for series in all {
@@ -123,25 +135,26 @@ impl<'a> HistoryMaker<'a> {
             self.levels = self.bounds.iter().chain([&f64::INFINITY]).map(level).collect();
         }
         let levels = &self.levels;
+        history.requests.iter_mut().zip(&series.calls).for_each(|(sum, calls)| *sum += calls);
+        // If a step is shorter than a rollup, its calls are only a share of the histogram.
+        let mut calls_per_unit = None;
+        if self.are_totals {
+            let mut units = 0;
+            series.each_step(|buckets| units = units_of(buckets).wrapping_add(units));
+            calls_per_unit = Some(series.calls.iter().sum::<f64>() / units as f64);
+        }
         let mut step = 0;
         series.each_step(|buckets| {
-            let calls = series.calls[step];
-            if calls > 0.0
-                && let Some((first, _)) = buckets.first()
-            {
+            if let Some(((first, _), (last, _))) = buckets.first().zip(buckets.last()) {
                 // The buckets of a level are added up first, without a branch for each.
                 let mut by_level = [0u64; LEVELS_MS.len()];
-                let mut all_units = 0u64;
-                let mut highest = 0;
                 for (bucket, units) in buckets {
-                    highest = levels[*bucket];
-                    by_level[highest] = by_level[highest].wrapping_add(*units);
-                    all_units = all_units.wrapping_add(*units);
+                    by_level[levels[*bucket]] = by_level[levels[*bucket]].wrapping_add(*units);
                 }
-                // If a step is shorter than a rollup, its calls are only a share of the histogram.
-                let calls_per_unit = calls / all_units as f64;
-                for level in (levels[*first]..=highest).filter(|level| by_level[*level] > 0) {
-                    history.add(step, level, calls_per_unit * by_level[level] as f64);
+                let of_step = || series.calls[step] / units_of(buckets) as f64;
+                let calls_per_unit = calls_per_unit.unwrap_or_else(of_step);
+                for level in (levels[*first]..=levels[*last]).filter(|level| by_level[*level] > 0) {
+                    history.by_level.add(step, level, calls_per_unit * by_level[level] as f64);
                 }
                 if let Some(total) = &mut total {
                     total.add_step(series, buckets);
@@ -150,6 +163,10 @@ impl<'a> HistoryMaker<'a> {
             step += 1;
         });
     }
+}
+
+fn units_of(buckets: &[(usize, u64)]) -> u64 {
+    buckets.iter().map(|(_, units)| *units).fold(0, u64::wrapping_add)
 }
 
 /// The share of the requests whose spans a sampler has dropped.

@@ -33,6 +33,8 @@ pub(crate) struct History {
     /// The durations of all requests together.
     pub(crate) sums_ms: Vec<f64>,
     pub(crate) by_level: LevelCounts,
+    /// Whether the counts by level are right only for all steps together.
+    pub(crate) has_total_levels: bool,
     /// The 95th percentile of latency over the whole period.
     pub(crate) p95_ms: Option<f64>,
     /// The shares of the requests, and of the failures, that a sampler has dropped.
@@ -98,12 +100,6 @@ impl History {
         LEVELS_MS.partition_point(|level| *level < duration_ms).min(LEVELS_MS.len() - 1)
     }
 
-    /// Adds requests, but not their durations to the sums.
-    pub(crate) fn add(&mut self, step: usize, level: usize, requests: f64) {
-        self.by_level.add(step, level, requests);
-        self.requests[step] += requests;
-    }
-
     /// Removes the requests of some steps.
     pub(crate) fn clear(&mut self, steps: Range<usize>) {
         for column in [&mut self.requests, &mut self.failures, &mut self.sums_ms] {
@@ -125,7 +121,10 @@ impl History {
 
     /// The level that best separates the requests of some steps from the usual ones.
     pub(crate) fn separating_level(&self, steps: &[usize], usual: (&History, &[usize])) -> usize {
-        let periods = [(self, steps), usual].map(|(of, steps)| (of, of.tails(), steps));
+        let all_steps = Vec::from_iter(0..self.requests.len());
+        let periods = [(self, steps), usual].map(|(of, steps)| {
+            (of, of.tails(), if of.has_total_levels { &all_steps[..] } else { steps })
+        });
         let score = |level: usize| {
             let [now, usual] = periods.each_ref().map(|(history, tails, steps)| {
                 let above = tails.above(level);

@@ -131,6 +131,20 @@ impl Reader<'_> {
         Ok(found.series)
     }
 
+    /// The same with the latencies of all steps together.
+    pub(crate) async fn total_latencies(
+        &self,
+        scope: &Scope,
+        grouping: Grouping,
+        period: Period,
+        step_ms: i64,
+    ) -> Result<Vec<HistogramSeries>, SourceError> {
+        let request = self.request((scope, Metric::Buckets), grouping, period, step_ms);
+        let found = self.source.fine_totals(&request).await?;
+        self.warn(found.warnings);
+        Ok(found.series)
+    }
+
     fn request(
         &self,
         (scope, metric): (&Scope, Metric),

@@ -337,6 +337,12 @@ pub trait SeriesSource: Send + Sync {
         Ok(FineHistograms::default())
     }
 
+    /// The same for a caller that needs the buckets only for all steps together, which takes less
+    /// time. The histogram of any step may then have those of others.
+    async fn fine_totals(&self, request: &AggregateRequest) -> Result<FineHistograms, SourceError> {
+        self.fine_histograms(request).await
+    }
+
     /// Computes a statistic of the same histograms, without holding all of them in memory. Returns
     /// `None` if the request selects any other deltas.
     async fn statistic(

@@ -17,6 +17,9 @@ pub use self::histogram_sum::HistogramSum;
 use self::packed_steps::PackedSteps;
 pub(crate) use self::step_sums::StepSums;
 
+/// Makes the finished buckets of a series from its sums and their number of steps.
+pub(crate) type Pack = fn(&StepSums, usize) -> PackedSteps;
+
 /// One histogram for each output series of a request and each of its steps.
 #[derive(Debug, Default)]
 pub struct FineHistograms {

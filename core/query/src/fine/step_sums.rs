@@ -116,6 +116,29 @@ impl StepSums {
         packed.finish()
     }
 
+    /// The same with the buckets of all steps in the first one.
+    pub(crate) fn packed_total(&self, steps: usize) -> PackedSteps {
+        let listed_end = self.listed.iter().map(|(_, bucket, _)| usize::from(*bucket) + 1).max();
+        let mut total = vec![0u64; listed_end.unwrap_or(self.pages.len() * PAGE)];
+        for (_, bucket, units) in &self.listed {
+            let sum = &mut total[usize::from(*bucket)];
+            *sum = sum.wrapping_add(*units);
+        }
+        for (total, rows) in total.as_chunks_mut::<PAGE>().0.iter_mut().zip(&self.pages) {
+            let mut running = [0u64; PAGE];
+            for row in rows.iter().take(steps) {
+                for at in 0..PAGE {
+                    running[at] = running[at].wrapping_add(row[at]);
+                    total[at] = total[at].wrapping_add(running[at]);
+                }
+            }
+        }
+        let mut packed = PackedStepsWriter::new(steps, total.len());
+        packed.add_step(0, &total);
+        (1..steps).for_each(|_| packed.end_step());
+        packed.finish()
+    }
+
     /// Passes the buckets of each step to `take`, with the index of the first one.
     fn each_step(&self, steps: usize, mut take: impl FnMut(usize, &[u64])) {
         let first = self.pages.iter().take_while(|rows| rows.is_empty()).count();
@@ -218,6 +241,13 @@ mod tests {
             assert_eq!(sums.pages.is_empty(), window < 15);
             assert_eq!(histograms(&sums), histograms(&in_pages));
             assert_eq!(encoded(&sums), encoded(&in_pages));
+            let mut total = std::collections::BTreeMap::new();
+            for (bucket, units) in histograms(&sums).concat() {
+                *total.entry(bucket).or_default() += units;
+            }
+            let mut of_total = Vec::new();
+            sums.packed_total(STEPS).each_step(|buckets| of_total.push(buckets.to_vec()));
+            assert_eq!((of_total.len(), of_total.concat()), (STEPS, Vec::from_iter(total)));
         }
     }
 }

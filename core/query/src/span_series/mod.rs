@@ -65,7 +65,7 @@ use self::reading::{ReadRequest, Reading};
 use self::requested_series::RequestedSeries;
 use self::shard_reader::ShardReader;
 use self::sums::NeedsLabelSets;
-use crate::fine::{FineHistograms, Statistic};
+use crate::fine::{FineHistograms, Statistic, StepSums};
 use crate::memory::{MemoryCheck, POINT_BYTES};
 use crate::report::{TARGET, current_counters};
 use crate::source::{
@@ -283,7 +283,14 @@ impl SeriesSource for SpanSeries {
         request: &AggregateRequest,
     ) -> Result<FineHistograms, SourceError> {
         let span = select_span::of_request("fine buckets of ", request);
-        with_retries(|| Box::pin(self.read_fine_histograms(request))).instrument(span).await
+        let read = || Box::pin(self.read_fine_histograms(request, StepSums::packed)) as _;
+        with_retries(read).instrument(span).await
+    }
+
+    async fn fine_totals(&self, request: &AggregateRequest) -> Result<FineHistograms, SourceError> {
+        let span = select_span::of_request("fine buckets of ", request);
+        let read = || Box::pin(self.read_fine_histograms(request, StepSums::packed_total)) as _;
+        with_retries(read).instrument(span).await
     }
 
     async fn statistic(

@@ -96,11 +96,12 @@ impl<'a> Adder<'a> {
     #[inline(always)]
     fn add(&mut self, layout: &Arc<Layout>, end: TimeMs, delta: &Delta) {
         self.choose_source(layout);
-        let source = &self.sources[0];
-        self.steps = source.ranges.steps_of(end, &self.steps);
+        self.steps = self.sources[0].ranges.steps_of(end, &self.steps);
         if self.steps.is_empty() {
             return;
         }
+        self.allocate_output();
+        let source = &self.sources[0];
         let sums = self.single.as_mut().unwrap_or(&mut self.outputs[self.output]);
         let totals = [delta.count.into(), delta.spans.into(), delta.sum];
         let buckets = delta.buckets.iter().map(|(bucket, units)| (*bucket, u128::from(*units)));
@@ -114,6 +115,14 @@ impl<'a> Adder<'a> {
                 buckets = &self.converted;
             }
             sums.fine.add_buckets(buckets, self.steps.clone(), self.table.steps);
+        }
+    }
+
+    /// An output gets its memory only when it needs it, since many groups have ended.
+    #[inline(always)]
+    fn allocate_output(&mut self) {
+        if self.outputs[self.output].is_unused() {
+            self.outputs[self.output] = OutputSums::new(self.table.steps, self.table.columns.len());
         }
     }
 
@@ -190,9 +199,6 @@ impl<'a> Adder<'a> {
 impl WindowVisitor for Adder<'_> {
     fn begin(&mut self, group: usize, deleted: &[TimeRange]) {
         self.output = self.output_of_groups[group];
-        if self.outputs[self.output].is_unused() {
-            self.outputs[self.output] = OutputSums::new(self.table.steps, self.table.columns.len());
-        }
         self.stretches.begin(deleted);
         if self.table.sums_groups_alone() {
             self.single = Some(OutputSums::new(self.table.steps, self.table.columns.len()));
@@ -229,6 +235,9 @@ impl WindowVisitor for Adder<'_> {
         self.add_hidden(&stretches);
         let steps = self.steps_with_samples(&stretches);
         self.found = stretches;
+        if !steps.is_empty() {
+            self.allocate_output();
+        }
         steps.iter().for_each(|steps| self.outputs[self.output].add_group(steps.clone()));
         if let Some(single) = self.single.take()
             && !steps.is_empty()

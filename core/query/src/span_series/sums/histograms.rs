@@ -11,7 +11,7 @@ use super::reader::SumsReader;
 use super::request::{Content, Target};
 use super::table::Table;
 use crate::annotations::Annotations;
-use crate::fine::HistogramSeries;
+use crate::fine::{HistogramSeries, Pack, StepSums};
 use crate::memory::MemoryDenied;
 use crate::native_column::points_of;
 use crate::shared_histogram::SharedHistogram;
@@ -32,6 +32,7 @@ impl SumsReader<'_> {
         &mut self,
         request: AggregateRequest,
         target: Target,
+        pack: Pack,
     ) -> Result<Vec<HistogramSeries>, SourceError> {
         let bounds = self.fine_bounds();
         let finish = Arc::new(move |sums: &OutputSums, table: &mut Table| HistogramSeries {
@@ -41,7 +42,7 @@ impl SumsReader<'_> {
             seen: table.column(sums, 1),
             sums: table.column(sums, 2),
             bounds: Arc::clone(&bounds),
-            buckets: sums.fine.packed(table.steps),
+            buckets: pack(&sums.fine, table.steps),
         });
         let outputs = self.add_up(request, (target, Content::Histograms), finish).await?;
         let with_labels = |(labels, series)| HistogramSeries { labels, ..series };
@@ -56,7 +57,7 @@ impl SumsReader<'_> {
         let unit_ns = self.reading.naming.unit_ns as f64;
         let mut answer = AggregatedSeries::default();
         let mut points = 0;
-        for series in self.histograms(request, Target::Named).await? {
+        for series in self.histograms(request, Target::Named, StepSums::packed).await? {
             let mut histograms = self.on_grid(&series)?;
             for (histogram, sum) in histograms.iter_mut().zip(&series.sums) {
                 histogram.sum = sum * unit_ns / 1e9;
@@ -81,7 +82,7 @@ impl SumsReader<'_> {
     ) -> Result<AggregatedSeries, SourceError> {
         let steps = request.steps.count();
         let mut all = BTreeMap::<Labels, OtlpSeries>::new();
-        for mut output in self.histograms(request, Target::OtlpDeltas).await? {
+        for mut output in self.histograms(request, Target::OtlpDeltas, StepSums::packed).await? {
             let part = output.labels.remove(PART);
             let series = all.entry(std::mem::take(&mut output.labels)).or_default();
             match part {

@@ -41,7 +41,7 @@ pub(super) use self::reason::NeedsLabelSets;
 pub(super) use self::request::{Content, Origin, SumsRequest, Target};
 use super::SpanSeries;
 use super::requested_series::RequestedSeries;
-use crate::fine::{FineHistograms, Statistic};
+use crate::fine::{FineHistograms, Pack, Statistic};
 use crate::source::{
     AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, Grouping, SourceError,
 };
@@ -85,6 +85,7 @@ impl SpanSeries {
     pub(super) async fn read_fine_histograms(
         &self,
         request: &AggregateRequest,
+        pack: Pack,
     ) -> Result<FineHistograms, SourceError> {
         let Some(request) = of_whole_histogram(request, &self.options.naming) else {
             return Err(SourceError::Store("only a span latency has fine buckets".into()));
@@ -92,7 +93,7 @@ impl SpanSeries {
         let mut reader = SumsReader::open(self, &request).await?;
         // These callers only need the spans, so the hour before the first range is not read.
         reader.reading.idle_ms = 0;
-        let series = reader.histograms(request, Target::Named).await?;
+        let series = reader.histograms(request, Target::Named, pack).await?;
         let bounds_ns = reader.reading.bounds_ns.to_vec();
         let has_exact_bounds = !reader.findings.has_other_bounds;
         let (warnings, infos) = reader.into_notes();
