@@ -1,7 +1,7 @@
 //! The incidents, all services, and the calls between them.
 
 use futures::future::BoxFuture;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 use tributary_model::Family;
 use tributary_proto::DAY_MS;
 use tributary_query::source::SourceError;
@@ -46,12 +46,19 @@ pub struct Service {
     pub failures: f64,
     pub p95_ms: Option<f64>,
     /// The requests in each step, their failures, and their mean duration.
-    pub counts: Vec<f64>,
-    pub failure_counts: Vec<f64>,
+    #[ts(as = "Vec<f64>")]
+    pub counts: Vec<Count>,
+    #[ts(as = "Vec<f64>")]
+    pub failure_counts: Vec<Count>,
     pub means_ms: Vec<Option<f64>>,
     pub last_seen: i64,
     pub changes: Vec<Change>,
 }
+
+/// A number of requests. A whole one is written without a fraction, which is shorter and takes less
+/// time at both ends.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Count(pub f64);
 
 /// With a service, the overview has only its incidents, and the services and calls around it and
 /// them. All times are in milliseconds.
@@ -111,14 +118,14 @@ impl Service {
         let [requests, failures] = [&history.requests, &history.failures]
             .map(|counts| counts.iter().fold(0.0, |sum, count| sum + count));
         let p95_ms = history.p95_ms;
-        let counts = history.requests.clone();
+        let [counts, failure_counts] = [&history.requests, &history.failures]
+            .map(|counts| counts.iter().copied().map(Count).collect());
         let seen_spans = (requests * (1.0 - history.unseen)).round();
         // The rounding keeps the response short.
         let mean_ms = |(sum_ms, count): (&f64, &f64)| {
             (*count > 0.0).then(|| (sum_ms / count * 1e3).round() / 1e3)
         };
-        let failure_counts = history.failures.clone();
-        let means_ms = history.sums_ms.iter().zip(&counts).map(mean_ms).collect();
+        let means_ms = history.sums_ms.iter().zip(&history.requests).map(mean_ms).collect();
         Service {
             service,
             requests,
@@ -130,6 +137,17 @@ impl Service {
             means_ms,
             last_seen,
             changes,
+        }
+    }
+}
+
+impl Serialize for Count {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let whole = self.0 as u32;
+        if f64::from(whole) == self.0 {
+            whole.serialize(serializer)
+        } else {
+            self.0.serialize(serializer)
         }
     }
 }

@@ -86,6 +86,14 @@ impl SeriesSource for Recording {
         Ok(found)
     }
 
+    async fn fine_totals(&self, request: &AggregateRequest) -> Result<FineHistograms, SourceError> {
+        let found = self.source.fine_totals(request).await?;
+        if self.record(request, found.series.iter().map(|series| &series.labels)) {
+            self.reads.lock().passes += 1;
+        }
+        Ok(found)
+    }
+
     async fn call_exemplars(&self, selection: &Selection) -> Result<ExemplarSet, SourceError> {
         self.source.call_exemplars(selection).await
     }

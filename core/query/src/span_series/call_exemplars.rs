@@ -27,7 +27,7 @@ const CALLS_PER_ADDRESS: usize = 10;
 /// The number of exemplars, of 40 bytes each, after which a core reads no further groups.
 const MAX_CALLS: usize = 2_000_000;
 /// The number of a shard's groups whose exemplars of all minutes are in memory together.
-const GROUPS_PER_READ: usize = 64;
+const GROUPS_PER_READ: usize = 128;
 const MINUTE_MS: TimeMs = 60_000;
 
 impl SpanSeries {
@@ -134,9 +134,10 @@ fn series_of(group: &Group, exemplars: &Exemplars, naming: &Naming) -> Option<Se
         if exemplars.is_empty() {
             return None;
         }
-        exemplars.sort_unstable_by_key(|exemplar| exemplar.ids.span);
-        exemplars.truncate(CALLS_PER_ADDRESS);
-        exemplars.shrink_to_fit();
+        if exemplars.len() > CALLS_PER_ADDRESS {
+            let id = |exemplar: &Exemplar| u64::from_be_bytes(exemplar.ids.span);
+            exemplars = exemplars.select_nth_unstable_by_key(CALLS_PER_ADDRESS, id).0.to_vec();
+        }
         exemplars.sort_unstable_by_key(|exemplar| exemplar.end_ms);
         labels.set(PEER, address);
     }

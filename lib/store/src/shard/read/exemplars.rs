@@ -1,5 +1,7 @@
 //! Reads the exemplars of groups.
 
+use std::borrow::Cow;
+
 use tributary_journal::disk;
 use tributary_model::{Exemplars, GroupId, Tenant};
 
@@ -44,14 +46,21 @@ impl View {
                     let mut more = exemplars::decode(value)
                         .map_err(|damage| self.damaged(family::EXEMPLARS, key, damage))?;
                     tombstones[at].hide_exemplars(WriteVersion::in_row(key), &mut more);
-                    histories[at].merge(&more);
+                    if histories[at].is_empty() {
+                        histories[at] = more;
+                    } else {
+                        histories[at].merge(&more);
+                    }
                 }
             }
         }
         for (entry, head_batch) in self.head.by_entry(tenant) {
             for ((history, id), tombstones) in histories.iter_mut().zip(groups).zip(&tombstones) {
-                let Some(mut more) = head_batch.exemplars.get(id).cloned() else { continue };
-                tombstones.hide_exemplars(WriteVersion::Entry(entry), &mut more);
+                let Some(more) = head_batch.exemplars.get(id) else { continue };
+                let mut more = Cow::Borrowed(more);
+                if !tombstones.is_empty() {
+                    tombstones.hide_exemplars(WriteVersion::Entry(entry), more.to_mut());
+                }
                 history.merge(&more);
             }
         }
