@@ -7,6 +7,7 @@
 //! the ranges of its steps do not overlap, its buckets are only listed.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use tributary_model::Layout;
@@ -49,6 +50,13 @@ impl StepSums {
             self.move_to_pages(steps);
         }
         self.add_to_pages(buckets, to, steps);
+    }
+
+    /// The memory of the pages that these buckets need, and that the sums lack.
+    pub(crate) fn missing_bytes(&self, buckets: &[(u16, u64)], steps: usize) -> usize {
+        let pages = buckets.iter().map(|(bucket, _)| usize::from(*bucket) / PAGE);
+        let missing = pages.filter(|page| self.pages.get(*page).is_none_or(Vec::is_empty));
+        BTreeSet::from_iter(missing).len() * (steps + 1) * size_of::<[u64; PAGE]>()
     }
 
     #[cold]
@@ -96,8 +104,7 @@ impl StepSums {
     }
 
     pub(crate) fn packed(&self, steps: usize) -> PackedSteps {
-        let mut packed =
-            PackedStepsWriter::new(steps, self.listed.len() + self.pages.len() * steps * PAGE / 4);
+        let mut packed = PackedStepsWriter::new(steps, self.max_filled(steps));
         if !self.pages.is_empty() {
             self.each_step(steps, |first, units| packed.add_step(first, units));
             return packed.finish();
@@ -116,7 +123,18 @@ impl StepSums {
         packed.finish()
     }
 
-    /// The same with the buckets of all steps in the first one.
+    /// The most buckets with spans that all steps together have.
+    fn max_filled(&self, steps: usize) -> usize {
+        let pages = self.pages.iter().filter(|rows| !rows.is_empty()).count();
+        self.listed.len() + pages * PAGE * steps
+    }
+
+    /// The memory that [`packed`](Self::packed) usually needs at most.
+    pub(crate) fn packed_bytes(&self, steps: usize) -> usize {
+        PackedStepsWriter::usual_bytes(steps, self.max_filled(steps))
+    }
+
+    /// Packs the buckets of all steps into the first one.
     pub(crate) fn packed_total(&self, steps: usize) -> PackedSteps {
         let listed_end = self.listed.iter().map(|(_, bucket, _)| usize::from(*bucket) + 1).max();
         let mut total = vec![0u64; listed_end.unwrap_or(self.pages.len() * PAGE)];

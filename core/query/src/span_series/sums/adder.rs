@@ -10,8 +10,13 @@ use super::output_sums::{Cells, OutputSums};
 use super::rebucketing::Rebucketing;
 use super::step_ranges::StepRanges;
 use super::table::Table;
+use crate::memory::{MemoryCheck, MemoryDenied};
 use crate::source::TimeMs;
 use crate::span_series::stretches::{Stretch, Stretches};
+
+/// With more steps, the fine buckets of one window can take megabytes, so the query's memory is
+/// checked before each is added.
+const MAX_UNCHECKED_STEPS: usize = 1024;
 
 /// What was noticed about the data, for the warnings and infos of an answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,6 +42,9 @@ pub(super) struct Adder<'a> {
     /// For each of the groups that are read, the index of its output.
     pub(super) output_of_groups: Vec<usize>,
     pub(super) findings: Findings,
+    memory: MemoryCheck,
+    /// Set if buckets were left out for lack of memory.
+    pub(super) memory_error: Option<MemoryDenied>,
     /// The output of the current group.
     output: usize,
     /// The sums of the current group alone: see [`Table::sums_groups_alone`].
@@ -73,7 +81,12 @@ impl Findings {
 
 impl<'a> Adder<'a> {
     /// `groups` has the number of groups of each output.
-    pub(super) fn new(table: Table, groups: Vec<usize>, take_output: TakeOutput<'a>) -> Self {
+    pub(super) fn new(
+        table: Table,
+        groups: Vec<usize>,
+        memory: MemoryCheck,
+        take_output: TakeOutput<'a>,
+    ) -> Self {
         let reading = &table.request.reading;
         Adder {
             outputs: vec![OutputSums::default(); groups.len()],
@@ -81,6 +94,8 @@ impl<'a> Adder<'a> {
             take_output,
             output_of_groups: Vec::new(),
             findings: Findings::default(),
+            memory,
+            memory_error: None,
             output: 0,
             single: None,
             sources: Vec::new(),
@@ -113,6 +128,13 @@ impl<'a> Adder<'a> {
                 rebucketing.convert(buckets, &mut self.converted);
                 self.findings.has_other_bounds |= self.converted.len() > buckets.len();
                 buckets = &self.converted;
+            }
+            if self.table.steps > MAX_UNCHECKED_STEPS && self.memory_error.is_none() {
+                let bytes = sums.fine.missing_bytes(buckets, self.table.steps);
+                self.memory_error = self.memory.check_more(bytes).err();
+            }
+            if self.memory_error.is_some() {
+                return;
             }
             sums.fine.add_buckets(buckets, self.steps.clone(), self.table.steps);
         }

@@ -174,14 +174,15 @@ impl Job {
                 return partial.outputs.push((labels.clone(), sums.encode().into()));
             };
             if counted.is_ok() {
-                counted = self.count_output(labels);
+                counted = self.count_output(labels, sums);
             }
             if counted.is_ok() {
                 finished.push((labels.clone(), finish(sums, table)));
             }
         };
         let groups = members.chunk_by(|a, b| a.output == b.output).map(<[_]>::len).collect();
-        let mut adder = Adder::new(self.table.clone(), groups, &mut take_output);
+        let mut adder =
+            Adder::new(self.table.clone(), groups, self.options.memory.clone(), &mut take_output);
         self.add_members(members, outputs.start, &mut adder).await?;
         partial.findings = adder.findings;
         counted.map(|()| Sums { finished, partial })
@@ -211,6 +212,7 @@ impl Job {
             let tenant = &self.request().aggregate.tenant;
             let read = self.views[view as usize].read_windows(tenant, &ids, &windows, adder);
             read.await.map_err(store_error)?;
+            adder.memory_error.take().map_or(Ok(()), Err)?;
             since_yield += together.len();
             if since_yield >= groups_per_read {
                 since_yield = 0;
@@ -226,7 +228,6 @@ impl Job {
         parts: Vec<Bytes>,
         finish: Finish<T>,
     ) -> Result<(Labels, T), SourceError> {
-        self.count_output(&labels)?;
         self.options.memory.check_more(self.table.output_bytes())?;
         let mut table = self.table.clone();
         let mut sums = OutputSums::new(table.steps, table.columns.len());
@@ -236,6 +237,7 @@ impl Job {
             })?;
             consume_budget().await;
         }
+        self.count_output(&labels, &sums)?;
         let finished = finish(&sums, &mut table);
         Ok((labels, finished))
     }
@@ -261,8 +263,9 @@ impl Job {
         }
     }
 
-    /// Counts the points of an output's result before they are allocated.
-    fn count_output(&self, labels: &Labels) -> Result<(), SourceError> {
+    /// Counts the points and the buckets of an output's result before they are allocated.
+    fn count_output(&self, labels: &Labels, sums: &OutputSums) -> Result<(), SourceError> {
+        self.options.memory.check_more(sums.fine.packed_bytes(self.table.steps))?;
         let more = self.output_points + labels.bytes() / POINT_BYTES;
         self.options.check_points(self.points.fetch_add(more, Ordering::Relaxed) + more)
     }
