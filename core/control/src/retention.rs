@@ -188,8 +188,8 @@ impl RetentionTask {
 }
 
 fn cutoffs(policy: &RetentionPolicy, now_ms: i64) -> RetentionCutoffs {
-    let [raw_ms, minutes_ms, hours_ms, exemplars_ms] =
-        [policy.raw, policy.minutes, policy.hours, policy.exemplars]
+    let [raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms] =
+        [policy.raw, policy.minutes, policy.hours, policy.exemplars, policy.samples]
             .map(|kept| now_ms.saturating_sub_unsigned(kept.as_ms()));
-    RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms }
+    RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms }
 }

@@ -27,6 +27,7 @@ pub struct Retention {
     pub minutes_ms: Option<u64>,
     pub hours_ms: Option<u64>,
     pub exemplars_ms: Option<u64>,
+    pub samples_ms: Option<u64>,
 }
 
 /// The section `limits` of a tenant's file.

@@ -19,7 +19,7 @@ pub struct TenantRegistry {
     pub keys: BTreeMap<Fingerprint, Key>,
     /// The tenants that have reached their limit of groups today.
     pub full_tenants: BTreeSet<Tenant>,
-    /// A copy of the cluster's setting `store.retention.raw`. Edges get no other settings.
+    /// A copy of the cluster's setting `store.retention.samples`. Edges get no other settings.
     pub default_retention_ms: Option<u64>,
 }
 
@@ -80,10 +80,10 @@ impl TenantRegistry {
         self.tenants.get(tenant).map(|spec| spec.limits).unwrap_or_default()
     }
 
-    /// How long the tenant's data is kept at full resolution. It is unlimited for a node that has
-    /// not received its cluster's tenant registry yet.
+    /// How long the tenant's samples are kept. It is unlimited for a node that has not received
+    /// its cluster's tenant registry yet.
     pub fn retention(&self, tenant: &Tenant) -> Duration {
-        let own_ms = self.tenants.get(tenant).and_then(|spec| spec.retention.raw_ms);
+        let own_ms = self.tenants.get(tenant).and_then(|spec| spec.retention.samples_ms);
         own_ms.or(self.default_retention_ms).map_or(Duration::MAX, Duration::from_millis)
     }
 
@@ -120,9 +120,9 @@ impl TenantRegistry {
     }
 
     /// Follows a change of the cluster's settings.
-    pub fn set_default_retention(&mut self, raw_ms: u64) {
-        let earlier_ms = self.default_retention_ms.replace(raw_ms);
-        self.version += u64::from(earlier_ms != Some(raw_ms));
+    pub fn set_default_retention(&mut self, samples_ms: u64) {
+        let earlier_ms = self.default_retention_ms.replace(samples_ms);
+        self.version += u64::from(earlier_ms != Some(samples_ms));
     }
 
     fn put_tenant(&mut self, name: Tenant, spec: TenantSpec) -> Result<bool, RegistryRejection> {

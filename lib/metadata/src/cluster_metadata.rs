@@ -92,7 +92,7 @@ impl ClusterMetadata {
                 },
             )
         };
-        let default_retention_ms = Some(membership.settings.retention.raw.as_ms());
+        let default_retention_ms = Some(membership.settings.retention.samples.as_ms());
         let tenant_registry = TenantRegistry { default_retention_ms, ..TenantRegistry::first() };
         let mut state = ClusterMetadata {
             membership,

@@ -45,7 +45,7 @@ stored_struct!(Membership {
 });
 stored_struct!(Rebuild { core, until_ms, may_be_empty });
 stored_struct!(Settings { max_round_trip, replace_after, certificate_lifetime, retention });
-stored_struct!(RetentionPolicy { raw, minutes, hours, exemplars });
+stored_struct!(RetentionPolicy { raw, minutes, hours, exemplars, samples });
 stored_struct!(SkippedEntry { shard, index, hash });
 stored_struct!(Placement { timeline, entries, voters, learners });
 stored_struct!(EdgeMember { name, region, levels, signed_off_ms });

@@ -214,7 +214,13 @@ fn core(id: u64) -> CoreMember {
 
 fn settings(factor: u64) -> Settings {
     let ms = |value| Duration::ms(factor * value);
-    let retention = RetentionPolicy { raw: ms(4), minutes: ms(5), hours: ms(6), exemplars: ms(7) };
+    let retention = RetentionPolicy {
+        raw: ms(4),
+        minutes: ms(5),
+        hours: ms(6),
+        exemplars: ms(7),
+        samples: ms(8),
+    };
     Settings { max_round_trip: ms(1), replace_after: ms(2), certificate_lifetime: ms(3), retention }
 }
 
@@ -264,6 +270,7 @@ fn tenant() -> TenantSpec {
         minutes_ms: Some(2),
         hours_ms: Some(3),
         exemplars_ms: Some(4),
+        samples_ms: Some(5),
     };
     TenantSpec {
         revision: 0,

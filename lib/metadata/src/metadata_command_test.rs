@@ -40,14 +40,14 @@ fn edges_learn_the_retention_of_each_tenant_with_the_tenant_registry() {
     let mut state = cluster("a");
     let shop = Tenant::new("shop").unwrap();
     let mut spec = Box::<TenantSpec>::default();
-    spec.retention.raw_ms = Some(Duration::days(2).as_ms());
+    spec.retention.samples_ms = Some(Duration::days(2).as_ms());
     state.apply(ChangeRegistry(RegistryChange::PutTenant { name: shop.clone(), spec })).unwrap();
     let before = state.tenant_registry.for_edges();
-    assert_eq!(before.retention(&Tenant::default()), Duration::days(366).get());
+    assert_eq!(before.retention(&Tenant::default()), Duration::days(400).get());
 
     let from = Settings::default();
     let mut to = from;
-    to.retention.raw = Duration::days(7);
+    to.retention.samples = Duration::days(7);
     for _ in 0..2 {
         state.apply(ChangeSettings { from, to }).unwrap();
     }

@@ -22,14 +22,15 @@ pub struct Settings {
     pub retention: RetentionPolicy,
 }
 
-/// How long data is retained: windows at full resolution, by the minute and by the hour, and
-/// exemplars.
+/// How long data is retained: windows at full resolution, by the minute and by the hour,
+/// exemplars, and stored samples.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetentionPolicy {
     pub raw: Duration,
     pub minutes: Duration,
     pub hours: Duration,
     pub exemplars: Duration,
+    pub samples: Duration,
 }
 
 impl Default for Settings {
@@ -43,6 +44,7 @@ impl Default for Settings {
                 minutes: Duration::ZERO,
                 hours: Duration::ZERO,
                 exemplars: Duration::days(14),
+                samples: Duration::days(400),
             },
         }
     }
@@ -79,7 +81,7 @@ impl Settings {
         Some(self.replace_after.get()).filter(|after| !after.is_zero())
     }
 
-    fn fields(&mut self) -> [(&'static str, &mut Duration); 7] {
+    fn fields(&mut self) -> [(&'static str, &mut Duration); 8] {
         [
             ("cluster.max_round_trip", &mut self.max_round_trip),
             ("cluster.replace_after", &mut self.replace_after),
@@ -88,6 +90,7 @@ impl Settings {
             ("store.retention.minutes", &mut self.retention.minutes),
             ("store.retention.hours", &mut self.retention.hours),
             ("store.retention.exemplars", &mut self.retention.exemplars),
+            ("store.retention.samples", &mut self.retention.samples),
         ]
     }
 }
@@ -104,6 +107,7 @@ impl RetentionPolicy {
             minutes,
             hours,
             exemplars: own.exemplars_ms.map_or(self.exemplars, Duration::ms),
+            samples: own.samples_ms.map_or(self.samples, Duration::ms),
         }
     }
 
@@ -113,5 +117,6 @@ impl RetentionPolicy {
             || self.minutes < other.minutes
             || self.hours < other.hours
             || self.exemplars < other.exemplars
+            || self.samples < other.samples
     }
 }

@@ -11,21 +11,21 @@ impl Config {
     /// The shared fields of this configuration.
     pub fn settings(&self) -> Settings {
         let Cluster { max_round_trip, replace_after, certificate_lifetime } = self.cluster;
-        let Retention { raw, minutes, hours, exemplars } = self.store.retention;
+        let Retention { raw, minutes, hours, exemplars, samples } = self.store.retention;
         Settings {
             max_round_trip,
             replace_after,
             certificate_lifetime,
-            retention: RetentionPolicy { raw, minutes, hours, exemplars },
+            retention: RetentionPolicy { raw, minutes, hours, exemplars, samples },
         }
     }
 
     /// The default configuration with the shared fields of a cluster.
     pub fn from_settings(settings: &Settings) -> Config {
         let Settings { max_round_trip, replace_after, certificate_lifetime, retention } = *settings;
-        let RetentionPolicy { raw, minutes, hours, exemplars } = retention;
+        let RetentionPolicy { raw, minutes, hours, exemplars, samples } = retention;
         let mut config = Config::default();
-        config.store.retention = Retention { raw, minutes, hours, exemplars };
+        config.store.retention = Retention { raw, minutes, hours, exemplars, samples };
         Config {
             cluster: Cluster { max_round_trip, replace_after, certificate_lifetime },
             ..config

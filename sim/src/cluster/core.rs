@@ -195,6 +195,7 @@ impl CoreSetup {
             settings.max_round_trip.max(Duration::ms(plan.latency.as_millis() as u64 * 5 / 2));
         // The batches of the scripts are from 1970.
         settings.retention.raw = Duration::days(36_600);
+        settings.retention.samples = Duration::days(36_600);
         settings.replace_after = Duration::seconds(plan.replace_after_s);
         if plan.has(Fault::ShortCertificates) {
             settings.certificate_lifetime = Duration::seconds(20);

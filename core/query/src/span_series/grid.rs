@@ -72,6 +72,7 @@ mod tests {
         minutes_ms: i64::MIN,
         hours_ms: i64::MIN,
         exemplars_ms: i64::MIN,
+        samples_ms: i64::MIN,
     };
     const GRID: Grid =
         Grid { start: 0, end: 200_000, idle: 30_000, complete_to: Some(150_000), cutoffs: ALL };

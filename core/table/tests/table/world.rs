@@ -119,7 +119,8 @@ impl World {
     /// Sets the first day that is retained at full resolution, by the minute and by the hour.
     pub(crate) async fn retain_days(&self, raw: i64, minutes: i64, hours: i64) {
         let [raw_ms, minutes_ms, hours_ms] = [raw, minutes, hours].map(|day| day * DAY_MS);
-        let cutoffs = RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms: 0 };
+        let cutoffs =
+            RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms: 0, samples_ms: 0 };
         let command = SetRetention { tenant: Tenant::default().to_string(), cutoffs };
         assert_eq!(self.store().propose(SHARD, command).await, Ok(Ack::Applied));
     }

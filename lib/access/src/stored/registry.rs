@@ -33,7 +33,7 @@ stored_struct!(SamplingPolicy {
     keep,
     spans_per_second
 });
-stored_struct!(Retention { raw_ms, minutes_ms, hours_ms, exemplars_ms });
+stored_struct!(Retention { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms });
 stored_struct!(Limits {
     spans_per_second,
     samples_per_second,

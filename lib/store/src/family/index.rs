@@ -21,7 +21,7 @@ impl SeriesKind {
     pub(crate) fn expired_ms(self, cutoffs: RetentionCutoffs) -> i64 {
         match self {
             SeriesKind::Groups | SeriesKind::Aggregates => cutoffs.hours_ms,
-            SeriesKind::Series => cutoffs.raw_ms,
+            SeriesKind::Series => cutoffs.samples_ms,
         }
     }
 }

@@ -38,6 +38,8 @@ pub struct RetentionCutoffs {
     pub hours_ms: i64,
     /// Exemplars have a cutoff of their own.
     pub exemplars_ms: i64,
+    /// Stored samples have a cutoff of their own, and only one resolution.
+    pub samples_ms: i64,
 }
 
 pub(crate) type CutoffsByTenant = BTreeMap<Tenant, RetentionCutoffs>;
@@ -86,11 +88,17 @@ impl Default for RetentionCutoffs {
     /// Nothing has expired.
     fn default() -> Self {
         let none = i64::MIN;
-        RetentionCutoffs { raw_ms: none, minutes_ms: none, hours_ms: none, exemplars_ms: none }
+        RetentionCutoffs {
+            raw_ms: none,
+            minutes_ms: none,
+            hours_ms: none,
+            exemplars_ms: none,
+            samples_ms: none,
+        }
     }
 }
 
-const CUTOFFS_V1: u8 = 1;
+const CUTOFFS_V2: u8 = 2;
 
 impl RetentionCutoffs {
     /// Moves the cutoffs forward to those of `other`, rounded down to whole days. None moves back.
@@ -101,7 +109,8 @@ impl RetentionCutoffs {
         let minutes_ms = self.minutes_ms.max(day(other.minutes_ms)).max(hours_ms);
         let raw_ms = self.raw_ms.max(day(other.raw_ms)).max(minutes_ms);
         let exemplars_ms = self.exemplars_ms.max(day(other.exemplars_ms));
-        RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms }
+        let samples_ms = self.samples_ms.max(day(other.samples_ms));
+        RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms }
     }
 
     /// The tier of a window. `None` if it has expired.
@@ -150,15 +159,17 @@ impl RetentionCutoffs {
     }
 
     pub(crate) fn value(self) -> Vec<u8> {
-        super::seal(CUTOFFS_V1, |w| self.write(w))
+        super::seal(CUTOFFS_V2, |w| self.write(w))
     }
 
     pub(crate) fn decode(value: &[u8]) -> Result<Self, Damaged> {
-        super::open(CUTOFFS_V1, value, Self::read)
+        super::open(CUTOFFS_V2, value, Self::read)
     }
 
     pub(crate) fn write(self, w: &mut Writer) {
-        for until_ms in [self.raw_ms, self.minutes_ms, self.hours_ms, self.exemplars_ms] {
+        for until_ms in
+            [self.raw_ms, self.minutes_ms, self.hours_ms, self.exemplars_ms, self.samples_ms]
+        {
             w.signed(until_ms);
         }
     }
@@ -169,6 +180,7 @@ impl RetentionCutoffs {
             minutes_ms: r.signed()?,
             hours_ms: r.signed()?,
             exemplars_ms: r.signed()?,
+            samples_ms: r.signed()?,
         })
     }
 }
@@ -208,22 +220,37 @@ mod tests {
             .moved(RetentionCutoffs { raw_ms: 2 * D + 5, ..RetentionCutoffs::default() });
         assert_eq!(first, RetentionCutoffs { raw_ms: 2 * D, ..RetentionCutoffs::default() });
         assert_eq!(first.moved(RetentionCutoffs { raw_ms: D, ..first }), first);
-        let next =
-            RetentionCutoffs { raw_ms: 0, minutes_ms: 0, hours_ms: 3 * D, exemplars_ms: D + 1 };
-        let expected =
-            RetentionCutoffs { raw_ms: 3 * D, minutes_ms: 3 * D, hours_ms: 3 * D, exemplars_ms: D };
+        let next = RetentionCutoffs {
+            raw_ms: 0,
+            minutes_ms: 0,
+            hours_ms: 3 * D,
+            exemplars_ms: D + 1,
+            samples_ms: 2 * D + 1,
+        };
+        let expected = RetentionCutoffs {
+            raw_ms: 3 * D,
+            minutes_ms: 3 * D,
+            hours_ms: 3 * D,
+            exemplars_ms: D,
+            samples_ms: 2 * D,
+        };
         assert_eq!(first.moved(next), expected);
     }
 
     #[test]
     fn the_bytes_are_pinned() {
-        let cutoffs =
-            RetentionCutoffs { raw_ms: 3 * D, minutes_ms: -1, hours_ms: i64::MIN, exemplars_ms: 1 };
+        let cutoffs = RetentionCutoffs {
+            raw_ms: 3 * D,
+            minutes_ms: -1,
+            hours_ms: i64::MIN,
+            exemplars_ms: 1,
+            samples_ms: 2,
+        };
         let value = cutoffs.value();
         let hex = hex(&value);
         assert_eq!(hex, PINNED);
         assert_eq!(RetentionCutoffs::decode(&value), Ok(cutoffs));
     }
 
-    const PINNED: &str = "0180d098f70101ffffffffffffffffff0102385d8996";
+    const PINNED: &str = "0280d098f70101ffffffffffffffffff010204fe9cad5e";
 }

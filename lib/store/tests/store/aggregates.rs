@@ -244,8 +244,13 @@ async fn aggregates_expire_also_in_a_shard_that_has_nothing_else() {
     let store = store_with(&MemoryDisk::new(), &only_aggregates()).await;
     store.checkpoint().await.expect("writes");
     let keep_from = async |raw_ms: i64, hours_ms: i64| {
-        let cutoffs =
-            RetentionCutoffs { raw_ms, minutes_ms: raw_ms, hours_ms, exemplars_ms: raw_ms };
+        let cutoffs = RetentionCutoffs {
+            raw_ms,
+            minutes_ms: raw_ms,
+            hours_ms,
+            exemplars_ms: raw_ms,
+            samples_ms: raw_ms,
+        };
         let retention = SetRetention { tenant: tenant.to_string(), cutoffs };
         assert_eq!(store.propose(ShardId(0), retention).await, Ok(Ack::Applied));
         store.expire_series(&tenant).await.expect("the shard answers");

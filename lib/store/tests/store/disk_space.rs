@@ -70,7 +70,7 @@ async fn a_month_that_is_gone_gives_its_room_back() {
     let reader = handle.views().remove(0);
     let compactions = handle.metrics().compactions.get();
     let until_ms = i64::from(DAYS - 1) * DAY_MS;
-    let kept = RetentionCutoffs { raw_ms: until_ms, ..RetentionCutoffs::default() };
+    let kept = RetentionCutoffs { samples_ms: until_ms, ..RetentionCutoffs::default() };
     let cut = SetRetention { tenant: Tenant::default().as_str().to_owned(), cutoffs: kept };
     assert_eq!(handle.propose(SHARD, cut).await, Ok(Ack::Applied));
     let smaller = async {

@@ -46,6 +46,7 @@ impl Running {
             minutes_ms: until_ms,
             hours_ms: until_ms,
             exemplars_ms: until_ms,
+            samples_ms: until_ms,
         };
         self.say(SetRetention { tenant: "default".into(), cutoffs: kept }).await;
         self.store.expire_series(&Tenant::default()).await.expect("the shard answers");

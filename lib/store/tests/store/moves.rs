@@ -84,6 +84,7 @@ async fn an_export_holds_an_entry_that_changed_nothing() {
         minutes_ms: gone_ms,
         hours_ms: gone_ms,
         exemplars_ms: gone_ms,
+        samples_ms: gone_ms,
     };
     store
         .propose(SHARD, SetRetention { tenant: "default".into(), cutoffs: kept })

@@ -96,7 +96,13 @@ impl Shard {
             }
             Step::Retain(days) => {
                 let [raw_ms, minutes_ms, hours_ms] = days.map(|day| START_MS + day * DAY_MS);
-                let cutoffs = RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms: 0 };
+                let cutoffs = RetentionCutoffs {
+                    raw_ms,
+                    minutes_ms,
+                    hours_ms,
+                    exemplars_ms: 0,
+                    samples_ms: 0,
+                };
                 let retention = SetRetention { tenant: "default".into(), cutoffs };
                 self.store.propose(SHARD, retention).await.expect("the shard answers");
             }

@@ -11,7 +11,7 @@ use crate::yaml::section;
 section! {
     /// How long data is retained, by resolution.
     pub struct Retention {
-        /// Windows at full resolution, and stored samples. Counters keep their values when windows
+        /// Windows of span metrics at full resolution. Counters keep their values when windows
         /// expire.
         pub raw: Duration = Settings::default().retention.raw,
         /// Older windows, added up by the minute. 0s: no longer than `raw`.
@@ -20,6 +20,8 @@ section! {
         pub hours: Duration = Settings::default().retention.hours,
         /// Exemplars: the slowest span of each label set and minute, with a link to its trace.
         pub exemplars: Duration = Settings::default().retention.exemplars,
+        /// Stored samples: those of remote write, OTLP metrics, recording rules and SLOs.
+        pub samples: Duration = Settings::default().retention.samples,
     }
 }
 
@@ -35,6 +37,8 @@ pub struct TenantRetention {
     pub hours: Option<Duration>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exemplars: Option<Duration>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub samples: Option<Duration>,
 }
 
 /// Data expires by whole days.
@@ -48,6 +52,7 @@ impl Retention {
             minutes: own.minutes.unwrap_or(self.minutes),
             hours: own.hours.unwrap_or(self.hours),
             exemplars: own.exemplars.unwrap_or(self.exemplars),
+            samples: own.samples.unwrap_or(self.samples),
         }
     }
 
@@ -55,6 +60,7 @@ impl Retention {
     pub(crate) fn check(&self, at: &str, checks: &mut Checks) {
         checks.within(&format!("{at}.raw"), self.raw, LEAST..=MOST);
         checks.within(&format!("{at}.exemplars"), self.exemplars, LEAST..=MOST);
+        checks.within(&format!("{at}.samples"), self.samples, LEAST..=MOST);
         let mut finer = ("raw", self.raw);
         for (name, kept) in [("minutes", self.minutes), ("hours", self.hours)] {
             if kept == Duration::ZERO {
@@ -72,17 +78,23 @@ impl Retention {
 
 impl From<tributary_access::Retention> for TenantRetention {
     fn from(stored: tributary_access::Retention) -> Self {
-        let [raw, minutes, hours, exemplars] =
-            [stored.raw_ms, stored.minutes_ms, stored.hours_ms, stored.exemplars_ms]
-                .map(|ms| ms.map(Duration::ms));
-        TenantRetention { raw, minutes, hours, exemplars }
+        let [raw, minutes, hours, exemplars, samples] = [
+            stored.raw_ms,
+            stored.minutes_ms,
+            stored.hours_ms,
+            stored.exemplars_ms,
+            stored.samples_ms,
+        ]
+        .map(|ms| ms.map(Duration::ms));
+        TenantRetention { raw, minutes, hours, exemplars, samples }
     }
 }
 
 impl From<TenantRetention> for tributary_access::Retention {
     fn from(own: TenantRetention) -> Self {
-        let [raw_ms, minutes_ms, hours_ms, exemplars_ms] =
-            [own.raw, own.minutes, own.hours, own.exemplars].map(|kept| kept.map(Duration::as_ms));
-        tributary_access::Retention { raw_ms, minutes_ms, hours_ms, exemplars_ms }
+        let [raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms] =
+            [own.raw, own.minutes, own.hours, own.exemplars, own.samples]
+                .map(|kept| kept.map(Duration::as_ms));
+        tributary_access::Retention { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms }
     }
 }

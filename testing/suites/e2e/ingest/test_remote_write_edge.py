@@ -66,7 +66,7 @@ def test_edge_and_core_agree_on_the_elected_replica_of_each_pair(shop):
 
 
 def test_rejections_of_an_edge_reach_the_tenant_and_the_log(cluster):
-    core, edge = cluster.tenant_clients("noisy", retention={"raw": "2d"}, limits={"samples_per_second": 1})
+    core, edge = cluster.tenant_clients("noisy", retention={"samples": "2d"}, limits={"samples_per_second": 1})
     assert edge.request(OTLP_HTTP, "POST", "/api/v1/push", b"no", {"Content-Type": otlp.PROTOBUF}).status == 400
     message = sample({"job": "nameless"}) + sample({"__name__": "old"}, 3 * 86_400) + sample({"__name__": "kept"})
     assert remote_write.post(edge, message, OTLP_HTTP).status == 400

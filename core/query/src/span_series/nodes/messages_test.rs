@@ -51,7 +51,13 @@ fn aggregate(function: SampleFunction, aggregation: Option<Aggregation>) -> Sums
     SumsRequest {
         aggregate,
         reading,
-        cutoffs: RetentionCutoffs { raw_ms: 2, minutes_ms: 1, hours_ms: -1, exemplars_ms: 3 },
+        cutoffs: RetentionCutoffs {
+            raw_ms: 2,
+            minutes_ms: 1,
+            hours_ms: -1,
+            exemplars_ms: 3,
+            samples_ms: 4,
+        },
         target: Target::OtlpDeltas,
         content: Content::FineBuckets,
         origin: Origin::Aggregates(deletes()),
@@ -94,7 +100,13 @@ fn answers_survive_a_round_trip() {
     let live = Arc::from([(producer, TimeMs::MIN)]);
     let states = vec![ShardState {
         completeness: Completeness { complete_to_ms: Some(0), live },
-        cutoffs: RetentionCutoffs { raw_ms: 2, minutes_ms: 1, hours_ms: -1, exemplars_ms: 3 },
+        cutoffs: RetentionCutoffs {
+            raw_ms: 2,
+            minutes_ms: 1,
+            hours_ms: -1,
+            exemplars_ms: 3,
+            samples_ms: 4,
+        },
         bounds: vec![(7, vec![5, 6])],
         deletes: deletes(),
     }];

@@ -155,16 +155,16 @@ impl TryFrom<proto::SumsRequest> for SumsRequest {
 }
 
 pub(super) fn write_cutoffs(cutoffs: RetentionCutoffs) -> proto::Cutoffs {
-    let RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms } = cutoffs;
-    proto::Cutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms }
+    let RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms } = cutoffs;
+    proto::Cutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms }
 }
 
 pub(super) fn read_cutoffs(
     cutoffs: Option<proto::Cutoffs>,
 ) -> Result<RetentionCutoffs, DecodeError> {
-    let proto::Cutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms } =
+    let proto::Cutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms } =
         cutoffs.ok_or(Bad("cutoffs"))?;
-    Ok(RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms })
+    Ok(RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms })
 }
 
 pub(super) fn write_range(TimeRange { from_ms, to_ms }: TimeRange) -> proto::TimeRange {

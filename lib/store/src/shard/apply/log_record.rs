@@ -11,7 +11,6 @@ use crate::delete::DeleteCommand;
 use crate::expire_series::ExpireSeries;
 use crate::family::RetentionCutoffs;
 
-const SET_RETENTION: u8 = 4;
 const SUSPEND_PRODUCERS: u8 = 7;
 const EXPIRE_SERIES: u8 = 8;
 const EXPIRE_PRODUCERS: u8 = 9;
@@ -19,6 +18,8 @@ const RULE_SAMPLES: u8 = 11;
 /// Numbers 5 and 12 are retired. They were used for deletes without services.
 const DELETE: u8 = 14;
 const RULE_DELETE: u8 = 15;
+/// Number 4 is retired. It was used for cutoffs without that of samples.
+const SET_RETENTION: u8 = 16;
 
 pub(crate) fn encode(command: &TimestampedCommand) -> Bytes {
     let mut w = Writer::new();
@@ -125,7 +126,13 @@ mod tests {
 
     fn commands() -> [ShardCommand; 10] {
         let producer = ProducerId { edge: EdgeId([1; 16]), boot: BootId([2; 8]) };
-        let cutoffs = RetentionCutoffs { raw_ms: 3, minutes_ms: -1, hours_ms: 0, exemplars_ms: 1 };
+        let cutoffs = RetentionCutoffs {
+            raw_ms: 3,
+            minutes_ms: -1,
+            hours_ms: 0,
+            exemplars_ms: 1,
+            samples_ms: 2,
+        };
         let batch = DeltaBatch {
             producer,
             shard: ShardId(3),
@@ -203,7 +210,7 @@ mod tests {
         "0102 producer ac0203a09c0180a0abfef9620500000000000000000000000000000000636f6e74656e74",
         "010a producer 07",
         "0106 producer 7370616e73",
-        "01040473686f7006010002",
+        "01100473686f700601000204",
         "010e070000000000000000000000000000000473686f70ffffffffffffffffff010601010000000000000000000000000000000102000000000000000000000000000000010463617274",
         "010703030303030303030303030303030303",
         "01080473686f70060101010000000000000000000000000000000102000000000000000000000000000000",

@@ -378,7 +378,7 @@ impl StateChange {
                     return &[];
                 }
                 let until = |time_ms| points.partition_point(|point| point.0 <= time_ms);
-                let first = until(self.cutoffs_of(context, tenant).raw_ms);
+                let first = until(self.cutoffs_of(context, tenant).samples_ms);
                 let end = until(latest_ms).max(first);
                 expired += first as u64;
                 ahead += (points.len() - end) as u64;

@@ -140,7 +140,7 @@ impl Catalogue {
     ) -> impl Iterator<Item = &'a (Tenant, i64)> {
         self.months_of_samples.iter().filter(|(tenant, month_ms)| {
             let cutoffs = cutoffs.get(tenant);
-            cutoffs.is_some_and(|cutoffs| TimePartition::Month.end(*month_ms) <= cutoffs.raw_ms)
+            cutoffs.is_some_and(|cutoffs| TimePartition::Month.end(*month_ms) <= cutoffs.samples_ms)
         })
     }
 

@@ -43,13 +43,14 @@ impl<'a> DataPresence<'a> {
             |id| (of_group(tenant, id).time(from_ms).done(), all_of(of_group(tenant, id).done()).1);
         series_refs = self.without_rows(family::TOTALS, series_refs, is_group, sums).await?;
         let months = self.catalogue.months_of_samples.iter().rev();
-        let is_retained = |month_ms: i64| TimePartition::Month.end(month_ms) > cutoffs.raw_ms;
+        let is_retained = |month_ms: i64| TimePartition::Month.end(month_ms) > cutoffs.samples_ms;
         for (_, month_ms) in months.filter(|(of, month_ms)| of == tenant && is_retained(*month_ms))
         {
             let rows = |id| all_of(SampleKey::of_month(tenant, *month_ms).u128(id).done());
             series_refs = self.without_rows(family::SAMPLES, series_refs, is_series, rows).await?;
         }
         let all_recent = self.catalogue.recent_rows_before(tenant, i64::MAX);
+        let from_ms = from_ms.min(cutoffs.samples_ms);
         for recent in all_recent.filter(|recent| recent.partition_ms >= from_ms) {
             series_refs = self.without_recent(recent, series_refs).await?;
         }

@@ -204,8 +204,8 @@ impl Tombstone {
 
     /// Whether the whole range has expired, so that there is nothing left to hide.
     pub(crate) fn is_expired(&self, cutoffs: RetentionCutoffs) -> bool {
-        !self.is_expired_series
-            && self.delete.range.to_ms <= cutoffs.hours_ms.min(cutoffs.exemplars_ms)
+        let expired_ms = cutoffs.hours_ms.min(cutoffs.exemplars_ms).min(cutoffs.samples_ms);
+        !self.is_expired_series && self.delete.range.to_ms <= expired_ms
     }
 
     /// Whether the series has expired and no row contains its data any more.

@@ -32,7 +32,7 @@ impl View {
         let mut histories = vec![Vec::new(); series.len()];
         let tombstones = series.iter().map(|id| self.deletes.of(tenant, SeriesRef::Series(*id)));
         let tombstones: Vec<_> = tombstones.collect();
-        let from_ms = from_ms.max(self.cutoffs(tenant).raw_ms);
+        let from_ms = from_ms.max(self.cutoffs(tenant).samples_ms);
         if from_ms >= to_ms {
             return Ok(histories);
         }

@@ -209,7 +209,7 @@ impl Writer {
             for (row, parts) in new_rows {
                 let (mut points, conflicts) = merge_points(parts, &tombstones)?;
                 self.conflicts += conflicts;
-                points = points.split_off(&cutoffs.raw_ms.saturating_add(1));
+                points = points.split_off(&cutoffs.samples_ms.saturating_add(1));
                 if points.is_empty() {
                     continue;
                 }

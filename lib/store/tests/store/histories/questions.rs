@@ -194,7 +194,7 @@ impl Question {
                 Answer::Groups(groups.iter().map(told).collect())
             }
             Question::Series { tenant, series, from, to } => {
-                let from = state.cuts(*tenant).raw.max(*from);
+                let from = state.cuts(*tenant).samples.max(*from);
                 let told = |series: &usize| state.plain.series(*tenant, *series, from, *to);
                 Answer::Series(series.iter().map(told).collect())
             }

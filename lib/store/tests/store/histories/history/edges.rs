@@ -182,8 +182,9 @@ impl Edge {
             }
             Word::Cut { tenant, cuts_ms } => {
                 let tenant = names.tenants[*tenant].as_str().to_owned();
-                let [raw_ms, minutes_ms, hours_ms, exemplars_ms] = *cuts_ms;
-                let kept = RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms };
+                let [raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms] = *cuts_ms;
+                let kept =
+                    RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms };
                 let entry = SetRetention { tenant, cutoffs: kept }.into();
                 return Some(Proposal::of(said.shard, entry));
             }

@@ -140,13 +140,13 @@ pub(crate) enum Word {
         says: Plain,
     },
     Close,
-    /// Sets a tenant's retention cutoffs: for full resolution, minute rollups, hour rollups and
-    /// exemplars. This command has no producer.
+    /// Sets a tenant's retention cutoffs: for full resolution, minute rollups, hour rollups,
+    /// exemplars and samples. This command has no producer.
     Cut {
         tenant: usize,
-        cuts_ms: [i64; 4],
+        cuts_ms: [i64; 5],
     },
-    /// Expires some groups and series, up to a time before which no data is retained. This command
+    /// Expires some groups, up to a time before which no data is retained. This command
     /// has no producer.
     ExpireSeries {
         forgets: Deletion,

@@ -68,15 +68,16 @@ impl<'a> Values<'a> {
         let tenant = rng.gen_range(0..self.layouts.len());
         if rng.gen_ratio(1, 3) {
             // With these cutoffs the previous month soon expires, so that series can expire too.
-            return Word::Cut { tenant, cuts_ms: [self.clock_ms - rng.gen_range(0..DAY_MS); 4] };
+            return Word::Cut { tenant, cuts_ms: [self.clock_ms - rng.gen_range(0..DAY_MS); 5] };
         }
         let mut at_ms = self.clock_ms - rng.gen_range(0..LATEST_MS);
-        let cuts_ms = [(); 4].map(|()| {
+        let [raw, minutes, hours, exemplars] = [(); 4].map(|()| {
             let cut_ms = at_ms;
             at_ms -= if rng.r#gen() { 0 } else { rng.gen_range(-DAY_MS..LATEST_MS) };
             cut_ms
         });
-        Word::Cut { tenant, cuts_ms }
+        let samples = self.clock_ms - rng.gen_range(0..2 * LATEST_MS);
+        Word::Cut { tenant, cuts_ms: [raw, minutes, hours, exemplars, samples] }
     }
 
     /// Draws a delete. Most cover recent data, for seconds to days; some have no start or no end.
@@ -99,14 +100,14 @@ impl<'a> Values<'a> {
         Word::DeleteCommand { number: rng.gen_range(0..20), deletes }
     }
 
-    /// Draws an expiry of series, usually up to the current time.
+    /// Draws an expiry of groups, usually up to the current time.
     pub(super) fn forget(&self, rng: &mut StdRng) -> Word {
         let late_ms = if rng.gen_ratio(1, 4) { LATEST_MS } else { 1 };
         let to = self.clock_ms - rng.gen_range(0..late_ms);
         let forgets = Deletion {
             tenant: rng.gen_range(0..self.layouts.len()),
             groups: if rng.gen_ratio(1, 8) { Vec::new() } else { some_groups(rng) },
-            series: (0..Names::SPOKEN.2).filter(|_| rng.r#gen()).collect(),
+            series: Vec::new(),
             from: i64::MIN,
             to,
         };

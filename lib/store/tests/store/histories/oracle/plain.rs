@@ -40,6 +40,7 @@ pub(crate) struct Cuts {
     pub(crate) minutes: i64,
     pub(crate) hours: i64,
     pub(crate) exemplars: i64,
+    pub(crate) samples: i64,
 }
 
 /// The sum of many cells.
@@ -91,7 +92,7 @@ impl Plain {
     pub(crate) fn timely(&self, came_ms: i64, cuts: impl Fn(usize) -> Cuts) -> Plain {
         let mut timely = self.clone();
         let latest_ms = came_ms.saturating_add(10 * MINUTE_MS);
-        let is_timely = |tenant, time| time > cuts(tenant).raw && time <= latest_ms;
+        let is_timely = |tenant, time| time > cuts(tenant).samples && time <= latest_ms;
         timely.points.retain(|(tenant, _, time), _| is_timely(*tenant, *time));
         timely
     }
@@ -170,7 +171,8 @@ impl Plain {
                 kept.cells.entry((*tenant, *group, *layout, end)).or_default().add(cell);
             }
         }
-        let points = self.points.iter().filter(|((tenant, _, time), _)| *time > cuts(*tenant).raw);
+        let points =
+            self.points.iter().filter(|((tenant, _, time), _)| *time > cuts(*tenant).samples);
         kept.points = points.map(|(key, bits)| (*key, *bits)).collect();
         kept.exemplars = self.exemplars.clone();
         kept.exemplars.retain(|(tenant, _, minute), _| *minute > cuts(*tenant).exemplars);
@@ -221,17 +223,23 @@ impl Cell {
 }
 
 impl Cuts {
-    pub(crate) const NONE: Cuts =
-        Cuts { raw: i64::MIN, minutes: i64::MIN, hours: i64::MIN, exemplars: i64::MIN };
+    pub(crate) const NONE: Cuts = Cuts {
+        raw: i64::MIN,
+        minutes: i64::MIN,
+        hours: i64::MIN,
+        exemplars: i64::MIN,
+        samples: i64::MIN,
+    };
 
     /// Returns the later of the old and the new cutoffs. A finer resolution is never kept longer
     /// than a coarser one.
-    pub(crate) fn moved(self, [raw, minutes, hours, exemplars]: [i64; 4]) -> Self {
+    pub(crate) fn moved(self, [raw, minutes, hours, exemplars, samples]: [i64; 5]) -> Self {
         let day = |time: i64| time.div_euclid(DAY_MS) * DAY_MS;
         let hours = day(hours).max(self.hours);
         let minutes = day(minutes).max(self.minutes).max(hours);
         let exemplars = day(exemplars).max(self.exemplars);
-        Cuts { raw: day(raw).max(self.raw).max(minutes), minutes, hours, exemplars }
+        let samples = day(samples).max(self.samples);
+        Cuts { raw: day(raw).max(self.raw).max(minutes), minutes, hours, exemplars, samples }
     }
 
     /// Returns the end of the window or rollup that contains the window ending at `end`.

@@ -162,15 +162,16 @@ impl State {
     /// The tenant of the command, and its cutoffs afterwards.
     fn moved(&self, cut: &SetRetention) -> (usize, Cuts) {
         let tenant = TENANTS.iter().position(|name| *name == cut.tenant).expect("one of them");
-        let RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms } = cut.cutoffs;
-        let cuts = [raw_ms, minutes_ms, hours_ms, exemplars_ms];
+        let RetentionCutoffs { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms } =
+            cut.cutoffs;
+        let cuts = [raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms];
         (tenant, self.cuts(tenant).moved(cuts))
     }
 
     /// Forgets the deletes whose whole range has expired.
     fn let_go_of_gone(&mut self, tenant: usize) {
         let cuts = self.cuts(tenant);
-        let gone = cuts.hours.min(cuts.exemplars);
+        let gone = cuts.hours.min(cuts.exemplars).min(cuts.samples);
         self.deleted.retain(|(_, of)| of.tenant != tenant || of.to > gone);
     }
 
