@@ -1,15 +1,19 @@
 //! Samples that are stored as they are, such as a node's own metrics.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 
-use crate::codec::Writer;
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::codec::{Reader, Writer};
 use crate::id_hasher::IdHasher;
-use crate::labels::Labels;
+use crate::labels::{Labels, METRIC_NAME};
 use crate::sample_value::SampleValue;
 use crate::spans::group::shard_of;
 use crate::tenant::Tenant;
 
-/// A sample series' id: a 128-bit hash over tenant and labels.
+/// A sample series' id: a hash of its metric's name in the first 32 bits, and a hash of its tenant
+/// and all its labels in the other 96. So the series of a metric are neighbours in a shard.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SeriesId(pub u128);
 
@@ -17,20 +21,54 @@ pub struct SeriesId(pub u128);
 /// it.
 const SERIES_V1: u8 = 129;
 
+/// The bits of an id that follow the hash of the metric's name.
+const BELOW_METRIC: u32 = 96;
+const OF_LABELS: u128 = (1 << BELOW_METRIC) - 1;
+
 impl SeriesId {
     pub fn of(tenant: &Tenant, labels: &Labels) -> Self {
         let mut w = Writer::new();
         labels.encode(&mut w);
-        SeriesId(SeriesId::hasher(tenant).hash(&w.into_bytes()))
+        SeriesId::of_encoded(&mut SeriesId::hasher(tenant), &w.into_bytes())
     }
 
     pub(crate) fn hasher(tenant: &Tenant) -> IdHasher {
         IdHasher::new(SERIES_V1, tenant)
     }
 
-    pub fn shard(self, shards: u16) -> u16 {
-        shard_of(self.0, shards)
+    /// The id of encoded labels, which must be valid.
+    #[inline]
+    pub(crate) fn of_encoded(hasher: &mut IdHasher, labels: &[u8]) -> Self {
+        let first = first_id_of(metric_name(labels).unwrap_or_default());
+        SeriesId(first | hasher.hash(labels) & OF_LABELS)
     }
+
+    /// The range that has the ids of a metric's series. Rarely, two metrics share one.
+    pub fn range_of(metric: &str) -> RangeInclusive<Self> {
+        let first = first_id_of(metric.as_bytes());
+        SeriesId(first)..=SeriesId(first | OF_LABELS)
+    }
+
+    pub fn shard(self, shards: u16) -> u16 {
+        shard_of(self.0 << (u128::BITS - BELOW_METRIC), shards)
+    }
+}
+
+fn first_id_of(metric: &[u8]) -> u128 {
+    u128::from(xxh3_64(metric)) << BELOW_METRIC
+}
+
+/// The metric's name in encoded labels. It is the first label, unless one begins with a capital.
+fn metric_name(labels: &[u8]) -> Option<&[u8]> {
+    let mut r = Reader::new(labels);
+    for _ in 0..r.varint().ok()? {
+        let name = r.bytes().ok()?;
+        let value = r.bytes().ok()?;
+        if name == METRIC_NAME.as_bytes() {
+            return Some(value);
+        }
+    }
+    None
 }
 
 /// One sample of a series: its time in milliseconds, and its value.
@@ -73,5 +111,17 @@ mod tests {
         assert_eq!(format!("{id:?}"), PINNED);
     }
 
-    const PINNED: &str = "d06a747ebddb5d93a023d82ae3bf32b3";
+    #[test]
+    fn the_series_of_a_metric_are_neighbours_and_spread_over_the_shards() {
+        let of_instance = |number: u32| {
+            let pairs = [("Zone", "a"), ("__name__", "up"), ("instance", &number.to_string())];
+            SeriesId::of(&Tenant::default(), &Labels::from_pairs(pairs))
+        };
+        let ids = Vec::from_iter((0..100).map(of_instance));
+        assert!(ids.iter().all(|id| SeriesId::range_of("up").contains(id)));
+        assert!(!ids.iter().any(|id| SeriesId::range_of("down").contains(id)));
+        assert!((0..4).all(|shard| ids.iter().any(|id| id.shard(4) == shard)));
+    }
+
+    const PINNED: &str = "3252f164bddb5d93a023d82ae3bf32b3";
 }

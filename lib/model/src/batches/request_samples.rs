@@ -99,7 +99,7 @@ impl RequestSamplesBuilder {
             labels.truncate(begin);
             return Ok(());
         }
-        let id = SeriesId(self.ids.hash(&labels[begin..]));
+        let id = SeriesId::of_encoded(&mut self.ids, &labels[begin..]);
         check(id, labels.len() - begin).inspect_err(|_| labels.truncate(begin))?;
         series.push(SeriesEntry {
             id,

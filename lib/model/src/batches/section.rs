@@ -154,7 +154,7 @@ fn series(
     let mut points = Vec::new();
     for _ in 0..r.varint()? {
         let labels = read_series(r, &mut points)?;
-        let id = SeriesId(ids.hash(labels));
+        let id = SeriesId::of_encoded(&mut ids, labels);
         let mut times = Ascending::default();
         series.next(id)?;
         points.iter().try_for_each(|(time_ms, _)| times.next(*time_ms))?;

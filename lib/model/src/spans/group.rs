@@ -180,6 +180,11 @@ impl GroupId {
         GroupId(first)..=GroupId(first | bits(u128::MAX, 0, free_bits))
     }
 
+    pub fn is_aggregate(self) -> bool {
+        let tag = (self.0 >> BELOW_FAMILY) as u8;
+        tag == Family::Services.tag() || tag == Family::Peers.tag()
+    }
+
     pub fn shard(self, shards: u16) -> u16 {
         let placement = bits(self.0, BELOW_PLACEMENT, BELOW_SERVICE);
         shard_of(placement << (u128::BITS - BELOW_SERVICE), shards)
