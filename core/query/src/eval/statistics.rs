@@ -8,7 +8,7 @@ use crate::source::TimeMs;
 /// The mean of the values so far.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct RunningMean {
-    pub(crate) count: f64,
+    count: f64,
     /// The sum, or the mean once the sum would have overflowed.
     value: f64,
     /// The rounding error of `value` so far.

@@ -1,26 +1,23 @@
 //! Aggregations combine the rows of each group into one.
 
-mod average;
-mod count;
 mod deviation;
-mod extremum;
-mod sum;
+mod exact_sum;
+mod fixed_point;
+mod row;
 
 use std::collections::HashMap;
 
 use tributary_model::Labels;
 
-use self::average::Average;
-use self::count::Count;
 use self::deviation::Deviation;
-use self::extremum::Extremum;
-use self::sum::Sum;
+pub(crate) use self::row::AggregateRow;
 use super::frame::{Columns, Frame};
 use super::key::KeyOf;
 use super::meter::Meter;
 use super::operator::{Operand, Operator};
 use crate::annotations::Annotations;
 use crate::error::Error;
+use crate::memory::POINT_BYTES;
 use crate::source::{AggregateOp, Aggregation, Grouping};
 
 /// The aggregated values of all groups, one row for each. Input rows are added in the order of
@@ -47,13 +44,7 @@ impl Aggregate {
         meter: &Meter,
     ) -> Result<Self, Error> {
         Self::with(input, grouping, |groups, width| {
-            Ok(match op {
-                AggregateOp::Sum => Box::new(Sum::new(groups, width, meter)?),
-                AggregateOp::Avg => Box::new(Average::new(groups, width, meter)?),
-                AggregateOp::Min => Box::new(Extremum::least(groups, width, meter)?),
-                AggregateOp::Max => Box::new(Extremum::greatest(groups, width, meter)?),
-                AggregateOp::Count => Box::new(Count::new(groups, width, meter)?),
-            })
+            Ok(Box::new(Rows::new(*op, groups, width, meter)?))
         })
     }
 
@@ -104,5 +95,35 @@ impl Operator for Aggregate {
 
     fn finish(self: Box<Self>, _: &mut Annotations) -> Result<Operand, Error> {
         Ok(Operand::Vector(Frame { labels: self.labels, columns: self.accumulator.finish() }))
+    }
+}
+
+/// The accumulator of all aggregations but the deviations.
+struct Rows {
+    rows: Vec<AggregateRow>,
+    out: Columns,
+}
+
+impl Rows {
+    fn new(op: AggregateOp, groups: usize, width: usize, meter: &Meter) -> Result<Self, Error> {
+        let out = Columns::absent(groups, width, meter)?;
+        let points = groups * AggregateRow::points(op, width);
+        meter.take(points)?;
+        meter.memory().check_more(points * POINT_BYTES)?;
+        Ok(Rows { rows: vec![AggregateRow::new(op, width); groups], out })
+    }
+}
+
+impl Accumulator for Rows {
+    fn add(&mut self, group: usize, values: &[f64], present: &[bool]) {
+        self.rows[group].add(values, present);
+    }
+
+    fn finish(mut self: Box<Self>) -> Columns {
+        for (group, row) in self.rows.iter().enumerate() {
+            let (values, present) = self.out.row_mut(group);
+            row.finish(values, present);
+        }
+        self.out
     }
 }
