@@ -575,8 +575,10 @@ async fn stats_are_added_on_request() {
     let data = world.data(&format!("{path}&stats=all")).await;
     assert_eq!(data["result"][0]["value"][1], "7", "{data}");
     let stats = &data["stats"];
-    assert_eq!(stats["samples"]["totalQueryableSamples"], 2, "{stats}");
-    assert!(stats["samples"]["peakSamples"].as_u64() >= Some(2), "{stats}");
+    // The shards add up the two samples, and the engine gets only their sum.
+    assert_eq!(stats["report"]["counts"]["samples"], 2, "{stats}");
+    assert_eq!(stats["samples"]["totalQueryableSamples"], 1, "{stats}");
+    assert!(stats["samples"]["peakSamples"].as_u64() >= Some(1), "{stats}");
     assert!(stats["timings"]["execTotalTime"].as_f64() > Some(0.0), "{stats}");
 }
 

@@ -1,5 +1,8 @@
 //! Reads the data of a query's selectors.
 //!
+//! The source is first asked for the result of each selector from stored samples alone. The rest is
+//! about the selectors for which it has none.
+//!
 //! Where the source computes a selector's function for its deltas, only the stored samples are
 //! selected. Mostly a selector matches just one of the two. If it matches both, the source returns
 //! partial sums or a result for each series, and the evaluation adds them to its own before it
@@ -15,7 +18,7 @@ use crate::annotations::Annotations;
 use crate::error::Error;
 use crate::eval::{Computed, Meter, Samples, Selected, prepare};
 use crate::options::Options;
-use crate::plan::Selector;
+use crate::plan::{RangeFunction, Selector};
 use crate::source::{
     AggregateRequest, AggregatedSeries, MAX_HOLD_MS, Series, SeriesSource, TimeMs,
 };
@@ -38,9 +41,47 @@ impl Fetcher<'_> {
         &self,
         selectors: &[Selector],
     ) -> Result<(Vec<Selected>, Annotations), Error> {
+        let mut notes = Annotations::default();
+        let mut computed = Vec::with_capacity(selectors.len());
+        for some in selectors.chunks(self.options.parallel_selections.max(1)) {
+            let reads = some.iter().map(|selector| self.computed_from_samples(selector));
+            for (selected, found_notes) in try_join_all(reads).await? {
+                computed.push(selected);
+                notes.merge(found_notes);
+            }
+        }
+        let left = selectors.iter().zip(&computed).filter(|(_, computed)| computed.is_none());
+        let left = Vec::from_iter(left.map(|(selector, _)| selector));
+        let mut others = self.fetch_series(&left, &mut notes).await?.into_iter();
+        let data = computed.into_iter().filter_map(|computed| computed.or_else(|| others.next()));
+        Ok((data.collect(), notes))
+    }
+
+    /// The selector's result, if it matches only stored samples and the source computes it.
+    async fn computed_from_samples(
+        &self,
+        selector: &Selector,
+    ) -> Result<(Option<Selected>, Annotations), Error> {
+        let mut notes = Annotations::default();
+        let steps = selector.steps(self.steps);
+        let Some(request) = selector.samples_request(self.tenant, steps, self.lookback) else {
+            return Ok((None, notes));
+        };
+        let Some(found) = self.source.aggregate_samples(&request).await? else {
+            return Ok((None, notes));
+        };
+        let computed = self.computed(selector, found, &mut notes)?;
+        Ok((Some(Selected::Computed(computed)), notes))
+    }
+
+    /// Returns the samples of each selector, and what the source computes from its deltas.
+    async fn fetch_series(
+        &self,
+        selectors: &[&Selector],
+        notes: &mut Annotations,
+    ) -> Result<Vec<Selected>, Error> {
         let at_once = self.options.parallel_selections.max(1);
         let requests = Vec::from_iter(selectors.iter().map(|selector| self.request(selector)));
-        let mut notes = Annotations::default();
         // Selectors that need the same samples share them.
         let mut distinct = Vec::<usize>::new();
         let mut samples_of = Vec::with_capacity(selectors.len());
@@ -57,7 +98,7 @@ impl Fetcher<'_> {
         let mut samples = Vec::with_capacity(distinct.len());
         for indexes in distinct.chunks(at_once) {
             let reads =
-                indexes.iter().map(|at| self.samples(&selectors[*at], requests[*at].is_some()));
+                indexes.iter().map(|at| self.samples(selectors[*at], requests[*at].is_some()));
             for (found, found_notes) in try_join_all(reads).await? {
                 samples.push(found);
                 notes.merge(found_notes);
@@ -66,14 +107,14 @@ impl Fetcher<'_> {
         let mut data = Vec::with_capacity(selectors.len());
         for first in (0..selectors.len()).step_by(at_once) {
             let reads = (first..selectors.len().min(first + at_once)).map(|at| {
-                self.with_deltas(&selectors[at], requests[at].as_ref(), &samples[samples_of[at]])
+                self.with_deltas(selectors[at], requests[at].as_ref(), &samples[samples_of[at]])
             });
             for (selected, found_notes) in try_join_all(reads).await? {
                 data.push(selected);
                 notes.merge(found_notes);
             }
         }
-        Ok((data, notes))
+        Ok(data)
     }
 
     /// The request for the selector's function and its aggregation, if the source computes it.
@@ -124,7 +165,7 @@ impl Fetcher<'_> {
             && samples.is_empty()
             && let Some(found) = self.source.statistic(request, statistic).await?
         {
-            return Ok((Selected::Statistic(self.computed(request, found, &mut notes)?), notes));
+            return Ok((Selected::Statistic(self.computed(selector, found, &mut notes)?), notes));
         }
         let found = if samples.is_empty() {
             self.source.aggregate(request).await?
@@ -134,7 +175,7 @@ impl Fetcher<'_> {
         };
         let is_empty = found.labels.is_empty();
         let is_final = samples.is_empty() && !found.needs_aggregation;
-        let mut computed = self.computed(request, found, &mut notes)?;
+        let mut computed = self.computed(selector, found, &mut notes)?;
         let selected = if is_empty {
             Selected::Samples(Arc::clone(samples))
         } else if is_final {
@@ -160,19 +201,19 @@ impl Fetcher<'_> {
 
     fn computed(
         &self,
-        request: &AggregateRequest,
+        selector: &Selector,
         mut found: AggregatedSeries,
         notes: &mut Annotations,
     ) -> Result<Computed, Error> {
         notes.add_source(&mut found.warnings, &mut found.infos);
         let steps = self.steps.count();
-        if request.steps.count() < steps {
+        if selector.steps(self.steps).count() < steps {
             let cells = found.values.len().saturating_mul(steps);
             self.meter.check_room(cells)?;
             found.repeat(steps);
         }
         let computed = Computed::new(found, steps, self.meter)?;
-        if !request.function.is_latest() {
+        if selector.function.is_some_and(RangeFunction::of_counter) {
             computed.check_name(notes);
         }
         Ok(computed)

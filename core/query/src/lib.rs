@@ -36,6 +36,7 @@ mod options;
 mod parse;
 mod plan;
 pub mod report;
+mod samples_request;
 mod shared_histogram;
 pub mod source;
 pub mod span_series;

@@ -5,12 +5,14 @@
 //! deltas; for the latter it only needs the time up to which they are complete.
 //!
 //! `rate` and `increase` of deltas are exact, and the source computes them itself, together with
-//! the aggregation that follows. The engine applies Prometheus's formula only to stored samples.
+//! the aggregation that follows. Prometheus's formula applies only to stored samples. A source may
+//! compute their functions and aggregations too, where the samples are.
 //!
 //! ```text
 //! Engine ── Selection{tenant, matchers, times} ──▶ SeriesSource
 //!        ◀─ SeriesSet{series: labels + columns, warnings} ─
 //!        ── AggregateRequest{tenant, matchers, steps, function, aggregation} ──▶
+//!        ── SamplesRequest, the same for stored samples ──▶
 //!        ◀─ AggregatedSeries{labels + rows} ─
 //! ```
 
@@ -25,6 +27,7 @@ pub use crate::error::SourceError;
 use crate::fine::{FineHistograms, Statistic};
 use crate::memory::{MemoryCheck, MemoryDenied};
 use crate::native_column::NativeColumn;
+pub use crate::samples_request::SamplesRequest;
 use crate::shared_histogram::SharedHistogram;
 use crate::steps::Steps;
 pub use crate::steps::TimeMs;
@@ -116,7 +119,7 @@ pub enum Grouping {
     Without(Vec<String>),
 }
 
-/// The answer to an [`AggregateRequest`].
+/// The answer to an [`AggregateRequest`] or a [`SamplesRequest`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AggregatedSeries {
     /// The name of the metric that the values were computed from, if the request names one.
@@ -295,6 +298,15 @@ pub struct ListedLabels {
 #[async_trait]
 pub trait SeriesSource: Send + Sync {
     async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError>;
+
+    /// Computes a request whose selector matches only stored samples. The series of the answer have
+    /// their final labels. With `None`, the engine uses the other methods.
+    async fn aggregate_samples(
+        &self,
+        _request: &SamplesRequest,
+    ) -> Result<Option<AggregatedSeries>, SourceError> {
+        Ok(None)
+    }
 
     /// Whether [`aggregate`](Self::aggregate) computes this request for the data that is stored as
     /// deltas. If not, the engine selects all series and computes it.

@@ -268,7 +268,11 @@ impl Frame {
 }
 
 pub(crate) fn drop_metadata(labels: &mut Labels) {
-    labels.retain(|name| !METADATA.contains(&name));
+    labels.retain(|name| !is_metadata(name));
+}
+
+pub(crate) fn is_metadata(label: &str) -> bool {
+    METADATA.contains(&label)
 }
 
 #[cfg(test)]

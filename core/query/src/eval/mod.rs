@@ -36,9 +36,10 @@ mod ranges;
 mod statistics;
 mod top;
 
+pub(crate) use aggregate::AggregateRow;
 pub(crate) use computed::Computed;
 pub(crate) use evaluation::{Evaluation, Outcome, Progress, Selected};
-pub(crate) use frame::Frame;
+pub(crate) use frame::{Frame, is_metadata};
 pub(crate) use key::KeyOf;
 pub(crate) use meter::Meter;
 pub(crate) use ranges::samples::{Samples, is_stale, prepare};

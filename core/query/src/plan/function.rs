@@ -60,6 +60,11 @@ impl RangeFunction {
         OF_RANGES.iter().find(|(known, _)| *known == name).map(|(_, function)| *function)
     }
 
+    pub(crate) fn name(self) -> &'static str {
+        let known = OF_RANGES.iter().find(|(_, function)| *function == self);
+        known.map_or("timestamp", |(name, _)| *name)
+    }
+
     /// Whether the function expects a counter, for which a lower value than the one before means a
     /// reset.
     pub(crate) fn of_counter(self) -> bool {

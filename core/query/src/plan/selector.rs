@@ -6,7 +6,9 @@ use tributary_store::Matcher;
 use super::RangeFunction;
 use super::op::{KeptFirst, Op, SelectorId};
 use crate::fine::Statistic;
-use crate::source::{AggregateRequest, Aggregation, Grouping, SampleFunction, Selection, TimeMs};
+use crate::source::{
+    AggregateRequest, Aggregation, Grouping, SampleFunction, SamplesRequest, Selection, TimeMs,
+};
 use crate::steps::Steps;
 
 #[derive(Debug)]
@@ -118,6 +120,32 @@ impl Selector {
         })
     }
 
+    /// The same for a source that can apply them to stored samples. `steps` are the selector's own.
+    pub(crate) fn samples_request(
+        &self,
+        tenant: &Tenant,
+        steps: Steps,
+        lookback: TimeMs,
+    ) -> Option<SamplesRequest> {
+        let is_computable = match self.function {
+            Some(function) => !function.takes_scalar(),
+            // The result of a range selector alone is its samples.
+            None => self.range_length == RangeLength::Lookback,
+        };
+        if !is_computable || self.subquery.is_some() {
+            return None;
+        }
+        Some(SamplesRequest {
+            tenant: tenant.clone(),
+            matchers: self.matchers.clone(),
+            steps,
+            offset: self.offset,
+            range_ms: self.range_length.millis(lookback),
+            function: self.function,
+            aggregation: self.aggregation.clone(),
+        })
+    }
+
     /// Whether both selectors have the same result.
     pub(super) fn is_same(&self, other: &Selector) -> bool {
         self.function == other.function
@@ -149,6 +177,29 @@ pub(crate) struct Plan {
     pub(crate) sorted_by: Option<(KeptFirst, Grouping)>,
     /// Whether the query sorts anything.
     pub(crate) sorts: bool,
+}
+
+impl Plan {
+    /// The plan that applies a function to the samples of its only selector. Without a function, it
+    /// takes the latest sample in each range.
+    pub(crate) fn of_function(
+        function: Option<RangeFunction>,
+        range_ms: TimeMs,
+        offset: TimeMs,
+    ) -> Self {
+        let selector = Selector {
+            matchers: Vec::new(),
+            offset,
+            at: None,
+            subquery: None,
+            range_length: RangeLength::Range(range_ms),
+            function,
+            aggregation: None,
+            statistic: None,
+        };
+        let root = Root::Program(vec![Op::Select(SelectorId(0))]);
+        Plan { root, selectors: vec![selector], ..Plan::default() }
+    }
 }
 
 impl Default for Root {

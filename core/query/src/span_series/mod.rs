@@ -14,7 +14,8 @@
 //!                                             └─▶ series
 //! ```
 //!
-//! `rate` and `increase` need no series: `sums` computes them from the windows.
+//! `rate` and `increase` need no series: `sums` computes them from the windows. `samples`
+//! computes the functions and aggregations of stored samples.
 //!
 //! Old windows are merged into wider ones of a minute or an hour. Samples are then as far apart,
 //! and an info says so.
@@ -37,6 +38,7 @@ mod nodes;
 mod reading;
 mod requested_series;
 mod resolution;
+mod samples;
 mod select_span;
 mod service_graph;
 mod shard_reader;
@@ -60,6 +62,8 @@ use tributary_store::{Matcher, ReadBudget, ShardFailure, StoreHandle, View};
 
 pub use self::freshness::{EdgeWatermark, Freshness};
 use self::lag::Lag;
+#[cfg(feature = "fuzzing")]
+pub use self::nodes::fuzzing;
 use self::nodes::with_retries;
 use self::reading::{ReadRequest, Reading};
 use self::requested_series::RequestedSeries;
@@ -69,8 +73,8 @@ use crate::fine::{FineHistograms, Statistic, StepSums};
 use crate::memory::{MemoryCheck, POINT_BYTES};
 use crate::report::{TARGET, current_counters};
 use crate::source::{
-    AggregateRequest, AggregatedSeries, ExemplarSet, LabelsRequest, ListedLabels, Selection,
-    Series, SeriesSet, SeriesSource, SourceError,
+    AggregateRequest, AggregatedSeries, ExemplarSet, LabelsRequest, ListedLabels, SamplesRequest,
+    Selection, Series, SeriesSet, SeriesSource, SourceError,
 };
 
 #[derive(Clone)]
@@ -149,18 +153,7 @@ impl SpanSeries {
     /// Lets the views of one selection load as many bytes of labels and samples as a query may
     /// have, and has their reads counted in the query's report.
     fn limit_reads(&self, views: &mut [View]) {
-        let Options { max_points, memory, .. } = self.options.clone();
-        let loaded = AtomicUsize::new(0);
-        let limit = max_points.saturating_mul(POINT_BYTES);
-        let budget: ReadBudget = Arc::new(move |bytes| {
-            let all = loaded.fetch_add(bytes, Ordering::Relaxed) + bytes;
-            if all > limit {
-                return Err(format!(
-                    "it needs {all} bytes of labels and samples or more, and one query may have {limit}, which depend on query.memory"
-                ));
-            }
-            memory.check().map_err(|denied| denied.0)
-        });
+        let budget = self.options.read_budget();
         views.iter_mut().for_each(|view| view.set_budget(budget.clone()));
         if let Some(counters) = current_counters() {
             views.iter_mut().for_each(|view| view.set_counters(counters.clone()));
@@ -253,6 +246,17 @@ impl SeriesSource for SpanSeries {
     async fn select(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
         let span = select_span::of_matchers("", &selection.matchers);
         with_retries(|| Box::pin(self.read_with_delta_histograms(selection))).instrument(span).await
+    }
+
+    async fn aggregate_samples(
+        &self,
+        request: &SamplesRequest,
+    ) -> Result<Option<AggregatedSeries>, SourceError> {
+        if self.names_span_metric(&request.matchers) {
+            return Ok(None);
+        }
+        let span = select_span::of_samples(request);
+        with_retries(|| Box::pin(self.read_sample_aggregates(request))).instrument(span).await
     }
 
     fn computes(&self, request: &AggregateRequest) -> bool {
@@ -348,6 +352,22 @@ pub fn whole_groups(
 }
 
 impl Options {
+    /// A budget of as many bytes of labels and samples as a query may have.
+    fn read_budget(&self) -> ReadBudget {
+        let memory = self.memory.clone();
+        let loaded = AtomicUsize::new(0);
+        let limit = self.max_points.saturating_mul(POINT_BYTES);
+        Arc::new(move |bytes| {
+            let all = loaded.fetch_add(bytes, Ordering::Relaxed) + bytes;
+            if all > limit {
+                return Err(format!(
+                    "it needs {all} bytes of labels and samples or more, and one query may have {limit}, which depend on query.memory"
+                ));
+            }
+            memory.check().map_err(|denied| denied.0)
+        })
+    }
+
     /// Whether one query may have so many points.
     fn check_points(&self, all: usize) -> Result<(), SourceError> {
         let limit = self.max_points;

@@ -125,3 +125,24 @@ async fn report_includes_what_other_cores_have_read() {
         assert_eq!(cores, ["0000000000000001", "0000000000000002"]);
     }
 }
+
+#[tokio::test]
+async fn aggregation_of_stored_samples_is_one_read_with_the_samples_of_all_cores() {
+    let (mut world, source) = two_operations_of_each_service().await;
+    let tenant = Tenant::default();
+    let mut content = DeltaSet::default();
+    for pod in 0..30 {
+        for time_ms in [T - 10_000, T + 10_000, T + 20_000] {
+            let labels = Labels::from_pairs([(METRIC_NAME, "up"), ("pod", &pod.to_string())]);
+            content.tenant(&tenant).sample(&tenant, labels, time_ms, 1.0);
+        }
+    }
+    world.ship(1, content, T + 60_000).await;
+    let others = HalfElsewhere::new(&source, None);
+    others.asked.store(1, Ordering::Relaxed);
+    let query = "sum by (job) (changes(up[1m]))";
+    let report = report(&source.with_others(others), query).await;
+    let [read] = &report.reads[..] else { panic!("{report:?}") };
+    assert_eq!(read.selector, format!("stored samples of {query}"));
+    assert_eq!((read.counts.samples, read.other_cores.len()), (60, 2));
+}

@@ -6,8 +6,11 @@ use tracing::{Span, debug_span};
 use tributary_model::{Duration, METRIC_NAME};
 use tributary_store::{MatchOp, Matcher};
 
+use crate::plan::RangeFunction;
 use crate::report::TARGET;
-use crate::source::{AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction};
+use crate::source::{
+    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SamplesRequest, TimeMs,
+};
 
 /// The span of a read of `what`, such as "labels of ", of the series that match.
 pub(super) fn of_matchers(what: &str, matchers: &[Matcher]) -> Span {
@@ -16,7 +19,23 @@ pub(super) fn of_matchers(what: &str, matchers: &[Matcher]) -> Span {
 
 /// The same for the series that a request computes.
 pub(super) fn of_request(what: &str, request: &AggregateRequest) -> Span {
-    debug_span!(target: TARGET, "select", selector = %format_args!("{what}{}", Request(request)))
+    let AggregateRequest { matchers, offset, function, aggregation, .. } = request;
+    let range_ms = function.range_ms();
+    let function = match function {
+        SampleFunction::Latest { .. } => None,
+        SampleFunction::Increase { .. } => Some(RangeFunction::Increase),
+        SampleFunction::Rate { .. } => Some(RangeFunction::Rate),
+    };
+    let request = Request { matchers, offset: *offset, function, range_ms, aggregation };
+    debug_span!(target: TARGET, "select", selector = %format_args!("{what}{request}"))
+}
+
+/// The same for a request that is computed from stored samples.
+pub(super) fn of_samples(request: &SamplesRequest) -> Span {
+    let SamplesRequest { offset, function, range_ms, .. } = *request;
+    let SamplesRequest { matchers, aggregation, .. } = request;
+    let request = Request { matchers, offset, function, range_ms, aggregation };
+    debug_span!(target: TARGET, "select", selector = %format_args!("stored samples of {request}"))
 }
 
 /// Writes matchers in PromQL.
@@ -38,27 +57,33 @@ impl Display for Selector<'_> {
 }
 
 /// Writes a request in PromQL.
-struct Request<'a>(&'a AggregateRequest);
+struct Request<'a> {
+    matchers: &'a [Matcher],
+    offset: TimeMs,
+    function: Option<RangeFunction>,
+    range_ms: TimeMs,
+    aggregation: &'a Option<Aggregation>,
+}
 
 impl Display for Request<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let AggregateRequest { matchers, offset, function, aggregation, .. } = self.0;
+        let Request { matchers, offset, function, range_ms, aggregation } = self;
         if let Some(aggregation) = aggregation {
             write_aggregation(f, aggregation)?;
             f.write_str(" (")?;
         }
         let selector = Selector(matchers);
-        let range = Duration::ms(function.range_ms().unsigned_abs());
+        let range = Duration::ms(range_ms.unsigned_abs());
         match function {
-            SampleFunction::Latest { .. } => write!(f, "{selector}")?,
-            SampleFunction::Increase { .. } => write!(f, "increase({selector}[{range}]")?,
-            SampleFunction::Rate { .. } => write!(f, "rate({selector}[{range}]")?,
+            None => write!(f, "{selector}")?,
+            Some(RangeFunction::Timestamp) => write!(f, "timestamp({selector}")?,
+            Some(function) => write!(f, "{}({selector}[{range}]", function.name())?,
         }
         if *offset != 0 {
             let sign = if *offset < 0 { "-" } else { "" };
             write!(f, " offset {sign}{}", Duration::ms(offset.unsigned_abs()))?;
         }
-        if !function.is_latest() {
+        if function.is_some() {
             f.write_str(")")?;
         }
         if aggregation.is_some() {

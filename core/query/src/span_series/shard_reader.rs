@@ -16,6 +16,7 @@ use super::columns::CounterColumns;
 use super::grid::Grid;
 use super::reading::Reading;
 use super::requested_series::{GroupSeries, RequestedSeries};
+use super::sums::exact_name;
 use super::{Options, store_error};
 use crate::memory::POINT_BYTES;
 use crate::report::TARGET;
@@ -73,19 +74,7 @@ impl ShardReader<'_> {
     }
 
     async fn read_stored(&self, answer: &mut Vec<Series>) -> Result<(), SourceError> {
-        let Selection { tenant, start, end, .. } = self.selection;
-        let matchers = self.requested.series_matchers();
-        let series = self.view.find_series(tenant, &matchers, *start, *end).await;
-        let mut series: Vec<_> = series.map_err(store_error)?.into_iter().collect();
-        let shows_metadata = self.requested.is_metadata();
-        let is_hidden = |label: (&str, &str)| {
-            label == SampleExemplar::LABEL
-                || (label == (METRIC_NAME, Metadata::SERIES) && !shows_metadata)
-        };
-        // Both names sort before all that begin with a lowercase letter.
-        series.retain(|(_, labels)| {
-            !labels.iter().take_while(|(name, _)| *name < "a").any(is_hidden)
-        });
+        let series = stored_series(self.view, self.selection).await?;
         for series in series.chunks(MAX_GROUPS_AT_ONCE) {
             self.read_samples(series, answer).await?;
         }
@@ -228,6 +217,23 @@ impl ShardReader<'_> {
         self.options
             .check_points(self.points.fetch_add(points, Ordering::Relaxed).saturating_add(points))
     }
+}
+
+/// The stored series that match and that queries show, in the order of their ids.
+pub(super) async fn stored_series(
+    view: &View,
+    Selection { tenant, matchers, start, end }: &Selection,
+) -> Result<Vec<(SeriesId, Labels)>, SourceError> {
+    let series = view.find_series(tenant, &Vec::from_iter(matchers), *start, *end).await;
+    let mut series = Vec::from_iter(series.map_err(store_error)?);
+    let shows_metadata = exact_name(matchers) == Some(Metadata::SERIES);
+    let is_hidden = |label: (&str, &str)| {
+        label == SampleExemplar::LABEL
+            || (label == (METRIC_NAME, Metadata::SERIES) && !shows_metadata)
+    };
+    // Both names sort before all that begin with a lowercase letter.
+    series.retain(|(_, labels)| !labels.iter().take_while(|(name, _)| *name < "a").any(is_hidden));
+    Ok(series)
 }
 
 /// The time range of the deltas that affect samples in the selection. Earlier deltas have no

@@ -121,6 +121,7 @@ impl World {
 struct HalfElsewhere {
     source: SpanSeries,
     asked: AtomicUsize,
+    loses_requests: bool,
     /// Replaces the answer to each request that follows the opening one.
     forged: Option<Bytes>,
     violations: AtomicUsize,
@@ -131,9 +132,21 @@ impl HalfElsewhere {
         source.clone().with_others(Self::new(source, None))
     }
 
+    /// The same for queries with so many requests that each attempt would lose one.
+    fn without_losses(source: &SpanSeries) -> SpanSeries {
+        let others = Arc::into_inner(Self::new(source, None)).expect("it is new");
+        source.clone().with_others(Arc::new(HalfElsewhere { loses_requests: false, ..others }))
+    }
+
     fn new(source: &SpanSeries, forged: Option<Bytes>) -> Arc<Self> {
         let source = source.clone();
-        Arc::new(HalfElsewhere { source, asked: 0.into(), forged, violations: 0.into() })
+        Arc::new(HalfElsewhere {
+            source,
+            asked: 0.into(),
+            loses_requests: true,
+            forged,
+            violations: 0.into(),
+        })
     }
 }
 
@@ -159,7 +172,7 @@ impl OtherNodes for HalfElsewhere {
         if let Some(forged) = &self.forged {
             return Ok(forged.clone());
         }
-        if self.asked.fetch_add(1, Ordering::Relaxed).is_multiple_of(17) {
+        if self.loses_requests && self.asked.fetch_add(1, Ordering::Relaxed).is_multiple_of(17) {
             return Err("it was killed".into());
         }
         self.source.answer_node(shards, &request).await.map(Bytes::from)

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use tributary_model::{Labels, METRIC_NAME, SampleValue};
 use tributary_query::source::{
-    AggregateRequest, AggregatedSeries, Selection, Series, SeriesSet, SeriesSource, SourceError,
+    AggregateRequest, AggregatedSeries, SamplesRequest, Selection, Series, SeriesSet, SeriesSource,
+    SourceError,
 };
 use tributary_query::{MemoryCheck, Statistic};
 use tributary_store::Matcher;
@@ -89,6 +90,17 @@ impl SeriesSource for WithResults<'_> {
             return self.added_to(SeriesSet::default(), selection);
         };
         self.added_to(stored.select(selection).await?, selection)
+    }
+
+    async fn aggregate_samples(
+        &self,
+        request: &SamplesRequest,
+    ) -> Result<Option<AggregatedSeries>, SourceError> {
+        let Some(stored) = self.stored else { return Ok(None) };
+        if self.results.iter().any(|results| results.matching(&request.matchers).next().is_some()) {
+            return Ok(None);
+        }
+        stored.aggregate_samples(request).await
     }
 
     fn computes(&self, request: &AggregateRequest) -> bool {

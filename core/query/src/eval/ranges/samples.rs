@@ -89,13 +89,14 @@ pub(crate) fn is_stale(value: f64) -> bool {
 /// depends only on timestamps is then computed once for all of them.
 pub(crate) fn by_shared_times(series: &[Samples]) -> Vec<usize> {
     let mut seen = HashMap::new();
-    let classes: Vec<usize> = series
-        .iter()
-        .map(|s| {
-            let next = seen.len();
-            *seen.entry((s.times.as_ptr(), s.complete_to)).or_insert(next)
-        })
-        .collect();
+    let first_sharing = |(index, series): (usize, &Samples)| {
+        // Most stored series have timestamps of their own.
+        if Arc::strong_count(&series.times) == 1 {
+            return index;
+        }
+        *seen.entry((series.times.as_ptr(), series.complete_to)).or_insert(index)
+    };
+    let classes = Vec::from_iter(series.iter().enumerate().map(first_sharing));
     let mut indexes: Vec<usize> = (0..series.len()).collect();
     indexes.sort_by_key(|&index| classes[index]);
     indexes

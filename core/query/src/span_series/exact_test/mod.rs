@@ -12,6 +12,7 @@ mod properties;
 mod quantiles;
 mod question;
 mod rates;
+mod samples;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -47,12 +47,12 @@ proptest! {
     }
 }
 
-fn config(cases: u32) -> ProptestConfig {
+pub(super) fn config(cases: u32) -> ProptestConfig {
     let cases = tributary_oracle::cases(cases);
     ProptestConfig { cases, max_shrink_time: 20_000, ..ProptestConfig::default() }
 }
 
-fn run(check: impl Future<Output = Result<(), String>>) -> Result<(), TestCaseError> {
+pub(super) fn run(check: impl Future<Output = Result<(), String>>) -> Result<(), TestCaseError> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build();
     runtime.expect("a runtime").block_on(Box::pin(check)).map_err(TestCaseError::fail)

@@ -286,6 +286,6 @@ pub(super) fn read_label_sets(
     Ok(sizes.iter().map(|size| Labels::from_pairs(pairs.by_ref().take(*size as usize))).collect())
 }
 
-fn check(is_valid: bool, what: &'static str) -> Result<()> {
+pub(super) fn check(is_valid: bool, what: &'static str) -> Result<()> {
     if is_valid { Ok(()) } else { Err(Bad(what).into()) }
 }

@@ -8,11 +8,15 @@ use tributary_proto::{BootId, EdgeId, ProducerId};
 use tributary_store::{MatchOp, Matcher};
 
 use super::answers::*;
+use super::samples::{read_aggregates, write_aggregates};
 use super::*;
 use crate::memory::MemoryCheck;
+use crate::plan::RangeFunction;
 use crate::source::{
-    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, Series, SeriesExemplars,
+    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SamplesRequest, Series,
+    SeriesExemplars,
 };
+use crate::span_series::samples::{PartialAggregates, ShardsRequest};
 use crate::span_series::sums::{Content, Findings, Origin, PartialSums, Target};
 use crate::steps::Steps;
 
@@ -177,4 +181,52 @@ fn invalid_answers_are_refused() {
     assert!(is_refused(|answer| answer.labels.as_mut().unwrap().texts.truncate(1)));
     assert!(is_refused(|answer| answer.labels.as_mut().unwrap().sizes.push(1)));
     assert!(is_refused(|answer| answer.labels.as_mut().unwrap().sizes.push(0)));
+}
+
+fn of_samples(function: Option<RangeFunction>) -> ShardsRequest {
+    let SumsRequest { aggregate, reading, .. } =
+        aggregate(SampleFunction::Rate { range_ms: 30 }, None);
+    let AggregateRequest { tenant, matchers, steps, offset, .. } = aggregate;
+    let grouping = Grouping::Without(vec!["x".into()]);
+    let aggregation = Some(Aggregation { op: AggregateOp::Avg, grouping });
+    let samples =
+        SamplesRequest { tenant, matchers, steps, offset, range_ms: 30, function, aggregation };
+    ShardsRequest { samples, reading }
+}
+
+#[test]
+fn requests_for_stored_samples_survive_a_round_trip_unless_they_are_invalid() {
+    for function in [None, Some(RangeFunction::Timestamp), Some(RangeFunction::Present)] {
+        let received =
+            ShardsRequest::try_from(sent(proto::SamplesRequest::from(of_samples(function))));
+        assert_eq!(format!("{:?}", received.unwrap()), format!("{:?}", of_samples(function)));
+    }
+    let is_refused = |damage: fn(&mut proto::SamplesRequest)| {
+        let mut request = of_samples(None).into();
+        damage(&mut request);
+        ShardsRequest::try_from(request).is_err()
+    };
+    assert!(is_refused(|request| request.step_ms = 0));
+    assert!(is_refused(|request| request.range_ms = i64::MAX));
+    assert!(is_refused(|request| request.read.as_mut().unwrap().end_ms = 1 << 40));
+    assert!(is_refused(|request| request.function = Some("abs".into())));
+    assert!(is_refused(|request| request.function = Some("quantile_over_time".into())));
+}
+
+#[test]
+fn aggregates_of_stored_samples_survive_a_round_trip_unless_they_are_invalid() {
+    let memory = &MemoryCheck::default();
+    let part = || PartialAggregates {
+        rows: vec![(labels("a"), Bytes::from("row"))],
+        metric: Some(Labels::default()),
+        needs_series: true,
+    };
+    assert_eq!(read_aggregates(answered(write_aggregates(part())), memory), Ok(part()));
+    let is_refused = |damage: fn(&mut proto::SamplesResponse)| {
+        let answer::Kind::Samples(mut answer) = write_aggregates(part()) else { panic!() };
+        damage(&mut answer);
+        read_aggregates(answer::Kind::Samples(answer), memory).is_err()
+    };
+    assert!(is_refused(|answer| answer.rows.clear()));
+    assert!(is_refused(|answer| answer.metric.as_mut().unwrap().sizes.push(0)));
 }

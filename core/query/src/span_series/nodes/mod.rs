@@ -12,10 +12,13 @@
 //! `answers` convert.
 
 mod answers;
+#[cfg(feature = "fuzzing")]
+pub mod fuzzing;
 mod histogram_parts;
 mod listing;
 mod packed_rows;
 mod requests;
+mod samples;
 mod serve;
 
 use std::sync::Arc;

@@ -112,9 +112,7 @@ impl TryFrom<proto::SumsRequest> for SumsRequest {
 
     fn try_from(request: proto::SumsRequest) -> Result<Self, DecodeError> {
         let proto::SumsRequest { range_ms, offset_ms, .. } = request;
-        if !(0..=MAX_TIME_MS).contains(&range_ms) || offset_ms.saturating_abs() > MAX_TIME_MS {
-            return Err(Bad("range or offset"));
-        }
+        check_range(range_ms, offset_ms)?;
         let function = match request.function() {
             Function::Latest => SampleFunction::Latest { lookback_ms: range_ms },
             Function::Increase => SampleFunction::Increase { range_ms },
@@ -138,8 +136,7 @@ impl TryFrom<proto::SumsRequest> for SumsRequest {
             if request.reads_aggregates { Origin::Aggregates(deletes) } else { Origin::LabelSets };
         let ReadRequest { selection, reading } =
             request.read.ok_or(Bad("selection"))?.try_into()?;
-        let steps = Steps { start: selection.start, end: selection.end, step: request.step_ms };
-        steps.check(MAX_STEPS).map_err(|_| Bad("steps"))?;
+        let steps = read_steps(&selection, request.step_ms)?;
         let aggregate = AggregateRequest {
             tenant: selection.tenant,
             matchers: selection.matchers,
@@ -152,6 +149,20 @@ impl TryFrom<proto::SumsRequest> for SumsRequest {
         let cutoffs = read_cutoffs(request.cutoffs)?;
         Ok(SumsRequest { aggregate, reading, cutoffs, target, content, origin })
     }
+}
+
+pub(super) fn check_range(range_ms: i64, offset_ms: i64) -> Result<(), DecodeError> {
+    if !(0..=MAX_TIME_MS).contains(&range_ms) || offset_ms.saturating_abs() > MAX_TIME_MS {
+        return Err(Bad("range or offset"));
+    }
+    Ok(())
+}
+
+/// The evaluation times from the start to the end of a selection.
+pub(super) fn read_steps(selection: &Selection, step_ms: i64) -> Result<Steps, DecodeError> {
+    let steps = Steps { start: selection.start, end: selection.end, step: step_ms };
+    steps.check(MAX_STEPS).map_err(|_| Bad("steps"))?;
+    Ok(steps)
 }
 
 pub(super) fn write_cutoffs(cutoffs: RetentionCutoffs) -> proto::Cutoffs {
@@ -209,7 +220,7 @@ fn read_matcher(matcher: proto::Matcher) -> Result<Matcher, DecodeError> {
     Matcher::new(matcher.name, op, matcher.value).map_err(|_| Bad("regular expression"))
 }
 
-fn write_aggregation(Aggregation { op, grouping }: Aggregation) -> proto::Aggregation {
+pub(super) fn write_aggregation(Aggregation { op, grouping }: Aggregation) -> proto::Aggregation {
     let op = match op {
         AggregateOp::Sum => aggregation::Op::Sum,
         AggregateOp::Avg => aggregation::Op::Avg,
@@ -223,7 +234,9 @@ fn write_aggregation(Aggregation { op, grouping }: Aggregation) -> proto::Aggreg
     }
 }
 
-fn read_aggregation(aggregation: proto::Aggregation) -> Result<Aggregation, DecodeError> {
+pub(super) fn read_aggregation(
+    aggregation: proto::Aggregation,
+) -> Result<Aggregation, DecodeError> {
     let op = match aggregation.op() {
         aggregation::Op::Sum => AggregateOp::Sum,
         aggregation::Op::Avg => AggregateOp::Avg,

@@ -11,11 +11,13 @@ use tributary_store::View;
 use super::answers::{self, ShardState};
 use super::listing::answer_labels;
 use super::requests::{read_range, read_tenant};
+use super::samples::write_aggregates;
 use crate::report::{Recording, TARGET};
 use crate::source::SourceError;
 use crate::span_series::call_exemplars::call_exemplars_in;
 use crate::span_series::exemplars::exemplars_in;
 use crate::span_series::reading::recent_bounds;
+use crate::span_series::samples::sample_aggregates_for_other;
 use crate::span_series::statistics::statistics_in;
 use crate::span_series::sums::{DeletedServices, sums_for_other};
 use crate::span_series::{SpanSeries, task};
@@ -110,6 +112,10 @@ impl SpanSeries {
             request::Kind::Sums(request) => {
                 let request = request.try_into().map_err(invalid)?;
                 answers::write_sums(sums_for_other(request, &self.options, views).await?)
+            }
+            request::Kind::Samples(request) => {
+                let request = request.try_into().map_err(invalid)?;
+                write_aggregates(sample_aggregates_for_other(request, &self.options, views).await?)
             }
             request::Kind::Statistics(request) => {
                 let tenant = read_tenant(&request.tenant).map_err(invalid)?;

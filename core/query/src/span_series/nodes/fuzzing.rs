@@ -1,0 +1,90 @@
+//! The fuzz target for the messages by which cores aggregate stored samples together.
+
+use futures::FutureExt;
+use prost::Message;
+use tributary_model::{Labels, Naming, Tenant};
+use tributary_proto::query::{self as proto, answer};
+use tributary_store::{MatchOp, Matcher};
+
+use super::samples::{read_aggregates, write_aggregates};
+use crate::eval::AggregateRow;
+use crate::plan::RangeFunction;
+use crate::source::{AggregateOp, Aggregation, Grouping, SamplesRequest};
+use crate::span_series::Options;
+use crate::span_series::reading::Reading;
+use crate::span_series::samples::{Outputs, PartialAggregates, ShardsRequest};
+use crate::steps::Steps;
+
+const OPS: [AggregateOp; 5] =
+    [AggregateOp::Sum, AggregateOp::Avg, AggregateOp::Min, AggregateOp::Max, AggregateOp::Count];
+
+/// Reads bytes as a request, and as the answer to requests with each operator.
+pub fn check(bytes: &[u8]) {
+    if let Ok(message) = proto::SamplesRequest::decode(bytes)
+        && let Ok(request) = ShardsRequest::try_from(message)
+    {
+        let selection = request.samples.selection();
+        assert!(selection.start <= selection.end);
+        let written = proto::SamplesRequest::from(request);
+        let again = ShardsRequest::try_from(written.clone()).expect("it was valid before");
+        assert_eq!(proto::SamplesRequest::from(again), written);
+    }
+    if let Ok(response) = proto::SamplesResponse::decode(bytes) {
+        for op in OPS {
+            // Outside of a runtime, nothing here waits.
+            merge(op, response.clone()).now_or_never();
+        }
+    }
+}
+
+pub fn seeds() -> Vec<Vec<u8>> {
+    let mut seeds = vec![proto::SamplesRequest::from(request(AggregateOp::Sum)).encode_to_vec()];
+    for op in OPS {
+        let mut row = AggregateRow::new(op, 2);
+        for value in [1e300, 1.0, 1e-300] {
+            row.add(&[value, 2.0], &[true, true]);
+        }
+        let labels = Labels::from_pairs([("job", "node")]);
+        let rows = vec![(labels.clone(), row.encode().into())];
+        let part = PartialAggregates { rows, metric: Some(labels), needs_series: false };
+        if let answer::Kind::Samples(response) = write_aggregates(part) {
+            seeds.push(response.encode_to_vec());
+        }
+    }
+    seeds
+}
+
+/// Adds the same response twice, as if two cores had sent it.
+async fn merge(op: AggregateOp, response: proto::SamplesResponse) -> Option<()> {
+    let options = Options::default();
+    let mut outputs = Outputs::new(&request(op).samples, &options);
+    for response in [response.clone(), response] {
+        let part = read_aggregates(answer::Kind::Samples(response), &options.memory).ok()?;
+        outputs.add_partial(part).await.ok()?;
+    }
+    let series = outputs.into_series().await.ok()??;
+    assert_eq!(series.values.len(), 2 * series.labels.len());
+    assert!(series.labels.is_sorted_by(|a, b| a < b));
+    Some(())
+}
+
+/// A request with two steps.
+fn request(op: AggregateOp) -> ShardsRequest {
+    let samples = SamplesRequest {
+        tenant: Tenant::default(),
+        matchers: Vec::from_iter(Matcher::new("job", MatchOp::Equal, "node")),
+        steps: Steps { start: 60_000, end: 70_000, step: 10_000 },
+        offset: -5,
+        range_ms: 60_000,
+        function: Some(RangeFunction::Rate),
+        aggregation: Some(Aggregation { op, grouping: Grouping::By(vec!["job".into()]) }),
+    };
+    let reading = Reading {
+        naming: Naming::default(),
+        idle_ms: 60_000,
+        complete_to: None,
+        bounds_ns: [5].into(),
+        only_stored: false,
+    };
+    ShardsRequest { samples, reading }
+}

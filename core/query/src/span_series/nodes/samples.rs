@@ -1,0 +1,94 @@
+//! Aggregates of stored samples from other nodes: the request and its answer, as messages of
+//! `query.proto` and back.
+
+use tributary_model::codec::DecodeError::{self, Bad};
+use tributary_proto::query::{self as proto, answer, request};
+
+use super::NodePart;
+use super::answers::{AnswerError, WRONG_KIND, check, read_label_sets, write_label_sets};
+use super::requests::{check_range, read_aggregation, read_steps, write_aggregation};
+use crate::memory::MemoryCheck;
+use crate::plan::RangeFunction;
+use crate::source::{SamplesRequest, Selection, SourceError};
+use crate::span_series::SpanSeries;
+use crate::span_series::reading::ReadRequest;
+use crate::span_series::samples::{PartialAggregates, ShardsRequest};
+
+impl SpanSeries {
+    pub(in crate::span_series) async fn sample_aggregates_of_others(
+        &self,
+        parts: &[NodePart],
+        request: ShardsRequest,
+    ) -> Result<Vec<PartialAggregates>, SourceError> {
+        if parts.is_empty() {
+            return Ok(Vec::new());
+        }
+        let read = |answer| read_aggregates(answer, &self.options.memory);
+        self.ask_parts(parts, request::Kind::Samples(request.into()), read).await
+    }
+}
+
+impl From<ShardsRequest> for proto::SamplesRequest {
+    fn from(ShardsRequest { samples, reading }: ShardsRequest) -> Self {
+        let SamplesRequest { tenant, matchers, steps, .. } = samples;
+        let selection = Selection { tenant, matchers, start: steps.start, end: steps.end };
+        proto::SamplesRequest {
+            read: Some(ReadRequest { selection, reading }.into()),
+            step_ms: steps.step,
+            offset_ms: samples.offset,
+            function: samples.function.map(|function| function.name().to_owned()),
+            range_ms: samples.range_ms,
+            aggregation: samples.aggregation.map(write_aggregation),
+        }
+    }
+}
+
+impl TryFrom<proto::SamplesRequest> for ShardsRequest {
+    type Error = DecodeError;
+
+    fn try_from(request: proto::SamplesRequest) -> Result<Self, DecodeError> {
+        check_range(request.range_ms, request.offset_ms)?;
+        let ReadRequest { selection, reading } =
+            request.read.ok_or(Bad("selection"))?.try_into()?;
+        let samples = SamplesRequest {
+            steps: read_steps(&selection, request.step_ms)?,
+            tenant: selection.tenant,
+            matchers: selection.matchers,
+            offset: request.offset_ms,
+            range_ms: request.range_ms,
+            function: request.function.as_deref().map(read_function).transpose()?,
+            aggregation: request.aggregation.map(read_aggregation).transpose()?,
+        };
+        Ok(ShardsRequest { samples, reading })
+    }
+}
+
+pub(super) fn write_aggregates(part: PartialAggregates) -> answer::Kind {
+    answer::Kind::Samples(proto::SamplesResponse {
+        labels: Some(write_label_sets(part.rows.iter().map(|(labels, _)| labels))),
+        rows: part.rows.into_iter().map(|(_, row)| row).collect(),
+        metric: Some(write_label_sets(part.metric.iter())),
+        needs_series: part.needs_series,
+    })
+}
+
+/// The rows stay encoded, and are checked when they are added up.
+pub(super) fn read_aggregates(
+    answer: answer::Kind,
+    memory: &MemoryCheck,
+) -> Result<PartialAggregates, AnswerError> {
+    let answer::Kind::Samples(answer) = answer else { return Err(WRONG_KIND) };
+    let labels = read_label_sets(answer.labels, memory)?;
+    check(labels.len() == answer.rows.len(), "number of label sets")?;
+    let mut metrics = read_label_sets(answer.metric, memory)?;
+    check(metrics.len() <= 1, "number of metrics")?;
+    let rows = labels.into_iter().zip(answer.rows).collect();
+    Ok(PartialAggregates { rows, metric: metrics.pop(), needs_series: answer.needs_series })
+}
+
+fn read_function(name: &str) -> Result<RangeFunction, DecodeError> {
+    if name == RangeFunction::Timestamp.name() {
+        return Ok(RangeFunction::Timestamp);
+    }
+    RangeFunction::named(name).filter(|function| !function.takes_scalar()).ok_or(Bad("function"))
+}
