@@ -42,6 +42,7 @@ pub fn all() -> anyhow::Result<Vec<OfTarget>> {
         ("rule_files", requests::rule_files()),
         ("link_frames", requests::link_frames()),
         ("backup_objects", tributary_backup::fuzzing::seeds()),
+        ("query_messages", tributary_query::span_series::fuzzing::seeds()),
     ])
 }
 
@@ -127,6 +128,7 @@ mod tests {
                 "otlp_metrics" => tributary_edge::fuzzing::otlp_metrics,
                 "rule_files" => rule_files::check,
                 "link_frames" => link_frames::check,
+                "query_messages" => tributary_query::span_series::fuzzing::check,
                 other => panic!("{other} has seeds and no target"),
             };
             seeds.iter().for_each(|seed| check(seed));
