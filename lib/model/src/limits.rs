@@ -48,7 +48,7 @@ limits! {
     LABEL_VALUE_LENGTH "label_value_length" = 2048, "bytes in a label value";
     LABELS_PER_SERIES "labels_per_series" = 30, "labels in a series";
     LABELS_PER_INFO_SERIES "labels_per_info_series" = 80, "labels in an info series";
-    ACTIVE_SERIES "active_series" = 150_000, "active series";
+    ACTIVE_SERIES "active_series" = 3_000_000, "active series";
 
     WRITE_BYTES "write_bytes" = 32 << 20, "bytes in a remote write request";
     WRITE_DECODED_BYTES "write_decoded_bytes" = 64 << 20, "bytes of decoded samples and labels";
