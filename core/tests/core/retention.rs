@@ -38,6 +38,7 @@ impl World {
         let mut options = Options::default();
         let clock = Arc::new(ManualClock::at_ms(10 * DAY_MS));
         options.member.settings.retention.raw = tributary_model::Duration::days(4);
+        options.member.settings.retention.hours = tributary_model::Duration::ZERO;
         let core = start(MemoryDisk::new(), clock.clone(), options).await;
         let handle = core.handle().cluster.store().clone();
         let mut content = DeltaSet::default();

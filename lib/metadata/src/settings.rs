@@ -40,9 +40,10 @@ impl Default for Settings {
             replace_after: Duration::minutes(15),
             certificate_lifetime: Duration::days(1),
             retention: RetentionPolicy {
-                raw: Duration::days(366),
+                // A month and the week with which it is compared (decision 0083).
+                raw: Duration::days(40),
                 minutes: Duration::ZERO,
-                hours: Duration::ZERO,
+                hours: Duration::days(400),
                 exemplars: Duration::days(14),
                 samples: Duration::days(400),
             },

@@ -59,6 +59,13 @@ mod tests {
     }
 
     #[test]
+    fn a_raw_retention_beyond_the_default_of_hours_extends_that_too() {
+        let changed = change_setting(Settings::default(), "store.retention.raw", "500d").unwrap();
+        let effective = changed.retention.effective(Default::default());
+        assert_eq!(effective.hours, tributary_model::Duration::days(500));
+    }
+
+    #[test]
     fn a_change_is_checked() {
         let change = |name, value| change_setting(Settings::default(), name, value);
         assert!(change("store.shards", "1s").unwrap_err().contains("no setting"));

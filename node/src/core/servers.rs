@@ -169,13 +169,8 @@ impl CoreProcess {
                 .collect(),
             configuration: config.to_yaml(),
             retention: Arc::new(move || {
-                cluster
-                    .membership()
-                    .settings
-                    .retention
-                    .effective(Default::default())
-                    .hours
-                    .to_string()
+                let policy = cluster.membership().settings.retention.effective(Default::default());
+                policy.hours.max(policy.samples).to_string()
             }),
             ..api::Options::default()
         };

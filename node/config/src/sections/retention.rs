@@ -16,7 +16,7 @@ section! {
         pub raw: Duration = Settings::default().retention.raw,
         /// Older windows, added up by the minute. 0s: no longer than `raw`.
         pub minutes: Duration = Settings::default().retention.minutes,
-        /// Still older windows, added up by the hour. 0s: no longer than `minutes`.
+        /// Still older windows, added up by the hour. 0s: no longer than `minutes` and `raw`.
         pub hours: Duration = Settings::default().retention.hours,
         /// Exemplars: the slowest span of each label set and minute, with a link to its trace.
         pub exemplars: Duration = Settings::default().retention.exemplars,
@@ -62,8 +62,12 @@ impl Retention {
         checks.within(&format!("{at}.exemplars"), self.exemplars, LEAST..=MOST);
         checks.within(&format!("{at}.samples"), self.samples, LEAST..=MOST);
         let mut finer = ("raw", self.raw);
-        for (name, kept) in [("minutes", self.minutes), ("hours", self.hours)] {
-            if kept == Duration::ZERO {
+        let usual = Retention::default();
+        let coarser =
+            [("minutes", self.minutes, usual.minutes), ("hours", self.hours, usual.hours)];
+        for (name, kept, default) in coarser {
+            // A default gives way to a finer resolution that is kept for longer.
+            if kept == Duration::ZERO || kept == default {
                 continue;
             }
             let (of, least) = finer;

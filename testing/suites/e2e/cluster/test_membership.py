@@ -54,7 +54,7 @@ def test_data_expires_by_the_retention_of_the_cluster_and_not_by_that_in_the_fil
     then, old = int(time.time()) - 3 * 86_400, f'{CALLS}{{service_name="old"}}'
     otlp.send(cluster.edges[0], otlp.spans(1, "old", "op", then * 10**9))
     first.await_total(old, 1, then + 20)
-    third.config["store"] = {"retention": {"raw": "1d"}}
+    third.config["store"] = {"retention": {"raw": "1d", "hours": "0s"}}
     assert third.stop() == 0
     cluster.start(third)
     cluster.settle()
@@ -64,6 +64,7 @@ def test_data_expires_by_the_retention_of_the_cluster_and_not_by_that_in_the_fil
     shorten = "settings", "set", "store.retention.raw", "1d"
     assert "--force" in first.ctl_refusal(*shorten)
     assert first.ctl(*shorten, "--force")["store.retention.raw"] == "1d"
+    first.ctl("settings", "set", "store.retention.hours", "0s", "--force")
     first.await_total(old, 0, then + 20)
 
 
