@@ -282,6 +282,16 @@ groups:
   - name: tributary-disks
     interval: 15s
     rules:
+      - alert: TributaryDiskFillingUp
+        expr: min by (instance) (last_over_time(tributary_store_disk_remaining_seconds[1m])) / 86400 < 14
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The disk of {{ $labels.instance }} will be full in {{ $value }} days."
+          description: "New data takes more space than retention frees. Enlarge the disk, add cores or shorten the retention."
+          runbook: docs/guides/operations.md#tributarydiskfillingup
+
       - alert: TributaryDiskSpaceLow
         expr: |
           max by (instance) (

@@ -130,6 +130,21 @@ tests:
         exp_samples:
           - { labels: '{severity="critical"}', value: 1 }
 
+  - name: a disk fills up if its forecast stays below two weeks for 15 minutes
+    interval: 15s
+    input_series:
+      - series: 'tributary_store_disk_remaining_seconds{instance="core-1:8888"}'
+        values: 1123200x70
+      - series: 'tributary_store_disk_remaining_seconds{instance="core-2:8888"}'
+        values: 1209600x70
+      - series: 'tributary_store_disk_remaining_seconds{instance="core-3:8888"}'
+        values: 2592000x40 86400x30
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryDiskFillingUp", alertstate="firing"})
+        eval_time: 17m
+        exp_samples:
+          - { labels: '{instance="core-1:8888", severity="warning"}', value: 1 }
+
   - name: a disk is nearly full below both 4 GiB and a tenth of its size
     interval: 15s
     input_series:

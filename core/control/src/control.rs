@@ -12,6 +12,7 @@ use tributary_rules::Rules;
 
 use crate::api_keys::ApiKeys;
 use crate::core_registry::CoreRegistry;
+use crate::disk::DiskMonitor;
 use crate::edges::{EdgeRegistry, RelayService};
 use crate::registrations::Registrations;
 use crate::settings::ClusterSettings;
@@ -28,6 +29,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// The services of one core.
 pub struct Control {
     pub status: ClusterStatus,
+    pub disk: Arc<DiskMonitor>,
     pub cores: CoreRegistry,
     pub edges: EdgeRegistry,
     pub repairs: ShardRepairs,
@@ -52,7 +54,9 @@ impl Control {
         backup_problem: BackupProblem,
     ) -> Self {
         let reports = Arc::new(EdgeReports::new(cluster.clone()));
-        let status = ClusterStatus::new(cluster.clone(), reports.clone(), backup_problem);
+        let disk = Arc::new(DiskMonitor::new(cluster.clone()));
+        let status =
+            ClusterStatus::new(cluster.clone(), reports.clone(), disk.clone(), backup_problem);
         let usage = Arc::new(UsageService::new(cluster.clone(), reports.clone()));
         Control {
             edges: EdgeRegistry::new(cluster.clone(), status.clone()),
@@ -71,13 +75,15 @@ impl Control {
             settings: ClusterSettings { cluster: cluster.clone() },
             relay: Arc::new(RelayService::new(cluster.clone())),
             status,
+            disk,
             usage,
             cluster,
             reports,
         }
     }
 
-    /// Replaces dead cores, expires edges and sampling decisions, and counts the groups of tenants.
+    /// Replaces dead cores, expires edges and sampling decisions, counts the groups of tenants, and
+    /// forecasts when the disk is full.
     pub async fn run(&self) -> Infallible {
         let checks = Box::pin(async {
             loop {
@@ -90,14 +96,16 @@ impl Control {
         tokio::select! {
             never = checks => never,
             never = Box::pin(self.usage.limit_groups()) => never,
+            never = Box::pin(self.disk.run()) => never,
         }
     }
 
-    /// The metrics about tenants' limits, the other nodes and the relay.
+    /// The metrics about tenants' limits, the other nodes, the relay and the disk.
     pub fn collect(&self) -> Vec<Metric> {
         let mut metrics = self.usage.collect_limits();
         metrics.extend(NodeMetrics { cluster: &self.cluster }.collect());
         metrics.push(self.relay.metric());
+        metrics.extend(self.disk.metric());
         metrics
     }
 }

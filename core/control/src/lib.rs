@@ -15,6 +15,7 @@ mod api_keys;
 mod control;
 mod core_registry;
 mod core_service;
+mod disk;
 mod edges;
 mod error;
 mod ha_pairs;
@@ -33,6 +34,7 @@ pub use api_keys::ApiKeys;
 pub use control::Control;
 pub use core_registry::CoreRegistry;
 pub use core_service::CoreService;
+pub use disk::{DiskMonitor, DiskSpace};
 pub use edges::{EdgeRegistry, RelayService};
 pub use error::ControlError;
 pub use ha_pairs::HaPairs;
@@ -48,4 +50,4 @@ pub use usage::{ClusterUsage, UsageService};
 
 /// The declarations of this crate's metrics.
 pub const METRICS: &[&[tributary_proto::MetricSpec]] =
-    &[status::metrics::SPECS, edges::relay::SPECS, usage::SPECS];
+    &[status::metrics::SPECS, edges::relay::SPECS, usage::SPECS, disk::monitor::SPECS];

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::sleep;
 use tributary_access::{Retention, TenantSpec};
-use tributary_control::RetentionTask;
+use tributary_control::{DiskSpace, RetentionTask};
 use tributary_core::{Core, Options};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{
@@ -161,4 +161,28 @@ async fn no_data_expires_for_an_hour_after_the_clock_has_jumped() {
     assert_eq!(world.values_at_noon("default").await, values_from(6));
     sleep(Duration::from_secs(400)).await;
     assert_eq!(world.values_at_noon("default").await, values_from(9));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_forecast_for_the_disk_follows_the_retention() {
+    let world = World::new(&["default"]).await;
+    world.core.handle().cluster.store().checkpoint().await.expect("the disk works");
+    let control = world.core.handle().control.clone();
+    // One byte is free beside the margin of 2 GiB.
+    let space =
+        DiskSpace { free_bytes: (2 << 30) + 1, size_bytes: 100 << 30, reserved_bytes: 64 << 20 };
+    control.disk.observe(space);
+    let running = control.clone();
+    tokio::spawn(async move { running.run().await });
+    sleep(Duration::from_secs(1)).await;
+    let disk = control.status.get().await.cores[0].disk.expect("it was measured");
+    assert_eq!((disk.has_forecast, disk.full_in_days), (true, None));
+
+    let usual = control.settings.get();
+    let mut longer = usual;
+    longer.retention.raw = tributary_model::Duration::days(100);
+    control.settings.change(usual, longer, false).await.expect("valid");
+    sleep(Duration::from_secs(61)).await;
+    let warnings = control.status.get().await.warnings;
+    assert!(warnings.iter().any(|text| text.contains("will be full today")), "{warnings:?}");
 }

@@ -18,8 +18,9 @@ const TABLE_HEADER: &str = "
 ";
 
 /// Metrics that a core has only with other cores, with limits of tenants, with Alertmanagers, or
-/// once it evaluates rules or rejects data.
-const OF_CLUSTERS: [&str; 19] = [
+/// once it evaluates rules, rejects data or fills its disk.
+const OF_CLUSTERS: [&str; 20] = [
+    "tributary_store_disk_remaining_seconds",
     "tributary_rules_unreadable",
     "tributary_tenant_active_series",
     "tributary_tenant_rejected_total",

@@ -216,7 +216,7 @@ fn observe(process: &mut Process, core: &CoreHandle) {
     let store = core.cluster.store().clone();
     process.health().watch("store", move || health::store(&store.failed_shards()));
     process.observe_edge("local", &core.edge);
-    watch_free_space(process, &core.cluster);
+    watch_free_space(process, core.control.disk.clone());
     let status = core.control.status.clone();
     let not_ready = process.health().not_ready("replicas", "the core has just started");
     process.input_stage().spawn_finite("the wait for readiness", async move {

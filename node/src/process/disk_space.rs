@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
+use tributary_control::DiskSpace;
 use tributary_core::Stage;
 use tributary_proto::{Metric, metric_specs};
 
@@ -19,39 +20,30 @@ metric_specs! {
 
 const MEASURE_EVERY: Duration = Duration::from_secs(1);
 
-/// The size of a file system, and how much of it the process may still use.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct DiskSpace {
-    pub(crate) free_bytes: u64,
-    pub(crate) size_bytes: u64,
+/// Measures the file system of `folder` now, and then regularly in a task of `stage`.
+pub(super) fn watch(folder: PathBuf, stage: &mut Stage) -> watch::Receiver<DiskSpace> {
+    let (sender, receiver) = watch::channel(measure(&folder).unwrap_or_default());
+    stage.spawn_endless("the measurement of the disk", async move {
+        loop {
+            sleep(MEASURE_EVERY).await;
+            let folder = folder.clone();
+            if let Ok(Some(space)) = spawn_blocking(move || measure(&folder)).await {
+                sender.send_replace(space);
+            }
+        }
+    });
+    receiver
 }
 
-impl DiskSpace {
-    /// Measures the file system of `folder` now, and then regularly in a task of `stage`.
-    pub(super) fn watch(folder: PathBuf, stage: &mut Stage) -> watch::Receiver<DiskSpace> {
-        let (sender, receiver) = watch::channel(DiskSpace::measure(&folder).unwrap_or_default());
-        stage.spawn_endless("the measurement of the disk", async move {
-            loop {
-                sleep(MEASURE_EVERY).await;
-                let folder = folder.clone();
-                if let Ok(Some(space)) = spawn_blocking(move || DiskSpace::measure(&folder)).await {
-                    sender.send_replace(space);
-                }
-            }
-        });
-        receiver
-    }
+pub(super) fn collect(space: DiskSpace) -> Vec<Metric> {
+    vec![FREE.of(&[], space.free_bytes as f64), SIZE.of(&[], space.size_bytes as f64)]
+}
 
-    pub(super) fn collect(self) -> Vec<Metric> {
-        vec![FREE.of(&[], self.free_bytes as f64), SIZE.of(&[], self.size_bytes as f64)]
-    }
-
-    /// Returns `None` for a disk that does not work, which the store and the journal report.
-    fn measure(folder: &Path) -> Option<DiskSpace> {
-        let disk = rustix::fs::statvfs(folder).ok()?;
-        Some(DiskSpace {
-            free_bytes: disk.f_bavail * disk.f_frsize,
-            size_bytes: disk.f_blocks * disk.f_frsize,
-        })
-    }
+/// Returns `None` for a disk that does not work, which the store and the journal report.
+fn measure(folder: &Path) -> Option<DiskSpace> {
+    let disk = rustix::fs::statvfs(folder).ok()?;
+    Some(DiskSpace {
+        free_bytes: disk.f_bavail * disk.f_frsize,
+        size_bytes: disk.f_blocks * disk.f_frsize,
+    })
 }

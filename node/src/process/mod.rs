@@ -16,7 +16,6 @@ mod stages;
 mod system;
 
 pub(crate) use data_folder::DataFolder;
-pub(crate) use disk_space::DiskSpace;
 pub(crate) use health_port::HealthPort;
 pub use joining::{Joining, RestoreSource};
 pub use options::Options;

@@ -7,6 +7,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tributary_access::Access;
 use tributary_config::Config;
+use tributary_control::DiskSpace;
 use tributary_core::{Stage, TaskFailure};
 use tributary_edge::{BootIdentity, Edge, EdgeError, EdgeHandle, EdgeMetrics};
 use tributary_http::{self as http, Guard, Routes};
@@ -16,7 +17,7 @@ use tributary_model::Labels;
 use tributary_proto::{Clock, Shards, SystemClock, metric_specs};
 
 use super::data_folder::DataFolder;
-use super::disk_space::DiskSpace;
+use super::disk_space;
 use super::endpoints::Endpoints;
 use super::local_edges::LocalEdges;
 use super::options::Options;
@@ -63,7 +64,7 @@ impl Process {
         let mut stages = Stages::default();
         let endpoints =
             Endpoints::new(&config.listen, ports, identity, clock.clone(), &mut stages.input)?;
-        let disk_space = DiskSpace::watch(options.data.clone(), &mut stages.input);
+        let disk_space = disk_space::watch(options.data.clone(), &mut stages.input);
         let edges = LocalEdges::new(watch_pods(&config.kubernetes, &health, &mut stages.input)?);
         let registry = Registry::default();
         let process = Process {
@@ -249,7 +250,7 @@ impl Process {
         self.registry.add(&[], memory::metrics);
         self.registry.add(&[], self_metrics::build_info);
         let disk_space = self.disk_space.clone();
-        self.registry.add(&[], move || DiskSpace::collect(*disk_space.borrow()));
+        self.registry.add(&[], move || disk_space::collect(*disk_space.borrow()));
         let Guard { access, denied, .. } = self.endpoints.guard().clone();
         self.registry.add(&[], move || access.collect());
         self.registry.add(&[], move || vec![DENIED.read(&[], &*denied)]);

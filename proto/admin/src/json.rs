@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use ts_rs::TS;
 
-use crate::{BackupStatus, CoreStatus, EdgeStatus, ReplicaStatus, ShardStatus, StatusResponse};
+use crate::{
+    BackupStatus, CoreStatus, DiskStatus, EdgeStatus, ReplicaStatus, ShardStatus, StatusResponse,
+};
 
 #[derive(Serialize, TS)]
 pub struct ClusterSummary<'a> {
@@ -45,6 +47,15 @@ pub struct CoreSummary<'a> {
     round_trips_ms: BTreeMap<&'a str, f64>,
     leaving: Option<&'a str>,
     problem: Option<&'a str>,
+    disk: Option<DiskSummary>,
+}
+
+#[derive(Serialize, TS)]
+pub struct DiskSummary {
+    size_bytes: u64,
+    free_bytes: u64,
+    has_forecast: bool,
+    full_in_days: Option<u32>,
 }
 
 #[derive(Serialize, TS)]
@@ -137,9 +148,15 @@ pub fn cores_to_json<'a>(status: &'a StatusResponse) -> Vec<CoreSummary<'a>> {
             round_trips_ms: round_trips.collect(),
             leaving: core.phase().leaving(),
             problem: given(&core.problem),
+            disk: core.disk.map(disk_to_json),
         }
     };
     status.cores.iter().map(core).collect()
+}
+
+fn disk_to_json(disk: DiskStatus) -> DiskSummary {
+    let DiskStatus { size_bytes, free_bytes, has_forecast, full_in_days } = disk;
+    DiskSummary { size_bytes, free_bytes, has_forecast, full_in_days }
 }
 
 pub fn given(text: &str) -> Option<&str> {

@@ -15,6 +15,19 @@ impl StatusResponse {
     }
 }
 
+impl DiskStatus {
+    /// The forecast in words, to follow "the disk".
+    pub fn forecast(self) -> String {
+        match self.full_in_days {
+            None if self.has_forecast => "will not fill at the current rate and retention".into(),
+            None => "has no forecast before the first day of data has ended".into(),
+            Some(0) => "will be full today".into(),
+            Some(1) => "will be full in 1 day".into(),
+            Some(days) => format!("will be full in {days} days"),
+        }
+    }
+}
+
 impl CorePhase {
     /// The phase in words, for a core that is leaving.
     pub fn leaving(self) -> Option<&'static str> {

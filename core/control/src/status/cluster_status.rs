@@ -23,6 +23,7 @@ use super::backup::{backup_status, backup_warnings};
 use super::edge_reports::EdgeReports;
 use super::readiness::{is_heard, reason_not_ready};
 use super::warnings::warnings;
+use crate::disk::DiskMonitor;
 
 /// The timeout for another core's status report. A core that has been silent for this long is not
 /// asked.
@@ -51,6 +52,7 @@ pub type BackupProblem = Arc<dyn Fn() -> Option<String> + Send + Sync>;
 pub struct ClusterStatus {
     cluster: Cluster,
     reports: Arc<EdgeReports>,
+    disk: Arc<DiskMonitor>,
     backup_problem: BackupProblem,
 }
 
@@ -58,9 +60,10 @@ impl ClusterStatus {
     pub(crate) fn new(
         cluster: Cluster,
         reports: Arc<EdgeReports>,
+        disk: Arc<DiskMonitor>,
         backup_problem: BackupProblem,
     ) -> Self {
-        ClusterStatus { cluster, reports, backup_problem }
+        ClusterStatus { cluster, reports, disk, backup_problem }
     }
 
     /// Returns `None` if no core has a backup URL.
@@ -122,6 +125,7 @@ impl ClusterStatus {
                 round_trips_us,
                 registry_version: self.cluster.access().tenant_registry().version,
                 backup_problem: (self.backup_problem)().unwrap_or_default(),
+                disk: self.disk.status(),
                 ..CoreStatus::default()
             }],
             edges: self
@@ -180,6 +184,7 @@ impl ClusterStatus {
                 backup_problem: reported
                     .map(|core| core.backup_problem.clone())
                     .unwrap_or_default(),
+                disk: reported.and_then(|core| core.disk),
                 node,
             }
         });

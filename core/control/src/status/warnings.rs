@@ -1,6 +1,6 @@
 //! Warnings for operators. Each one says what to do.
 
-use tributary_admin_proto::{CoreStatus, ShardStatus};
+use tributary_admin_proto::{CoreStatus, DiskStatus, ShardStatus};
 use tributary_metadata::{Membership, Settings, id_text};
 use tributary_raft::Cluster;
 
@@ -9,6 +9,8 @@ use super::readiness::has_majority;
 /// A clock may differ from that of the core that responds by this many milliseconds without a
 /// warning.
 const MAX_CLOCK_OFFSET_MS: u64 = 30_000;
+/// A disk that will be full in fewer days gets a warning, and the alert `TributaryDiskFillingUp`.
+const MIN_DAYS_UNTIL_FULL: u32 = 14;
 
 pub(super) fn warnings(
     cluster: &Cluster,
@@ -45,9 +47,8 @@ pub(super) fn warnings(
         if cores.iter().any(|status| status.node == id_text(id) && !status.is_up) {
             warnings.push(about_absence(cluster, &membership, id, &name));
         }
-        if cluster.is_low_on_space(id) {
-            warnings.push(format!("the disk of {name} is nearly full: enlarge it, add cores, delete data or shorten the retention"));
-        }
+        let disk = cores.iter().find(|core| core.node == id_text(id)).and_then(|core| core.disk);
+        warnings.extend(about_disk(&name, cluster.is_low_on_space(id), disk));
         let offset_ms =
             cluster.reported_now_ms(id).map_or(0, |now_ms| now_ms.abs_diff(cluster.now_ms()));
         if offset_ms > MAX_CLOCK_OFFSET_MS {
@@ -59,6 +60,18 @@ pub(super) fn warnings(
         }
     }
     warnings
+}
+
+fn about_disk(name: &str, is_nearly_full: bool, disk: Option<DiskStatus>) -> Option<String> {
+    let state = if is_nearly_full {
+        "is nearly full".to_owned()
+    } else {
+        let is_soon = |days| days < MIN_DAYS_UNTIL_FULL;
+        disk.filter(|disk| disk.full_in_days.is_some_and(is_soon))?.forecast()
+    };
+    Some(format!(
+        "the disk of {name} {state}: enlarge it, add cores, delete data or shorten the retention"
+    ))
 }
 
 fn about_round_trips(settings: &Settings, cores: &[CoreStatus]) -> Option<String> {

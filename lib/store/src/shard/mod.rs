@@ -53,6 +53,7 @@ pub use model::read_counters::{ReadCounters, ReadCounts};
 pub(crate) use model::scrub_page::{ScrubCursor, ScrubPage};
 pub use model::view::{ReadBudget, View};
 pub use read::cardinality::{Cardinality, FieldValues, Members};
+pub use read::daily_bytes::DayBytes;
 pub use read::delta_columns::DeltaColumns;
 pub use read::history::{GroupHistory, LayoutHistory, Projection};
 pub use read::listing::request::{DerivedLabels, ListedData, ListingRequest};

@@ -57,6 +57,25 @@ fn table_bytes(folder: &Path) -> u64 {
 }
 
 #[tokio::test]
+async fn the_days_of_samples_add_up_to_about_their_bytes() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let disk = RealDisk::open(folder.path().into(), real::Options::default()).expect("opens");
+    let options = Options { shards: 1, ..Options::default() };
+    let handle = RunningStore::start(&disk, options).await.expect("opens");
+    for number in 0..DAYS {
+        assert_eq!(handle.propose(SHARD, batch(number)).await, Ok(Ack::Applied));
+    }
+    handle.checkpoint().await.expect("the disk is well");
+    let days = handle.views()[0].daily_bytes(&Tenant::default()).await.expect("reads");
+    assert!((0..i64::from(DAYS)).all(|day| days[&day].raw == 0), "{days:?}");
+    // Each sample is eight bytes of noise.
+    let expected = u64::from(SERIES * DAYS) * 144 * 8;
+    let bytes: u64 = days.values().map(|day| day.samples).sum();
+    assert!((expected / 2..expected * 4).contains(&bytes), "{bytes} of {expected}");
+    handle.stop().await;
+}
+
+#[tokio::test]
 async fn a_month_that_is_gone_gives_its_room_back() {
     let folder = tempfile::tempdir().expect("a folder");
     let disk = RealDisk::open(folder.path().into(), real::Options::default()).expect("opens");

@@ -45,6 +45,7 @@ pub(crate) fn print_status(status: &StatusResponse, output: Output) {
         given(&status.evaluator).map_or("no core yet", |node| name(status, node))
     );
     println!("backup    {}", crate::backup::summary(status.backup.as_ref()));
+    print_fullest_disk(status);
     println!(
         "shards    {open} of {} open\ndata      latest complete time window: {}\n",
         status.shards.len(),
@@ -63,6 +64,22 @@ pub(crate) fn print_status(status: &StatusResponse, output: Output) {
         };
         let verdict = if status.warnings.is_empty() { "Healthy" } else { "Otherwise healthy" };
         println!("{verdict}: every shard {replicas}.");
+    }
+}
+
+/// Prints the disk that will be full first, or else the one with the least free space.
+fn print_fullest_disk(status: &StatusResponse) {
+    let disks = status.cores.iter().filter_map(|core| Some((core, core.disk?)));
+    let fullest =
+        disks.min_by_key(|(_, disk)| (disk.full_in_days.unwrap_or(u32::MAX), disk.free_bytes));
+    if let Some((core, disk)) = fullest {
+        println!(
+            "disk      {} of {} free on {}; it {}",
+            size(disk.free_bytes),
+            size(disk.size_bytes),
+            name(status, &core.node),
+            disk.forecast()
+        );
     }
 }
 

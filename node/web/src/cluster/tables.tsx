@@ -35,6 +35,11 @@ export function Cores({ cores, shards }: ClusterState) {
   const state = ({ problem, leaving }: CoreSummary) =>
     leaving ? badge("warn", leaving) : problem ? badge("bad", "unreachable") : badge("good", "up");
   const roundTrip = (core: CoreSummary) => millis(Math.max(...Object.values(core.round_trips_ms)));
+  const diskFull = ({ disk }: CoreSummary) => {
+    if (!disk?.has_forecast) return disk ? "not known yet" : "–";
+    const days = disk.full_in_days;
+    return days === null ? "not at this rate" : days === 0 ? "today" : `in ${plural(days, "day")}`;
+  };
   const note =
     cores.length > 1
       ? "each shard has replicas on up to three cores, one of which is its leader"
@@ -52,6 +57,8 @@ export function Cores({ cores, shards }: ClusterState) {
           ["Longest round trip", roundTrip, "number wide-only"],
           ["Replicas", (core) => core.shards, "number"],
           ["Shard leaderships", (core) => core.leaderships, "number"],
+          ["Free disk space", ({ disk }) => (disk ? bytes(disk.free_bytes) : "–"), "number wide-only"],
+          ["Disk full", diskFull, "number"],
         ]}
       />
       <details>

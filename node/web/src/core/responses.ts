@@ -8,7 +8,9 @@ complete_ms: number | null, pending_shards: number, verified_ms: number | null, 
 
 export type ClusterSummary = { cluster: string, version: string, level: number, node: string, evaluator: string | null, well: boolean, warnings: Array<string>, cores: Array<CoreSummary>, shards: Array<ShardSummary>, backup: BackupSummary | null, };
 
-export type CoreSummary = { node: string, name: string, zone: string, address: string, shards: number, leaderships: number, leads_state: boolean, release: string, newest_level: number, round_trips_ms: { [key in string]: number }, leaving: string | null, problem: string | null, };
+export type CoreSummary = { node: string, name: string, zone: string, address: string, shards: number, leaderships: number, leads_state: boolean, release: string, newest_level: number, round_trips_ms: { [key in string]: number }, leaving: string | null, problem: string | null, disk: DiskSummary | null, };
+
+export type DiskSummary = { size_bytes: number, free_bytes: number, has_forecast: boolean, full_in_days: number | null, };
 
 export type EdgeSummary = { name: string, region: string, id: string, connected: boolean,
 /**

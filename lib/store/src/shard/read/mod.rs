@@ -2,6 +2,7 @@
 
 mod aggregates;
 pub(crate) mod cardinality;
+pub(crate) mod daily_bytes;
 pub(crate) mod delta_columns;
 mod dictionary;
 #[cfg(feature = "testing")]

@@ -1,0 +1,145 @@
+//! The forecast of the day on which a disk is full.
+//!
+//! It does not extrapolate the free space, which logs and compaction move up and down, and which
+//! says nothing about retention. It takes the size of each stored day, assumes that every coming
+//! day is like the mean of the last week, and lets each day expire when its retention says so. A
+//! store whose new days are as large as those that expire therefore never fills its disk.
+
+use std::collections::BTreeMap;
+
+use tributary_metadata::RetentionPolicy;
+use tributary_model::Duration;
+use tributary_proto::DAY_MS;
+use tributary_store::DayBytes;
+
+/// The number of finished days whose mean is assumed for each coming day. A week has weekdays and
+/// a weekend.
+const TYPICAL_DAYS: i64 = 7;
+/// How many days the forecast looks ahead.
+const HORIZON_DAYS: i64 = 3660;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Forecast {
+    /// The core has no finished day of data yet.
+    #[default]
+    Unknown,
+    /// Retention frees space in time, or the disk lasts for more than ten years.
+    Never,
+    /// The disk fills on the day that is this many days after today.
+    FullInDays(u32),
+}
+
+/// What a core stores of a tenant.
+pub(super) struct TenantData {
+    /// The effective policy.
+    pub(super) retention: RetentionPolicy,
+    /// The bytes of each day, by the days since 1970.
+    pub(super) days: BTreeMap<i64, DayBytes>,
+}
+
+/// By how many bytes the stored data changes on each day, from today on.
+struct Changes {
+    today: i64,
+    bytes: Vec<i128>,
+}
+
+/// Forecasts the day on which the stored data has grown by more than `available_bytes`.
+pub(super) fn forecast(tenants: &[TenantData], today: i64, available_bytes: u64) -> Forecast {
+    if tenants.iter().all(|tenant| tenant.days.range(..today).next().is_none()) {
+        return Forecast::Unknown;
+    }
+    let mut changes = Changes { today, bytes: vec![0; HORIZON_DAYS as usize] };
+    for tenant in tenants {
+        let RetentionPolicy { raw, hours, exemplars, samples, .. } = tenant.retention;
+        changes.add_kind(tenant, raw, |day| day.raw);
+        changes.add_kind(tenant, hours, |day| day.hours);
+        changes.add_kind(tenant, exemplars, |day| day.exemplars);
+        changes.add_kind(tenant, samples, |day| day.samples);
+        changes.add_minutes(tenant);
+    }
+    let mut growth_bytes = 0;
+    for (days, bytes) in (0..).zip(changes.bytes) {
+        growth_bytes += bytes;
+        if growth_bytes > i128::from(available_bytes) {
+            return Forecast::FullInDays(days);
+        }
+    }
+    Forecast::Never
+}
+
+impl Changes {
+    /// Adds a kind of data that is written on its own day.
+    fn add_kind(&mut self, tenant: &TenantData, retention: Duration, of: fn(&DayBytes) -> u64) {
+        let today = self.today;
+        let lifetime = lifetime_days(retention);
+        let typical = tenant.mean_before(today, lifetime - 1, of);
+        for (day, bytes) in tenant.days.range(..today) {
+            self.add(day + lifetime, -i128::from(of(bytes)));
+        }
+        let so_far = i128::from(tenant.days.get(&today).map_or(0, of));
+        let whole = so_far.max(typical);
+        self.add(today, whole - so_far);
+        self.add(today + lifetime, -whole);
+        self.add_coming_days(today + 1, lifetime, typical);
+    }
+
+    /// Adds the minutes, which are written when the full resolution of their day expires.
+    fn add_minutes(&mut self, tenant: &TenantData) {
+        let today = self.today;
+        let begin = lifetime_days(tenant.retention.raw);
+        let end = lifetime_days(tenant.retention.minutes);
+        for (day, bytes) in &tenant.days {
+            self.add(day + end, -i128::from(bytes.minutes));
+        }
+        if end <= begin {
+            return;
+        }
+        let first_raw = tenant.days.iter().find(|(_, bytes)| bytes.raw > 0);
+        let first_raw = first_raw.map_or(today, |(day, _)| *day).min(today);
+        let typical_raw = tenant.mean_before(today, begin - 1, |day| day.raw);
+        // Until there are minutes, assume that they save nothing, as for rarely used label sets.
+        let typical = match tenant.mean_before(first_raw, end - begin, |day| day.minutes) {
+            0 => typical_raw,
+            measured => measured.min(typical_raw),
+        };
+        self.add_coming_days(first_raw + begin, end - begin, typical);
+    }
+
+    /// Adds `bytes` on each day from `first` on. After `lifetime` days, as much expires each day.
+    fn add_coming_days(&mut self, first: i64, lifetime: i64, bytes: i128) {
+        for day in first..(first + lifetime).min(self.today + HORIZON_DAYS) {
+            self.add(day, bytes);
+        }
+    }
+
+    /// A change that is overdue happens today.
+    fn add(&mut self, day: i64, bytes: i128) {
+        if let Some(change) = self.bytes.get_mut((day - self.today).max(0) as usize) {
+            *change += bytes;
+        }
+    }
+}
+
+impl TenantData {
+    /// The mean bytes of the last days before `end`, of which at most `retained` still exist.
+    fn mean_before(&self, end: i64, retained: i64, of: fn(&DayBytes) -> u64) -> i128 {
+        let Some((oldest, _)) = self.days.range(..end).find(|(_, bytes)| of(bytes) > 0) else {
+            return 0;
+        };
+        // The data probably began in the middle of its oldest day.
+        let whole_days = end - oldest - 1;
+        let count = whole_days.min(retained).clamp(1, TYPICAL_DAYS);
+        let days = self.days.range(end - count..end);
+        days.map(|(_, bytes)| i128::from(of(bytes))).sum::<i128>() / i128::from(count)
+    }
+}
+
+/// The number of days on which a day's data is on disk. Data expires at midnight, once the end of
+/// its day is older than the retention.
+fn lifetime_days(retention: Duration) -> i64 {
+    retention.as_ms().div_ceil(DAY_MS as u64) as i64 + 1
+}
+
+#[cfg(test)]
+#[path = "forecast_test.rs"]
+mod tests;

@@ -1,0 +1,49 @@
+//! The disk space that is used by anything but stored days: logs, buffers, the files of a running
+//! compaction, and other programs.
+
+use std::collections::VecDeque;
+
+/// One day of measurements, at one a minute.
+const MAX_MEASUREMENTS: usize = 1440;
+
+/// The overhead rises and falls like the teeth of a saw. Its median over a day does not.
+#[derive(Default)]
+pub(super) struct Overhead {
+    measured_bytes: VecDeque<u64>,
+}
+
+impl Overhead {
+    /// Adds a measurement, and returns the usual overhead in bytes.
+    pub(super) fn add(&mut self, bytes: u64) -> u64 {
+        if self.measured_bytes.len() == MAX_MEASUREMENTS {
+            self.measured_bytes.pop_front();
+        }
+        self.measured_bytes.push_back(bytes);
+        let mut sorted = Vec::from_iter(self.measured_bytes.iter().copied());
+        sorted.sort_unstable();
+        sorted[sorted.len() / 2]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_saw_tooth_with_spikes_does_not_move_the_usual_overhead() {
+        let mut overhead = Overhead::default();
+        for minute in 0..3 * 1440 {
+            let compaction = if minute % 1440 < 30 { 50_000 } else { 0 };
+            let usual = overhead.add(1000 + minute % 240 + compaction);
+            assert!(minute < 1440 || (1115..1130).contains(&usual), "minute {minute}: {usual}");
+        }
+    }
+
+    #[test]
+    fn a_lasting_change_counts_after_half_a_day() {
+        let mut overhead = Overhead::default();
+        let measured = [[1000; 1440], [5000; 1440]].concat();
+        let usual = Vec::from_iter(measured.into_iter().map(|bytes| overhead.add(bytes)));
+        assert_eq!([usual[1440 + 700], usual[1440 + 740]], [1000, 5000]);
+    }
+}
