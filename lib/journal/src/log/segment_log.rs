@@ -23,6 +23,8 @@ pub struct SegmentLog {
     /// Whether the last segment may get further batches.
     is_open: bool,
     unconfirmed: Option<UnconfirmedWrite>,
+    /// Whether the last batch has failed. Only the first of a series of failures is logged.
+    is_failing: bool,
 }
 
 /// A write that was not confirmed as durable: all bytes of `file` from `len` on must be truncated.
@@ -58,6 +60,7 @@ impl SegmentLog {
             next: opened.recovered.next,
             is_open: opened.is_contiguous,
             unconfirmed: None,
+            is_failing: false,
         };
         if !opened.is_contiguous {
             // Begin a new segment. Its first index records that the lost records existed, and
@@ -241,7 +244,8 @@ impl SegmentLog {
         }
         if let Err(error) = written {
             // A batch without records is that of `trim`, whose caller reports the error.
-            if !records.is_empty() {
+            if !records.is_empty() && !self.is_failing {
+                self.is_failing = true;
                 warn!(path = target.path, %error, records = records.len(), "could not write a batch");
             }
             // If this fails, it is repeated before the next write. The error returned here is that
@@ -252,6 +256,7 @@ impl SegmentLog {
             return Err(error.into());
         }
         self.unconfirmed = None;
+        self.is_failing = false;
         self.note_durable(target, records, end);
         Ok(encoded)
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
-use tracing::warn;
+use tracing::{debug, warn};
 use tributary_proto::{Histogram, Shutdown};
 
 use super::handle::StreamRequest;
@@ -143,7 +143,8 @@ impl StreamsService {
         self.write_seconds.observe_seconds(began.elapsed());
         let has_failed = written.is_err();
         let answers = written.unwrap_or_else(|error| {
-            warn!(%error, ops = ops.len(), "could not write a batch of operations");
+            // The callers get the error, and the segment log reports the first of a series.
+            debug!(%error, ops = ops.len(), "could not write a batch of operations");
             vec![Err(error); ops.len()]
         });
         let mut lazy = Vec::new();
