@@ -15,8 +15,10 @@ use tributary_proto::SystemClock;
 use super::joining::Joining;
 use super::options::Options;
 
-/// The disk space that an edge sets aside, in bytes. A core keeps a part of its disk free instead.
+/// The disk space that an edge sets aside, in bytes.
 const EDGE_RESERVE_BYTES: u64 = 16 << 20;
+/// The same for the built-in edge of a core, which stops before it fills the disk.
+const BUILT_IN_EDGE_RESERVE_BYTES: u64 = 4 << 20;
 
 /// A data folder that is locked for this process.
 pub(crate) struct DataFolder {
@@ -31,7 +33,7 @@ impl DataFolder {
         let disk = open_disk(options)?;
         let path = options.data.clone();
         let lock = DataDir::take(&*disk).await.with_context(|| cannot_open(&path))?;
-        Ok(DataFolder { disk, reserve_bytes: 0, path, _lock: lock })
+        Ok(DataFolder { disk, reserve_bytes: BUILT_IN_EDGE_RESERVE_BYTES, path, _lock: lock })
     }
 
     pub(crate) async fn open_for_edge(options: &Options) -> Result<Self> {

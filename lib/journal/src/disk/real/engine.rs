@@ -1,5 +1,7 @@
 //! The RocksDB options of all databases on this disk, and the resources that they share.
 
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
@@ -19,6 +21,8 @@ pub(super) struct Engine {
     buffers: WriteBufferManager,
     /// All databases that were opened. Some may be closed by now.
     databases: Mutex<Vec<Weak<DB>>>,
+    /// RocksDB takes no lock for a read-only database, whose files a second one could delete.
+    read_only: Mutex<BTreeMap<PathBuf, Weak<DB>>>,
 }
 
 impl Engine {
@@ -38,6 +42,7 @@ impl Engine {
             cache,
             buffers,
             databases: Mutex::default(),
+            read_only: Mutex::default(),
         })
     }
 
@@ -45,6 +50,14 @@ impl Engine {
         let mut databases = self.databases.lock();
         databases.retain(|db| db.strong_count() > 0);
         databases.push(Arc::downgrade(db));
+    }
+
+    pub(super) fn opened_read_only(&self, folder: &Path, db: &Arc<DB>) {
+        self.read_only.lock().insert(folder.to_owned(), Arc::downgrade(db));
+    }
+
+    pub(super) fn is_open_read_only(&self, folder: &Path) -> bool {
+        self.read_only.lock().get(folder).is_some_and(|db| db.strong_count() > 0)
     }
 
     /// The databases that are open.

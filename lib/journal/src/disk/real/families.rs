@@ -6,6 +6,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{ColumnFamilyDescriptor, CompactOptions, DB, DEFAULT_COLUMN_FAMILY_NAME};
+use tracing::warn;
 
 use super::engine::Engine;
 use super::open_snapshots::{OpenSnapshots, key_before};
@@ -37,20 +38,34 @@ pub(super) fn open(
         reads: engine.reads.clone(),
     };
     manifest::cut_torn_end(dir, full)?;
+    if engine.is_open_read_only(full) {
+        let reason = "queries still use the read-only database";
+        return Err(DiskError::new(ErrorKind::Locked, dir, "open families", reason));
+    }
     // RocksDB always opens the default family. Without options here it would get larger buffers.
-    let families = [DEFAULT_COLUMN_FAMILY_NAME].iter().chain(names);
-    let families = families.map(|name| ColumnFamilyDescriptor::new(*name, engine.family()));
-    let db =
-        DB::open_cf_descriptors(&engine.database(dir), full, families).map_err(
-            |error| match info.error("open families", &error) {
-                // The folder exists, so CURRENT or MANIFEST names a missing file.
-                error if error.reason.contains("No such file") => {
-                    DiskError { kind: ErrorKind::Corrupt, ..error }
-                }
-                error => error,
-            },
-        )?;
-    let db = Arc::new(db);
+    let families = || {
+        let all = [DEFAULT_COLUMN_FAMILY_NAME].iter().chain(names);
+        all.map(|name| ColumnFamilyDescriptor::new(*name, engine.family()))
+    };
+    let options = engine.database(dir);
+    let opened = DB::open_cf_descriptors(&options, full, families());
+    let db = match opened.map_err(|error| info.error("open families", &error)) {
+        Ok(db) => Arc::new(db),
+        // Opening for writes needs space for a new manifest. The first write to a read-only
+        // database fails like any other, after which its owner opens it again.
+        Err(error) if error.kind == ErrorKind::Full => {
+            let opened = DB::open_cf_descriptors_read_only(&options, full, families(), false);
+            let db = Arc::new(opened.map_err(|_| error)?);
+            warn!(dir, "the disk is full, so the database is read-only until there is space");
+            engine.opened_read_only(full, &db);
+            db
+        }
+        // The folder exists, so CURRENT or MANIFEST names a missing file.
+        Err(error) if error.reason.contains("No such file") => {
+            return Err(DiskError { kind: ErrorKind::Corrupt, ..error });
+        }
+        Err(error) => return Err(error),
+    };
     engine.opened(&db);
     Ok(RealColumnFamilies { db, info: Arc::new(info), root: Arc::clone(root) })
 }

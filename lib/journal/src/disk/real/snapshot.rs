@@ -187,7 +187,10 @@ impl DatabaseInfo {
     }
 
     pub(super) fn error(&self, doing: &'static str, error: &rocksdb::Error) -> DiskError {
-        let reason = error.to_string();
+        let mut reason = error.to_string();
+        if reason.contains("read only mode") {
+            reason = "the database is read-only, since the disk was full when it was opened".into();
+        }
         let kind = match error.kind() {
             rocksdb::ErrorKind::Corruption => ErrorKind::Corrupt,
             _ if reason.contains("No space left") => ErrorKind::Full,
