@@ -15,6 +15,7 @@
 //! that a crash takes from it are free, and the next start writes them again (decision 0078).
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use tokio::sync::Mutex;
@@ -36,6 +37,8 @@ pub(crate) struct DiskReserve {
     /// The bytes that the file repeats. A file system cannot compress them. A write borrows this
     /// much beyond its own size, for headers and partly used blocks.
     filler: Bytes,
+    /// Set while the rest of the disk belongs to the shards of the same core.
+    is_declared_full: Arc<AtomicBool>,
     metrics: Arc<EdgeMetrics>,
 }
 
@@ -61,6 +64,7 @@ impl DiskReserve {
         files: &dyn Files,
         dir: &str,
         size_bytes: u64,
+        is_declared_full: Arc<AtomicBool>,
         metrics: Arc<EdgeMetrics>,
     ) -> disk::Result<Self> {
         if size_bytes == 0 {
@@ -70,11 +74,23 @@ impl DiskReserve {
         let file = Some(Mutex::new(files.open(&path).await?));
         let words = (size_bytes / 64).div_ceil(8);
         let filler = (0..words).flat_map(|word| xxh3_64(&word.to_le_bytes()).to_le_bytes());
-        Ok(DiskReserve { file, path, size_bytes, filler: filler.collect(), metrics })
+        Ok(DiskReserve {
+            file,
+            path,
+            size_bytes,
+            filler: filler.collect(),
+            is_declared_full,
+            metrics,
+        })
     }
 
     pub(crate) fn is_disk_full(&self) -> bool {
         self.metrics.disk_full.get() > 0
+    }
+
+    /// Whether [`Self::restore`] may find that the state has changed.
+    pub(crate) fn needs_check(&self) -> bool {
+        self.is_disk_full() || self.is_declared_full.load(Ordering::Relaxed)
     }
 
     /// Runs a write of about `bytes`, with space from the reserve if the disk is known to be full.
@@ -109,7 +125,8 @@ impl DiskReserve {
         let file = file.lock().await;
         let grown = self.grow(&**file, self.size_bytes + self.size_bytes / 4).await;
         let shortened = file.truncate(file.len().min(self.size_bytes)).await;
-        self.set_disk_full(grown.and(shortened).is_err());
+        let is_declared_full = self.is_declared_full.load(Ordering::Relaxed);
+        self.set_disk_full(is_declared_full || grown.and(shortened).is_err());
     }
 
     async fn lend(&self, file: &dyn File, purpose: Purpose, bytes: u64) -> disk::Result<()> {

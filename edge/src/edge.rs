@@ -212,8 +212,13 @@ impl Edge {
             let log_options = log::Options { segment_bytes: options.segment_bytes };
             let dir = format!("{}/journal", options.dir);
             let (mut log, recovered) = SegmentLog::open(files.clone(), dir, log_options).await?;
-            let reserve =
-                DiskReserve::open(&*files, &options.dir, options.reserve_bytes, metrics.clone());
+            let reserve = DiskReserve::open(
+                &*files,
+                &options.dir,
+                options.reserve_bytes,
+                options.is_disk_full.clone(),
+                metrics.clone(),
+            );
             let reserve = Arc::new(reserve.await?);
             let dir = format!("{}/outbox", options.dir);
             let (outbox_service, outbox) =

@@ -1,6 +1,7 @@
 //! The settings of an edge.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use tributary_access::Access;
@@ -28,6 +29,9 @@ pub struct Options {
     /// Disk space that is set aside for the writes that free space on a full disk, in bytes. It
     /// has to hold several batches. With zero, the edge waits until others free space.
     pub reserve_bytes: u64,
+    /// While this is set, an edge with a reserve treats its disk as full. A core sets it to keep
+    /// the last free space for its shards.
+    pub is_disk_full: Arc<AtomicBool>,
     /// Size of a segment of the journal and of the fingerprint log, in bytes. The journal enlarges
     /// its segments if there are many groups, since each segment defines them again.
     pub segment_bytes: u64,
@@ -65,6 +69,7 @@ impl Default for Options {
             journal_limit_bytes: 1 << 30,
             outbox_limit_bytes: 10 << 30,
             reserve_bytes: 0,
+            is_disk_full: Arc::default(),
             segment_bytes: 8 << 20,
             batch_bytes: 8 << 20,
             queue_bytes: 64 << 20,

@@ -462,7 +462,8 @@ mod tests {
         let disk = MemoryDisk::new();
         disk.create_dir("edge").await.unwrap();
         let metrics = Arc::new(EdgeMetrics::default());
-        let reserve = DiskReserve::open(&disk, "edge", 64 << 10, metrics.clone()).await;
+        let reserve =
+            DiskReserve::open(&disk, "edge", 64 << 10, Arc::default(), metrics.clone()).await;
         let reserve = Arc::new(reserve.unwrap());
         reserve.restore().await;
         let opened =

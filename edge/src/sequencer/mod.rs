@@ -396,9 +396,10 @@ impl Sequencer {
         self.observe();
     }
 
-    /// Accepts requests again if the disk was full and has space now.
+    /// Accepts requests again if the disk was full and has space now, and rejects them if the core
+    /// has declared it full.
     async fn restore_reserve(&mut self) {
-        if !self.reserve.is_disk_full() {
+        if !self.reserve.needs_check() {
             return;
         }
         self.reserve.restore().await;

@@ -12,6 +12,7 @@ use tributary_journal::DataDir;
 use tributary_journal::disk::real::RealDisk;
 use tributary_proto::SystemClock;
 
+use super::disk_space::DiskMeter;
 use super::joining::Joining;
 use super::options::Options;
 
@@ -24,6 +25,7 @@ const BUILT_IN_EDGE_RESERVE_BYTES: u64 = 4 << 20;
 pub(crate) struct DataFolder {
     pub(crate) disk: Arc<RealDisk>,
     pub(super) reserve_bytes: u64,
+    pub(super) meter: DiskMeter,
     path: PathBuf,
     _lock: DataDir,
 }
@@ -33,14 +35,22 @@ impl DataFolder {
         let disk = open_disk(options)?;
         let path = options.data.clone();
         let lock = DataDir::take(&*disk).await.with_context(|| cannot_open(&path))?;
-        Ok(DataFolder { disk, reserve_bytes: BUILT_IN_EDGE_RESERVE_BYTES, path, _lock: lock })
+        let meter = DiskMeter::of_core(path.clone());
+        Ok(DataFolder {
+            disk,
+            reserve_bytes: BUILT_IN_EDGE_RESERVE_BYTES,
+            meter,
+            path,
+            _lock: lock,
+        })
     }
 
     pub(crate) async fn open_for_edge(options: &Options) -> Result<Self> {
         let disk = open_disk(options)?;
         let path = options.data.clone();
         let lock = DataDir::take_files(&*disk).await.with_context(|| cannot_open(&path))?;
-        Ok(DataFolder { disk, reserve_bytes: EDGE_RESERVE_BYTES, path, _lock: lock })
+        let meter = DiskMeter::of_edge(path.clone());
+        Ok(DataFolder { disk, reserve_bytes: EDGE_RESERVE_BYTES, meter, path, _lock: lock })
     }
 
     /// Reads the node's identity, or gets one at the first start. Only the owner can read the

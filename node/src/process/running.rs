@@ -64,7 +64,7 @@ impl Process {
         let mut stages = Stages::default();
         let endpoints =
             Endpoints::new(&config.listen, ports, identity, clock.clone(), &mut stages.input)?;
-        let disk_space = disk_space::watch(options.data.clone(), &mut stages.input);
+        let disk_space = folder.meter.watch(&mut stages.input);
         let edges = LocalEdges::new(watch_pods(&config.kubernetes, &health, &mut stages.input)?);
         let registry = Registry::default();
         let process = Process {
@@ -156,6 +156,7 @@ impl Process {
             access: self.access(),
             pods: self.edges.pods(),
             reserve_bytes: self.folder.reserve_bytes,
+            is_disk_full: self.folder.meter.is_full.clone(),
             ..crate::options::edge(&self.options.config.edge, dir, labels)
         }
     }

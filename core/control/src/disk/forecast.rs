@@ -15,6 +15,8 @@ use tributary_store::DayBytes;
 /// The number of finished days whose mean is assumed for each coming day. A week has weekdays and
 /// a weekend.
 const TYPICAL_DAYS: i64 = 7;
+/// The first days do not count while they are this many times smaller than a recent one.
+const STRAY_RATIO: u64 = 100;
 /// How many days the forecast looks ahead.
 const HORIZON_DAYS: i64 = 3660;
 
@@ -45,7 +47,8 @@ struct Changes {
 
 /// Forecasts the day on which the stored data has grown by more than `available_bytes`.
 pub(super) fn forecast(tenants: &[TenantData], today: i64, available_bytes: u64) -> Forecast {
-    if tenants.iter().all(|tenant| tenant.days.range(..today).next().is_none()) {
+    let all = |day: &DayBytes| day.raw + day.minutes + day.hours + day.exemplars + day.samples;
+    if tenants.iter().all(|tenant| tenant.first_day_before(today, all).is_none()) {
         return Forecast::Unknown;
     }
     let mut changes = Changes { today, bytes: vec![0; HORIZON_DAYS as usize] };
@@ -121,11 +124,16 @@ impl Changes {
 }
 
 impl TenantData {
+    /// The first day of the data, if that is before `end`. A few late spans do not make a day.
+    fn first_day_before(&self, end: i64, of: fn(&DayBytes) -> u64) -> Option<i64> {
+        let recent = self.days.range(end - TYPICAL_DAYS..=end);
+        let least = recent.map(|(_, bytes)| of(bytes)).max().unwrap_or(0) / STRAY_RATIO;
+        self.days.range(..end).find(|(_, bytes)| of(bytes) > least).map(|(day, _)| *day)
+    }
+
     /// The mean bytes of the last days before `end`, of which at most `retained` still exist.
     fn mean_before(&self, end: i64, retained: i64, of: fn(&DayBytes) -> u64) -> i128 {
-        let Some((oldest, _)) = self.days.range(..end).find(|(_, bytes)| of(bytes) > 0) else {
-            return 0;
-        };
+        let Some(oldest) = self.first_day_before(end, of) else { return 0 };
         // The data probably began in the middle of its oldest day.
         let whole_days = end - oldest - 1;
         let count = whole_days.min(retained).clamp(1, TYPICAL_DAYS);

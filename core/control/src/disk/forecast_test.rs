@@ -27,6 +27,15 @@ fn there_is_no_forecast_before_the_first_day_has_ended() {
 }
 
 #[test]
+fn a_few_late_spans_do_not_make_a_store_older() {
+    let mut new = tenant(1, |_| samples(1));
+    new.days.insert(TODAY, samples(7000));
+    assert_eq!(forecast(&[new], TODAY, 1), Forecast::Unknown);
+    let second_day = [tenant(20, |age| samples(if age == 1 { 7000 } else { 1 }))];
+    assert_eq!(forecast(&second_day, TODAY, 20_000), Forecast::FullInDays(2));
+}
+
+#[test]
 fn a_store_in_its_steady_state_needs_space_only_for_the_rest_of_today() {
     let steady = [tenant(400, span_metrics)];
     assert_eq!(forecast(&steady, TODAY, 550), Forecast::Never);

@@ -6,29 +6,101 @@
 //!                below half of it:    the built-in edge rejects requests
 //!                the rest             is for retention, deletes, compaction and restarts
 //! ```
+//!
+//! Other programs do not respect the margin. So a core whose disk is getting tight also keeps a
+//! file, its *reserve*, which it deletes when nothing else is free (decision 0083).
 
 /// A twentieth of a disk is kept free, but no more than this many bytes.
 const MAX_MARGIN_BYTES: u64 = 2 << 30;
+/// The reserve takes a sixteenth of a disk, but no more than this many bytes.
+const MAX_RESERVE_BYTES: u64 = 64 << 20;
+/// A disk with more free bytes than this gets no reserve yet.
+const TIGHT_BYTES: u64 = 4 * MAX_MARGIN_BYTES;
+/// With fewer free bytes than this, a checkpoint may fail.
+const EXHAUSTED_BYTES: u64 = 32 << 20;
 
 /// The size of a file system, and how much of it the process may still use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskSpace {
     pub free_bytes: u64,
     pub size_bytes: u64,
+    /// The size of the file with the core's reserve.
+    pub reserved_bytes: u64,
 }
 
 impl DiskSpace {
     /// Whether the core asks for no more batches.
     pub fn is_nearly_full(self) -> bool {
-        self.free_bytes < self.margin_bytes()
+        self.usable_bytes() < self.margin_bytes()
     }
 
     /// Whether the built-in edge has to stop buffering what the shards refuse.
     pub fn is_full(self) -> bool {
-        self.free_bytes < self.margin_bytes() / 2
+        self.usable_bytes() < self.margin_bytes() / 2
+    }
+
+    /// The size that the file with the reserve should have now.
+    pub fn wanted_reserve_bytes(self) -> u64 {
+        if self.free_bytes < EXHAUSTED_BYTES.min(self.margin_bytes() / 4) {
+            0
+        } else if self.free_bytes < TIGHT_BYTES && !self.is_full() {
+            self.whole_reserve_bytes()
+        } else {
+            self.reserved_bytes
+        }
+    }
+
+    /// The free space that would be left beside a whole reserve. Deleting the reserve therefore
+    /// lets no batches in.
+    fn usable_bytes(self) -> u64 {
+        (self.free_bytes + self.reserved_bytes).saturating_sub(self.whole_reserve_bytes())
+    }
+
+    fn whole_reserve_bytes(self) -> u64 {
+        MAX_RESERVE_BYTES.min(self.size_bytes / 16)
     }
 
     pub(super) fn margin_bytes(self) -> u64 {
         MAX_MARGIN_BYTES.min(self.size_bytes / 20)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    /// A disk of 100 GiB, whose margin is 2 GiB.
+    fn disk(free_mib: u64, reserved_mib: u64) -> DiskSpace {
+        DiskSpace {
+            free_bytes: free_mib * MIB,
+            size_bytes: 102_400 * MIB,
+            reserved_bytes: reserved_mib * MIB,
+        }
+    }
+
+    #[test]
+    fn shards_stop_before_the_built_in_edge() {
+        let state = |free_mib| (disk(free_mib, 64).is_nearly_full(), disk(free_mib, 64).is_full());
+        assert_eq!([2048, 2047, 1023].map(state), [(false, false), (true, false), (true, true)]);
+    }
+
+    #[test]
+    fn the_reserve_is_made_on_a_tight_disk_and_given_up_on_an_exhausted_one() {
+        let wanted_mib = |free, reserved| disk(free, reserved).wanted_reserve_bytes() / MIB;
+        assert_eq!(wanted_mib(50_000, 0), 0);
+        assert_eq!(wanted_mib(8000, 0), 64);
+        assert_eq!(wanted_mib(32, 64), 64);
+        assert_eq!(wanted_mib(31, 64), 0);
+        assert_eq!(wanted_mib(64, 0), 0, "its space is for the writes that free more");
+        assert_eq!(wanted_mib(1100, 0), 64);
+    }
+
+    #[test]
+    fn a_small_disk_stays_full_after_it_has_given_up_its_reserve() {
+        let released = DiskSpace { free_bytes: 10 * MIB, size_bytes: 160 * MIB, reserved_bytes: 0 };
+        assert!(released.is_nearly_full() && released.is_full());
+        assert_eq!(released.wanted_reserve_bytes(), 0);
     }
 }

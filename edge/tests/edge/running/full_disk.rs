@@ -1,6 +1,7 @@
 //! An edge whose disk is full starts, sends what it has, and then accepts requests again.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rand::rngs::StdRng;
@@ -70,6 +71,20 @@ async fn a_failing_journal_is_reported_until_it_takes_a_request() {
     disk.set_capacity(None);
     world.send("first").await.expect("there is space");
     assert_eq!(world.metrics().journal_error.get(), None);
+    world.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_built_in_edge_rejects_requests_while_its_core_declares_the_disk_full() {
+    let options = options();
+    let is_disk_full = options.is_disk_full.clone();
+    let world = World::start_on(Arc::new(MemoryDisk::new()), options, Duration::ZERO).await;
+    is_disk_full.store(true, Ordering::Relaxed);
+    sleep(FLUSHED).await;
+    assert!(world.send("first").await.expect_err("the disk counts as full").is_retryable());
+    is_disk_full.store(false, Ordering::Relaxed);
+    sleep(FLUSHED).await;
+    world.send("first").await.expect("there is space");
     world.end().await;
 }
 
