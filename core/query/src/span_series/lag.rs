@@ -1,8 +1,8 @@
 //! Computes up to which time an answer is complete, and which edges are lagging.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use tributary_proto::ProducerId;
+use tributary_proto::{EdgeId, ProducerId};
 use tributary_store::Completeness;
 
 use super::Options;
@@ -22,10 +22,16 @@ impl Lag {
         requested_to: TimeMs,
         Options { is_awaited, edge_name, .. }: &Options,
     ) -> Self {
+        let shards = Vec::from_iter(shards);
+        // All shards list about the same edges, so the membership is asked only once about each.
+        let live = shards.iter().flat_map(|shard| shard.live.iter());
+        let mut not_awaited = BTreeSet::from_iter(live.map(|(producer, _)| producer.edge));
+        not_awaited.retain(|edge| !is_awaited(*edge));
+        let is_awaited = |edge: EdgeId| !not_awaited.contains(&edge);
         let mut lag = Lag { complete_to: Some(TimeMs::MAX), ..Lag::default() };
         let mut behind = BTreeMap::<ProducerId, TimeMs>::new();
         for completeness in shards {
-            lag.complete_to = match (lag.complete_to, completeness.of_awaited(&**is_awaited)) {
+            lag.complete_to = match (lag.complete_to, completeness.of_awaited(is_awaited)) {
                 (Some(mine), Some(theirs)) => Some(mine.min(theirs)),
                 _ => None,
             };
