@@ -138,11 +138,22 @@ async fn aggregation_of_stored_samples_is_one_read_with_the_samples_of_all_cores
         }
     }
     world.ship(1, content, T + 60_000).await;
-    let others = HalfElsewhere::new(&source, None);
-    others.asked.store(1, Ordering::Relaxed);
     let query = "sum by (job) (changes(up[1m]))";
-    let report = report(&source.with_others(others), query).await;
+    let report = report(&HalfElsewhere::without_losses(&source), query).await;
     let [read] = &report.reads[..] else { panic!("{report:?}") };
     assert_eq!(read.selector, format!("stored samples of {query}"));
     assert_eq!((read.counts.samples, read.other_cores.len()), (60, 2));
+}
+
+#[tokio::test]
+async fn count_of_counters_reads_none_of_their_earlier_windows() {
+    let mut world = World::new().await;
+    let spans = [(T - 7 * 3_600_000, 1), (T + 10_000, 1)];
+    world.ship(1, World::spans("default", "a", &Layout::default(), &spans), T + 60_000).await;
+    let clock = Arc::new(ManualClock::at_ms(T + 90_000));
+    let source = SpanSeries::new(world.store.clone(), Options::default(), clock);
+    for (operator, windows) in [("count", 1), ("sum", 2)] {
+        let report = report(&source, &format!("{operator}({CALLS})")).await;
+        assert_eq!(read_of_spans(&report).counts.windows, windows, "{operator}");
+    }
 }

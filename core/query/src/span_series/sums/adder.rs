@@ -35,6 +35,8 @@ pub(super) type TakeOutput<'a> = &'a mut (dyn FnMut(usize, &OutputSums, &mut Tab
 
 pub(super) struct Adder<'a> {
     table: Table,
+    /// See [`Table::only_counts`].
+    only_counts: bool,
     outputs: Vec<OutputSums>,
     /// For each output, the number of its groups that have not been added yet.
     groups_left: Vec<usize>,
@@ -104,6 +106,7 @@ impl<'a> Adder<'a> {
             found: Vec::new(),
             hidden: Vec::new(),
             converted: Vec::new(),
+            only_counts: table.only_counts(),
             table,
         }
     }
@@ -232,7 +235,9 @@ impl WindowVisitor for Adder<'_> {
         if delta.count > 0 {
             self.stretches.add(layout.window_ms().into(), first.0, last.0);
         }
-        self.add(layout, last.0, delta);
+        if !self.only_counts {
+            self.add(layout, last.0, delta);
+        }
     }
 
     fn hidden(&mut self, layout: &Arc<Layout>, end: WindowEnd, delta: &Delta) {

@@ -253,12 +253,15 @@ impl Job {
 
     fn windows(&self, range: TimeRange) -> WindowRequest<'_> {
         let table = &self.table;
+        let has_sums =
+            table.columns.iter().any(|metric| matches!(metric, Metric::Sum | Metric::Total));
+        let has_buckets = table.has_fine_buckets() || table.has_classic_buckets();
         WindowRequest {
             range,
-            sums: table.columns.iter().any(|metric| matches!(metric, Metric::Sum | Metric::Total)),
-            buckets: table.has_fine_buckets() || table.has_classic_buckets(),
+            sums: has_sums && !table.only_counts(),
+            buckets: has_buckets && !table.only_counts(),
             values_after_ms: self.needed.values_after_ms,
-            counters: table.request.aggregate.function.is_latest(),
+            counters: table.needs_counters(),
             cuts_ms: Some(&self.needed.cuts_ms),
         }
     }

@@ -60,11 +60,22 @@ impl Table {
         }
     }
 
+    /// Whether the request is a `count`, for which it only matters when groups have samples.
+    pub(super) fn only_counts(&self) -> bool {
+        let aggregation = self.request.aggregate.aggregation.as_ref();
+        !self.has_fine_buckets() && aggregation.is_some_and(|by| by.op == AggregateOp::Count)
+    }
+
+    /// Whether the values of counters are needed, which include all their earlier windows.
+    pub(super) fn needs_counters(&self) -> bool {
+        self.request.aggregate.function.is_latest() && !self.only_counts()
+    }
+
     /// Whether each group's sums are computed alone before they are added to its output. That is
     /// needed for `min` and `max`, and for counters, which add to their output only where they have
     /// samples.
     pub(super) fn sums_groups_alone(&self) -> bool {
-        self.extreme().is_some() || self.request.aggregate.function.is_latest()
+        self.extreme().is_some() || self.needs_counters()
     }
 
     /// The most groups that are read without yielding, besides the store's own limit.
