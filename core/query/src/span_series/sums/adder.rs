@@ -58,6 +58,8 @@ pub(super) struct Adder<'a> {
     stretches: Stretches,
     /// The memory for the stretches of a group.
     found: Vec<Stretch>,
+    /// The memory for the steps at which a group has a value.
+    found_steps: Vec<Range<usize>>,
     /// The current group's deleted windows.
     hidden: Vec<(Arc<Layout>, TimeMs, Delta)>,
     /// The buckets of a delta whose layout has other bounds. Its memory is reused.
@@ -104,6 +106,7 @@ impl<'a> Adder<'a> {
             steps: 0..0,
             stretches: Stretches::new(reading.idle_ms, reading.complete_to, table.request.cutoffs),
             found: Vec::new(),
+            found_steps: Vec::new(),
             hidden: Vec::new(),
             converted: Vec::new(),
             only_counts: table.only_counts(),
@@ -173,7 +176,8 @@ impl<'a> Adder<'a> {
 
     /// The steps at which the current group has a value, in ascending order.
     fn steps_with_samples(&mut self, stretches: &[Stretch]) -> Vec<Range<usize>> {
-        let mut all = Vec::new();
+        let mut all = std::mem::take(&mut self.found_steps);
+        all.clear();
         for stretch in stretches {
             let ranges = self.table.ranges(stretch.boundaries.window_ms);
             let known = all.len();
@@ -271,6 +275,7 @@ impl WindowVisitor for Adder<'_> {
         {
             self.add_single(&single, &steps);
         }
+        self.found_steps = steps;
         self.groups_left[self.output] -= 1;
         if self.groups_left[self.output] == 0 {
             let sums = std::mem::take(&mut self.outputs[self.output]);

@@ -64,6 +64,9 @@ impl Members {
         let requested = RequestedSeries::of(&request.aggregate.matchers, &request.reading.naming);
         let touched = touched_services(request, periods);
         let search = Search::new(request, &requested, periods, touched.as_ref());
+        let named = request.keeps_name().then(|| request.metric());
+        let mut index =
+            OutputIndex::new(&request.reading.naming, &requested, request.grouping(), named);
         for first in searched.clone().step_by(SHARDS_AT_ONCE) {
             let views = &views[first..searched.end.min(first + SHARDS_AT_ONCE)];
             if request.target == Target::OtlpDeltas {
@@ -71,7 +74,7 @@ impl Members {
                 found.add_counters(&search, first, counters.map_err(store_error)?);
             } else {
                 let groups = try_join_all(views.iter().map(|view| search.groups(view))).await;
-                found.add_groups(&search, first, groups.map_err(store_error)?);
+                found.add_groups(&search, first, groups.map_err(store_error)?, &mut index);
             }
         }
         Ok(found)
@@ -100,11 +103,8 @@ impl Members {
         search: &Search<'_>,
         first: usize,
         all: Vec<Vec<(GroupId, Arc<Group>)>>,
+        index: &mut OutputIndex<'_>,
     ) {
-        let request = search.request;
-        let named = request.keeps_name().then(|| request.metric());
-        let naming = &request.reading.naming;
-        let mut index = OutputIndex::new(naming, search.requested, request.grouping(), named);
         for (view, groups) in (first..).zip(all) {
             for (id, group) in groups {
                 let periods = search.periods_of(&group);
