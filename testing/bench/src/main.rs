@@ -3,6 +3,8 @@
 //! - `tributary-bench series`: writes remote-write requests to its standard output, each preceded
 //!   by its length as four bytes, the most significant first; then a length of 0 and one line of
 //!   JSON on what was in them.
+//! - `tributary-bench machines`: writes the scrapes of many machines in the same form, without the
+//!   JSON.
 //! - `tributary-bench company`: generates the traffic of a company, for an edge or for a peer.
 
 use std::io::{BufWriter, Write};
@@ -11,7 +13,7 @@ use std::process::ExitCode;
 use clap::{Args, Parser, Subcommand};
 use tributary_bench::company::{self, Company, SendOptions, Traffic};
 use tributary_bench::load::{Options, prepare};
-use tributary_bench::series::{self, Requests};
+use tributary_bench::series::{self, Fleet, Requests, Scrapes};
 
 #[derive(Parser)]
 #[command(name = "tributary-bench", version, about = "Load for OTLP receivers and for stores")]
@@ -26,6 +28,8 @@ enum Command {
     Load(Box<Options>),
     /// Writes what a store of span metrics gets as Prometheus remote-write requests
     Series(SeriesOptions),
+    /// Writes the metrics of many machines as Prometheus remote-write requests
+    Machines(Fleet),
     /// Generates the traffic of a company with many services
     Company {
         #[command(flatten)]
@@ -37,11 +41,11 @@ enum Command {
 
 #[derive(Subcommand)]
 enum CompanyForm {
-    /// Sends its spans over OTLP/HTTP until SIGTERM: those of the past, then those of the present
+    /// Sends its spans over OTLP/HTTP until SIGTERM or --until: those of the past, then those of the present
     Spans(SendOptions),
-    /// Writes its calls as counters, for VictoriaMetrics's /api/v1/import
+    /// Writes its span metrics as counters, for VictoriaMetrics's /api/v1/import
     Counters {
-        /// The second in which the company's first spans ended
+        /// The first second whose spans are counted
         #[arg(long)]
         origin: u32,
         #[command(flatten)]
@@ -74,6 +78,10 @@ fn main() -> anyhow::Result<ExitCode> {
     match Arguments::parse().command {
         Command::Load(options) => load(*options),
         Command::Series(options) => series(&options),
+        Command::Machines(fleet) => {
+            write_requests(Scrapes::of(fleet), &mut std::io::stdout().lock())?;
+            Ok(ExitCode::SUCCESS)
+        }
         Command::Company { company, form } => generate_company(&Traffic::new(company), form),
     }
 }
@@ -100,14 +108,23 @@ fn series(options: &SeriesOptions) -> anyhow::Result<ExitCode> {
     options.shape.check()?;
     let mut out = BufWriter::new(std::io::stdout().lock());
     let mut requests = Requests::of(&options.shape, options.windows);
-    for request in requests.by_ref() {
-        out.write_all(&u32::try_from(request.len())?.to_be_bytes())?;
-        out.write_all(&request)?;
-    }
-    out.write_all(&0u32.to_be_bytes())?;
+    write_requests(requests.by_ref(), &mut out)?;
     serde_json::to_writer(&mut out, &requests.survey().summary())?;
     out.flush()?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn write_requests(
+    requests: impl Iterator<Item = Vec<u8>>,
+    out: &mut impl Write,
+) -> anyhow::Result<()> {
+    for request in requests {
+        out.write_all(&u32::try_from(request.len())?.to_be_bytes())?;
+        out.write_all(&request)?;
+        out.flush()?;
+    }
+    out.write_all(&0u32.to_be_bytes())?;
+    Ok(out.flush()?)
 }
 
 fn load(options: Options) -> anyhow::Result<ExitCode> {

@@ -16,10 +16,13 @@
 //!
 //! What a window holds is counted here, by the shipped bounds or by exponential ones. The peers get
 //! the former.
+//!
+//! [`Scrapes`] are ordinary metrics, for the benchmark of remote write.
 
 mod feed;
 mod history;
 mod law;
+mod machines;
 mod names;
 mod remote_write;
 mod shape;
@@ -27,6 +30,7 @@ mod survey;
 
 pub use feed::{Feed, Window};
 pub use history::History;
+pub use machines::{Fleet, Scrapes};
 pub use remote_write::Requests;
 pub use shape::{BadShape, Shape, Variant, WINDOW_MS};
 pub use survey::{Summary, Survey};

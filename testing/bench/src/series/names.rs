@@ -46,7 +46,7 @@ fn labels(group: &Group, name: &str, le: Option<&str>) -> Vec<u8> {
     out
 }
 
-fn label(name: &str, value: &str, out: &mut Vec<u8>) {
+pub(super) fn label(name: &str, value: &str, out: &mut Vec<u8>) {
     let mut label = Vec::new();
     field(1, name.as_bytes(), &mut label);
     field(2, value.as_bytes(), &mut label);

@@ -105,7 +105,7 @@ impl Scraped {
     }
 }
 
-fn sample(value: f64, time_ms: i64, out: &mut Vec<u8>) {
+pub(super) fn sample(value: f64, time_ms: i64, out: &mut Vec<u8>) {
     let mut sample = vec![1 << 3 | 1];
     sample.extend_from_slice(&value.to_le_bytes());
     sample.push(2 << 3);
@@ -114,7 +114,7 @@ fn sample(value: f64, time_ms: i64, out: &mut Vec<u8>) {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::collections::BTreeMap;
 
     use prost::Message;
@@ -153,7 +153,9 @@ mod tests {
     }
 
     /// Decodes the samples that were sent, by labels and time.
-    fn received(requests: &mut Requests) -> BTreeMap<String, BTreeMap<i64, f64>> {
+    pub(in crate::series) fn received(
+        requests: impl Iterator<Item = Vec<u8>>,
+    ) -> BTreeMap<String, BTreeMap<i64, f64>> {
         let mut received = BTreeMap::<_, BTreeMap<_, _>>::new();
         for packed in requests {
             let message = snap::raw::Decoder::new().decompress_vec(&packed).expect("snappy");
@@ -195,7 +197,7 @@ mod tests {
     fn a_group_is_not_scraped_before_its_first_call_and_always_after() {
         let shape =
             Shape { groups: 6, hours: 2, seed: 1, variant: Variant::Sparse, bounds_ns: None };
-        let received = received(&mut Requests::of(&shape, 8));
+        let received = received(Requests::of(&shape, 8));
         assert!(received.values().any(|points| points.len() < 480), "all began at once");
         for points in received.values() {
             let first = *points.keys().next().expect("not empty");
