@@ -39,7 +39,7 @@ pub use edges::{EdgeRegistry, RelayService};
 pub use error::ControlError;
 pub use ha_pairs::HaPairs;
 pub use registrations::Registrations;
-pub use retention::RetentionTask;
+pub use retention::{RetentionTask, cutoffs};
 pub use settings::ClusterSettings;
 pub use shard_repairs::ShardRepairs;
 pub use status::{BackupProblem, ClusterStatus};

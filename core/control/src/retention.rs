@@ -187,7 +187,8 @@ impl RetentionTask {
     }
 }
 
-fn cutoffs(policy: &RetentionPolicy, now_ms: i64) -> RetentionCutoffs {
+/// The times before which data has expired under a policy.
+pub fn cutoffs(policy: &RetentionPolicy, now_ms: i64) -> RetentionCutoffs {
     let [raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_ms] =
         [policy.raw, policy.minutes, policy.hours, policy.exemplars, policy.samples]
             .map(|kept| now_ms.saturating_sub_unsigned(kept.as_ms()));

@@ -11,7 +11,7 @@ use std::io::{BufWriter, Write};
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
-use tributary_bench::company::{self, Company, SendOptions, Traffic};
+use tributary_bench::company::{self, Company, Metric, SendOptions, Traffic};
 use tributary_bench::load::{Options, prepare};
 use tributary_bench::series::{self, Fleet, Requests, Scrapes};
 
@@ -45,6 +45,8 @@ enum CompanyForm {
     Spans(SendOptions),
     /// Writes its span metrics as counters, for VictoriaMetrics's /api/v1/import
     Counters {
+        #[arg(long, value_enum, default_value_t = Metric::Calls)]
+        metric: Metric,
         /// The first second whose spans are counted
         #[arg(long)]
         origin: u32,
@@ -93,8 +95,8 @@ fn generate_company(traffic: &Traffic, form: CompanyForm) -> anyhow::Result<Exit
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(company::send(traffic, &options))?;
         }
-        CompanyForm::Counters { origin, period } => {
-            company::write_counters(traffic, origin, period.from..period.until, &mut out)?;
+        CompanyForm::Counters { metric, origin, period } => {
+            company::write_counters(traffic, metric, origin, period.from..period.until, &mut out)?;
         }
         CompanyForm::Rows(period) => {
             company::write_rows(traffic, period.from..period.until, &mut out)?;

@@ -16,12 +16,14 @@ use tokio::task::JoinHandle;
 use tributary_bench::folder::Sizes;
 use tributary_journal::DataDir;
 use tributary_journal::disk::real::{self, RealDisk};
+use tributary_metadata::Settings;
+use tributary_model::Tenant;
 use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId, Shutdown,
     SystemClock,
 };
 use tributary_raft::{CoreOptions, LinkedCore, ReplicatedStore};
-use tributary_store::{Options, StoreHandle};
+use tributary_store::{Options, SetRetention, ShardCommand, StoreHandle};
 use xxhash_rust::xxh3::xxh3_128;
 
 /// The time without changes on disk after which RocksDB counts as idle.
@@ -56,8 +58,8 @@ impl Running {
         Ok(Running { disk, handle, stop, task: tokio::spawn(store.run(stopped)), _home: home })
     }
 
-    /// Stops the store once it is idle, and returns the size of the folder.
-    pub async fn stop(self, folder: &Path) -> anyhow::Result<Sizes> {
+    /// Waits until the files in the folder no longer change.
+    pub async fn await_idle(&self, folder: &Path) -> anyhow::Result<()> {
         let began = Instant::now();
         let mut last = Sizes::of(folder)?;
         let mut unchanged_since = Instant::now();
@@ -68,6 +70,12 @@ impl Running {
                 (last, unchanged_since) = (now, Instant::now());
             }
         }
+        Ok(())
+    }
+
+    /// Stops the store once it is idle, and returns the size of the folder.
+    pub async fn stop(self, folder: &Path) -> anyhow::Result<Sizes> {
+        self.await_idle(folder).await?;
         self.stop.send_replace(true);
         self.task.await.context("the store did not end in peace")?;
         drop((self.handle, self.disk));
@@ -134,11 +142,21 @@ impl<'a> BatchSender<'a> {
     }
 }
 
+/// Expires the data of the default tenant as a core with the default settings does at this time.
+pub async fn apply_default_retention(store: &StoreHandle, now_ms: i64) -> anyhow::Result<()> {
+    let policy = Settings::default().retention.effective(Default::default());
+    let cutoffs = tributary_control::cutoffs(&policy, now_ms);
+    let command = SetRetention { tenant: Tenant::default().as_str().to_owned(), cutoffs };
+    let deliveries =
+        (0..store.shards()).map(|shard| deliver(store, ShardId(shard), vec![command.clone()]));
+    try_join_all(deliveries).await.map(drop)
+}
+
 /// Proposes messages in order. Each is repeated while the shard is busy, as an edge would.
 async fn deliver(
     store: &StoreHandle,
     shard: ShardId,
-    messages: Vec<ProducerMessage>,
+    messages: Vec<impl Into<ShardCommand> + Clone>,
 ) -> anyhow::Result<()> {
     for message in messages {
         let began = Instant::now();

@@ -18,8 +18,8 @@ mod sender;
 mod span;
 mod traffic;
 
-pub use counters::write_counters;
-pub use parameters::Company;
+pub use counters::{Metric, write_counters};
+pub use parameters::{Company, DAY_S, earlier_version};
 pub use request::request;
 pub use rows::write_rows;
 pub use sender::{SendOptions, send};

@@ -9,22 +9,24 @@ use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
 use opentelemetry_proto::tonic::trace::v1::{self as otlp, ResourceSpans, ScopeSpans, Status};
 use prost::Message;
 
+use super::parameters::Company;
 use super::span::{PORT, Peer, Role, Span, operation_name, service_name, version_name};
 
-pub fn request(mut spans: Vec<Span>) -> Vec<u8> {
+pub fn request(company: &Company, mut spans: Vec<Span>) -> Vec<u8> {
     spans.sort_by_key(|span| span.instance);
-    let resource_spans = spans.chunk_by(|a, b| a.instance == b.instance).map(of_pod).collect();
+    let by_pod = spans.chunk_by(|a, b| a.instance == b.instance);
+    let resource_spans = by_pod.map(|spans| of_pod(company, spans)).collect();
     ExportTraceServiceRequest { resource_spans }.encode_to_vec()
 }
 
-fn of_pod(spans: &[Span]) -> ResourceSpans {
+fn of_pod(company: &Company, spans: &[Span]) -> ResourceSpans {
     let instance = spans[0].instance;
     let attributes = vec![
         attribute("service.name", Value::StringValue(service_name(instance.service))),
         attribute("service.version", Value::StringValue(version_name(instance.version))),
         attribute("k8s.pod.name", Value::StringValue(instance.name())),
     ];
-    let spans = spans.iter().map(to_otlp).collect();
+    let spans = spans.iter().map(|span| to_otlp(company, span)).collect();
     ResourceSpans {
         resource: Some(Resource { attributes, ..Resource::default() }),
         scope_spans: vec![ScopeSpans { spans, ..ScopeSpans::default() }],
@@ -32,10 +34,10 @@ fn of_pod(spans: &[Span]) -> ResourceSpans {
     }
 }
 
-fn to_otlp(span: &Span) -> otlp::Span {
+fn to_otlp(company: &Company, span: &Span) -> otlp::Span {
     let (kind, attributes) = match span.role {
         Role::Server => (SpanKind::Server, Vec::new()),
-        Role::Client(peer) => (SpanKind::Client, peer_attributes(peer)),
+        Role::Client(peer) => (SpanKind::Client, peer_attributes(company, peer)),
     };
     let failure = Status { code: StatusCode::Error.into(), ..Status::default() };
     otlp::Span {
@@ -52,13 +54,13 @@ fn to_otlp(span: &Span) -> otlp::Span {
     }
 }
 
-fn peer_attributes(peer: Peer) -> Vec<KeyValue> {
+fn peer_attributes(company: &Company, peer: Peer) -> Vec<KeyValue> {
     match peer {
         Peer::Service(callee) => {
             vec![attribute("peer.service", Value::StringValue(service_name(callee)))]
         }
-        Peer::Address(address) => vec![
-            attribute("server.address", Value::StringValue(address.to_string())),
+        Peer::Pod(pod) => vec![
+            attribute("server.address", Value::StringValue(company.address(pod).to_string())),
             attribute("server.port", Value::IntValue(PORT.into())),
         ],
     }

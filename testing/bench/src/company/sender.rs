@@ -1,11 +1,12 @@
-//! Sends one OTLP request for each second: first those of the past, then each when it is over.
+//! Sends one OTLP request for each second and region: first those of the past, then each when its
+//! second is over.
 
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use clap::{Args, value_parser};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep_until};
@@ -19,46 +20,72 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 #[derive(Args)]
 pub struct SendOptions {
-    /// The address of an OTLP/HTTP port
+    /// The address of an OTLP/HTTP port, once for each region
     #[arg(long)]
-    to: SocketAddr,
-    /// A file with the next second to send, since 1970. It is updated after each request
+    to: Vec<SocketAddr>,
+    /// A file with the next second to send, since 1970. It is updated after each second
     #[arg(long)]
     progress: PathBuf,
     /// The most seconds of the past that are sent in one second
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     speed: u32,
+    /// The second after the last one to send
+    #[arg(long, default_value_t = u32::MAX)]
+    until: u32,
 }
 
-/// Sends until SIGTERM. It awaits the last response, so that the file of the progress is exact.
+/// Sends up to the last second, or until SIGTERM. It finishes the current second unless a receiver
+/// fails, so that the file of the progress is exact.
 pub async fn send(traffic: &Traffic, options: &SendOptions) -> anyhow::Result<()> {
+    let regions = traffic.company.regions;
+    ensure!(options.to.len() == regions as usize, "give --to once for each of {regions} regions");
     let mut terminate = signal(SignalKind::terminate())?;
-    let channel = Channel::new(Protocol::Http, options.to);
+    let channels = Vec::from_iter(options.to.iter().map(|to| Channel::new(Protocol::Http, *to)));
     let first: u32 = fs::read_to_string(&options.progress)?.trim().parse()?;
     let new_progress = options.progress.with_extension("new");
     let began = Instant::now();
-    let mut second = first;
-    let mut earliest = began;
-    loop {
-        let body = Body::new(&request(traffic.spans(second)), None);
+    for second in first..options.until {
+        let mut unsent = Vec::from_iter(channels.iter().zip(bodies(traffic, second)));
         let end = SystemTime::UNIX_EPOCH + Duration::from_secs(u64::from(second) + 1);
         let is_over_at = Instant::now() + end.duration_since(SystemTime::now()).unwrap_or_default();
-        tokio::select! {
-            biased;
-            _ = terminate.recv() => return Ok(()),
-            () = sleep_until(is_over_at.max(earliest)) => {}
-        }
-        match Answer::of(channel.export(&body).await) {
-            Answer::Acked => {
-                second += 1;
-                fs::write(&new_progress, second.to_string())?;
-                fs::rename(&new_progress, &options.progress)?;
-                earliest = began + Duration::from_secs((second - first).into()) / options.speed;
+        let earliest = began + Duration::from_secs((second - first).into()) / options.speed;
+        let mut due = is_over_at.max(earliest);
+        while !unsent.is_empty() {
+            tokio::select! {
+                biased;
+                _ = terminate.recv() => return Ok(()),
+                () = sleep_until(due) => {}
             }
+            unsent = export(unsent).await?;
+            due = Instant::now() + RETRY_BACKOFF;
+        }
+        fs::write(&new_progress, (second + 1).to_string())?;
+        fs::rename(&new_progress, &options.progress)?;
+    }
+    Ok(())
+}
+
+/// The request of each region.
+fn bodies(traffic: &Traffic, second: u32) -> Vec<Body> {
+    let company = &traffic.company;
+    let mut by_region = vec![Vec::new(); company.regions as usize];
+    for span in traffic.spans(second) {
+        by_region[company.region(span.instance) as usize].push(span);
+    }
+    by_region.into_iter().map(|spans| Body::new(&request(company, spans), None)).collect()
+}
+
+/// Sends each request once, and returns those that have to be sent again.
+async fn export(requests: Vec<(&Channel, Body)>) -> anyhow::Result<Vec<(&Channel, Body)>> {
+    let mut unsent = Vec::new();
+    for (channel, body) in requests {
+        match Answer::of(channel.export(&body).await) {
+            Answer::Acked => {}
             // A request that may have been counted is repeated too, since an edge recognises it.
-            Answer::Retry { .. } | Answer::Unknown(_) => earliest = Instant::now() + RETRY_BACKOFF,
+            Answer::Retry { .. } | Answer::Unknown(_) => unsent.push((channel, body)),
             Answer::Partial { rejected_spans } => bail!("{rejected_spans} spans were rejected"),
             Answer::Refused(response) => bail!("a request was refused: {response}"),
         }
     }
+    Ok(unsent)
 }

@@ -1,7 +1,5 @@
 //! A span of the company, with numbers in the place of its names.
 
-use std::net::Ipv4Addr;
-
 /// The port on which all pods listen.
 pub const PORT: u16 = 8080;
 
@@ -36,7 +34,8 @@ pub enum Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Peer {
     Service(u32),
-    Address(Ipv4Addr),
+    /// The span has the address of this pod.
+    Pod(Instance),
 }
 
 impl Instance {

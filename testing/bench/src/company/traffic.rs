@@ -52,11 +52,11 @@ impl Traffic {
             let nth = operation / OPERATIONS_PER_CALL % CALLEES;
             let callee = (service * CALLEES + 1 + nth) % self.company.services;
             let call = Span { parent_id: Some(span_id(&mut rng)), ..span };
-            if !(service + nth).is_multiple_of(CALLEES) {
+            if self.company.without_addresses || !(service + nth).is_multiple_of(CALLEES) {
                 spans.push(Span { role: Role::Client(Peer::Service(callee)), ..call });
             } else if spans.len() + 2 <= wanted {
                 let served = self.span_of_callee(&mut rng, second, callee, &call);
-                let peer = Peer::Address(self.company.address(served.instance));
+                let peer = Peer::Pod(served.instance);
                 spans.extend([Span { role: Role::Client(peer), ..call }, served]);
             }
         }
@@ -128,8 +128,13 @@ mod tests {
 
     use super::*;
 
-    const COMPANY: Company =
-        Company { services: 500, operations: 60, pods: 6, spans_per_second: 1000 };
+    const COMPANY: Company = Company {
+        services: 500,
+        operations: 60,
+        pods: 6,
+        spans_per_second: 1000,
+        ..Company::SMALL
+    };
     const START: u32 = 1_800_000_000;
 
     #[test]
@@ -153,8 +158,8 @@ mod tests {
             .collect();
         let mut to_addresses = 0;
         for span in &spans {
-            if let Role::Client(Peer::Address(address)) = span.role {
-                assert_eq!(COMPANY.address(served_by[&(span.trace_id, span.id)]), address);
+            if let Role::Client(Peer::Pod(pod)) = span.role {
+                assert_eq!(served_by[&(span.trace_id, span.id)], pod);
                 to_addresses += 1;
             }
         }

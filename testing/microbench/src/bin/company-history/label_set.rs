@@ -1,7 +1,8 @@
 //! The label sets in which an edge with the default configuration counts a span of the company.
 
 use tributary_bench::company::{
-    Instance, PORT, Peer, Role, Span, operation_name, service_name, version_name,
+    Company, Instance, PORT, Peer, Role, Span, earlier_version, operation_name, service_name,
+    version_name,
 };
 use tributary_model::{
     Family, Group, INSTANCE, Labels, NESTED, PEER, PEER_KIND, PeerKind, SpanKind, StatusCode,
@@ -13,7 +14,7 @@ pub(crate) enum LabelSet {
     Spans { operation: u32, of: Shared },
     Instances { pod: u32, of: Shared },
     Dependencies { operation: u32, peer: Peer, of: Shared },
-    Inbound { service: u32 },
+    Inbound { service: u32, region: u32 },
 }
 
 /// What the label sets of all families with a histogram have.
@@ -21,26 +22,57 @@ pub(crate) enum LabelSet {
 pub(crate) struct Shared {
     service: u32,
     version: u32,
+    region: u32,
     is_client: bool,
     has_failed: bool,
 }
 
 impl LabelSet {
-    pub(crate) fn all_of(span: &Span) -> impl Iterator<Item = LabelSet> {
+    pub(crate) fn all_of(company: &Company, span: &Span) -> impl Iterator<Item = LabelSet> {
         let Instance { service, version, pod } = span.instance;
         let operation = span.operation;
         let is_client = span.role != Role::Server;
-        let of = Shared { service, version, is_client, has_failed: span.has_failed };
+        let region = company.region(span.instance);
+        let of = Shared { service, version, region, is_client, has_failed: span.has_failed };
         let of_call = match span.role {
             Role::Client(peer) => Some(LabelSet::Dependencies { operation, peer, of }),
-            Role::Server => span.parent_id.map(|_| LabelSet::Inbound { service }),
+            Role::Server => span.parent_id.map(|_| LabelSet::Inbound { service, region }),
         };
         [LabelSet::Spans { operation, of }, LabelSet::Instances { pod, of }]
             .into_iter()
             .chain(of_call)
     }
 
-    pub(crate) fn group(self) -> Group {
+    /// The label set in which the same span would have counted some days earlier, when all services
+    /// had other versions and pods.
+    pub(crate) fn earlier(mut self, days: u32) -> Self {
+        if let LabelSet::Dependencies { peer: Peer::Pod(pod), .. } = &mut self {
+            pod.version = earlier_version(pod.version, days);
+        }
+        if let LabelSet::Spans { of, .. }
+        | LabelSet::Instances { of, .. }
+        | LabelSet::Dependencies { of, .. } = &mut self
+        {
+            of.version = earlier_version(of.version, days);
+        }
+        self
+    }
+
+    pub(crate) fn group(self, company: &Company) -> Group {
+        let region = match self {
+            LabelSet::Spans { of, .. }
+            | LabelSet::Instances { of, .. }
+            | LabelSet::Dependencies { of, .. } => of.region,
+            LabelSet::Inbound { region, .. } => region,
+        };
+        let mut group = self.without_region(company);
+        if let Some(name) = company.region_name(region) {
+            group.external.set("region", name);
+        }
+        group
+    }
+
+    fn without_region(self, company: &Company) -> Group {
         match self {
             LabelSet::Spans { operation, of } => Group {
                 span_name: operation_name(operation),
@@ -53,14 +85,14 @@ impl LabelSet {
             LabelSet::Dependencies { operation, peer, of } => {
                 let (kind, name) = match peer {
                     Peer::Service(callee) => (PeerKind::Service, service_name(callee)),
-                    Peer::Address(address) => (PeerKind::Host, format!("{address}:{PORT}")),
+                    Peer::Pod(pod) => (PeerKind::Host, format!("{}:{PORT}", company.address(pod))),
                 };
                 Group {
                     span_name: operation_name(operation),
                     ..of.group(Family::Dependencies, &[(PEER, &name), (PEER_KIND, kind.name())])
                 }
             }
-            LabelSet::Inbound { service } => Group {
+            LabelSet::Inbound { service, .. } => Group {
                 family: Family::Inbound,
                 service: service_name(service),
                 ..Group::default()

@@ -1,88 +1,107 @@
-//! Writes the past of a company into the data folder of a stopped `tributary dev`, as the batches
-//! that an edge with the default configuration would send. `make bench NAME=company` uses it,
-//! because it takes a fraction of the time that sending the spans would.
+//! Writes the past of a company into the data folder of a stopped core, as the batches that edges
+//! with the default configuration would send. `make bench NAME=company` uses it, because it takes a
+//! fraction of the time that sending the spans would. The default retention is applied as the
+//! history's time passes.
 //!
-//! It prints one line of JSON, with the bytes of one window's batches with and without aggregates.
+//! It prints one line of JSON, with the bytes of one window's batches with and without aggregates,
+//! and the bytes that the shards have written.
 
+mod history;
+#[cfg(test)]
+mod history_test;
 mod label_set;
 mod period;
-#[cfg(test)]
-mod period_test;
+mod windows;
 
-use std::ops::Range;
 use std::path::PathBuf;
 
 use clap::Parser;
 use mimalloc::MiMalloc;
 use serde_json::json;
+use tokio::sync::mpsc;
 use tributary_bench::company::{Company, Traffic};
-use tributary_microbench::{BatchSender, Running};
-use tributary_model::Layout;
-use tributary_store::Options;
+use tributary_microbench::{BatchSender, Running, apply_default_retention};
+use tributary_proto::MetricValue;
+use tributary_store::{Options, StoreHandle};
 
-use crate::period::Period;
+use crate::history::{History, window_s};
+use crate::period::{Period, Selection};
 
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
-/// The time that one round of batches covers.
-const PERIOD_S: u32 = 3600;
 /// A large head saves checkpoints, whose rows compaction would only merge again.
 const HEAD_BYTES: usize = 1 << 30;
+const WRITTEN_BYTES: &str = "tributary_store_written_bytes_total";
 
 #[derive(Parser)]
 struct Arguments {
     /// The data folder is `data` in this one
     #[arg(long)]
     dir: PathBuf,
-    #[arg(long)]
-    shards: u16,
     #[command(flatten)]
     company: Company,
-    /// The first second, since 1970
-    #[arg(long)]
-    from: u32,
-    /// The second after the last one
-    #[arg(long)]
-    until: u32,
-    /// The first second that has exemplars
-    #[arg(long)]
-    exemplars_from: u32,
-    /// Leaves out the aggregates, to show what they take on disk. Queries are then wrong
-    #[arg(long)]
-    without_aggregates: bool,
+    #[command(flatten)]
+    history: History,
 }
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let arguments = Arguments::parse();
-    let Arguments { shards, from, until, .. } = arguments;
-    let traffic = Traffic::new(arguments.company);
-    let options = Options { shards, head_bytes: HEAD_BYTES, ..Options::default() };
-    let store = Running::open(&arguments.dir, options).await?;
-    // An earlier run has closed its producer, and began at another time.
-    let mut sender = BatchSender::new(&store.handle, from.into());
-    for start in (from..until).step_by(PERIOD_S as usize) {
-        let end = until.min(start + PERIOD_S);
-        let period = Period::count(&traffic, start..end, arguments.exemplars_from);
-        let batches = period.batches(shards, !arguments.without_aggregates);
-        sender.send(batches, i64::from(end) * 1000).await?;
-        sender.send_exemplars(period.exemplars(shards)).await?;
-    }
-    sender.close().await?;
+    let Arguments { dir, company, history } = Arguments::parse();
+    let options = Options { shards: history.shards, head_bytes: HEAD_BYTES, ..Options::default() };
+    let store = Running::open(&dir, options).await?;
+    write(&store.handle, company, history).await?;
     store.handle.checkpoint().await?;
-    store.stop(&arguments.dir).await?;
+    store.await_idle(&dir).await?;
+    let written_bytes = written_bytes(&store.handle);
+    store.stop(&dir).await?;
 
-    let window_s = Layout::default().window_ms() / 1000;
-    let window_start = until - until % window_s;
-    println!("{}", batch_bytes(&traffic, window_start..window_start + window_s, shards));
+    let start = history.until - history.until % window_s();
+    let window =
+        Period::count(&Traffic::new(company), start..start + window_s(), window_s(), u32::MAX);
+    let bytes = |without_aggregates| -> usize {
+        let selection = Selection { without_aggregates, ..Selection::default() };
+        window.batches(history.shards, selection).values().flatten().map(Vec::len).sum()
+    };
+    let report = json!({
+        "with_aggregates": bytes(false),
+        "without_aggregates": bytes(true),
+        "written_bytes": written_bytes,
+    });
+    println!("{report}");
     Ok(())
 }
 
-fn batch_bytes(traffic: &Traffic, seconds: Range<u32>, shards: u16) -> serde_json::Value {
-    let period = Period::count(traffic, seconds, u32::MAX);
-    let bytes = |with_aggregates| -> usize {
-        period.batches(shards, with_aggregates).values().flatten().map(Vec::len).sum()
-    };
-    json!({ "with_aggregates": bytes(true), "without_aggregates": bytes(false) })
+/// Writes each part of the history, while another thread generates the next.
+async fn write(store: &StoreHandle, company: Company, history: History) -> anyhow::Result<()> {
+    let (generated, mut parts) = mpsc::channel(1);
+    let generator = tokio::task::spawn_blocking(move || {
+        let traffic = Traffic::new(company);
+        for part in history.parts(&traffic) {
+            if generated.blocking_send(part).is_err() {
+                break;
+            }
+        }
+    });
+    // An earlier run has closed its producer, and began at another time.
+    let mut sender = BatchSender::new(store, history.from.into());
+    while let Some(part) = parts.recv().await {
+        let end_ms = i64::from(part.end_s) * 1000;
+        sender.send(part.batches, end_ms).await?;
+        sender.send_exemplars(part.exemplars).await?;
+        apply_default_retention(store, end_ms).await?;
+        eprintln!("{:.1} hours are left", f64::from(history.until - part.end_s) / 3600.0);
+    }
+    generator.await?;
+    sender.close().await
+}
+
+fn written_bytes(store: &StoreHandle) -> f64 {
+    let mut bytes = 0.0;
+    for metric in store.collect().iter().filter(|metric| metric.name == WRITTEN_BYTES) {
+        if let MetricValue::Counter(value) = metric.value {
+            bytes += value;
+        }
+    }
+    bytes
 }

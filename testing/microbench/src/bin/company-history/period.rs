@@ -3,79 +3,115 @@
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 
-use tributary_bench::company::{Peer, Span, Traffic};
+use foldhash::fast::FixedState;
+use tributary_bench::company::{Company, DAY_S, Peer, Span, Traffic};
 use tributary_model::codec::Writer;
 use tributary_model::{
-    BatchWriter, Delta, Exemplar, Exemplars, ExemplarsByGroup, Group, GroupId, Layout, SPAN_WEIGHT,
-    SpanIds, Tenant, WindowEnd, encode_exemplars,
+    BatchWriter, Exemplar, Exemplars, ExemplarsByGroup, Group, GroupId, Layout, SpanIds, Tenant,
+    WindowEnd, encode_exemplars,
 };
 
 use crate::label_set::LabelSet;
+use crate::windows::{Observation, Windows};
 
-#[derive(Default)]
+/// The encoded batches of each shard.
+pub(crate) type Batches = BTreeMap<u16, Vec<Vec<u8>>>;
+
 pub(crate) struct Period {
+    company: Company,
     tenant: Tenant,
     layout: Layout,
     groups: Vec<CountedGroup>,
-    /// The index of each group in `groups`, in the order of a batch.
-    by_id: BTreeMap<GroupId, usize>,
+    /// The index of each aggregate in `groups`.
+    aggregates: HashMap<GroupId, usize, FixedState>,
     /// The indexes of a label set's group and of its aggregate.
-    by_label_set: HashMap<LabelSet, (usize, Option<usize>)>,
+    by_label_set: HashMap<LabelSet, (usize, Option<usize>), FixedState>,
+    /// The spans that are not in the windows yet, each with the index of its group.
+    pending: Vec<(usize, Observation)>,
+}
+
+/// So many spans are sorted by group before they are counted. One by one, each would wait for the
+/// memory of its group.
+const MAX_PENDING: usize = 1 << 23;
+
+/// What [`Period::batches`] writes. The default is the whole period, at its own time.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Selection {
+    /// Moves the period back by so many days, and gives it the versions and pods of that time.
+    pub(crate) days_earlier: u32,
+    /// Drops the windows that end up to this second, once they are moved.
+    pub(crate) after_s: u32,
+    pub(crate) without_aggregates: bool,
 }
 
 struct CountedGroup {
-    group: Group,
-    spans: Vec<Observation>,
+    /// The label set of the group, or for an aggregate that of any member.
+    label_set: LabelSet,
+    is_aggregate: bool,
+    windows: Windows,
     exemplars: Exemplars,
 }
 
-#[derive(Clone, Copy)]
-struct Observation {
-    window: WindowEnd,
-    bucket: u16,
-    duration_us: u32,
-}
-
 impl Period {
-    pub(crate) fn count(traffic: &Traffic, seconds: Range<u32>, exemplars_from: u32) -> Self {
-        let mut period = Period::default();
+    /// Counts the spans of each `step_s` seconds in the last window of those seconds.
+    pub(crate) fn count(
+        traffic: &Traffic,
+        seconds: Range<u32>,
+        step_s: u32,
+        exemplars_from: u32,
+    ) -> Self {
+        let mut period = Period {
+            company: traffic.company,
+            tenant: Tenant::default(),
+            layout: Layout::default(),
+            groups: Vec::new(),
+            aggregates: HashMap::default(),
+            by_label_set: HashMap::default(),
+            pending: Vec::new(),
+        };
         for second in seconds {
+            let window_end_s = (second + 1).next_multiple_of(step_s);
             for span in traffic.spans(second) {
-                period.add(&span, second >= exemplars_from);
+                period.add(&span, window_end_s, second >= exemplars_from);
+            }
+            if period.pending.len() >= MAX_PENDING {
+                period.count_pending();
             }
         }
-        for counted in &mut period.groups {
-            counted.spans.sort_unstable_by_key(|span| (span.window, span.bucket));
-        }
+        period.count_pending();
         period
     }
 
-    /// The encoded batches of each shard.
-    pub(crate) fn batches(
-        &self,
-        shards: u16,
-        with_aggregates: bool,
-    ) -> BTreeMap<u16, Vec<Vec<u8>>> {
-        let mut writers = BTreeMap::new();
-        let mut delta = Delta::default();
-        for (id, index) in &self.by_id {
-            let CountedGroup { group, spans, .. } = &self.groups[*index];
-            if group.family.is_aggregate() && !with_aggregates {
-                continue;
+    pub(crate) fn batches(&self, shards: u16, selection: Selection) -> Batches {
+        let shift_s = selection.days_earlier * DAY_S;
+        let mut selected = Vec::new();
+        for counted in &self.groups {
+            let is_dropped = counted.is_aggregate && selection.without_aggregates;
+            if !is_dropped && counted.windows.last_end_s() - shift_s > selection.after_s {
+                let group = counted.group(&self.company, selection.days_earlier);
+                let mut definition = Writer::new();
+                group.encode(&mut definition);
+                let id = group.id(&self.tenant);
+                selected.push((id, definition.into_bytes(), group.family.has_histogram(), counted));
             }
+        }
+        selected.sort_unstable_by_key(|(id, ..)| *id);
+
+        let mut writers = BTreeMap::new();
+        for (id, definition, has_histogram, counted) in selected {
             let writer = writers.entry(id.shard(shards)).or_insert_with(|| {
                 let mut writer = BatchWriter::new(usize::MAX);
                 writer.begin_tenant(&self.tenant);
                 writer.begin_layout(Some(&self.layout));
                 writer
             });
-            let mut definition = Writer::new();
-            group.encode(&mut definition);
-            writer.begin_definition(&definition.into_bytes());
-            for of_window in spans.chunk_by(|a, b| a.window == b.window) {
-                add_up(of_window, group.family.has_histogram(), &mut delta);
-                writer.add_window(of_window[0].window, &delta);
-            }
+            writer.begin_definition(&definition);
+            counted.windows.for_each(has_histogram, |end_s, delta| {
+                let end_s = end_s - shift_s;
+                if end_s > selection.after_s {
+                    writer.add_window(WindowEnd(i64::from(end_s) * 1000), delta);
+                }
+            });
         }
         writers.into_iter().map(|(shard, writer)| (shard, writer.finish())).collect()
     }
@@ -83,28 +119,25 @@ impl Period {
     /// The encoded exemplars of each shard that has any.
     pub(crate) fn exemplars(&self, shards: u16) -> BTreeMap<u16, Vec<u8>> {
         let mut by_shard = BTreeMap::<u16, ExemplarsByGroup>::new();
-        for (id, index) in &self.by_id {
-            let exemplars = &self.groups[*index].exemplars;
-            if !exemplars.is_empty() {
-                let of_shard = by_shard.entry(id.shard(shards)).or_default();
-                of_shard.entry(self.tenant.clone()).or_default().insert(*id, exemplars.clone());
-            }
+        for counted in self.groups.iter().filter(|counted| !counted.exemplars.is_empty()) {
+            let id = counted.group(&self.company, 0).id(&self.tenant);
+            let of_shard = by_shard.entry(id.shard(shards)).or_default();
+            of_shard.entry(self.tenant.clone()).or_default().insert(id, counted.exemplars.clone());
         }
         by_shard.into_iter().map(|(shard, all)| (shard, encode_exemplars(&all))).collect()
     }
 
-    fn add(&mut self, span: &Span, with_exemplars: bool) {
+    fn add(&mut self, span: &Span, window_end_s: u32, with_exemplars: bool) {
         let observation = Observation {
-            window: self.layout.window(span.end_ns),
+            window_end_s,
             bucket: self.layout.bucket(span.duration_ns),
-            duration_us: ((span.duration_ns + 500) / 1000) as u32,
+            duration_us: (span.duration_ns + 500) / 1000,
         };
-        for label_set in LabelSet::all_of(span) {
+        let company = self.company;
+        for label_set in LabelSet::all_of(&company, span) {
             let (own, aggregate) = self.indexes(label_set);
-            self.groups[own].spans.push(observation);
-            if let Some(aggregate) = aggregate {
-                self.groups[aggregate].spans.push(observation);
-            }
+            self.pending.push((own, observation));
+            self.pending.extend(aggregate.map(|aggregate| (aggregate, observation)));
             if with_exemplars && let Some(exemplar) = exemplar(span, label_set) {
                 // An edge sends the exemplars of client spans for their aggregate.
                 let is_call = matches!(label_set, LabelSet::Dependencies { .. });
@@ -114,36 +147,43 @@ impl Period {
         }
     }
 
+    fn count_pending(&mut self) {
+        self.pending.sort_by_key(|(group, _)| *group);
+        for (group, observation) in self.pending.drain(..) {
+            self.groups[group].windows.add(observation);
+        }
+    }
+
     fn indexes(&mut self, label_set: LabelSet) -> (usize, Option<usize>) {
         if let Some(known) = self.by_label_set.get(&label_set) {
             return *known;
         }
-        let group = label_set.group();
-        let aggregate = group.aggregate().map(|aggregate| self.index(aggregate));
-        let indexes = (self.index(group), aggregate);
-        self.by_label_set.insert(label_set, indexes);
-        indexes
-    }
-
-    fn index(&mut self, group: Group) -> usize {
-        *self.by_id.entry(group.id(&self.tenant)).or_insert_with(|| {
-            let exemplars = Exemplars::default();
-            self.groups.push(CountedGroup { group, spans: Vec::new(), exemplars });
+        let mut push = |is_aggregate| {
+            self.groups.push(CountedGroup {
+                label_set,
+                is_aggregate,
+                windows: Windows::default(),
+                exemplars: Exemplars::default(),
+            });
             self.groups.len() - 1
-        })
+        };
+        let own = push(false);
+        let aggregate = label_set.group(&self.company).aggregate().map(|aggregate| {
+            *self.aggregates.entry(aggregate.id(&self.tenant)).or_insert_with(|| push(true))
+        });
+        self.by_label_set.insert(label_set, (own, aggregate));
+        (own, aggregate)
     }
 }
 
-/// Replaces `delta` by the sum of spans that are sorted by their buckets.
-fn add_up(spans: &[Observation], has_histogram: bool, delta: &mut Delta) {
-    delta.clear();
-    delta.spans = spans.len() as u64;
-    delta.count = delta.spans * SPAN_WEIGHT;
-    if has_histogram {
-        let sum_us: u64 = spans.iter().map(|span| u64::from(span.duration_us)).sum();
-        delta.sum = u128::from(sum_us) * u128::from(SPAN_WEIGHT);
-        let buckets = spans.chunk_by(|a, b| a.bucket == b.bucket);
-        delta.buckets.extend(buckets.map(|all| (all[0].bucket, all.len() as u64 * SPAN_WEIGHT)));
+impl CountedGroup {
+    fn group(&self, company: &Company, days_earlier: u32) -> Group {
+        let group = self.label_set.earlier(days_earlier).group(company);
+        if self.is_aggregate {
+            group.aggregate().expect("the label set is a member of this aggregate")
+        } else {
+            group
+        }
     }
 }
 
@@ -152,9 +192,7 @@ fn exemplar(span: &Span, label_set: LabelSet) -> Option<Exemplar> {
     let end_ms = (span.end_ns / 1_000_000) as i64;
     match label_set {
         LabelSet::Spans { .. } => Some(Exemplar { duration_ns: span.duration_ns, end_ms, ids }),
-        LabelSet::Dependencies { peer: Peer::Address(_), .. } => {
-            Some(Exemplar::of_call(ids, end_ms))
-        }
+        LabelSet::Dependencies { peer: Peer::Pod(_), .. } => Some(Exemplar::of_call(ids, end_ms)),
         LabelSet::Inbound { .. } => {
             Some(Exemplar::of_call(SpanIds { span: span.parent_id?, ..ids }, end_ms))
         }
