@@ -9,9 +9,12 @@ import time
 from pathlib import Path
 
 from testing import builds
-from testing.harness import ROOT, oracle, processes
+from testing.harness import ROOT, oracle, otlp, processes
 from testing.harness.client import CALLS, LATENCY, by_label
 from testing.harness.ports import OTLP_GRPC, OTLP_HTTP
+
+MIB = 1 << 20
+REMOTE_WRITE_HEADERS = {"Content-Type": otlp.PROTOBUF, "Content-Encoding": "snappy"}
 
 
 def generator():
@@ -23,6 +26,33 @@ def load(client, seconds, *flags, fails=False):
     address = f"127.0.0.1:{client.port(OTLP_HTTP if 'http' in flags else OTLP_GRPC)}"
     command = [generator(), "load", "--to", address, "--seconds", str(seconds), *flags]
     return json.loads(processes.run(command, fails, timeout=None).stdout)
+
+
+def read_requests(process):
+    """Yields the remote write requests that the generator writes to its standard output."""
+    while length := int.from_bytes(process.stdout.read(4), "big"):
+        yield process.stdout.read(length)
+
+
+def disk_mib(folder):
+    # A file may be removed while `du` runs.
+    return int(processes.run(["du", "-sk", folder], fails=None).stdout.split()[0]) / 1024
+
+
+def written_mib(core):
+    """What the shards have written to their tables since the start of the process."""
+    return core.counters("^tributary_store_written_bytes_total") / MIB
+
+
+def ack_buckets(edge):
+    """The histogram of the times until a shard has stored a batch of this edge."""
+    return edge.counters_by("tributary_edge_ack_seconds_bucket", "le")
+
+
+def ack_ms(edge, before, quantile):
+    """An upper bound of a quantile of those times, since an earlier result of `ack_buckets`."""
+    added = {float(bound): count - before[bound] for bound, count in ack_buckets(edge).items()}
+    return 1000 * min(bound for bound, count in added.items() if count >= quantile * max(added.values()))
 
 
 def expected_totals(tallies):

@@ -5,14 +5,23 @@ import subprocess
 import time
 
 from testing import builds
-from testing.benchmarks.common import expected_totals, generator, print_head, print_row, stored_totals
-from testing.harness import otlp, processes
+from testing.benchmarks.common import (
+    MIB,
+    REMOTE_WRITE_HEADERS,
+    disk_mib,
+    expected_totals,
+    generator,
+    print_head,
+    print_row,
+    read_requests,
+    stored_totals,
+)
+from testing.harness import processes
 from testing.harness.peers import stores
 from testing.harness.ports import API
 from testing.harness.waiting import eventually
 
 PEERS = {"victoria-metrics": stores.victoria_metrics, "prometheus": stores.prometheus_3}
-HEADERS = {"Content-Type": otlp.PROTOBUF, "Content-Encoding": "snappy"}
 
 
 def add_arguments(parser):
@@ -45,8 +54,7 @@ def ours(shape, directory):
 
 def theirs(name, shape, directory, settle_seconds):
     def size():
-        # Files may be merged away while `du` runs.
-        return int(processes.run(["du", "-sB1", directory / name / "data"], fails=None).stdout.split()[0])
+        return MIB * disk_mib(directory / name / "data")
 
     def is_idle():
         before = size()
@@ -55,8 +63,8 @@ def theirs(name, shape, directory, settle_seconds):
 
     with PEERS[name](directory) as peer:
         with subprocess.Popen([generator(), "series", *shape], stdout=subprocess.PIPE) as series:
-            while length := int.from_bytes(series.stdout.read(4), "big"):
-                reply = peer.request(API, "POST", "/api/v1/write", series.stdout.read(length), HEADERS)
+            for body in read_requests(series):
+                reply = peer.request(API, "POST", "/api/v1/write", body, REMOTE_WRITE_HEADERS)
                 assert reply.status == 204, reply
             load = json.load(series.stdout)
         if name == "victoria-metrics":

@@ -4,7 +4,7 @@ The data is kept between runs, and traffic and rules go on while it is measured.
 requirement whether it holds, and the exit code is 1 unless all do.
 """
 
-from testing.benchmarks.company import idle, queries, refusals, sizes, views
+from testing.benchmarks.company import ageing, idle, ingest, midnight, queries, refusals, sizes, views
 from testing.benchmarks.company.data_set import DATA_SETS
 from testing.benchmarks.company.run import STORES, Run
 
@@ -15,27 +15,34 @@ PARTS = {
     "p99": queries.measure_p99,
     "pages": views.measure,
     "others": queries.measure_others,
+    "label-sets": queries.measure_label_sets,
     "sizes": sizes.measure,
     "refusals": refusals.check,
+    "ageing": ageing.measure,
+    "ingest": ingest.measure,
+    "midnight": midnight.measure,
 }
 
 
 def add_arguments(parser):
     parser.add_argument("--data-set", choices=DATA_SETS, default="day")
-    parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS), help="runs these parts, in this order")
+    parser.add_argument("--only", nargs="+", choices=PARTS, help="runs these parts, in place of the data set's")
     parser.add_argument("--prepare", nargs="*", choices=STORES, help="only loads these stores, or all")
     parser.add_argument("--fresh", action="store_true", help="loads Tributary's data anew")
     parser.add_argument("--rounds", type=int, default=5, help="how often each request is timed")
     parser.add_argument("--threads", type=int, nargs="+", default=[2, 32], help="query threads for the part `refusals`")
     parser.add_argument("--speed", type=int, default=12, help="seconds of past spans that are sent in one second")
+    parser.add_argument("--hours", type=float, help="the hours of spans for the part `ingest`, in place of a day")
+    parser.add_argument("--baseline", help="another binary of Tributary, with which the part `ingest` compares")
+    parser.add_argument("--minutes", type=int, default=20, help="how long the part `midnight` goes on after midnight")
 
 
 def main(options, directory, running):
-    run = Run(options, directory, running)
+    run = Run(DATA_SETS[options.data_set], options, directory, running)
     if options.prepare is not None:
         for store in options.prepare or STORES:
             run.prepare(store)
         return 0
-    for part in options.only:
+    for part in options.only or run.data_set.parts:
         PARTS[part](run)
     return 0 if run.verdicts.print() else 1

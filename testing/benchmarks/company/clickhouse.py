@@ -1,4 +1,4 @@
-"""ClickHouse with sums by service, modelled by hand as an engineer would.
+"""ClickHouse with sums by service or by label set, modelled by hand as an engineer would.
 
 Its data ends at a fixed time, so it is loaded only once. Its quantiles are those of each step alone, which is less
 work than PromQL's sliding range, and it has no HTTP server.
@@ -8,6 +8,7 @@ import contextlib
 import json
 import shutil
 import subprocess
+from dataclasses import dataclass
 
 from testing.benchmarks.company.data_set import announce
 from testing.harness import ROOT, tools
@@ -17,15 +18,38 @@ PACKAGE = "chdb-core==26.9.0"
 END = 20_000 * DAY
 RATE_SECONDS = 300
 
-COLUMNS = "service LowCardinality(String), second UInt32 CODEC(Delta, ZSTD), spans UInt32 CODEC(T64, ZSTD)"
-TABLES = {
-    "calls": ("failed Bool", "service, failed, second"),
-    "buckets": ("bucket UInt8 CODEC(ZSTD)", "service, second, bucket"),
+ROW = "number UInt32, op UInt32, release UInt32, place UInt32, has_failed UInt8, end UInt32, duration_ns UInt64"
+# The labels of a row, as the generator names them.
+LABELS = {
+    "service": "concat('svc-', leftPad(toString(number), 3, '0'))",
+    "operation": "concat('GET /api/op-', toString(op))",
+    "version": "concat('1.', toString(release))",
+    "region": "toString(place)",
 }
-ROW = "number UInt32, has_failed UInt8, end UInt32, duration_ns UInt64"
-SERVICE_NAME = "concat('svc-', leftPad(toString(number), 3, '0'))"
 # Like Tributary's fine buckets, these are eight for each doubling of the duration.
 VALUES = {"calls": "has_failed", "buckets": "toUInt8(64 + 8 * log2(duration_ns / 1e6))"}
+
+
+@dataclass(frozen=True)
+class Model:
+    """A table of calls and one of buckets, with sums by these labels and by window."""
+
+    labels: tuple[str, ...]
+
+    def columns(self):
+        labels = (f"{label} LowCardinality(String)" for label in self.labels)
+        return ", ".join([*labels, "second UInt32 CODEC(Delta, ZSTD)", "spans UInt32 CODEC(T64, ZSTD)"])
+
+    def tables(self):
+        """The last column and the order of each table."""
+        labels = ", ".join(self.labels)
+        return {
+            "calls": ("failed Bool", f"{labels}, failed, second"),
+            "buckets": ("bucket UInt8 CODEC(ZSTD)", f"{labels}, second, bucket"),
+        }
+
+
+BY_SERVICE, BY_LABEL_SET = Model(("service",)), Model(tuple(LABELS))
 
 
 class ClickHouse:
@@ -44,27 +68,28 @@ class ClickHouse:
         assert rows, f"no result: {sql}"
         return milliseconds
 
-    def load(self, data_set, file):
-        for table, (column, order) in TABLES.items():
+    def load(self, data_set, model, file):
+        for table, (column, order) in model.tables().items():
             engine = f"SummingMergeTree ORDER BY (intDiv(second, {HOUR}), {order})"
-            self.execute(f"CREATE TABLE {table} ({COLUMNS}, {column}) ENGINE = {engine}")
-        for start in range(END - data_set.seconds, END, HOUR):
+            self.execute(f"CREATE TABLE {table} ({model.columns()}, {column}) ENGINE = {engine}")
+        labels = ", ".join(LABELS[label] for label in model.labels)
+        for start in range(END - data_set.peer_seconds(), END, HOUR):
             with file.open("wb") as rows:
                 command = data_set.command("rows", f"--from={start}", f"--until={start + HOUR}")
                 subprocess.run(command, stdout=rows, check=True)
             for table, value in VALUES.items():
-                columns = f"number, intDiv(end, 10) * 10 AS at, count() AS total, {value} AS value"
+                columns = f"{labels}, intDiv(end, 10) * 10, count(), {value}"
                 sums = f"SELECT {columns} FROM file('{file}', RowBinary, '{ROW}') GROUP BY ALL"
-                self.execute(f"INSERT INTO {table} SELECT {SERVICE_NAME}, at, total, value FROM ({sums})")
+                self.execute(f"INSERT INTO {table} {sums}")
         file.unlink()
-        for table in TABLES:
+        for table in VALUES:
             self.execute(f"OPTIMIZE TABLE {table} FINAL")
 
 
 @contextlib.contextmanager
-def clickhouse(data_set):
+def clickhouse(data_set, model):
     """Runs an embedded ClickHouse that has the data set, and yields it."""
-    folder = data_set.folder() / f"clickhouse-{tools.digest(PACKAGE, COLUMNS, TABLES, VALUES)}"
+    folder = data_set.folder() / f"clickhouse-{tools.digest(PACKAGE, model.columns(), model.tables(), VALUES)}"
     loaded = folder / "loaded"
     if not loaded.exists():
         shutil.rmtree(folder, ignore_errors=True)
@@ -75,34 +100,37 @@ def clickhouse(data_set):
         store = ClickHouse(process)
         if not loaded.exists():
             announce(f"Loading {folder}")
-            store.load(data_set, folder / "rows")
-        for table in TABLES:
+            store.load(data_set, model, folder / "rows")
+        for table in VALUES:
             _, [[spans]] = store.execute(f"SELECT sum(spans) FROM {table}")
-            assert int(spans) == data_set.seconds * data_set.spans_per_second, f"{table} has {spans} spans"
+            assert int(spans) == data_set.peer_seconds() * data_set.spans_per_second, f"{table} has {spans} spans"
         loaded.touch()
         yield store
 
 
-def rate_by_service(seconds, step):
-    """The rate over the last five minutes at each step, as in PromQL."""
+def rate(seconds, step, by="service", service=None, top=None):
+    """The rate over the last five minutes at each step, as in PromQL. `top` keeps so many series at each step."""
     covered = RATE_SECONDS // step * step
-    steps = f"SELECT service, {floored(step)}, sum(spans) AS total FROM calls {since(seconds + covered)} GROUP BY ALL"
-    window = f"PARTITION BY service ORDER BY at RANGE {covered - step} PRECEDING"
-    return as_series(f"SELECT service, at, sum(total) OVER ({window}) / {covered} AS value FROM ({steps})")
+    rows = since(seconds + covered, service)
+    steps = f"SELECT {by}, {floored(step)}, sum(spans) AS total FROM calls {rows} GROUP BY ALL"
+    window = f"PARTITION BY {by} ORDER BY at RANGE {covered - step} PRECEDING"
+    points = f"SELECT {by}, at, sum(total) OVER ({window}) / {covered} AS value FROM ({steps})"
+    return as_series(by, f"{points} ORDER BY at, value DESC LIMIT {top} BY at" if top else points)
 
 
-def p99_by_service(seconds, step):
+def p99(seconds, step, by="service", service=None):
     value = "exp2((quantileExactWeighted(0.99)(bucket, spans) - 63.5) / 8) AS value"
-    return as_series(f"SELECT service, {floored(step)}, {value} FROM buckets {since(seconds)} GROUP BY ALL")
+    return as_series(by, f"SELECT {by}, {floored(step)}, {value} FROM buckets {since(seconds, service)} GROUP BY ALL")
 
 
-def as_series(points):
-    return f"SELECT service, groupArray((at, value)) FROM ({points}) GROUP BY service"
+def as_series(by, points):
+    return f"SELECT {by}, groupArray((at, value)) FROM ({points}) GROUP BY {by}"
 
 
 def floored(step):
     return f"intDiv(second, {step}) * {step} AS at"
 
 
-def since(seconds):
-    return f"WHERE intDiv(second, {HOUR}) >= {(END - seconds) // HOUR} AND second >= {END - seconds}"
+def since(seconds, service):
+    times = f"WHERE intDiv(second, {HOUR}) >= {(END - seconds) // HOUR} AND second >= {END - seconds}"
+    return f"{times} AND service = '{service}'" if service else times

@@ -1,12 +1,10 @@
-"""The CPU time of a core with traffic and the default SLOs, while no user asks anything."""
+"""The CPU time and the memory of a core with traffic and the default SLOs, while no user asks anything."""
 
 import time
 
 from testing.benchmarks.common import print_head, print_row
 from testing.benchmarks.company import rules
 from testing.benchmarks.company.data_set import announce
-
-MAX_SHARE = 0.15
 
 
 def measure(run):
@@ -29,6 +27,9 @@ def measure(run):
         print_row(group["name"], len(group["rules"]), group["interval"], float(group["evaluationTime"]))
 
     what = "the core with traffic, the default SLOs and no user"
-    run.verdicts.add(what, f"{share:.1%} of a CPU", f"at most {MAX_SHARE:.0%}", share <= MAX_SHARE)
+    goals = run.data_set.goals
+    run.verdicts.add(what, f"{share:.1%} of a CPU", f"at most {goals.cpu_share:.0%}", share <= goals.cpu_share)
+    if goals.memory_mib:
+        run.verdicts.add_limit(f"{what}: peak memory", core.memory_mib("VmHWM"), goals.memory_mib, "MiB")
     measured = f"{sent} s of spans in {seconds:.0f} s, {skipped:.0f} evaluations skipped"
     run.verdicts.add("traffic and rules kept up meanwhile", measured, "none behind", sent > seconds - 3 and not skipped)

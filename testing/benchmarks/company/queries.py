@@ -13,14 +13,43 @@ from testing.harness.traffic import HOUR
 
 # The step of a graph over so many hours, in seconds.
 STEPS = {1: 15, 6: 30, 24: 120}
-# The share of VictoriaMetrics's time that a query by service may take.
-SHARE = 1 / 5
 
 FAILED, ONE_SERVICE = '{status_code="STATUS_CODE_ERROR"}', f'{{service_name="{SERVICE}"}}'
 
 
 def rate(labels="service_name", selector=""):
     return f"sum by ({labels}) (rate({CALLS}{selector}[5m]))"
+
+
+# The queries that no aggregate serves or that are small, each in PromQL and as a function that returns its SQL.
+OF_CALLS = {
+    "top 10 operations": (
+        f"topk(10, {rate('service_name, span_name')})",
+        partial(clickhouse.rate, by="service, operation", top=10),
+    ),
+    "request rate by service and version": (
+        rate("service_name, service_version"),
+        partial(clickhouse.rate, by="service, version"),
+    ),
+    "request rate of one service": (rate(selector=ONE_SERVICE), partial(clickhouse.rate, service=SERVICE)),
+    "request rate of one service by operation": (
+        rate("span_name", ONE_SERVICE),
+        partial(clickhouse.rate, by="operation", service=SERVICE),
+    ),
+}
+OF_BUCKETS = {
+    "p99 of one service": (p99(selector=ONE_SERVICE), partial(clickhouse.p99, service=SERVICE)),
+    "p99 of one service by operation": (
+        p99("span_name", ONE_SERVICE),
+        partial(clickhouse.p99, by="operation", service=SERVICE),
+    ),
+}
+LISTINGS = {
+    "names of metrics": ("label/__name__/values", {}),
+    "names of labels": ("labels", {"match[]": CALLS}),
+    "names of services": ("label/service_name/values", {"match[]": CALLS}),
+    "operations of one service": ("label/span_name/values", {"match[]": CALLS + ONE_SERVICE}),
+}
 
 
 def graph(what, promql, hours):
@@ -43,58 +72,53 @@ def measure_rates(run):
     for query in [*map(request_rate, STEPS), *errors]:
         times = run.medians(*(partial(milliseconds, side, query.path(run.end)) for side in sides))
         print_row(query.what, *times)
-        run.verdicts.add_time(query.what, *times, "VictoriaMetrics", SHARE)
+        run.verdicts.add_comparison(query.what, *times, "VictoriaMetrics", run.data_set.goals.rate_share)
 
 
 def measure_p99(run):
-    peer, core = run.clickhouse, run.core
-
-    def compare(query, sql):
-        ours = partial(milliseconds, core, query.path(run.end))
-        times = run.medians(ours, partial(peer.milliseconds, sql(query.seconds, query.step)))
-        print_row(query.what, *times)
-        return times
-
+    compare = partial(compare_with_clickhouse, run, run.core, run.clickhouse)
     print_head("query, ms", "Tributary", "ClickHouse with sums by service")
     for hours in 1, 24:
-        compare(request_rate(hours), clickhouse.rate_by_service)
+        compare(request_rate(hours), clickhouse.rate)
         query = graph("p99 by service", p99(), hours)
-        run.verdicts.add_time(query.what, *compare(query, clickhouse.p99_by_service), "ClickHouse")
+        run.verdicts.add_comparison(query.what, *compare(query, clickhouse.p99), "ClickHouse")
+
+
+def measure_label_sets(run):
+    """The queries of `measure_others` beside ClickHouse. They have no requirement."""
+    compare = partial(compare_with_clickhouse, run, run.core, run.clickhouse_label_sets)
+    print_head("query, ms", "Tributary", "ClickHouse with label sets")
+    for hours in 1, 24:
+        for what, (promql, sql) in (OF_CALLS | OF_BUCKETS).items():
+            compare(graph(what, promql, hours), sql)
+
+
+def compare_with_clickhouse(run, core, peer, query, sql):
+    ours = partial(milliseconds, core, query.path(run.end))
+    times = run.medians(ours, partial(peer.milliseconds, sql(query.seconds, query.step)))
+    print_row(query.what, *times)
+    return times
 
 
 def measure_others(run):
-    """Queries that no aggregate serves, or that are small. They have no requirement."""
+    """Queries that no aggregate serves, or that are small, and the p99 where VictoriaMetrics has buckets."""
     sides = run.core, run.victoria_metrics
-    of_calls = {
-        "top 10 operations": f"topk(10, {rate('service_name, span_name')})",
-        "request rate by service and version": rate("service_name, service_version"),
-        "request rate of one service": rate(selector=ONE_SERVICE),
-        "request rate of one service by operation": rate("span_name", ONE_SERVICE),
-    }
-    of_buckets = {
-        "p99 of one service": p99(selector=ONE_SERVICE),
-        "p99 of one service by operation": p99("span_name", ONE_SERVICE),
-    }
-    listings = {
-        "names of metrics": ("label/__name__/values", {}),
-        "names of labels": ("labels", {"match[]": CALLS}),
-        "names of services": ("label/service_name/values", {"match[]": CALLS}),
-        "operations of one service": ("label/span_name/values", {"match[]": CALLS + ONE_SERVICE}),
-    }
 
-    def compare(what, measure, path, sides):
+    def compare(what, measure, path):
         times = run.medians(*(partial(measure, side, path) for side in sides))
-        print_row(what, *times, *["has no buckets"] * (2 - len(sides)))
+        print_row(what, *times)
+        run.verdicts.add_comparison(what, *times, "VictoriaMetrics")
 
     print_head("other request, ms", "Tributary", "VictoriaMetrics")
-    compare("number of active label sets", milliseconds, Query("", f"count({CALLS})").path(run.end), sides)
+    compare("number of active label sets", milliseconds, Query("", f"count({CALLS})").path(run.end))
+    queries = [graph(what, promql, hours) for hours in (1, 24) for what, (promql, _) in OF_CALLS.items()]
+    queries += [graph(what, promql, 1) for what, (promql, _) in OF_BUCKETS.items()]
+    for query in [*queries, graph("p99 by service", p99(), 1)]:
+        compare(query.what, milliseconds, query.path(run.end))
     for hours in 1, 24:
-        for what, promql in (of_calls | of_buckets).items():
-            query = graph(what, promql, hours)
-            compare(query.what, milliseconds, query.path(run.end), sides if what in of_calls else sides[:1])
-        for what, (path, selector) in listings.items():
+        for what, (path, selector) in LISTINGS.items():
             form = urllib.parse.urlencode({**selector, "start": run.end - hours * HOUR, "end": run.end})
-            compare(f"{what}, {hours} h", listing_milliseconds, f"/api/v1/{path}?{form}", sides)
+            compare(f"{what}, {hours} h", listing_milliseconds, f"/api/v1/{path}?{form}")
 
 
 def listing_milliseconds(client, path):

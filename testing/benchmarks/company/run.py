@@ -6,22 +6,24 @@ import math
 import statistics
 import time
 
-from testing.benchmarks.common import print_head, print_row
-from testing.benchmarks.company.clickhouse import clickhouse
-from testing.benchmarks.company.core import Core
-from testing.benchmarks.company.data_set import DATA_SETS, announce, floor_to
+from testing.benchmarks.company.clickhouse import BY_LABEL_SET, BY_SERVICE, clickhouse
+from testing.benchmarks.company.core import Core, kept_folder
+from testing.benchmarks.company.data_set import announce, floor_to
 from testing.benchmarks.company.victoria_metrics import victoria_metrics
+from testing.benchmarks.verdicts import Verdicts
 from testing.harness.traffic import MINUTE
 
-STORES = "victoria-metrics", "clickhouse", "tributary"
+STORES = "victoria-metrics", "clickhouse", "clickhouse-label-sets", "tributary"
 # The service whose page and panels are opened. It is the eighth largest.
 SERVICE = "svc-007"
+# A request that has taken this long in all is not timed again.
+MAX_TOTAL_MS = 60_000
 
 
 class Run:
-    def __init__(self, options, directory, running):
+    def __init__(self, data_set, options, directory, running):
         self.options, self.directory, self.running = options, directory, running
-        self.data_set, self.verdicts = DATA_SETS[options.data_set], Verdicts()
+        self.data_set, self.verdicts = data_set, Verdicts()
 
     def prepare(self, store):
         """Loads a store up to the present, without starting the others."""
@@ -30,11 +32,16 @@ class Run:
         announce(f"The data of {store} is ready")
 
     @functools.cached_property
-    def core(self):
+    def loaded_core(self):
+        """The core with its history, before it is started."""
         self.lock("tributary")
-        core = self.running.enter_context(Core(self.data_set, self.directory))
+        core = self.running.enter_context(Core(self.data_set, kept_folder(self.data_set, self.directory)))
         core.load_history(self.options.fresh)
-        return self.running.enter_context(core.traffic(self.options.speed))
+        return core
+
+    @functools.cached_property
+    def core(self):
+        return self.running.enter_context(self.loaded_core.traffic(self.options.speed))
 
     @functools.cached_property
     def victoria_metrics(self):
@@ -44,7 +51,12 @@ class Run:
     @functools.cached_property
     def clickhouse(self):
         self.lock("clickhouse")
-        return self.running.enter_context(clickhouse(self.data_set))
+        return self.running.enter_context(clickhouse(self.data_set, BY_SERVICE))
+
+    @functools.cached_property
+    def clickhouse_label_sets(self):
+        self.lock("clickhouse-label-sets")
+        return self.running.enter_context(clickhouse(self.data_set, BY_LABEL_SET))
 
     @functools.cached_property
     def end(self):
@@ -62,29 +74,9 @@ class Run:
         times = [[] for _ in measurements]
         for _ in range(self.options.rounds):
             for measure, own in zip(measurements, times):
-                if math.inf not in own:
+                if sum(own) < MAX_TOTAL_MS:
                     own.append(infinite_if_failing(measure))
         return [math.inf if math.inf in own else statistics.median(own) for own in times]
-
-
-class Verdicts:
-    def __init__(self):
-        self.rows = []
-
-    def add(self, requirement, measured, required, holds):
-        self.rows.append((requirement, measured, required, holds))
-
-    def add_time(self, requirement, ours, theirs, peer, share=1):
-        """Tributary may take a share of a peer's milliseconds. A peer without a result proves nothing."""
-        required = f"at most {share * theirs:,.0f} ms: {'' if share == 1 else f'{share:.0%} of '}{peer}"
-        self.add(requirement, f"{ours:,.0f} ms", required, ours <= share * theirs < math.inf)
-
-    def print(self):
-        """Returns whether all requirements hold."""
-        print_head("requirement", "measured", "required", "verdict")
-        for *cells, holds in self.rows:
-            print_row(*cells, "holds" if holds else "**FAILS**")
-        return all(holds for *_, holds in self.rows)
 
 
 def infinite_if_failing(measure):

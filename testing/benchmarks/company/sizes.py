@@ -1,17 +1,23 @@
 """Whether the core has every span, and the space that they take."""
 
-from testing.benchmarks.common import print_head, print_row
-from testing.benchmarks.company.browser import Browser, Refused
-from testing.harness import processes
-from testing.harness.client import CALLS, total
-from testing.harness.traffic import HOUR
+import re
 
-MIB = 1 << 20
+from testing.benchmarks.common import MIB, disk_mib, print_head, print_row
+from testing.benchmarks.company.browser import Browser, Refused
+from testing.benchmarks.company.data_set import floor_to
+from testing.harness.client import CALLS, total
+from testing.harness.traffic import DAY, HOUR
+
+# The days before this may have expired.
+MAX_TOTAL_SECONDS = 365 * DAY
 
 
 def check_total(run):
-    seconds, core = run.data_set.seconds, run.core
-    expected, end = seconds * run.data_set.spans_per_second, core.complete_until()
+    core, seconds = run.core, min(run.data_set.seconds, MAX_TOTAL_SECONDS)
+    end = core.complete_until()
+    if run.data_set.detailed_seconds:  # The range has to begin with a whole hour.
+        seconds = end - floor_to(end - seconds + HOUR, HOUR)
+    expected = seconds * run.data_set.spans_per_second
     increase = f"increase({CALLS}[{seconds}s])"
     # No aggregate has the version.
     queries = {"": f"sum({increase})", ", from label sets": f"sum(sum by (service_version) ({increase}))"}
@@ -30,11 +36,24 @@ def measure(run):
     print_head("size", "Tributary")
     print_row("history, hours", (core.sent_until() - facts["origin"]) / HOUR)
     print_row("active label sets of spans", total(core.query(f"count({CALLS})")))
-    for folder in "shards", "log", "edge":
-        # A file may be removed while `du` runs.
-        kib = processes.run(["du", "-sk", core.data / folder], fails=None).stdout.split()[0]
-        print_row(f"`{folder}` on disk, MiB", int(kib) / 1024)
+    on_disk = {folder: disk_mib(core.data / folder) for folder in ("shards", "log", "edge")}
+    for folder, mib in on_disk.items():
+        print_row(f"`{folder}` on disk, MiB", mib)
+    for labels, size in re.findall(r"^tributary_store_run_bytes\{(.*)\} (\S+)$", core.self_metrics(), re.M):
+        print_row(f"runs with `{labels}`, MiB", float(size) / MIB)
+    if "load_seconds" in facts:
+        print_row("loading the history, minutes", facts["load_seconds"] / 60)
+        print_row("bytes written by that for each byte in `shards`", facts["written_bytes"] / MIB / on_disk["shards"])
     print_row("head, MiB", core.counters("^tributary_store_head_bytes") / MIB)
     print_row("peak memory since the start, MiB", core.memory_mib("VmHWM"))
     print_row("batches of one window, KiB", batch_bytes["with_aggregates"] / 1024)
     print_row("the same without aggregates, KiB", batch_bytes["without_aggregates"] / 1024)
+
+    goals = run.data_set.goals
+    if goals.memory_mib:
+        run.verdicts.add_limit("peak memory since the start", core.memory_mib("VmHWM"), goals.memory_mib, "MiB")
+    if goals.disk_gb:
+        megabytes = sum(on_disk.values()) * MIB / 1e6
+        run.verdicts.add_limit("the data set on disk", megabytes, 1000 * goals.disk_gb, "MB")
+    if goals.load_minutes:
+        run.verdicts.add_limit("loading the data set", facts["load_seconds"] / 60, goals.load_minutes, "min")

@@ -12,14 +12,15 @@ from testing.benchmarks.promql import milliseconds
 from testing.harness.traffic import HOUR
 
 SLOWEST_REQUESTS = 3
+SERVICE_PAGE = "a service's page"
 
 
 def measure(run):
-    core, unit = run.core, request_rate(1)
-    theirs = partial(milliseconds, run.victoria_metrics, unit.path(run.end))
+    core, unit, view_ms = run.core, request_rate(1), run.data_set.goals.view_ms
+    theirs = [] if view_ms else [partial(milliseconds, run.victoria_metrics, unit.path(run.end))]
     views = {
         "the overview": lambda browser: web_ui.Overview(browser, HOUR).open(),
-        "a service's page": lambda browser: web_ui.Service(browser, HOUR, SERVICE).open(),
+        SERVICE_PAGE: lambda browser: web_ui.Service(browser, HOUR, SERVICE).open(),
         "`/api/v1/slos`": lambda browser: browser.get("slos"),
     }
     browsers = {}
@@ -29,14 +30,18 @@ def measure(run):
         views[name](browsers[name])
         return 1000 * (time.monotonic() - began)
 
-    limit, *times = run.medians(theirs, *(partial(ours, name) for name in views))
+    times = run.medians(*(partial(ours, name) for name in views), *theirs)
     print_head("first view of the last hour", "ms", "requests", "the slowest of them in the last round")
-    print_row(f"VictoriaMetrics's {unit.what}", limit, 1, "")
+    if theirs:
+        print_row(f"VictoriaMetrics's {unit.what}", times[-1], 1, "")
     for name, median in zip(views, times):
         slowest = sorted(browsers[name].times, reverse=True)[:SLOWEST_REQUESTS]
         paths = "; ".join(f"{what.split()[0]} {ms:,.0f} ms" for ms, what in slowest)
         print_row(name, median, len(browsers[name].times), paths)
-        run.verdicts.add_time(name, median, limit, f"VictoriaMetrics's {unit.what}")
+        if not view_ms:
+            run.verdicts.add_comparison(name, median, times[-1], f"VictoriaMetrics's {unit.what}")
+        elif name != SERVICE_PAGE:
+            run.verdicts.add_limit(name, median, view_ms)
     Browser(core).open(count_callees)
 
 
