@@ -1,7 +1,8 @@
 """What a backup costs: latency while MinIO fails, and the size of the bucket and its requests.
 
 outages  Two cores with an edge each get the same spans and queries. One has a backup, whose bucket keeps failing.
-cost     One core gets the history of 1,000 groups day by day, with a backup after each. Then three cores get them live.
+tables   One core gets the history of 1,000 groups day by day, with a backup after each. No resolution expires.
+cost     The same, and then three cores get those groups live.
 """
 
 import concurrent.futures
@@ -11,7 +12,8 @@ import statistics
 import time
 
 from testing.benchmarks import history
-from testing.benchmarks.common import print_head, print_row
+from testing.benchmarks.common import MIB, ack_buckets, ack_ms, print_head, print_row
+from testing.benchmarks.verdicts import Verdicts
 from testing.harness import otlp
 from testing.harness.buckets import BUCKET, Folder, Minio
 from testing.harness.client import CALLS
@@ -19,13 +21,15 @@ from testing.harness.cluster import Cluster
 from testing.harness.server import Server
 from testing.harness.waiting import eventually
 
-DAY, MIB, GB = 86_400, 2**20, 2**30
+DAY, GB = 86_400, 2**30
+# The size that the tables of all daily backups may have, as a multiple of the shards'.
+MAX_BACKUP_RATIO = 1.5
 # S3 Standard in us-east-1, in dollars.
 GB_MONTH, PRICES = 0.023, {"put": 5e-6, "list": 5e-6, "get": 4e-7, "delete": 0}
 
 
 def add_arguments(parser):
-    parser.add_argument("scenario", choices=["outages", "cost"])
+    parser.add_argument("scenario", choices=["outages", "tables", "cost"])
     parser.add_argument("--stopped", type=int, default=600, help="seconds for which MinIO is stopped")
     parser.add_argument("--seconds", type=int, default=60, help="the length of every other phase")
     parser.add_argument("--days", type=int, default=30)
@@ -33,7 +37,15 @@ def add_arguments(parser):
 
 
 def main(options, directory, running):
-    (outages if options.scenario == "outages" else cost)(options, directory, running)
+    if options.scenario == "outages":
+        return outages(options, directory, running)
+    shape, verdicts = history.Shape(20, options.groups, options.days * DAY, range(1, 3)), Verdicts()
+    tables, shards = measure_tables(shape, directory / "history")
+    if options.scenario == "cost":
+        print_cost(tables, *measure_log(shape, options.seconds, directory / "live"))
+    requirement = f"the tables of {options.days} daily backups"
+    verdicts.add_comparison(requirement, tables / MIB, shards / MIB, "the shards", MAX_BACKUP_RATIO, "MiB")
+    return 0 if verdicts.print() else 1
 
 
 def outages(options, directory, running):
@@ -48,7 +60,7 @@ def outages(options, directory, running):
     def measure(phase, seconds):
         """Sends 200 spans and a query to both sides five times a second."""
         times, end = [[], [], [], []], time.monotonic() + seconds
-        acks = [cluster.edges[0].counters_by("tributary_edge_ack_seconds_bucket", "le") for cluster in sides]
+        acks = [ack_buckets(cluster.edges[0]) for cluster in sides]
         while time.monotonic() < end:
             body = otlp.as_protobuf([otlp.Span("load", f"op-{number}", time.time_ns()) for number in range(200)])
             sent.append(200)
@@ -63,7 +75,7 @@ def outages(options, directory, running):
         requests, queries = (
             [1000 * statistics.quantiles(one, n=100)[98] for one in pair] for pair in (times[:2], times[2:])
         )
-        batches = [p99_of_acks(cluster.edges[0], before) for cluster, before in zip(sides, acks)]
+        batches = [ack_ms(cluster.edges[0], before, 0.99) for cluster, before in zip(sides, acks)]
         lag = sides[0].cores[0].counters("tributary_backup_lag_seconds")
         print_row(phase, *(f"{ours:.1f} / {other:.1f}" for ours, other in (requests, batches, queries)), lag)
 
@@ -82,13 +94,6 @@ def outages(options, directory, running):
     sides[0].point_edges_at(sides[0].cores[0])
     sides[0].cores[0].await_total(f"sum({CALLS})", sum(sent))
     print(f"\nThe restored core has all {sum(sent):,} spans.")
-
-
-def p99_of_acks(edge, before):
-    """An upper bound of the p99 of the time until a shard has stored a batch, in milliseconds."""
-    after = edge.counters_by("tributary_edge_ack_seconds_bucket", "le")
-    added = {float(bound): count - before[bound] for bound, count in after.items()}
-    return 1000 * min(bound for bound, count in added.items() if count >= 0.99 * max(added.values()))
 
 
 @contextlib.contextmanager
@@ -136,10 +141,7 @@ def refusing(bucket):
 FAULTS = {"is stopped": stopped, "is slow": slow, "is full": full, "refuses the key": refusing}
 
 
-def cost(options, directory, running):
-    shape = history.Shape(20, options.groups, options.days * DAY, range(1, 3))
-    tables = measure_tables(shape, directory / "history")
-    log, requests = measure_log(shape, options.seconds, directory / "live")
+def print_cost(tables, log, requests):
     # The log stays from the last tables before the seven days of `point_in_time`.
     size = tables + 8 * log
     print_head("of three cores, with 64 shards", "amount", "dollars a month")
@@ -153,9 +155,11 @@ def cost(options, directory, running):
 
 
 def measure_tables(shape, directory):
-    """Returns the bytes of the tables in the bucket, after a backup for each day of the history."""
+    """Returns the bytes of the tables in the bucket and of the shards, after a backup for each day of the history."""
     with Folder(directory) as bucket:
-        config = {"backup": bucket.config, "store": {"shards": 64}, "edge": {"max_span_age": f"{shape.seconds + DAY}s"}}
+        age = f"{shape.seconds + 2 * DAY}s"
+        store = {"shards": 64, "retention": {"raw": age, "minutes": "0s", "hours": "0s"}}
+        config = {"backup": bucket.config, "store": store, "edge": {"max_span_age": age}}
         with Server(directory, config=config) as core:
             core.start()
             print_head("day", "the shards on disk, MiB", "tables in the bucket, MiB", "files in the bucket")
@@ -169,8 +173,9 @@ def measure_tables(shape, directory):
                     eventually(lambda: core.counters("edge_open_deltas|edge_outbox_messages") < shape.groups, 120)
                     core.run_ctl("backup", "create", timeout=None)
                     stored, files = size_of(bucket.directory / "objects/tables")
-                    print_row(day, size_of(core.data / "shards")[0] / MIB, stored / MIB, files)
-            return stored
+                    shards, _ = size_of(core.data / "shards")
+                    print_row(day, shards / MIB, stored / MIB, files)
+            return stored, shards
 
 
 def measure_log(shape, seconds, directory):

@@ -110,10 +110,6 @@ def prometheus():
     return os.environ.get("PROMETHEUS_BIN") or debian_program("prometheus", "prometheus")
 
 
-def node_exporter():
-    return debian_program("prometheus-node-exporter", "prometheus-node-exporter")
-
-
 def self_signed_certificate(directory):
     """Writes a new certificate for 127.0.0.1 and its private key, and returns the paths of both."""
     require("openssl")

@@ -13,10 +13,9 @@ VICTORIA_METRICS = "github.com/VictoriaMetrics/VictoriaMetrics", "1.150.0"
 PROMETHEUS = "github.com/prometheus/prometheus", "0.312.0"  # The module's version of Prometheus 3.12.
 
 
-def victoria_binary(name="victoria-metrics"):
-    """VICTORIA_METRICS_BIN and VMAGENT_BIN name existing binaries."""
-    named = os.environ.get(f"{name.upper().replace('-', '_')}_BIN")
-    return named or tools.go_program(name, *VICTORIA_METRICS, f"app/{name}")
+def victoria_binary():
+    named = os.environ.get("VICTORIA_METRICS_BIN")
+    return named or tools.go_program("victoria-metrics", *VICTORIA_METRICS, "app/victoria-metrics")
 
 
 def prometheus_3_binary():
