@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
+use tributary_proto::DAY_MS;
 
+use crate::clock::now_ms;
 use crate::plan::Plan;
 use crate::scripts::Script;
 use crate::trace::Trace;
@@ -24,7 +26,13 @@ pub fn run(seed: u64, run: Run, print: bool) -> bool {
     entropy::install();
     on_a_fresh_thread(move || {
         let mut world = madsim::runtime::Runtime::with_seed_and_config(seed, Default::default());
-        world.set_time_limit(LONGEST);
+        let skipped = match &run {
+            Run::Scenario(plan) if plan.before_midnight_s > 0 => {
+                world.block_on(skip_to_before_midnight(plan.before_midnight_s))
+            }
+            _ => Duration::ZERO,
+        };
+        world.set_time_limit(skipped + LONGEST);
         let is_good = world.block_on(async move {
             coverage::install();
             let trace = Trace::new(print);
@@ -45,6 +53,14 @@ pub fn run(seed: u64, run: Run, print: bool) -> bool {
         std::mem::forget(world);
         is_good
     })
+}
+
+/// Returns the simulated time that has passed.
+async fn skip_to_before_midnight(seconds: u64) -> Duration {
+    let skipped_ms = (-now_ms() - seconds as i64 * 1000).rem_euclid(DAY_MS);
+    let skipped = Duration::from_millis(skipped_ms as u64);
+    sleep(skipped).await;
+    skipped
 }
 
 /// tokio's `select!` and its channels take their chance from a thread-local generator, seeded by

@@ -80,6 +80,8 @@ pub struct Plan {
     /// The time between two uploads of the log. With zero, there is no backup unless a fault needs
     /// one.
     pub(crate) backup_every_s: u64,
+    /// The run begins so long before midnight UTC. With zero, it begins at a random time.
+    pub(crate) before_midnight_s: u64,
 }
 
 impl Plan {
@@ -113,6 +115,7 @@ impl Plan {
             dedup_window: Duration::from_secs(pick(&[45, 600])),
             replace_after_s: pick(&[0, 10, 15]),
             backup_every_s: pick(&[0, 0, 1, 3, 10]),
+            before_midnight_s: pick(&[0, 0, 0, 0, 25, 60]),
         }
     }
 
@@ -131,6 +134,7 @@ impl Plan {
             dedup_window: Duration::ZERO,
             replace_after_s: 0,
             backup_every_s: 0,
+            before_midnight_s: 0,
         }
     }
 

@@ -22,7 +22,6 @@ pub(crate) struct Exporter {
     pub(super) edge: usize,
     habit: Habit,
     first: Cell<Option<First>>,
-    is_done: Cell<bool>,
     is_forgettable: Cell<bool>,
 }
 
@@ -51,19 +50,8 @@ impl Exporter {
             edge,
             habit,
             first: Default::default(),
-            is_done: Default::default(),
             is_forgettable: Default::default(),
         }
-    }
-
-    pub(super) async fn run(&self, clients: &Clients) -> Result<(), Violation> {
-        let ran = self.send_as_it_does(clients).await;
-        self.is_done.set(true);
-        ran
-    }
-
-    pub(crate) fn is_done(&self) -> bool {
-        self.is_done.get()
     }
 
     pub(crate) fn number(&self) -> usize {
@@ -90,7 +78,7 @@ impl Exporter {
         Ok(answered.unwrap_or(Err(IngestError::Journal("no answer in time".into()))))
     }
 
-    async fn send_as_it_does(&self, clients: &Clients) -> Result<(), Violation> {
+    pub(super) async fn send_as_it_does(&self, clients: &Clients) -> Result<(), Violation> {
         if !self.until_acked(clients).await? {
             return Ok(());
         }

@@ -19,12 +19,13 @@ use tokio::time::{sleep, timeout};
 mod exporter;
 mod front;
 mod habit;
+mod metrics;
 
 pub(crate) use habit::Habit;
 
 use crate::cluster::{EdgeNode, Life};
-use crate::invariants::Observed;
-use crate::oracle::Oracle;
+use crate::invariants::{Observed, Violation};
+use crate::oracle::{MetricsOracle, Oracle};
 use crate::plan::{Fault, Plan};
 use crate::trace::Trace;
 use crate::traffic;
@@ -40,6 +41,7 @@ pub(crate) struct Clients {
     observed: Observed,
     pub(crate) edges: [EdgeNode; 2],
     pub(crate) oracle: RefCell<Oracle>,
+    pub(crate) metrics_oracle: RefCell<MetricsOracle>,
     front: Front,
     is_damaged: bool,
     shards: u16,
@@ -49,6 +51,8 @@ pub(crate) struct Clients {
     /// The exporters of all requests so far.
     exporters: RefCell<Vec<Rc<Exporter>>>,
     running: RefCell<Vec<JoinHandle<()>>>,
+    /// The number of clients that are still sending their request.
+    unfinished: Cell<usize>,
     is_calm: watch::Sender<bool>,
 }
 
@@ -60,6 +64,7 @@ impl Clients {
             observed,
             edges,
             oracle: RefCell::new(oracle),
+            metrics_oracle: RefCell::new(MetricsOracle::new(plan.has(Fault::JournalDamage))),
             front: Front::new(plan.bug),
             is_damaged: plan.has(Fault::JournalDamage),
             shards: plan.shards,
@@ -67,6 +72,7 @@ impl Clients {
             requests: Cell::new(0),
             exporters: RefCell::default(),
             running: RefCell::default(),
+            unfinished: Cell::new(0),
             is_calm: watch::Sender::new(false),
         }
     }
@@ -92,12 +98,20 @@ impl Clients {
         self.exporters.borrow_mut().push(Rc::clone(&exporter));
         let clients = Rc::clone(self);
         let running = Rc::clone(&exporter);
+        self.spawn(async move { running.send_as_it_does(&clients).await });
+        exporter
+    }
+
+    /// Runs the client of one request in a task of its own.
+    fn spawn(self: &Rc<Self>, client: impl Future<Output = Result<(), Violation>> + 'static) {
+        let clients = Rc::clone(self);
+        self.unfinished.update(|count| count + 1);
         self.running.borrow_mut().push(spawn_local(async move {
-            if let Err(violation) = running.run(&clients).await {
+            if let Err(violation) = client.await {
                 clients.observed.report(violation);
             }
+            clients.unfinished.update(|count| count - 1);
         }));
-        exporter
     }
 
     /// Makes clients retry without backoff from now on.
@@ -114,8 +128,7 @@ impl Clients {
                 exporter.await.expect("no client panics");
             }
         };
-        let unfinished = || self.exporters.borrow().iter().filter(|one| !one.is_done()).count();
-        timeout(within, all).await.map_err(|_| unfinished())
+        timeout(within, all).await.map_err(|_| self.unfinished.get())
     }
 
     /// The requests that an edge has acknowledged and must still remember.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use madsim::rand::{Rng, thread_rng};
 use tributary_access::Access;
+use tributary_edge::remote_write::RemoteWrite;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options, RemoteShards, leave};
 use tributary_forward::{
     Destination, ForwardingConsumer, ForwardingHandle, ForwardingService, OpenError, Sampler,
@@ -54,6 +55,7 @@ pub(crate) struct EdgeNode {
 #[derive(Clone)]
 pub(crate) struct Life {
     pub(crate) handle: EdgeHandle,
+    pub(crate) remote_write: Arc<RemoteWrite>,
     /// Every second edge forwards its requests.
     pub(crate) forwarding: Option<(ForwardingConsumer, Arc<SimDestination>)>,
     pub(crate) access: Arc<Access>,
@@ -167,8 +169,15 @@ impl EdgeSetup {
         let forwarding = self.destination.clone().map(|destination| (forwarding, destination));
         let forwarder =
             tokio::spawn(forwarder.run(sampler.run(shutdown.clone()), shutdown.clone()));
-        *machine.life.lock() =
-            Some(Life { handle: handle.clone(), forwarding, access, producer, began_ms });
+        let remote_write = Arc::new(RemoteWrite::new(handle.clone(), shards.clone()));
+        *machine.life.lock() = Some(Life {
+            handle: handle.clone(),
+            remote_write,
+            forwarding,
+            access,
+            producer,
+            began_ms,
+        });
         let found = |cores: &[CoreAddress]| link.set_addresses(addresses(cores));
         let joined = admin.addresses();
         let ended: anyhow::Result<()> = tokio::select! {

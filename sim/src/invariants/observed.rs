@@ -11,7 +11,7 @@ use tributary_store::StoreHandle;
 
 use super::shards::{closed_stays_closed, never_forked};
 use super::{Delivered, RaftHistory, Violation, protocol_is_kept};
-use crate::oracle::{Tally, tally_of};
+use crate::oracle::{HeldMetrics, Tally, tally_of};
 use crate::plan::{Fault, Plan};
 use crate::trace::Trace;
 
@@ -38,7 +38,7 @@ struct Inner {
     closed: BTreeSet<(ShardId, ProducerId)>,
     counted: BTreeSet<(ShardId, ProducerId, Seq)>,
     /// The content of the batches that each shard has acknowledged.
-    acked: BTreeMap<ShardId, Tally>,
+    acked: BTreeMap<ShardId, (Tally, HeldMetrics)>,
     violation: Option<Violation>,
     /// Whether an edge has reported at startup that it lost records.
     damage_told: bool,
@@ -117,7 +117,7 @@ impl Observed {
         self.inner.lock().closed.clone()
     }
 
-    pub(crate) fn acked(&self) -> BTreeMap<ShardId, Tally> {
+    pub(crate) fn acked(&self) -> BTreeMap<ShardId, (Tally, HeldMetrics)> {
         self.inner.lock().acked.clone()
     }
 
@@ -155,7 +155,9 @@ impl Inner {
             ProducerMessage::Batch(DeltaBatch { seq, payload, .. }) => {
                 if self.counted.insert((shard, producer, *seq)) {
                     let content = DeltaSet::decode(payload).expect("the shard could read it");
-                    self.acked.entry(shard).or_default().merge(&tally_of(&content));
+                    let (spans, metrics) = self.acked.entry(shard).or_default();
+                    spans.merge(&tally_of(&content));
+                    metrics.add(&content);
                 }
             }
         }

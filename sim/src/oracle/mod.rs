@@ -12,10 +12,15 @@ use tributary_edge::TraceResponse;
 use tributary_oracle::{Series, WindowEnd};
 use tributary_proto::{ProducerId, ShardId};
 
+mod metrics;
 mod request;
 mod span;
 mod tally;
 
+pub(crate) use metrics::{
+    DELTA_METRIC, DeltaSums, HeldMetrics, MetricsOracle, QUEUE, SAMPLE_METRIC, SentDelta,
+    metrics_tenant,
+};
 use request::{Expected, Outcome, Request};
 pub(crate) use request::{Fate, Moment};
 pub(crate) use span::{FUTURE_S, LATENESS_S, Limits, MODEL, SentSpan};

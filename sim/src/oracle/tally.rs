@@ -16,7 +16,8 @@ pub(crate) const OF_CALL: &str = "(call) ";
 /// them only by the labels that overflow groups keep.
 pub(crate) const CROWDED: &str = "crowded";
 
-/// Leaves out the aggregates, which are compared with their members instead.
+/// Leaves out the aggregates, which are compared with their members instead, and OTLP deltas, which
+/// have an oracle of their own.
 pub(crate) fn tally_of(content: &DeltaSet) -> Tally {
     let mut tally = Tally::default();
     for (tenant, content) in &content.tenants {
@@ -24,7 +25,10 @@ pub(crate) fn tally_of(content: &DeltaSet) -> Tally {
             .layouts
             .values()
             .flat_map(|of| of.groups.values().map(|group| (&of.layout, group)));
-        let members = groups.filter(|(_, content)| !content.group.family.is_aggregate());
+        let members = groups.filter(|(_, content)| {
+            let family = &content.group.family;
+            !family.is_aggregate() && *family != Family::Otlp
+        });
         for (layout, GroupContent { group, windows }) in members {
             let series = series_of(tenant, group);
             for (end, delta) in windows {
@@ -62,7 +66,7 @@ pub(super) fn series_of(tenant: &Tenant, group: &Group) -> Arc<Series> {
             }
             Family::Dependencies => of_call(span_name, dimension("peer")),
             Family::Sum(_) | Family::Inbound => OF_TOKENS.into(),
-            Family::Otlp => unreachable!("the clients send no metrics"),
+            Family::Otlp => unreachable!("a tally has no OTLP deltas"),
             Family::Services | Family::Peers => unreachable!("the oracle counts no aggregates"),
         },
         kind: if group.family.has_histogram() { group.kind.name() } else { "" }.into(),

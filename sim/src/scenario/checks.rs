@@ -11,7 +11,7 @@ use super::world::World;
 use crate::clock::now_ms;
 use crate::cluster::{EdgeNode, GRACE, Life};
 use crate::invariants::{self, Counted, Healed, RECOVERY, Violation, violated};
-use crate::oracle::{Tally, tally_of};
+use crate::oracle::{HeldMetrics, Tally, tally_of};
 use crate::plan::Fault;
 use crate::random::{between, one_in, one_of, pause};
 
@@ -144,9 +144,32 @@ impl World {
                 .await?;
             invariants::promql_agrees(core.handle().series, &exact, complete_to_ms).await?;
         }
+        Box::pin(self.check_metrics(&stores, complete_to_ms)).await?;
         // A damaged record may have had the batch of an aggregate, or that of one of its members.
         if !self.observed.is_damage_told() {
             Box::pin(self.check_rates(&stores, &exact, complete_to_ms)).await?;
+        }
+        Ok(())
+    }
+
+    /// Checks the samples and the OTLP deltas of replicas that are alike, and queries every core.
+    async fn check_metrics(
+        &self,
+        stores: &[StoreHandle],
+        complete_to_ms: i64,
+    ) -> Result<(), Violation> {
+        let mut held = HeldMetrics::default();
+        for view in replicas(stores, 0) {
+            let content = view.content().await;
+            held.add(&content.map_err(|error| invariants::stays_readable(view.shard(), &error))?);
+        }
+        let samples = held.samples.len();
+        self.trace.event(format_args!("{samples} samples, {} deltas are there", held.deltas.len()));
+        if !self.observed.is_damage_told() {
+            invariants::metrics_count_once(&held, &self.clients.metrics_oracle.borrow())?;
+        }
+        for core in self.cores.in_use() {
+            invariants::metric_rates_are_exact(core.handle().series, &held, complete_to_ms).await?;
         }
         Ok(())
     }
@@ -184,8 +207,11 @@ impl World {
             let held = tally_of(&content);
             all.merge(&held);
             invariants::closed_is_not_live(&closed, *shard, view)?;
-            if let Some(acked) = acked.get(shard) {
-                invariants::acked_batches_stay(*shard, &held, acked)?;
+            let metrics = HeldMetrics::of(&content);
+            invariants::metrics_were_sent(&metrics, &self.clients.metrics_oracle.borrow())?;
+            if let Some((acked_spans, acked_metrics)) = acked.get(shard) {
+                invariants::acked_batches_stay(*shard, &held, acked_spans)?;
+                invariants::acked_metrics_stay(*shard, &metrics, acked_metrics)?;
             }
             if !self.plan.has(Fault::JournalDamage) {
                 invariants::completeness_covers(*shard, complete_to_ms, &held, &covered)?;

@@ -51,6 +51,7 @@ async fn storm(world: &Rc<World>) -> Result<(), Violation> {
     let plan = &world.plan;
     let network = &world.cores.surroundings.network;
     let clients = spawn_local(world.clients.clone().send_on_and_on());
+    let metrics_clients = spawn_local(world.clients.clone().send_metrics_on_and_on());
     *network.loss_percent.lock() = plan.faults.get(&Fault::PacketLoss).copied().unwrap_or(0);
     let loops = plan
         .faults
@@ -59,6 +60,7 @@ async fn storm(world: &Rc<World>) -> Result<(), Violation> {
     let loops = Vec::from_iter(loops);
     sleep_until(world.calm_at).await;
     clients.abort();
+    metrics_clients.abort();
     *network.loss_percent.lock() = 0;
     try_join_all(loops).await.expect("a panic ends the run");
     world.check()

@@ -3,8 +3,11 @@
 
 use tributary_proto::ShardId;
 
+use crate::invariants::edges::metrics_count_once::excess;
 use crate::invariants::{Violation, violated};
-use crate::oracle::Tally;
+use crate::oracle::{HeldMetrics, Tally};
+
+const NAME: &str = "acked batches stay";
 
 /// `acked`: the batches that were acknowledged before the view of `held` was taken.
 pub(crate) fn acked_batches_stay(
@@ -14,6 +17,20 @@ pub(crate) fn acked_batches_stay(
 ) -> Result<(), Violation> {
     match held.falls_short_of(acked) {
         None => Ok(()),
-        Some(what) => violated("acked batches stay", format!("shard {shard}: {what}")),
+        Some(what) => violated(NAME, format!("shard {shard}: {what}")),
+    }
+}
+
+/// The same for the samples and the OTLP deltas of those batches.
+pub(crate) fn acked_metrics_stay(
+    shard: ShardId,
+    held: &HeldMetrics,
+    acked: &HeldMetrics,
+) -> Result<(), Violation> {
+    let missing = acked.samples.keys().find(|key| !held.samples.contains_key(*key));
+    let missing = missing.map(|key| format!("the sample {key:?} is missing"));
+    match missing.or_else(|| excess(&acked.deltas, &held.deltas)) {
+        None => Ok(()),
+        Some(what) => violated(NAME, format!("shard {shard}: {what}")),
     }
 }

@@ -6,6 +6,7 @@ pub(super) mod closed_refuses_batches;
 pub(super) mod closed_stays_closed;
 pub(super) mod completeness_covers;
 pub(super) mod heals;
+pub(super) mod metric_rates_are_exact;
 pub(super) mod never_forked;
 pub(super) mod promql_agrees;
 pub(super) mod rates_are_exact;

@@ -1,5 +1,7 @@
 //! Random requests, mostly with ordinary spans, and with all corner cases.
 
+pub(crate) mod metrics;
+
 use bytes::Bytes;
 use madsim::rand::seq::SliceRandom;
 use madsim::rand::{Rng, thread_rng};

@@ -1,0 +1,51 @@
+//! Invariant 3 for samples and OTLP deltas: what was acknowledged is stored, a delta counts once,
+//! and nothing is stored that no client has sent.
+
+use crate::invariants::{Violation, violated};
+use crate::oracle::{DeltaSums, HeldMetrics, MetricsOracle};
+
+const NAME: &str = "metrics count once";
+
+/// `held` is the content of any subset of the shards.
+pub(crate) fn metrics_were_sent(
+    held: &HeldMetrics,
+    oracle: &MetricsOracle,
+) -> Result<(), Violation> {
+    for (key, bits) in &held.samples {
+        let sent = oracle.samples.get(key);
+        if !sent.is_some_and(|sent| sent.values.contains(bits)) {
+            return violated(NAME, format!("{key:?} has the bits {bits}, but {sent:?} was sent"));
+        }
+    }
+    match excess(&held.deltas, &oracle.greatest_deltas()) {
+        None => Ok(()),
+        Some(what) => violated(NAME, format!("more is there than was sent: {what}")),
+    }
+}
+
+/// `held` is the content of all shards, once the cluster is idle.
+pub(crate) fn metrics_count_once(
+    held: &HeldMetrics,
+    oracle: &MetricsOracle,
+) -> Result<(), Violation> {
+    let mut acked = oracle.samples.iter().filter(|(_, sent)| sent.is_acked);
+    if let Some((key, _)) = acked.find(|(key, _)| !held.samples.contains_key(*key)) {
+        return violated(NAME, format!("the acknowledged sample {key:?} is missing"));
+    }
+    let exact = oracle.exact_deltas(&held.deltas);
+    if let Some(what) = excess(&exact, &held.deltas) {
+        return violated(NAME, format!("a delta is missing: {what}"));
+    }
+    match excess(&held.deltas, &exact) {
+        None => Ok(()),
+        Some(what) => violated(NAME, format!("a request counts in part: {what}")),
+    }
+}
+
+/// Describes a sum that is larger than its limit.
+pub(crate) fn excess(sums: &DeltaSums, limits: &DeltaSums) -> Option<String> {
+    sums.iter().find_map(|(key, sum)| {
+        let limit = limits.get(key).copied().unwrap_or(0);
+        (*sum > limit).then(|| format!("{key:?} has {sum} against {limit}"))
+    })
+}
