@@ -5,7 +5,7 @@
 //! longest:
 //!
 //! ```text
-//!  0                            3/4 soft             soft             half way           hard
+//!  0                         soft - margin           soft             half way           hard
 //!  ├─────────────────────────────────┼──────────────────┼──────────────────┼──────────────────┤
 //!                                    │ large bodies are │ all new requests │ bodies that are  │ reserved
 //!                                    │ rejected         │ are rejected     │ being read, too  │ for flushes
@@ -22,6 +22,10 @@ use std::sync::Arc;
 /// Size in bytes above which a request's body counts as large. Exporters stay well below it by
 /// default.
 pub const LARGE_BYTES: usize = 2 << 20;
+
+/// Large bodies are rejected a quarter below the soft limit, but at most this many bytes below it.
+/// What they leave behind depends on their size, and not on that of the machine.
+const MAX_MARGIN_BYTES: usize = 128 << 20;
 
 /// The soft and the hard limit of the process's memory, and a function that returns how much is in
 /// use. Memory of queries does not count.
@@ -42,8 +46,9 @@ impl MemoryLimits {
     /// Whether a body that holds `held` bytes may take `more`. With 0 bytes held, the body is a new
     /// one.
     pub fn allows(&self, held: usize, more: usize) -> bool {
+        let margin = (self.soft_bytes / 4).min(MAX_MARGIN_BYTES);
         let limit = match held {
-            _ if held.saturating_add(more) > LARGE_BYTES => self.soft_bytes / 4 * 3,
+            _ if held.saturating_add(more) > LARGE_BYTES => self.soft_bytes - margin,
             0 => self.soft_bytes,
             _ => self.soft_bytes + (self.hard_bytes - self.soft_bytes) / 2,
         };
@@ -98,5 +103,14 @@ mod tests {
         assert_eq!(stopped(192), [true, true, false, true, false]);
         assert_eq!(stopped(193), [true, true, true, true, false]);
         assert_eq!(stopped(224), [true; 5]);
+    }
+
+    #[test]
+    fn large_bodies_can_use_most_of_a_high_limit() {
+        const MIB: usize = 1 << 20;
+        let used_bytes = Arc::new(|| 7800 * MIB);
+        let limits = MemoryLimits { soft_bytes: 8000 * MIB, hard_bytes: 9000 * MIB, used_bytes };
+        assert!(limits.allows(0, 72 * MIB));
+        assert!(!limits.allows(0, 73 * MIB));
     }
 }
