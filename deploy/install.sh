@@ -250,7 +250,7 @@ check_release() {
     problem="the archive cannot be unpacked into $opt"
     unpack || return
     # shellcheck disable=SC2086 # lists of arguments
-    problem=$(cd "$work" && "$new/bin/tributary" "$role" --config config.yaml --fit-memory $TRIBUTARY_LISTEN $TRIBUTARY_HOSTS --print-config 2>&1 >/dev/null) &&
+    problem=$(cd "$work" && "$new/bin/tributary" "$role" --config config.yaml $TRIBUTARY_LISTEN $TRIBUTARY_HOSTS --print-config 2>&1 >/dev/null) &&
         return
     problem=${problem#tributary: }
     problem=${problem:-the program crashes at its start}

@@ -58,7 +58,7 @@ core:
   enabled: true
   # Before you lower this, drain the cores with the highest numbers.
   replicas: 3
-  # Tributary derives its own memory limits from the container's.
+  # Tributary takes 90 % of the memory limit, and derives all its budgets from that.
   resources:
     requests: { cpu: 500m, memory: 4Gi }
     limits: { memory: 4Gi }

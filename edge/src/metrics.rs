@@ -62,7 +62,7 @@ metrics! {
         /// OpenTelemetry SDKs and the Collector do not produce it.
         Counter "tributary_edge_spans_slow_total" => pub spans_slow;
         /// Spans that were counted in an overflow label set, because the edge had reached
-        /// `edge.groups.limit` (`limit`) or `edge.groups.memory` (`memory`).
+        /// `edge.groups.limit` (`limit`) or their share of `memory` (`memory`).
         /// In the Collector: the span metrics connector's series with `otel.metric.overflow`.
         Counter "tributary_edge_spans_overflowed_total" by "reason" {
             pub spans_overflowed_limit = "limit",
@@ -70,10 +70,11 @@ metrics! {
         };
         /// Requests whose hashes the edge remembers, in order to recognise retries.
         Gauge "tributary_edge_dedup_requests" => pub dedup_entries;
-        /// Memory used for the hashes of earlier requests. The limit is `edge.dedup.memory`.
+        /// Memory used for the hashes of earlier requests. The limit is a
+        /// [share of `memory`](../guides/memory.md#budgets).
         Gauge "tributary_edge_dedup_bytes" => pub dedup_bytes;
-        /// Hashes of requests that were forgotten before `edge.dedup.window` had passed, because of
-        /// `edge.dedup.memory`.
+        /// Hashes of requests that were forgotten before `edge.dedup.window` had passed, for lack
+        /// of memory.
         Gauge "tributary_edge_dedup_evicted_early" => pub dedup_evicted;
         /// Damaged records of the hashes of earlier requests, found at startup. Each covers up to
         /// 1,024 requests, whose retries would be counted again.

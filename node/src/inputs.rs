@@ -66,7 +66,10 @@ fn receivers(
     context: Context,
     Protection { keys, tls }: Protection,
 ) -> Receivers {
-    let options =
-        receivers::Options { keys, tls, ..crate::options::receivers(&process.config().receivers) };
+    let options = receivers::Options {
+        keys,
+        tls,
+        ..crate::options::receivers(&process.config().receivers, process.budgets())
+    };
     Receivers::new(options, listeners, consumer, context)
 }

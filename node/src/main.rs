@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tributary_bucket::BucketUrl;
-use tributary_config::{Config, Format, Machine};
+use tributary_config::{Config, Format, Role};
 use tributary_core::CoreError;
 use tributary_ctl as ctl;
 use tributary_memory::{CountingAllocator, tune_for_limit};
@@ -98,10 +98,6 @@ struct NodeArgs {
     /// Configuration file. docs/reference/configuration.md describes its fields
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Derives the memory limits that the configuration file leaves out from the memory of the
-    /// machine or container
-    #[arg(long)]
-    fit_memory: bool,
     /// Prints the complete configuration, including defaults, and exits
     #[arg(long)]
     print_config: bool,
@@ -196,7 +192,7 @@ fn main() {
     let ended = match Cli::parse().command {
         Command::Dev(args) => run(
             args.node,
-            Machine::core,
+            Role::Core,
             Joining::default(),
             args.demo.then_some(args.demo_seed),
             |options| core::run(core::DEV, options),
@@ -204,16 +200,16 @@ fn main() {
         Command::Core(CoreArgs { node, init, restore, until, join, zone, advertise }) => {
             let restore = restore.map(|url| RestoreSource { url, until_ms: until });
             let joining = join.joining(init || restore.is_some());
-            run(node, Machine::core, Joining { zone, restore, ..joining }, None, |options| {
+            run(node, Role::Core, Joining { zone, restore, ..joining }, None, |options| {
                 core::run(core::CORE, process::Options { advertise, ..options })
             })
         }
         Command::Edge(EdgeArgs { node: args, join, drain: true, .. }) => {
-            run(args.node, Machine::edge, join.joining(false), None, edge::drain)
+            run(args.node, Role::Edge, join.joining(false), None, edge::drain)
         }
         Command::Edge(EdgeArgs { node: args, join, region, drain: false }) => run(
             args.node,
-            Machine::edge,
+            Role::Edge,
             Joining { region, ..join.joining(false) },
             args.demo.then_some(args.demo_seed),
             edge::run,
@@ -261,7 +257,7 @@ fn check_config(file: &Path) -> Result<ExitCode> {
 }
 
 async fn restore(from: RestoreSource, config: Option<PathBuf>, data: PathBuf) -> Result<()> {
-    let config = Config::load_for(config.as_deref(), None)?;
+    let config = Config::load_or_default(config.as_deref())?;
     logs::start(&config.log)?;
     raise_file_limit();
     restore::restore(&from, &config, &data).await?;
@@ -294,13 +290,12 @@ fn enable_test_bug() -> Result<()> {
 /// Runs a node until it is stopped.
 fn run<F: Future<Output = Result<()>>>(
     args: NodeArgs,
-    machine: fn(u64) -> Machine,
+    role: Role,
     joining: Joining,
     demo: Option<u64>,
     start: impl FnOnce(process::Options) -> F,
 ) -> Result<ExitCode> {
-    let machine = args.fit_memory.then(|| machine(process::memory_limit_bytes()));
-    let mut config = Config::load_for(args.config.as_deref(), machine)?;
+    let mut config = Config::load_or_default(args.config.as_deref())?;
     config.log.format = args.log_format.unwrap_or(config.log.format);
     config.listen.address = args.listen.unwrap_or(config.listen.address);
     config.listen.names.extend(args.hosts);
@@ -317,7 +312,8 @@ fn run<F: Future<Output = Result<()>>>(
     #[cfg(feature = "injected-bugs")]
     enable_test_bug()?;
     raise_file_limit();
-    tune_for_limit(config.edge.memory.hard.in_memory());
+    let budgets = process::budgets(&config, role);
+    tune_for_limit(budgets.soft_limit_bytes);
     let format = config.log.format;
     // Many shards read their logs at the same moment. That would start hundreds of threads, and
     // each keeps about 10 MiB of the allocator's memory. Queries can take only eight threads for
@@ -335,6 +331,7 @@ fn run<F: Future<Output = Result<()>>>(
         data,
         port_offset,
         config,
+        budgets,
         config_file: args.config,
         joining,
         advertise: None,

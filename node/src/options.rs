@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use tributary_config::{Config, Edge, Receivers, Store};
+use tributary_config::{Budgets, Config, Edge, Receivers, Store};
 use tributary_identity::{IdentityOptions, Role};
 use tributary_journal::disk::real;
 use tributary_journal::log::streams;
@@ -23,7 +23,12 @@ use xxhash_rust::xxh3::xxh3_64;
 const MIN_SEGMENTS: u64 = 4;
 
 /// `labels` are added to the configured ones and win over them.
-pub(crate) fn edge(edge: &Edge, dir: &str, labels: &Labels) -> tributary_edge::Options {
+pub(crate) fn edge(
+    edge: &Edge,
+    budgets: &Budgets,
+    dir: &str,
+    labels: &Labels,
+) -> tributary_edge::Options {
     let usual = tributary_edge::Options::default();
     tributary_edge::Options {
         dir: dir.to_owned(),
@@ -33,41 +38,30 @@ pub(crate) fn edge(edge: &Edge, dir: &str, labels: &Labels) -> tributary_edge::O
         outbox_limit_bytes: edge.outbox.limit.get(),
         // Only whole segments can be deleted, so a small journal needs smaller ones.
         segment_bytes: usual.segment_bytes.min(edge.journal.limit.get() / MIN_SEGMENTS),
-        groups: usize::try_from(edge.groups.limit).unwrap_or(usize::MAX),
-        group_bytes: edge.groups.memory.in_memory(),
+        groups: budgets.groups,
+        group_bytes: budgets.groups_bytes,
         group_idle: edge.groups.idle.get(),
         dedup_window: edge.dedup.window.get(),
-        dedup_bytes: edge.dedup.memory.in_memory(),
+        dedup_bytes: budgets.dedup_bytes,
         memory_limits: MemoryLimits {
-            soft_bytes: edge.memory.soft.in_memory(),
-            hard_bytes: edge.memory.hard.in_memory(),
+            soft_bytes: budgets.soft_limit_bytes,
+            hard_bytes: budgets.hard_limit_bytes,
             used_bytes: Arc::new(memory::used_without_queries_bytes),
         },
         ..usual
     }
 }
 
-/// RocksDB's write buffers get at most a sixteenth of the hard memory limit, and its cache what
-/// [`cache_bytes`] says.
-pub(crate) fn disk(edge: &Edge) -> real::Options {
-    let usual = real::Options::default();
-    let share_bytes = edge.memory.hard.in_memory() / 16;
+pub(crate) fn disk(budgets: &Budgets) -> real::Options {
     real::Options {
-        cache_bytes: cache_bytes(edge.memory.hard.in_memory()),
-        write_buffer_bytes: usual.write_buffer_bytes.min(share_bytes),
+        cache_bytes: budgets.block_cache_bytes,
+        write_buffer_bytes: budgets.write_buffer_bytes,
+        flush_threads: budgets.flush_threads as i32,
+        compaction_threads: budgets.compaction_threads as i32,
         wrap_read: memory::count_read,
         check_read: check_query_memory,
-        ..usual
+        ..real::Options::default()
     }
-}
-
-/// A sixteenth of the first GiB of the hard memory limit, and an eighth of the rest. The cache
-/// counts towards the limit, so it must leave room for receiving spans.
-fn cache_bytes(hard_bytes: usize) -> usize {
-    const BASE_BYTES: usize = 1 << 30;
-    const MAX_CACHE_BYTES: usize = 1 << 30;
-    let of_rest = hard_bytes.saturating_sub(BASE_BYTES) / 8;
-    (hard_bytes.min(BASE_BYTES) / 16 + of_rest).min(MAX_CACHE_BYTES)
 }
 
 /// The span processing configuration, which decides how spans are counted.
@@ -130,7 +124,7 @@ pub(crate) fn backup(backup: &tributary_config::Backup) -> tributary_backup::Opt
     }
 }
 
-pub(crate) fn series(config: &Config) -> span_series::Options {
+pub(crate) fn series(config: &Config, budgets: &Budgets) -> span_series::Options {
     // With the default bounds, those of the edges apply: they may have been set only there.
     let histogram = &config.edge.histogram;
     let bounds_ns = (*histogram != Default::default()).then(|| histogram.bounds_ns());
@@ -138,7 +132,7 @@ pub(crate) fn series(config: &Config) -> span_series::Options {
         naming: config.names.naming(),
         has_service_graph: config.names != tributary_config::Names::Tributary,
         bounds_ns: Arc::new(move |_| bounds_ns.clone()),
-        max_points: config.query.max_points(),
+        max_points: budgets.max_points(),
         memory: MemoryCheck::new(check_query_memory),
         parallel_tasks: config.query.thread_count(),
         wrap_task: Arc::new(|task| Box::pin(tributary_memory::CountedQuery::new(task))),
@@ -163,20 +157,21 @@ pub(crate) fn table(
 }
 
 /// The number of shards is not set here, since a store has that of its cluster.
-pub(crate) fn store(store: &Store) -> tributary_store::Options {
+pub(crate) fn store(store: &Store, budgets: &Budgets) -> tributary_store::Options {
     let usual = tributary_store::Options::default();
     let max_bytes = store.log_size.get();
     // Only whole segments can be deleted, so a small log needs smaller ones.
     let segment_bytes = usual.log.segment_bytes.min(max_bytes / streams::MIN_SEGMENTS);
     tributary_store::Options {
-        head_bytes: store.head_size.in_memory(),
-        index_cache_bytes: store.head_size.in_memory() / 2,
+        head_bytes: budgets.head_bytes,
+        index_cache_bytes: budgets.index_cache_bytes,
+        writers: budgets.shard_writers,
         log: streams::Options { segment_bytes, max_bytes, ..usual.log },
         ..usual
     }
 }
 
-pub(crate) fn receivers(receivers: &Receivers) -> receivers::Options {
+pub(crate) fn receivers(receivers: &Receivers, budgets: &Budgets) -> receivers::Options {
     let usual = receivers::Options::default();
     let cors = (!receivers.cors.allowed_origins.is_empty()).then(|| receivers::Cors {
         allowed_origins: receivers.cors.allowed_origins.clone(),
@@ -188,8 +183,8 @@ pub(crate) fn receivers(receivers: &Receivers) -> receivers::Options {
         tls: usual.tls,
         limits: Limits {
             request_bytes: receivers.max_request.in_memory(),
-            max_buffered_bytes: receivers.max_buffered.in_memory(),
-            flow_control_bytes: receivers.flow_control.in_memory(),
+            max_buffered_bytes: budgets.bodies_bytes,
+            flow_control_bytes: budgets.flow_control_bytes,
             connections: usize::try_from(receivers.max_connections).unwrap_or(usize::MAX),
             streams: u32::try_from(receivers.max_streams).unwrap_or(u32::MAX),
             ..usual.limits
@@ -236,7 +231,7 @@ mod tests {
 
     #[test]
     fn defaults_are_those_of_the_walker() {
-        let rules = edge(&Edge::default(), "edge", &Labels::default()).config;
+        let rules = edge(&Edge::default(), &Budgets::default(), "edge", &Labels::default()).config;
         let version = rules.version;
         assert_eq!(rules, CountingConfig { version, ..CountingConfig::default() });
     }
@@ -255,14 +250,11 @@ edge:
   max_span_ahead: 0s
   exemplars: false
   journal: { limit: 16MiB }
-  groups: { limit: 5, idle: 1m }
-  dedup: { window: 2m, memory: 8MiB }
-  memory: { soft: 100MiB, hard: 200MiB }
+  groups: { idle: 1m }
+  dedup: { window: 2m }
 receivers:
   max_request: 1MiB
   max_connections: 7
-  max_buffered: 2MiB
-  flow_control: 32MiB
   max_streams: 9
   read_timeout: 1s
   header_timeout: 2s
@@ -272,7 +264,15 @@ receivers:
 ",
         );
         let region = Labels::from_pairs([("region", "there")]);
-        let edge = edge(&config.edge, "edges/x", &region);
+        let budgets = Budgets {
+            soft_limit_bytes: 100 << 20,
+            groups: 5,
+            dedup_bytes: 8 << 20,
+            bodies_bytes: 2 << 20,
+            flow_control_bytes: 32 << 20,
+            ..Budgets::default()
+        };
+        let edge = edge(&config.edge, &budgets, "edges/x", &region);
         assert_eq!((edge.dir.as_str(), edge.grace.as_secs()), ("edges/x", 1));
         assert_eq!((edge.journal_limit_bytes, edge.segment_bytes), (16 << 20, 4 << 20));
         let rules = edge.config;
@@ -282,7 +282,7 @@ receivers:
         assert_eq!(rules.external, Labels::from_pairs([("region", "there"), ("zone", "a")]));
         assert_eq!((rules.max_span_age.as_secs(), rules.max_span_ahead.as_secs()), (3600, 0));
         assert!(!rules.exemplars);
-        let options = receivers(&config.receivers);
+        let options = receivers(&config.receivers, &budgets);
         let limits = options.limits;
         let timeouts = options.timeouts;
         assert_eq!((limits.request_bytes, limits.max_buffered_bytes), (1 << 20, 2 << 20));
@@ -298,18 +298,8 @@ receivers:
     }
 
     #[test]
-    fn rocksdb_gets_less_memory_with_a_low_limit() {
-        let engine = |text: &str| {
-            let real::Options { cache_bytes, write_buffer_bytes, .. } = disk(&parsed(text).edge);
-            (cache_bytes >> 20, write_buffer_bytes >> 20)
-        };
-        assert_eq!(engine("{}"), (128, 32));
-        assert_eq!(engine("edge: { memory: { soft: 192MiB, hard: 256MiB } }"), (16, 16));
-    }
-
-    #[test]
     fn version_changes_with_the_rules() {
-        let version = |text: &str| edge(&parsed(text).edge, "", &Labels::default()).config.version;
+        let version = |text: &str| counting(&parsed(text).edge, &Labels::default()).version;
         let usual = version("{}");
         assert_eq!(
             usual,
@@ -334,7 +324,7 @@ receivers:
         for size in ["1GiB", "1100MiB", "4GiB", "1TiB"] {
             let text = format!("store: {{ log_size: {size} }}");
             let config = parsed(&text);
-            let log = store(&config.store).log;
+            let log = store(&config.store, &Budgets::default()).log;
             assert!(
                 log.max_bytes / log.segment_bytes >= tributary_journal::log::streams::MIN_SEGMENTS,
                 "{size}"

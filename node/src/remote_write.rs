@@ -22,7 +22,7 @@ pub(crate) fn handler(
     edge: &EdgeHandle,
     elector: Arc<dyn ReplicaElector>,
 ) -> WriteHandler {
-    let options = crate::options::receivers(&process.config().receivers);
+    let options = crate::options::receivers(&process.config().receivers, process.budgets());
     let consumer = Arc::new(RemoteWrite::new(edge.clone(), elector));
     let handler = WriteHandler::new(&options, consumer, edge.receiver_context());
     let metrics = handler.metrics().clone();

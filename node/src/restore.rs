@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use tributary_backup::{Restore, RestoreTarget};
-use tributary_config::Config;
+use tributary_config::{Config, Role};
 use tributary_core::{Core, Options};
 use tributary_journal::DataDir;
 use tributary_journal::disk::real::RealDisk;
 use tributary_proto::SystemClock;
 
-use crate::process::RestoreSource;
+use crate::process::{self, RestoreSource};
 use crate::{backup, options};
 
 /// `data` must not exist, or be an empty folder.
@@ -23,13 +23,15 @@ pub async fn restore(from: &RestoreSource, config: &Config, data: &Path) -> Resu
     let is_empty = !data.exists() || std::fs::read_dir(data)?.next().is_none();
     ensure!(is_empty, "{} is not empty: restore into a new folder", data.display());
     let source = backup::open(&from.url, &config.backup)?;
-    let disk = RealDisk::open(data.to_owned(), options::disk(&config.edge))?;
+    let budgets = process::budgets(config, Role::Core);
+    let disk = RealDisk::open(data.to_owned(), options::disk(&budgets))?;
     let _lock = DataDir::take(&disk).await?;
     let restored = async {
         Restore { source: &source, until_ms: from.until_ms, target: RestoreTarget::Copy }
             .prepare(&disk)
             .await?;
-        let options = Options { store: options::store(&config.store), ..Options::default() };
+        let options =
+            Options { store: options::store(&config.store, &budgets), ..Options::default() };
         anyhow::Ok(
             Core::restore_copy(Arc::new(disk), Arc::new(SystemClock), &source, options).await?,
         )

@@ -77,7 +77,6 @@ containers:
 {{- $ := first . -}}
 - {{ last . }}
 - --config=/etc/tributary/config.yaml
-- --fit-memory
 - --token-file=/etc/tributary-token/token
 {{- if $.Values.core.enabled }}
 - --join={{ include "tributary.hosts" (list $ "core") | fromJsonArray | first }}:7444

@@ -41,7 +41,7 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 const WARN_EVERY: Duration = Duration::from_secs(60);
 const UNDECODABLE: &str = "its batch is damaged, or too large to decompress: lower the batch size \
-                           of the producer, or raise edge.memory.soft";
+                           of the producer, or raise the setting memory";
 
 /// The task that reads one source.
 pub struct SourceReader {

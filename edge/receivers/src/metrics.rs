@@ -43,9 +43,10 @@ metrics! {
             pub connections_ended_flood = "flood",
         };
         /// Bytes that clients may send without waiting (HTTP/2 windows and read buffers). The limit
-        /// is `receivers.flow_control`.
+        /// is 64 KiB for each of `receivers.max_connections`, but at least 64 MiB.
         Gauge "tributary_edge_flow_control_bytes" => pub flow_control_bytes;
-        /// Memory used for request bodies. The limit is `receivers.max_buffered`.
+        /// Memory used for request bodies. The limit is a
+        /// [share of `memory`](../guides/memory.md#budgets).
         Gauge "tributary_edge_buffered_bytes" => pub buffered_bytes;
     }
 }

@@ -175,7 +175,7 @@ impl Tenants {
             )
         {
             return refuse(
-                "sends more requests than its share of edge.dedup.memory can remember: send larger ones",
+                "sends more requests than its share of the edge's memory can remember: send larger ones",
             );
         }
         Ok(())

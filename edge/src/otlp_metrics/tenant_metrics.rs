@@ -40,7 +40,7 @@ impl TenantMetrics {
         } else if self.decoded_limit() == Limit::OTLP_DECODED_BYTES {
             ": send smaller batches"
         } else {
-            ": send smaller batches, or raise edge.memory.soft, of which this limit is half"
+            ": send smaller batches, or raise the setting memory, from which this limit derives"
         }
     }
 

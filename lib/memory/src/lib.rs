@@ -11,19 +11,19 @@
 //!
 //! The memory of queries is counted apart, in `queries`.
 
+mod allocators;
 mod queries;
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::fs::File;
-use std::num::NonZero;
 use std::os::unix::fs::FileExt;
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicI64, AtomicU64};
-use std::thread::available_parallelism;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 use std::time::Instant;
 
+pub use allocators::c_heap_bytes_beyond;
 use mimalloc::MiMalloc;
 pub use queries::{CountedQuery, QueryBudget, QueryMemoryError, check_query, count_read};
 use tributary_proto::{Metric, MetricSpec, metric_specs};
@@ -33,6 +33,8 @@ pub struct CountingAllocator;
 
 /// A thread adds its count to the total when it reaches this many bytes.
 const THREAD_BATCH_BYTES: i64 = 32 << 10;
+/// A thread gives up its empty pages each time that it has freed this many bytes.
+const RELEASE_AFTER_BYTES: i64 = 1 << 20;
 
 static ALLOCATED: AtomicI64 = AtomicI64::new(0);
 /// The part of `ALLOCATED` that belongs to running queries.
@@ -46,11 +48,18 @@ struct ThreadCount {
     is_in_query: Cell<bool>,
     /// Bytes that were added to `OF_QUERIES`, and not yet to the query that is being polled.
     of_query: Cell<i64>,
+    /// Bytes by which the count has fallen since the thread last gave up its empty pages.
+    freed: Cell<i64>,
 }
 
 thread_local! {
     static THREAD_COUNT: ThreadCount = const {
-        ThreadCount { pending: Cell::new(0), is_in_query: Cell::new(false), of_query: Cell::new(0) }
+        ThreadCount {
+            pending: Cell::new(0),
+            is_in_query: Cell::new(false),
+            of_query: Cell::new(0),
+            freed: Cell::new(0),
+        }
     };
 }
 
@@ -66,6 +75,7 @@ impl ThreadCount {
     fn report(&self) {
         let bytes = self.pending.take();
         ALLOCATED.fetch_add(bytes, Relaxed);
+        self.freed.set(self.freed.get() - bytes.min(0));
         if self.is_in_query.get() {
             OF_QUERIES.fetch_add(bytes, Relaxed);
             self.of_query.set(self.of_query.get() + bytes);
@@ -89,11 +99,6 @@ pub fn used_without_queries_bytes() -> usize {
     used_bytes().saturating_sub(queries_bytes())
 }
 
-/// Has freed memory returned early enough for a process that rejects requests above this limit.
-pub fn respect_limit(soft_bytes: usize) {
-    COLLECT_ABOVE_BYTES.fetch_min(soft_bytes as u64 / 4, Relaxed);
-}
-
 /// Memory in use by all running queries.
 pub fn queries_bytes() -> usize {
     usize::try_from(OF_QUERIES.load(Relaxed)).unwrap_or(0)
@@ -112,8 +117,10 @@ struct OtherMemory {
     /// Time of the next reading, in milliseconds since `start`.
     next_reading_ms: AtomicU64,
     bytes: AtomicU64,
-    /// When freed memory may be collected next, in milliseconds since `start`.
-    next_collection_ms: AtomicU64,
+    /// When freed memory was last collected, in milliseconds since `start`.
+    collected_ms: AtomicU64,
+    /// Whether that collection returned much.
+    has_helped: AtomicBool,
 }
 
 static OTHER_MEMORY: OtherMemory = OtherMemory {
@@ -121,15 +128,19 @@ static OTHER_MEMORY: OtherMemory = OtherMemory {
     statm: OnceLock::new(),
     next_reading_ms: AtomicU64::new(0),
     bytes: AtomicU64::new(0),
-    next_collection_ms: AtomicU64::new(0),
+    collected_ms: AtomicU64::new(0),
+    has_helped: AtomicBool::new(true),
 };
 
-/// If the process holds more than this beyond what it has allocated, freed memory is returned at
-/// once. The allocator returns it only while more is being freed, which does not happen while an
-/// edge rejects all requests.
-static COLLECT_ABOVE_BYTES: AtomicU64 = AtomicU64::new(256 << 20);
+static SOFT_LIMIT_BYTES: AtomicU64 = AtomicU64::new(u64::MAX);
+
+/// If the process holds more than this, or a quarter of the soft limit, beyond what it has
+/// allocated, freed memory is returned at once. The allocator returns it only while more is being
+/// freed, which does not happen while an edge rejects all requests.
+const COLLECT_ABOVE_BYTES: u64 = 256 << 20;
 const COLLECTION_INTERVAL_MS: u64 = 1000;
-/// The same after a collection that returned little: the memory is RocksDB's, or in use.
+/// The same after a collection that returned little, while the soft limit is far: the memory is
+/// RocksDB's, or in use.
 const LONG_COLLECTION_INTERVAL_MS: u64 = 60_000;
 
 const READING_INTERVAL_MS: u64 = 10;
@@ -143,17 +154,20 @@ impl OtherMemory {
         if now_ms >= due
             && self.next_reading_ms.compare_exchange(due, next, Relaxed, Relaxed).is_ok()
         {
-            let other = self.resident_bytes().saturating_sub(allocated_bytes() as u64);
+            let resident = self.resident_bytes();
+            let other = resident.saturating_sub(allocated_bytes() as u64);
             self.bytes.store(other, Relaxed);
-            if other > COLLECT_ABOVE_BYTES.load(Relaxed)
-                && now_ms >= self.next_collection_ms.load(Relaxed)
+            let soft_limit = SOFT_LIMIT_BYTES.load(Relaxed);
+            let is_urgent = resident > soft_limit / 8 * 7 || self.has_helped.load(Relaxed);
+            let interval =
+                if is_urgent { COLLECTION_INTERVAL_MS } else { LONG_COLLECTION_INTERVAL_MS };
+            if other > COLLECT_ABOVE_BYTES.min(soft_limit / 4)
+                && now_ms >= self.collected_ms.load(Relaxed) + interval
             {
-                return_freed_memory();
+                self.collected_ms.store(now_ms, Relaxed);
+                allocators::return_freed_memory();
                 let left = self.resident_bytes().saturating_sub(allocated_bytes() as u64);
-                let has_helped = left < other / 10 * 9;
-                let interval =
-                    if has_helped { COLLECTION_INTERVAL_MS } else { LONG_COLLECTION_INTERVAL_MS };
-                self.next_collection_ms.store(now_ms + interval, Relaxed);
+                self.has_helped.store(left < other / 10 * 9, Relaxed);
             }
         }
         self.bytes.load(Relaxed) as usize
@@ -178,72 +192,30 @@ fn page_bytes() -> u64 {
     u64::try_from(bytes).unwrap_or(4096)
 }
 
-/// A memory limit below this counts as low: freed memory is then returned sooner, at the cost of
-/// page faults.
-const LOW_LIMIT_BYTES: usize = 512 << 20;
-/// How long freed memory is kept before it is returned to the kernel. Requests reuse it within
-/// milliseconds, while memory that is freed at the end of a window is not needed for seconds.
-const PURGE_DELAY_MS: libc::c_long = 100;
-/// The same with a low memory limit.
-const LOW_PURGE_DELAY_MS: libc::c_long = 10;
-
-/// Number of heaps of the C library's allocator with a low memory limit.
-const LOW_C_HEAPS: usize = 2;
-
-/// Configures both allocators to return freed memory to the kernel soon. By default mimalloc keeps
-/// it for a second, and the C library's allocator, which RocksDB uses, keeps it in up to eight
-/// heaps for each processor.
-pub fn tune_for_limit(limit_bytes: usize) {
-    if limit_bytes < LOW_LIMIT_BYTES {
-        set_purge_delay(LOW_PURGE_DELAY_MS);
-        limit_c_heaps(LOW_C_HEAPS);
-    } else {
-        set_purge_delay(PURGE_DELAY_MS);
-        limit_c_heaps(available_parallelism().map_or(LOW_C_HEAPS, NonZero::get));
-    }
+/// Configures the allocators for a process that rejects requests above this limit, so that they
+/// return freed memory to the kernel early enough.
+pub fn tune_for_limit(soft_limit_bytes: usize) {
+    SOFT_LIMIT_BYTES.store(soft_limit_bytes as u64, Relaxed);
+    allocators::tune(soft_limit_bytes);
 }
 
-#[allow(unsafe_code, reason = "mimalloc's options have no safe interface")]
-fn set_purge_delay(delay_ms: libc::c_long) {
-    /// The number of `mi_option_purge_delay` in mimalloc's header. Its value is in milliseconds.
-    const PURGE_DELAY_OPTION: libc::c_int = 15;
-    unsafe extern "C" {
-        fn mi_option_set(option: libc::c_int, value: libc::c_long);
-    }
-    // SAFETY: mimalloc is linked in as the allocator; the call only sets a number.
-    unsafe { mi_option_set(PURGE_DELAY_OPTION, delay_ms) }
+/// Gives up the allocator's empty pages of this thread, if the thread has freed much since it last
+/// did. A thread calls it before it goes to sleep, since no other thread can use or return them.
+pub fn release_thread_pages() {
+    THREAD_COUNT.with(|count| {
+        if count.freed.get() >= RELEASE_AFTER_BYTES {
+            count.freed.set(0);
+            allocators::release_thread_pages();
+        }
+    });
 }
-
-#[allow(unsafe_code, reason = "mimalloc's functions have no safe interface")]
-fn return_freed_memory() {
-    unsafe extern "C" {
-        fn mi_collect(force: bool);
-    }
-    // SAFETY: mimalloc is linked in as the allocator; the call only frees what is not in use.
-    unsafe { mi_collect(true) }
-}
-
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
-#[allow(unsafe_code, reason = "mallopt has no safe interface")]
-fn limit_c_heaps(heaps: usize) {
-    /// Allocations of this size or more are returned to the kernel as soon as they are freed.
-    const MMAP_FROM_BYTES: i32 = 256 << 10;
-    // SAFETY: both calls only set a number. If one is rejected, the default remains.
-    unsafe {
-        libc::mallopt(libc::M_ARENA_MAX, i32::try_from(heaps).unwrap_or(i32::MAX));
-        libc::mallopt(libc::M_MMAP_THRESHOLD, MMAP_FROM_BYTES);
-    }
-}
-
-#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-fn limit_c_heaps(_: usize) {}
 
 metric_specs! {
     /// Memory that the process has allocated, without that of RocksDB.
     /// In the Collector: `otelcol_process_runtime_heap_alloc_bytes`.
     Gauge "tributary_memory_allocated_bytes" => ALLOCATED_BYTES;
-    /// The figure that is compared with the limits in `edge.memory`: allocated memory, plus other
-    /// resident memory as last measured.
+    /// The figure that is compared with the soft and the hard limit, after that of queries is
+    /// subtracted: allocated memory, plus other resident memory as last measured.
     Gauge "tributary_memory_used_bytes" => USED_BYTES;
     /// Memory used by running queries. The limit is `query.memory`.
     Gauge "tributary_memory_queries_bytes" => QUERIES_BYTES;
@@ -312,7 +284,8 @@ mod tests {
             statm: OnceLock::new(),
             next_reading_ms: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
-            next_collection_ms: AtomicU64::new(0),
+            collected_ms: AtomicU64::new(0),
+            has_helped: AtomicBool::new(true),
         };
         assert!(other.bytes() > 64 << 20);
         drop(allocation);

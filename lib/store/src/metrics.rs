@@ -24,7 +24,8 @@ metrics! {
         Counter "tributary_store_checkpoints_failed_total" => pub checkpoints_failed;
         /// Data in memory that no checkpoint has written yet.
         Gauge "tributary_store_head_bytes" => pub head_bytes;
-        /// Memory of the cache for the label index. Its limit is half of `store.head_size`.
+        /// Memory of the cache for the label index. Its limit is a
+        /// [share of `memory`](../guides/memory.md#budgets).
         Gauge "tributary_store_index_cache_bytes" => pub index_cache_bytes;
         /// Label sets and series that were removed, because all their data had expired.
         Counter "tributary_store_series_expired_total" => pub series_expired;

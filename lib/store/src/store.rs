@@ -29,6 +29,8 @@ pub struct Options {
     pub head_bytes: usize,
     /// Limits the memory for index rows and labels that queries have read, over all shards.
     pub index_cache_bytes: usize,
+    /// Number of shards that may write rows at the same time.
+    pub writers: usize,
     pub log: streams::Options,
 }
 
@@ -36,15 +38,13 @@ impl Default for Options {
     fn default() -> Self {
         // So that the largest batches, of a million groups, fit into a segment many times.
         let log = streams::Options { segment_bytes: 64 << 20, ..Default::default() };
-        Options { shards: 16, head_bytes: 128 << 20, index_cache_bytes: 64 << 20, log }
+        Options { shards: 16, head_bytes: 128 << 20, index_cache_bytes: 64 << 20, writers: 2, log }
     }
 }
 
 /// Limits the log of a shard, in bytes. Beyond it the shard writes a checkpoint, as a restart has
 /// to apply its log again.
 const LOG_BYTES: usize = 48 << 20;
-/// Number of shards that may write rows at the same time.
-const WRITERS: usize = 2;
 /// Number of shards that are opened at the same time. Each takes a thread.
 const OPENED_AT_ONCE: usize = 16;
 const LOG_DIR: &str = "log";
@@ -79,7 +79,7 @@ impl Store {
             let has_peers = consensus.has_peers();
             check_shard_count(&*disk, options.shards, has_peers).await?;
             let metrics = Arc::new(StoreMetrics::default());
-            let permits = WriterPermits::new(WRITERS);
+            let permits = WriterPermits::new(options.writers);
             let (log, streams) = match open_log(disk.clone(), options.log).await {
                 Err(error) if has_peers && error.kind == ErrorKind::Corrupt => {
                     warn!(%error, "the log is damaged and moves to {DAMAGED_LOG_DIR}; this core copies its shards from the others");

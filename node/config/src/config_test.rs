@@ -14,6 +14,7 @@ fn parse_error(text: &str) -> String {
 }
 
 const WHOLE: &str = r#"
+memory: 50%
 edge:
   window: 5s
   grace: 1s
@@ -23,16 +24,13 @@ edge:
   external_labels: { region: eu-1, number: 7, "quoted": "a \"b\": c" }
   max_span_age: 1d
   max_span_ahead: 1min
-  dedup: { window: 5min, memory: 32MiB }
+  dedup: { window: 5min }
   groups: { limit: 5000, idle: 2h }
   journal: { limit: 2GiB }
-  memory: { soft: 512MiB, hard: 600000000 }
 receivers:
   max_request: 8MiB
   max_connections: 100
   max_streams: 10
-  max_buffered: 16MiB
-  flow_control: 8MiB
   read_timeout: 1s
   header_timeout: 2s
   idle_timeout: 3s
@@ -49,12 +47,12 @@ log: { format: json, level: debug }
 #[test]
 fn a_whole_file_is_read() {
     let config = parse(WHOLE).expect("is valid");
-    let Edge { window, histogram, external_labels, memory, .. } = &config.edge;
+    let Edge { window, histogram, external_labels, .. } = &config.edge;
     assert_eq!(*window, Duration::seconds(5));
     assert_eq!(histogram.bounds[2], Duration::ms(1400));
     assert_eq!(external_labels["number"], "7");
     assert_eq!(external_labels["quoted"], "a \"b\": c");
-    assert_eq!((memory.soft, memory.hard), (Size::mib(512), Size::bytes(600_000_000)));
+    assert_eq!(config.memory, Memory::Percent(50));
     assert_eq!(config.receivers.cors.allowed_origins, ["https://*.example.com"]);
     assert_eq!(config.store.retention.hours, Duration::days(3660));
     assert_eq!((config.log.format, config.log.level), (Format::Json, Level::Debug));
@@ -74,8 +72,8 @@ fn missing_fields_have_their_defaults() {
     for text in ["", "# nothing\n", "{}", "edge: {}\n", "log: {}\nreceivers:\n  cors: {}\n"] {
         assert_eq!(parse(text), Ok(Config::default()), "{text}");
     }
-    let one = parse("edge:\n  dedup:\n    window: 1min\n").expect("is valid");
-    assert_eq!(one.edge.dedup.memory, Dedup::default().memory);
+    let one = parse("edge:\n  groups:\n    limit: 5\n").expect("is valid");
+    assert_eq!(one.edge.groups.idle, GroupLimits::default().idle);
 }
 
 #[test]
@@ -86,7 +84,7 @@ fn error_for_an_unknown_field_has_its_line_and_the_known_fields() {
     );
     assert_eq!(
         parse_error("logs: {}\n"),
-        "line 1: logs: there is no such field; the file has names, listen, edge, receivers, sources, destinations, forwarding, store, backup, query, rules, remote_write, table, web_ui, link, cluster, kubernetes, log"
+        "line 1: logs: there is no such field; the file has names, memory, listen, edge, receivers, sources, destinations, forwarding, store, backup, query, rules, remote_write, table, web_ui, link, cluster, kubernetes, log"
     );
 }
 
@@ -103,9 +101,15 @@ fn error_for_a_wrong_type_has_the_line_and_the_field() {
             format!("line 2: edge.grace: string \"soon\" is not accepted; give {duration}"),
         ),
         (
-            "receivers: { max_buffered: 64MB }\n",
-            "line 1: receivers.max_buffered: string \"64MB\" is not accepted; give a size: a whole number of \
+            "receivers: { max_request: 64MB }\n",
+            "line 1: receivers.max_request: string \"64MB\" is not accepted; give a size: a whole number of \
              bytes, or one with KiB, MiB, GiB or TiB, as in 64MiB"
+                .to_owned(),
+        ),
+        (
+            "memory: half\n",
+            "line 1: memory: string \"half\" is not accepted; give auto, a size such as 8GiB, or a \
+             percentage such as 50%"
                 .to_owned(),
         ),
         (
@@ -171,34 +175,14 @@ fn error_for_an_invalid_value_says_what_is_accepted() {
         ("edge: { max_span_age: 1s }", "edge.max_span_age: 1s", "from 1m to 3660d"),
         ("edge: { max_span_ahead: 2d }", "edge.max_span_ahead: 2d", "to 1d"),
         ("edge: { dedup: { window: 2d } }", "edge.dedup.window: 2d", "to 1d"),
-        ("edge: { dedup: { memory: 1 } }", "edge.dedup.memory: 1 ", "from 1MiB"),
-        ("edge: { groups: { limit: 0 } }", "edge.groups.limit: 0", "from 1 to 1000000000"),
         ("edge: { groups: { idle: 1s } }", "edge.groups.idle: 1s", "from 1m"),
         ("edge: { journal: { limit: 1MiB } }", "edge.journal.limit: 1MiB", "from 16MiB"),
-        ("edge: { memory: { soft: 1MiB } }", "edge.memory.soft: 1MiB", "from 64MiB"),
-        (
-            "edge: { memory: { soft: 2GiB } }",
-            "edge.memory.hard: 1536MiB",
-            "edge.memory.soft, which is 2GiB",
-        ),
+        ("memory: 1MiB", "memory: 1MiB", "from 128MiB"),
+        ("memory: 101%", "memory: 101%", "from 1% to 100%"),
+        ("query: { memory: 1MiB }", "query.memory: 1MiB", "from 16MiB"),
         ("receivers: { max_request: 1KiB }", "receivers.max_request: 1KiB", "from 64KiB to 1GiB"),
         ("receivers: { max_connections: 0 }", "receivers.max_connections: 0", "from 1 to 1000000"),
         ("receivers: { max_streams: 0 }", "receivers.max_streams: 0", "from 1 to 65536"),
-        (
-            "receivers: { max_buffered: 1MiB }",
-            "receivers.max_buffered: 1MiB",
-            "receivers.max_request, which is 64MiB",
-        ),
-        (
-            "receivers: { flow_control: 32MiB }",
-            "receivers.flow_control: 32MiB",
-            "from 64MiB, 64KiB for each of receivers.max_connections, to 64GiB",
-        ),
-        (
-            "receivers: { max_connections: 4096 }",
-            "receivers.flow_control: 64MiB",
-            "from 256MiB, 64KiB for each of receivers.max_connections",
-        ),
         ("receivers: { read_timeout: 0s }", "receivers.read_timeout: 0s", "from 100ms to 1h"),
         ("receivers: { header_timeout: 2h }", "receivers.header_timeout: 2h", "from 100ms to 1h"),
         ("receivers: { idle_timeout: 0s }", "receivers.idle_timeout: 0s", "from 1s to 1d"),

@@ -75,7 +75,7 @@ server_section! {
 impl ImportSource {
     /// Parses the file. `file` is its name in errors.
     pub fn parse(file: &Path, text: &str) -> Result<Self, Error> {
-        parse_checked(file, text, |source: &mut ImportSource| {
+        parse_checked(file, text, |source: &ImportSource| {
             let mut checks = Checks::default();
             check_settings(&source.endpoint_settings(), &mut checks);
             checks.into_invalid_values()

@@ -19,7 +19,7 @@ mod checks;
 mod endpoint;
 mod error;
 mod lines;
-mod machine;
+mod memory;
 mod read;
 mod sections;
 mod settings;
@@ -35,10 +35,10 @@ use checks::Checks;
 pub use checks::InvalidValue;
 pub use endpoint::ImportSource;
 pub use error::Error;
-pub use machine::Machine;
+pub use memory::{Budgets, Machine, Memory, Role};
 pub use sections::backup::Backup;
 pub use sections::cluster::Cluster;
-pub use sections::edge::{Dedup, Edge, GroupLimits, Histogram, Journal, Memory};
+pub use sections::edge::{Dedup, Edge, GroupLimits, Histogram, Journal};
 pub use sections::forwarding::{Destination, Forwarding, Protocol, WhenFull};
 pub use sections::kafka::{InitialOffset, Kafka, MessageEncoding, Source};
 pub use sections::kubernetes::Kubernetes;
@@ -67,6 +67,10 @@ section! {
         /// metrics connector (`otel`), or those of Tempo's metrics generator (`tempo`). They are
         /// applied when data is read, so a change also renames old data.
         pub names: Names = Names::Tributary,
+        /// The memory that the node may use in total, from which all its budgets derive: a size
+        /// such as 8GiB, or a share of the container or machine such as 50%. `auto` is 90%, but an
+        /// edge without a container limit takes 25% and at most 2GiB. See docs/guides/memory.md.
+        pub memory: Memory = Memory::Auto,
         /// Where the ports listen. If any but `health` listens beyond loopback, all others require
         /// TLS and an API key.
         pub listen: Listen = Listen::default(),
@@ -83,7 +87,7 @@ section! {
         pub destinations: BTreeMap<String, Destination> = BTreeMap::new(),
         /// The queue on disk in which requests wait for the destinations.
         pub forwarding: Forwarding = Forwarding::default(),
-        /// Memory, log size and retention of the shards.
+        /// The number, the log and the retention of the shards.
         pub store: Store = Store::default(),
         /// The continuous backup in object storage. Give all cores the same section.
         pub backup: Backup = Backup::default(),
@@ -115,35 +119,19 @@ section! {
 
 impl Config {
     pub fn load(file: &Path) -> Result<Config, Error> {
-        Config::load_for(Some(file), None)
+        let text = std::fs::read_to_string(file)
+            .map_err(|source| Error::Unreadable { file: file.to_owned(), source })?;
+        Config::parse(file, &text)
     }
 
-    /// Reads the file, if there is one. With a `machine`, memory limits that the file leaves out
-    /// follow its memory.
-    pub fn load_for(file: Option<&Path>, machine: Option<Machine>) -> Result<Config, Error> {
-        let read = |file: &Path| {
-            std::fs::read_to_string(file)
-                .map_err(|source| Error::Unreadable { file: file.to_owned(), source })
-        };
-        let text = file.map(read).transpose()?.unwrap_or_default();
-        Config::parse_for(file.unwrap_or("the default configuration".as_ref()), &text, machine)
+    /// Reads the file, if there is one.
+    pub fn load_or_default(file: Option<&Path>) -> Result<Config, Error> {
+        file.map_or_else(|| Ok(Config::default()), Config::load)
     }
 
     /// Parses a configuration. `file` is the file's name in errors.
     pub fn parse(file: &Path, text: &str) -> Result<Config, Error> {
-        Config::parse_for(file, text, None)
-    }
-
-    fn parse_for(file: &Path, text: &str, machine: Option<Machine>) -> Result<Config, Error> {
-        parse_checked(file, text, |config: &mut Config| {
-            let Config { edge, store, query, .. } = config;
-            let file = read::read(text).unwrap_or_default();
-            match machine {
-                Some(machine) => machine.fit(edge, store, query, &file),
-                None => machine::follow_low_soft_limit(edge, store, &file),
-            }
-            config.invalid_values()
-        })
+        parse_checked(file, text, Config::invalid_values)
     }
 
     /// The complete configuration as YAML, with defaults and comments.
@@ -153,6 +141,7 @@ impl Config {
 
     fn invalid_values(&self) -> Vec<InvalidValue> {
         let mut checks = Checks::default();
+        self.memory.check("memory", &mut checks);
         checks.section("listen", |checks| self.listen.check(checks));
         checks.section("edge", |checks| self.edge.check(checks));
         checks.section("receivers", |checks| self.receivers.check(checks));
@@ -199,11 +188,11 @@ impl Config {
 fn parse_checked<T: DeserializeOwned>(
     file: &Path,
     text: &str,
-    invalid_values: impl FnOnce(&mut T) -> Vec<InvalidValue>,
+    invalid_values: impl FnOnce(&T) -> Vec<InvalidValue>,
 ) -> Result<T, Error> {
-    let mut parsed =
+    let parsed =
         read::read(text).map_err(|error| Error::Malformed { file: file.to_owned(), error })?;
-    let invalid = invalid_values(&mut parsed);
+    let invalid = invalid_values(&parsed);
     if !invalid.is_empty() {
         return Err(Error::Invalid {
             file: file.to_owned(),

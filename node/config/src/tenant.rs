@@ -87,7 +87,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 impl TenantFile {
     /// `file` is the file's name in errors, and `usual` the retention of the cluster.
     pub fn parse(file: &Path, text: &str, usual: &Retention) -> Result<Self, Error> {
-        parse_checked(file, text, |tenant: &mut TenantFile| tenant.invalid_values(usual))
+        parse_checked(file, text, |tenant: &TenantFile| tenant.invalid_values(usual))
     }
 
     pub fn new(name: &Tenant, spec: TenantSpec) -> Self {

@@ -71,7 +71,12 @@ impl CoreProcess {
         let dir = format!("{EDGES_DIR}/{name}");
         let component = format!("drain:{name}");
         let process = &self.process;
-        let options = crate::options::edge(&process.config().edge, &dir, &Labels::default());
+        let options = crate::options::edge(
+            &process.config().edge,
+            process.budgets(),
+            &dir,
+            &Labels::default(),
+        );
         let files = process.folder().disk.clone();
         match Edge::open_to_drain(options, files, process.clock(), self.shards()).await {
             Ok(edge) => {

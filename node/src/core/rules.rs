@@ -36,7 +36,7 @@ pub(super) fn options(process: &Process) -> Result<Options> {
         naming: config.names.naming(),
         external,
         own_alerts: config.rules.own_alerts.then(|| (process.endpoints().own_tenant(), OWN_ALERTS)),
-        max_points: config.query.max_points(),
+        max_points: process.budgets().max_points(),
         prometheus_semantics: config.query.prometheus_semantics,
         slow_queries: SlowQueries::new(slow_from, process.access()),
         wrap_query: |query, bytes| {

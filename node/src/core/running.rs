@@ -136,7 +136,7 @@ async fn start_core(
     let rule_workers = Workers::start("rules", config.query.thread_count(), 0)
         .context("cannot start the threads for rules")?;
     let run_query = executor(query_workers);
-    let all_bytes = config.query.memory.in_memory();
+    let all_bytes = process.budgets().queries_bytes;
     let restore = process.options().joining.restore.as_ref();
     let environment = Environment {
         disk: process.folder().disk.clone(),
@@ -152,11 +152,11 @@ async fn start_core(
     };
     let options = tributary_core::Options {
         member,
-        store: options::store(&config.store),
+        store: options::store(&config.store, process.budgets()),
         scrub_every: config.store.scrub.every.get(),
         drain_delay: process.stop_delay(),
         edge: process.edge_options("edge", &Labels::default()),
-        series: options::series(config),
+        series: options::series(config, process.budgets()),
         rules,
         backup: options::backup(&config.backup),
         table: options::table(&config.table).context("cannot open the bucket of table.url")?,

@@ -152,7 +152,7 @@ impl CoreProcess {
         let cluster = self.cluster().clone();
         let ports = self.process.endpoints().ports();
         let options = api::Options {
-            memory_bytes: config.query.memory.in_memory(),
+            memory_bytes: self.process.budgets().queries_bytes,
             workers: self.query_workers.clone(),
             slow_queries: storage.rules.slow_queries().clone(),
             targets: Arc::new(move || probes.report()),
@@ -175,7 +175,7 @@ impl CoreProcess {
             ..api::Options::default()
         };
         let engine = Engine::new(query::Options {
-            max_samples: config.query.max_points(),
+            max_samples: self.process.budgets().max_points(),
             memory: query::MemoryCheck::new(crate::options::check_query_memory),
             prometheus_semantics: config.query.prometheus_semantics,
             ..query::Options::for_threads(config.query.thread_count())

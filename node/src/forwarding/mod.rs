@@ -101,7 +101,7 @@ async fn open_sampler(
     let options = SamplerOptions {
         dir: "sampling".into(),
         disk_bytes: config.sampling_limit.get(),
-        memory_bytes: config.sampling_memory.get(),
+        memory_bytes: process.budgets().sampling_bytes as u64,
         files: process.folder().disk.clone(),
         clock: process.clock(),
         access: process.access(),

@@ -28,8 +28,7 @@ pub struct PortArgs {
 
 impl PortArgs {
     fn ports(&self) -> Result<Ports> {
-        let mut listen =
-            self.config.as_deref().map_or_else(|| Ok(Config::default()), Config::load)?.listen;
+        let mut listen = Config::load_or_default(self.config.as_deref())?.listen;
         listen.address = self.listen.clone().unwrap_or(listen.address);
         Ports::new(&listen, self.port_offset)
     }

@@ -80,7 +80,7 @@ impl DataFolder {
 }
 
 fn open_disk(options: &Options) -> Result<Arc<RealDisk>> {
-    let disk = RealDisk::open(options.data.clone(), crate::options::disk(&options.config.edge));
+    let disk = RealDisk::open(options.data.clone(), crate::options::disk(&options.budgets));
     Ok(Arc::new(disk.with_context(|| cannot_open(&options.data))?))
 }
 

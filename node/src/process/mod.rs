@@ -23,4 +23,4 @@ pub(crate) use protection::Protection;
 pub(crate) use running::Process;
 pub(crate) use signals::StopSignals;
 pub(crate) use system::announce_readiness;
-pub use system::memory_limit_bytes;
+pub use system::budgets;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use tributary_config::Config;
+use tributary_config::{Budgets, Config};
 
 use super::joining::Joining;
 
@@ -13,6 +13,8 @@ pub struct Options {
     /// The number that is added to every port.
     pub port_offset: u16,
     pub config: Config,
+    /// The limits that derive from the memory in `config`, the node's role and its machine.
+    pub budgets: Budgets,
     /// The file that `config` was read from.
     pub config_file: Option<PathBuf>,
     pub joining: Joining,

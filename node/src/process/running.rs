@@ -6,7 +6,7 @@ use anyhow::Result;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tributary_access::Access;
-use tributary_config::Config;
+use tributary_config::{Budgets, Config};
 use tributary_control::DiskSpace;
 use tributary_core::{Stage, TaskFailure};
 use tributary_edge::{BootIdentity, Edge, EdgeError, EdgeHandle, EdgeMetrics};
@@ -59,7 +59,6 @@ impl Process {
         health: Health,
     ) -> Result<Self> {
         let config = &options.config;
-        memory::respect_limit(config.edge.memory.soft.in_memory());
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
         let mut stages = Stages::default();
         let endpoints =
@@ -88,6 +87,10 @@ impl Process {
 
     pub(crate) fn config(&self) -> &Config {
         &self.options.config
+    }
+
+    pub(crate) fn budgets(&self) -> &Budgets {
+        &self.options.budgets
     }
 
     pub(crate) fn folder(&self) -> &DataFolder {
@@ -157,7 +160,7 @@ impl Process {
             pods: self.edges.pods(),
             reserve_bytes: self.folder.reserve_bytes,
             is_disk_full: self.folder.meter.is_full.clone(),
-            ..crate::options::edge(&self.options.config.edge, dir, labels)
+            ..crate::options::edge(&self.options.config.edge, self.budgets(), dir, labels)
         }
     }
 

@@ -2,13 +2,36 @@
 
 use std::fs::read_to_string;
 use std::path::Path;
+use std::thread::available_parallelism;
 
 use sd_notify::NotifyState;
 use tracing::warn;
+use tributary_config::{Budgets, Config, Machine, Role};
 
-/// The memory of the machine, or the limit of the process's control group if that is lower.
-pub fn memory_limit_bytes() -> u64 {
-    let machine = rustix::system::sysinfo();
+/// Divides the configured memory on this machine.
+pub fn budgets(config: &Config, role: Role) -> Budgets {
+    let system = rustix::system::sysinfo();
+    let memory_bytes = system.totalram * u64::from(system.mem_unit);
+    let machine = Machine {
+        memory_bytes,
+        cgroup_limit_bytes: cgroup_limit_bytes().filter(|limit| *limit < memory_bytes),
+        cpus: available_parallelism().map_or(1, usize::from),
+    };
+    let budgets = Budgets::new(config, role, machine);
+    let memory_mib = budgets.total_bytes as u64 >> 20;
+    let available_mib = machine.available_bytes() >> 20;
+    if memory_mib > available_mib {
+        warn!(
+            memory_mib,
+            available_mib,
+            "the setting memory exceeds what the machine or container has, so the kernel may end this process"
+        );
+    }
+    budgets
+}
+
+/// The memory limit of the process's control group, in version 1 or 2.
+fn cgroup_limit_bytes() -> Option<u64> {
     let groups = read_to_string("/proc/self/cgroup").unwrap_or_default();
     let limits = groups.lines().flat_map(|line| {
         let (root, file, group) = match Vec::from_iter(line.splitn(3, ':'))[..] {
@@ -23,7 +46,7 @@ pub fn memory_limit_bytes() -> u64 {
         };
         Path::new(group).ancestors().filter_map(read).collect()
     });
-    limits.fold(machine.totalram * u64::from(machine.mem_unit), u64::min)
+    limits.min()
 }
 
 /// Prints the banner, and tells systemd that the node is ready, if systemd has started it.

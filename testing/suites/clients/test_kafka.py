@@ -39,10 +39,9 @@ def create(admin, topic):
 
 
 def reader_of(directory, broker, topic):
-    """A node that reads a topic, with a soft memory limit of 256 MiB."""
+    """A node that reads a topic, with a hard memory limit of 384 MiB, and 128 MiB for queries."""
     source = {"kafka": {"brokers": [broker.plain], "topics": {"traces": topic}}, "group": topic}
-    edge = {"memory": {"soft": "256MiB", "hard": "384MiB"}}
-    return Server(directory, config=quick(sources={"bus": source}, edge=edge))
+    return Server(directory, config=quick(sources={"bus": source}, memory="512MiB"))
 
 
 def messages(count, padding_bytes=0):

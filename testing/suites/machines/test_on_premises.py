@@ -45,7 +45,8 @@ def test_an_edge_on_debian_11_is_installed_restarted_upgraded_and_uninstalled(co
         send_and_await([core.client(edge.address)], core.client(CORE), name)
 
     operator = core.client(CORE, key=core.sh("cat /var/lib/tributary/operator.key"))
-    assert "hard: 4GiB" in operator.api("status/config")["data"]["yaml"], "the limits must follow the machine's memory"
+    memory_bytes = operator.counters_by("tributary_memory_limit_bytes", "limit")["total"]
+    assert memory_bytes == (8 << 30) * 90 // 100, "the limits must follow the machine's memory"
     edge.sh(command, user="owner")
     assert_works("installed")
     # sudo writes its arguments into the journal.

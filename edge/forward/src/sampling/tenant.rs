@@ -32,7 +32,7 @@ metric_specs! {
     /// `forwarding.sampling_limit`.
     Gauge "tributary_sampling_waiting_bytes" ["tenant"] => WAITING_BYTES;
     /// Memory used for decisions, and for the index of the spans that wait. The limit for all
-    /// tenants is `forwarding.sampling_memory`.
+    /// tenants is a [share of `memory`](../guides/memory.md#budgets).
     Gauge "tributary_sampling_memory_bytes" ["tenant"] => MEMORY_BYTES;
     /// Requests and lists of ids that were lost, because they could not be read.
     Counter "tributary_sampling_damaged_records_total" ["tenant"] => DAMAGED_RECORDS;
@@ -142,7 +142,7 @@ impl TenantSampler {
         if self.environment.is_above(1.0, &self.state().waiting) {
             self.hurry.notify_one();
             return Err(IngestError::Queue(
-                "tail sampling has reached forwarding.sampling_limit or sampling_memory".into(),
+                "tail sampling has reached forwarding.sampling_limit or its share of memory".into(),
             ));
         }
         Ok(())

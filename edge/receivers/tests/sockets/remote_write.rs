@@ -86,7 +86,7 @@ async fn a_small_body_that_can_never_be_decoded_within_the_budget_gets_a_permane
     assert!(bomb.len() < 64 << 10);
     let reply = write(&rig, &bomb, Version::Two).await;
     assert_eq!(reply.status, 413);
-    assert!(String::from_utf8_lossy(&reply.body).contains("receivers.max_buffered"));
+    assert!(String::from_utf8_lossy(&reply.body).contains("lower max_samples_per_send"));
     assert_eq!(rig.metrics().buffered_bytes.get(), 0);
     rig.stop().await;
 }

@@ -103,7 +103,7 @@ async fn points_beyond_half_of_the_memory_are_rejected_and_the_others_are_stored
     let world = World::start(Options { memory_limits, ..options(Limits::default()) }).await;
     let partial = send(&world, batch(&explicit_histogram(), PODS)).await.unwrap().unwrap();
     assert!(partial.message.contains("otlp_decoded_bytes"), "{}", partial.message);
-    assert!(partial.message.contains("raise edge.memory.soft"), "{}", partial.message);
+    assert!(partial.message.contains("raise the setting memory"), "{}", partial.message);
     let stored = samples_by_name(&flushed(&world).await)["wait_count"];
     assert_eq!(stored + partial.rejected as usize, PODS * ROUTES);
     world.end().await;

@@ -49,8 +49,6 @@ section! {
         pub journal: Journal = Journal::default(),
         /// Batches on disk that the core does not have yet.
         pub outbox: Outbox = Outbox::default(),
-        /// Limits of the process's memory in use, without that of queries.
-        pub memory: Memory = Memory::default(),
         /// What happens after SIGTERM. A second signal ends the waiting.
         pub shutdown: Shutdown = Shutdown::default(),
     }
@@ -72,9 +70,6 @@ section! {
     pub struct Dedup {
         /// How long a request is remembered. 0s: never.
         pub window: Duration = Duration::minutes(10),
-        /// Memory for remembered requests. Beyond it the oldest are forgotten early, which a metric
-        /// counts.
-        pub memory: Size = Size::mib(64),
     }
 }
 
@@ -82,11 +77,9 @@ section! {
     /// Limits of the label sets that are counted.
     pub struct GroupLimits {
         /// Maximum number of groups. Spans of further ones count in overflow groups, which keep
-        /// only service, kind, status, environment, namespace and peer.
-        pub limit: u64 = 1_000_000,
-        /// Maximum memory of the groups. If it is full, spans of new groups count in overflow
-        /// groups too.
-        pub memory: Size = Size::mib(512),
+        /// only service, kind, status, environment, namespace and peer. 0: as many as fit into
+        /// their share of `memory`.
+        pub limit: u64 = 0,
         /// A group without spans for this long is removed.
         pub idle: Duration = Duration::minutes(60),
     }
@@ -106,18 +99,6 @@ section! {
     pub struct Outbox {
         /// Maximum size. While the outbox is full, requests stay in the journal.
         pub limit: Size = Size::gib(10),
-    }
-}
-
-section! {
-    /// Limits of the process's memory in use, without that of queries.
-    pub struct Memory {
-        /// Above this, requests are rejected, and clients send them again. Large bodies are
-        /// rejected above three quarters of it.
-        pub soft: Size = Size::gib(1),
-        /// Memory in use stays below this. Bodies that are being received may fill half of the gap
-        /// above `soft`.
-        pub hard: Size = Size::mib(1536),
     }
 }
 
@@ -159,11 +140,9 @@ impl Edge {
         checks.within("max_span_ahead", self.max_span_ahead, Duration::ZERO..=DAY);
         checks.section("dedup", |checks| {
             checks.within("window", self.dedup.window, Duration::ZERO..=DAY);
-            checks.within("memory", self.dedup.memory, Size::mib(1)..=Size::gib(64));
         });
         checks.section("groups", |checks| {
-            checks.within("limit", self.groups.limit, 1..=1_000_000_000);
-            checks.within("memory", self.groups.memory, Size::mib(1)..=Size::gib(16 << 10));
+            checks.within("limit", self.groups.limit, 0..=1_000_000_000);
             checks.within("idle", self.groups.idle, Duration::minutes(1)..=YEAR);
         });
         checks.section("journal", |checks| {
@@ -175,13 +154,6 @@ impl Edge {
         checks.section("shutdown", |checks| {
             checks.within("delay", self.shutdown.delay, Duration::ZERO..=Duration::minutes(10));
             checks.within("timeout", self.shutdown.timeout, Duration::ZERO..=DAY);
-        });
-        checks.section("memory", |checks| {
-            checks.within("soft", self.memory.soft, Size::mib(64)..=Size::gib(16 << 10));
-            if self.memory.hard < self.memory.soft {
-                let wanted = format!("at least edge.memory.soft, which is {}", self.memory.soft);
-                checks.invalid("hard", self.memory.hard, wanted);
-            }
         });
     }
 

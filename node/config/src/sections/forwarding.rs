@@ -26,9 +26,6 @@ section! {
         /// The disk space for spans that wait for tail sampling, beside the queue. If it is too
         /// small, they wait for a shorter time.
         pub sampling_limit: Size = Size::gib(5),
-        /// The same for the memory that has the ids of kept traces, and the index of the spans that
-        /// wait.
-        pub sampling_memory: Size = Size::mib(128),
     }
 }
 
@@ -77,7 +74,6 @@ impl Forwarding {
     pub(crate) fn check(&self, checks: &mut Checks) {
         checks.within("limit", self.limit, Size::mib(1)..=Size::gib(4096));
         checks.within("sampling_limit", self.sampling_limit, Size::mib(1)..=Size::gib(4096));
-        checks.within("sampling_memory", self.sampling_memory, Size::mib(1)..=Size::gib(64));
     }
 }
 

@@ -3,7 +3,6 @@
 use std::thread::available_parallelism;
 
 use tributary_model::Duration;
-use tributary_query::POINT_BYTES;
 
 use crate::checks::Checks;
 use crate::size::Size;
@@ -12,10 +11,10 @@ use crate::yaml::section;
 section! {
     /// Limits and settings of queries.
     pub struct Query {
-        /// Memory of all queries together, with their responses. Large queries wait for each other
-        /// to stay within it. The samples of one may take half of it. Those of rules always get up
-        /// to half of it, however much other queries use.
-        pub memory: Size = Size::gib(1),
+        /// Overrides the share of `memory` for all queries together, up to half of `memory`. Large
+        /// queries wait for each other to stay within it. The samples of one may take half of it.
+        /// 0: a quarter of `memory`.
+        pub memory: Size = Size::bytes(0),
         /// The number of threads over which the work of queries is divided, and the number of
         /// threads for rules. 0: one for each CPU that the process may use.
         pub threads: u64 = 0,
@@ -31,16 +30,13 @@ section! {
 
 impl Query {
     pub(crate) fn check(&self, checks: &mut Checks) {
-        checks.within("memory", self.memory, Size::mib(16)..=Size::gib(16 << 10));
+        if self.memory.get() > 0 {
+            checks.within("memory", self.memory, Size::mib(16)..=Size::gib(16 << 10));
+        }
         checks.within("threads", self.threads, 0..=1024);
         checks.within("log_slower_than", self.log_slower_than, Duration::ZERO..=Duration::days(1));
     }
-}
 
-/// The greatest number of points that one query may have, as in Prometheus.
-const MAX_POINTS: usize = 50_000_000;
-
-impl Query {
     /// The number of threads, with the default filled in.
     pub fn thread_count(&self) -> usize {
         if self.threads == 0 {
@@ -48,10 +44,5 @@ impl Query {
         } else {
             self.threads as usize
         }
-    }
-
-    /// The number of points that one query may have.
-    pub fn max_points(&self) -> usize {
-        (self.memory.in_memory() / 2 / POINT_BYTES).min(MAX_POINTS)
     }
 }

@@ -1,7 +1,6 @@
 //! The section `receivers`: limits and timeouts of the OTLP ports.
 
 use tributary_model::Duration;
-use tributary_receivers::serving::MIN_FLOW_CONTROL_BYTES;
 
 use crate::Size;
 use crate::checks::Checks;
@@ -17,12 +16,6 @@ section! {
         pub max_connections: u64 = 1024,
         /// Maximum number of concurrent calls on one HTTP/2 connection.
         pub max_streams: u64 = 128,
-        /// Memory for the bodies of all requests. Further requests are rejected, and clients send
-        /// them again.
-        pub max_buffered: Size = Size::mib(128),
-        /// Memory for flow control over all connections: HTTP/2 windows of 64 KiB or more, HTTP/1
-        /// read buffers of half as much. At least 64 KiB for each of `max_connections`.
-        pub flow_control: Size = Size::mib(64),
         /// How long the edge waits for a request's body. The client may send it again.
         pub read_timeout: Duration = Duration::seconds(30),
         /// How long the edge waits for a request's headers before it closes the connection.
@@ -59,19 +52,6 @@ impl Receivers {
         checks.within("max_request", self.max_request, Size::kib(64)..=Size::gib(1));
         checks.within("max_connections", self.max_connections, 1..=MOST_CONNECTIONS);
         checks.within("max_streams", self.max_streams, 1..=65_536);
-        if self.max_buffered < self.max_request || self.max_buffered > Size::gib(64) {
-            let least = self.max_request;
-            let wanted = format!("from receivers.max_request, which is {least}, to 64GiB");
-            checks.invalid("max_buffered", self.max_buffered, wanted);
-        }
-        let connections = self.max_connections.clamp(1, MOST_CONNECTIONS);
-        let least = Size::bytes(connections * MIN_FLOW_CONTROL_BYTES as u64);
-        if self.flow_control < least || self.flow_control > Size::gib(64) {
-            let each = Size::bytes(MIN_FLOW_CONTROL_BYTES as u64);
-            let wanted =
-                format!("from {least}, {each} for each of receivers.max_connections, to 64GiB");
-            checks.invalid("flow_control", self.flow_control, wanted);
-        }
         checks.within("read_timeout", self.read_timeout, SHORTEST..=HOUR);
         checks.within("header_timeout", self.header_timeout, SHORTEST..=HOUR);
         checks.within("idle_timeout", self.idle_timeout, Duration::seconds(1)..=Duration::days(1));

@@ -1,4 +1,4 @@
-//! The section `store`: memory, log size and retention of the shards.
+//! The section `store`: the number, the log and the retention of the shards.
 
 use tributary_model::Duration;
 
@@ -8,15 +8,15 @@ use crate::size::Size;
 use crate::yaml::section;
 
 section! {
-    /// Memory, log size and retention of the shards.
+    /// The number, the log and the retention of the shards.
     pub struct Store {
         /// The number of parts into which a new cluster divides its series, each with a log and
         /// tables of its own. It cannot be changed later. A cluster can grow to about as many
         /// cores. 0: 64, or 16 for `tributary dev`.
         pub shards: u64 = 0,
-        /// Memory, over all shards, for data that is in the log and not yet in tables. 0: write
-        /// tables at once. The cache of the label index takes up to half as much again.
-        pub head_size: Size = Size::mib(128),
+        /// Overrides the share of `memory` for data that is in the log and not yet in tables. With
+        /// less, a restart is quicker, and the shards write more. 0: derived from `memory`.
+        pub head_size: Size = Size::bytes(0),
         /// Maximum size of the shards' write-ahead log. A full log rejects batches, which edges
         /// send again, until tables are written.
         pub log_size: Size = Size::gib(4),
@@ -43,7 +43,7 @@ const LEAST_LOG: Size = Size::gib(1);
 impl Store {
     pub(crate) fn check(&self, checks: &mut Checks) {
         checks.within("shards", self.shards, 0..=1024);
-        checks.within("head_size", self.head_size, Size::bytes(0)..=Size::gib(1));
+        checks.within("head_size", self.head_size, Size::bytes(0)..=Size::gib(16));
         checks.within("log_size", self.log_size, LEAST_LOG..=Size::gib(1 << 10));
         if self.scrub.every != Duration::ZERO {
             checks.within(

@@ -10,7 +10,7 @@ use std::time::Duration;
 use axum::body::HttpBody;
 use reqwest::{Client, RequestBuilder};
 use tokio::time::{Instant, sleep};
-use tributary_config::Config;
+use tributary_config::{Budgets, Config};
 use tributary_core::CoreHandle;
 use tributary_http::Route;
 use tributary_proto::{Clock, Metric, SystemClock};
@@ -61,12 +61,13 @@ impl Node {
     /// Runs `test` against a node whose configuration has the sections of `config`.
     pub(super) async fn run(config: &str, test: impl AsyncFnOnce(&Node)) {
         let dir = tempfile::tempdir().unwrap();
-        let text =
-            format!("{CONFIG}query: {{ memory: {}KiB }}\n{config}", QUERY_MEMORY_BYTES >> 10);
+        let text = format!("{CONFIG}{config}");
         let config = Config::parse(Path::new("test.yaml"), &text).unwrap();
         // No process listens on these ports, so no probe succeeds by chance.
         let ports = Ports::new(&config.listen, 50_000).unwrap();
-        let options = Options { data: dir.path().join("data"), config, ..Options::default() };
+        let budgets = Budgets { queries_bytes: QUERY_MEMORY_BYTES, ..Budgets::default() };
+        let options =
+            Options { data: dir.path().join("data"), config, budgets, ..Options::default() };
         let health = Health::new(Arc::new(SystemClock));
         let mut core = Box::pin(CoreProcess::open(DEV, options, ports, health)).await.unwrap();
         let node = Box::pin(Node::serve(&mut core)).await;

@@ -29,6 +29,10 @@ run "edges" {
     condition     = output.release == substr(filesha256(var.archive), 0, 16)
     error_message = "Without a configuration, the release is named after the archive alone."
   }
+  assert {
+    condition     = yamldecode(jsondecode(module.settings.json).config).memory == "90%"
+    error_message = "An edge may use the memory of its machine."
+  }
 }
 
 run "refuses_cores_that_do_not_trust_it" {

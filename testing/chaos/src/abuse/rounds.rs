@@ -126,10 +126,10 @@ impl Stage {
     }
 }
 
-/// Requests are shed from three quarters of the ceiling on; all else is as shipped.
+/// Queries get half of the memory, so that the hard limit is the ceiling. All else is as shipped.
 fn configuration(ceiling_mib: u64) -> String {
-    let soft_mib = ceiling_mib * 3 / 4;
-    format!("edge:\n  memory:\n    soft: {soft_mib}MiB\n    hard: {ceiling_mib}MiB\n")
+    let memory_mib = 2 * ceiling_mib;
+    format!("memory: {memory_mib}MiB\nquery:\n  memory: {ceiling_mib}MiB\n")
 }
 
 impl Kind {

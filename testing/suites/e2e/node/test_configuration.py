@@ -28,8 +28,8 @@ INVALID_FILES = {
     ),
     "number without a unit": ("edge: { grace: 5 }\n", ["edge.grace", '"5"', "duration"]),
     "two invalid values": (
-        "edge:\n  max_span_ahead: 9d\nreceivers:\n  max_buffered: 1KiB\n",
-        ["line 2", "edge.max_span_ahead", "line 4", "receivers.max_buffered"],
+        "edge:\n  max_span_ahead: 9d\nreceivers:\n  max_request: 1KiB\n",
+        ["line 2", "edge.max_span_ahead", "line 4", "receivers.max_request"],
     ),
     "invalid YAML": ("edge: [", ["line 1"]),
     "trace URL with a script": ("web_ui: { trace_url: \"javascript:alert('{trace}')\" }", ["web_ui.trace_url"]),

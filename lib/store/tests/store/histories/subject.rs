@@ -46,7 +46,8 @@ impl Subject {
         };
         // The cache is so small that it evicts entries all the time.
         let index_cache_bytes = SHARDS * (8 << 10);
-        let options = Options { shards: SHARDS as u16, head_bytes, index_cache_bytes, log };
+        let options =
+            Options { shards: SHARDS as u16, head_bytes, index_cache_bytes, writers: 2, log };
         let mut subject = Subject { ground, options, life: None, counted: Counted::default() };
         subject.begin().await?;
         Ok(subject)

@@ -1,0 +1,123 @@
+//! The settings and statistics of the two allocators: mimalloc, which serves Rust, and that of the
+//! C library, which serves RocksDB and librdkafka.
+
+use std::num::NonZero;
+use std::thread::available_parallelism;
+
+/// A soft limit below this counts as low: freed memory is then returned sooner, at the cost of
+/// page faults.
+const LOW_LIMIT_BYTES: usize = 384 << 20;
+/// How long freed memory is kept before it is returned to the kernel. Requests reuse it within
+/// milliseconds, while memory that is freed at the end of a window is not needed for seconds.
+const PURGE_DELAY_MS: libc::c_long = 100;
+/// The same with a low memory limit.
+const LOW_PURGE_DELAY_MS: libc::c_long = 10;
+
+/// Number of heaps of the C library's allocator with a low memory limit.
+const LOW_C_HEAPS: usize = 2;
+
+/// Configures both allocators to return freed memory to the kernel soon. By default mimalloc keeps
+/// it for a second, and the C library's allocator, which RocksDB uses, keeps it in up to eight
+/// heaps for each processor.
+pub(crate) fn tune(soft_limit_bytes: usize) {
+    if soft_limit_bytes < LOW_LIMIT_BYTES {
+        set_purge_delay(LOW_PURGE_DELAY_MS);
+        limit_c_heaps(LOW_C_HEAPS);
+    } else {
+        set_purge_delay(PURGE_DELAY_MS);
+        limit_c_heaps(available_parallelism().map_or(LOW_C_HEAPS, NonZero::get));
+    }
+}
+
+/// Makes the empty pages of this thread available to others, and to the kernel after the delay.
+pub(crate) fn release_thread_pages() {
+    collect(false);
+}
+
+/// Has both allocators return their free memory to the kernel now.
+pub(crate) fn return_freed_memory() {
+    collect(true);
+    trim_c_heaps();
+}
+
+/// The bytes that C and C++ have allocated, without `known_bytes` of them.
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[allow(unsafe_code, reason = "mallinfo has no safe interface")]
+pub fn c_heap_bytes_beyond(known_bytes: usize) -> usize {
+    // SAFETY: the call only reads the allocator's state, under its locks.
+    let heap = unsafe { libc::mallinfo() };
+    // Releases run on glibc 2.28, whose counters wrap at 4 GiB. The difference is right all the
+    // same, as long as it is below 2 GiB.
+    let beyond = heap.uordblks.wrapping_add(heap.hblkhd).wrapping_sub(known_bytes as i32);
+    usize::try_from(beyond).unwrap_or(0)
+}
+
+/// Other C libraries do not tell what they have allocated.
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+pub fn c_heap_bytes_beyond(_: usize) -> usize {
+    0
+}
+
+#[allow(unsafe_code, reason = "mimalloc's options have no safe interface")]
+fn set_purge_delay(delay_ms: libc::c_long) {
+    /// The number of `mi_option_purge_delay` in mimalloc's header. Its value is in milliseconds.
+    const PURGE_DELAY_OPTION: libc::c_int = 15;
+    unsafe extern "C" {
+        fn mi_option_set(option: libc::c_int, value: libc::c_long);
+    }
+    // SAFETY: mimalloc is linked in as the allocator; the call only sets a number.
+    unsafe { mi_option_set(PURGE_DELAY_OPTION, delay_ms) }
+}
+
+#[allow(unsafe_code, reason = "mimalloc's functions have no safe interface")]
+fn collect(force: bool) {
+    unsafe extern "C" {
+        fn mi_collect(force: bool);
+    }
+    // SAFETY: mimalloc is linked in as the allocator; the call only frees what is not in use.
+    unsafe { mi_collect(force) }
+}
+
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[allow(unsafe_code, reason = "mallopt has no safe interface")]
+fn limit_c_heaps(heaps: usize) {
+    /// Allocations of this size or more are returned to the kernel as soon as they are freed.
+    const MMAP_FROM_BYTES: i32 = 256 << 10;
+    // SAFETY: both calls only set a number. If one is rejected, the default remains.
+    unsafe {
+        libc::mallopt(libc::M_ARENA_MAX, i32::try_from(heaps).unwrap_or(i32::MAX));
+        libc::mallopt(libc::M_MMAP_THRESHOLD, MMAP_FROM_BYTES);
+    }
+}
+
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+fn limit_c_heaps(_: usize) {}
+
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+#[allow(unsafe_code, reason = "malloc_trim has no safe interface")]
+fn trim_c_heaps() {
+    // SAFETY: the call only returns what is not in use.
+    unsafe { libc::malloc_trim(0) };
+}
+
+#[cfg(not(all(target_os = "linux", target_env = "gnu")))]
+fn trim_c_heaps() {}
+
+#[cfg(all(test, target_os = "linux", target_env = "gnu"))]
+mod tests {
+    use super::*;
+
+    /// Tests allocate from the C library.
+    #[test]
+    fn memory_of_the_c_library_is_counted_until_it_is_freed() {
+        const MIB: usize = 1 << 20;
+        let _alone = crate::tests::ONE_TEST.blocking_lock();
+        let before = c_heap_bytes_beyond(0);
+        let mapped = std::hint::black_box(vec![1u8; 64 * MIB]);
+        let in_heap = std::hint::black_box(vec![vec![1u8; 16 << 10]; 1024]);
+        assert!((79 * MIB..82 * MIB).contains(&c_heap_bytes_beyond(before)));
+        assert_eq!(c_heap_bytes_beyond(before + 90 * MIB), 0);
+        drop((mapped, in_heap));
+        assert!(c_heap_bytes_beyond(before) < MIB);
+    }
+}

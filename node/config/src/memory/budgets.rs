@@ -1,0 +1,142 @@
+//! The table that divides a node's memory among its consumers.
+//!
+//! ```text
+//!  0                                          soft limit      hard limit           memory
+//!  ├────────┬─────────────────────────────────────┼───────────────┼──────────────────┤
+//!  │  base  │  the pool: groups, head, caches, …  │    flushes    │ queries (a core) │
+//! ```
+//!
+//! Above the soft limit a node rejects requests. Whatever stays in memory for long therefore gets a
+//! share of the pool, and the shares leave a part of it free: a node whose caches are all full
+//! still accepts requests. That part also covers the gaps between allocations, which can be as
+//! large as the head and the index cache themselves. Nothing is allocated in advance.
+
+use tributary_query::POINT_BYTES;
+use tributary_receivers::serving::MIN_FLOW_CONTROL_BYTES;
+
+use super::setting::{Machine, Memory, Role};
+use crate::{Config, Size};
+
+const MIB: usize = 1 << 20;
+const GIB: usize = 1 << 30;
+
+/// The memory of a core without data, in bytes: the program, 64 databases and their Raft groups.
+const CORE_BASE_BYTES: usize = 192 * MIB;
+/// The same for an edge.
+const EDGE_BASE_BYTES: usize = 48 * MIB;
+/// The memory that an edge needs for each of its groups, in bytes.
+const GROUP_BYTES: usize = 512;
+/// The greatest value of `edge.groups.limit`.
+const MAX_GROUPS: usize = 1_000_000_000;
+/// The greatest number of points that one query may have, as in Prometheus.
+const MAX_POINTS: usize = 50_000_000;
+
+/// The limits of a node's memory, and of the threads that need much of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Budgets {
+    /// The setting `memory` as a number.
+    pub total_bytes: usize,
+    /// Memory in use stays below this, without that of queries.
+    pub hard_limit_bytes: usize,
+    /// Above this memory in use, requests are rejected.
+    pub soft_limit_bytes: usize,
+    pub queries_bytes: usize,
+    /// The edge's table of groups, their open windows, and the totals that Prometheus scrapes.
+    pub groups_bytes: usize,
+    /// The number of groups in that table.
+    pub groups: usize,
+    /// The fingerprints by which the edge recognises retries.
+    pub dedup_bytes: usize,
+    /// The decisions of tail sampling, and the index of the spans that wait.
+    pub sampling_bytes: usize,
+    /// The bodies of requests. They come and go within milliseconds, so they have no share of the
+    /// pool, and are admitted only below the soft limit.
+    pub bodies_bytes: usize,
+    /// The data that clients may send before the edge reads it.
+    pub flow_control_bytes: usize,
+    /// The heads of all shards.
+    pub head_bytes: usize,
+    pub index_cache_bytes: usize,
+    /// RocksDB's block cache.
+    pub block_cache_bytes: usize,
+    /// RocksDB's memtables.
+    pub write_buffer_bytes: usize,
+    /// The number of shards that encode rows at the same time.
+    pub shard_writers: usize,
+    /// RocksDB's threads for flushes.
+    pub flush_threads: usize,
+    /// RocksDB's threads for compactions.
+    pub compaction_threads: usize,
+}
+
+impl Budgets {
+    pub fn new(config: &Config, role: Role, machine: Machine) -> Self {
+        let total_bytes = config.memory.bytes(role, machine);
+        let of_role = |core: usize, edge: usize| if role == Role::Core { core } else { edge };
+        let queries = overridden(config.query.memory, total_bytes / 4).min(total_bytes / 2);
+        let queries_bytes = of_role(queries, 0);
+        let hard_limit_bytes = total_bytes - queries_bytes;
+        let of_flushes = (hard_limit_bytes / 8).max(256 * MIB).min(hard_limit_bytes / 4);
+        let soft_limit_bytes = hard_limit_bytes - of_flushes;
+        let base = of_role(CORE_BASE_BYTES, EDGE_BASE_BYTES);
+        let pool = soft_limit_bytes.saturating_sub(base).max(soft_limit_bytes / 4);
+
+        let groups_bytes = of_role(pool / 4, pool / 2);
+        let groups = match usize::try_from(config.edge.groups.limit) {
+            Ok(0) | Err(_) => (groups_bytes / GROUP_BYTES).min(MAX_GROUPS),
+            Ok(limit) => limit,
+        };
+        let max_connections = config.receivers.max_connections as usize;
+        // A restart applies the log of the head again, so a larger head would delay it.
+        let head = overridden(config.store.head_size, (pool / 12).clamp(8 * MIB, GIB));
+        let store_cpus = of_role(machine.cpus, 0);
+        let threads = |cpus_for_each: usize, bytes_for_each: usize| {
+            (store_cpus / cpus_for_each).min(pool / bytes_for_each)
+        };
+        Budgets {
+            total_bytes,
+            hard_limit_bytes,
+            soft_limit_bytes,
+            queries_bytes,
+            groups_bytes,
+            groups,
+            dedup_bytes: of_role(pool / 32, pool / 16).clamp(8 * MIB, GIB),
+            sampling_bytes: of_role(pool / 16, pool / 8).max(8 * MIB),
+            bodies_bytes: (pool / 32)
+                .clamp(128 * MIB, 512 * MIB)
+                .max(2 * config.receivers.max_request.in_memory()),
+            flow_control_bytes: (max_connections * MIN_FLOW_CONTROL_BYTES).max(64 * MIB),
+            head_bytes: of_role(head, 0),
+            index_cache_bytes: of_role((pool / 16).clamp(4 * MIB, GIB), 0),
+            // Beyond this size, the kernel's page cache holds the same blocks compressed.
+            block_cache_bytes: of_role((pool / 8).clamp(8 * MIB, 4 * GIB), 0),
+            write_buffer_bytes: of_role((pool / 32).clamp(16 * MIB, 256 * MIB), 0),
+            shard_writers: threads(2, 512 * MIB).clamp(2, 8),
+            flush_threads: threads(4, GIB).clamp(1, 4),
+            compaction_threads: threads(2, GIB).clamp(1, 8),
+        }
+    }
+
+    /// The number of points that one query may have.
+    pub fn max_points(&self) -> usize {
+        (self.queries_bytes / 2 / POINT_BYTES).min(MAX_POINTS)
+    }
+}
+
+/// The budgets of a core with 4 GiB and two CPUs, on whatever machine it runs.
+impl Default for Budgets {
+    fn default() -> Self {
+        let config = Config { memory: Memory::Size(Size::gib(4)), ..Config::default() };
+        let machine = Machine { memory_bytes: 4 << 30, cgroup_limit_bytes: None, cpus: 2 };
+        Budgets::new(&config, Role::Core, machine)
+    }
+}
+
+/// The value of a setting that overrides a budget unless it is 0.
+fn overridden(setting: Size, derived_bytes: usize) -> usize {
+    if setting.get() == 0 { derived_bytes } else { setting.in_memory() }
+}
+
+#[cfg(test)]
+#[path = "budgets_test.rs"]
+mod tests;

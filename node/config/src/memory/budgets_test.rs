@@ -1,0 +1,110 @@
+//! Tests of the budgets, and of their table in the guide.
+
+use super::*;
+
+const GUIDE: &str = include_str!("../../../../docs/guides/memory.md");
+
+fn budgets(text: &str, role: Role, cpus: usize) -> Budgets {
+    let config = Config::parse("test.yaml".as_ref(), text).expect(text);
+    let machine = Machine { memory_bytes: 24 << 30, cgroup_limit_bytes: None, cpus };
+    Budgets::new(&config, role, machine)
+}
+
+#[test]
+fn a_node_with_all_caches_full_stays_below_its_soft_limit() {
+    for (role, base_bytes) in [(Role::Core, CORE_BASE_BYTES), (Role::Edge, EDGE_BASE_BYTES)] {
+        for mib in (9..24).flat_map(|power| [1_usize << power, 3 << (power - 1)]) {
+            let of = budgets(&format!("memory: {mib}MiB"), role, 64);
+            let in_small_allocations = of.head_bytes + of.index_cache_bytes;
+            let of_edge = of.groups_bytes + of.dedup_bytes + of.sampling_bytes;
+            let of_rocksdb = of.block_cache_bytes + of.write_buffer_bytes;
+            let full = base_bytes + 2 * in_small_allocations + of_edge + of_rocksdb;
+            assert!(full <= of.soft_limit_bytes, "{role:?} needs {full} bytes: {of:?}");
+            assert!(of.soft_limit_bytes < of.hard_limit_bytes);
+            assert_eq!(of.hard_limit_bytes + of.queries_bytes, mib * MIB);
+        }
+    }
+}
+
+#[test]
+fn two_gib_have_room_for_the_label_sets_of_a_large_company_during_a_rollout() {
+    assert!(budgets("memory: 2GiB", Role::Core, 2).groups >= 2 * 250_000);
+}
+
+#[test]
+fn the_default_on_24_gib_holds_ten_scrapes_of_three_million_series() {
+    assert!(budgets("", Role::Core, 2).head_bytes >= 3_000_000 * 130);
+}
+
+#[test]
+fn memory_for_queries_is_taken_from_the_rest() {
+    for (of_queries, hard_mib) in [("0", 3072), ("16MiB", 4080), ("2GiB", 2048), ("1TiB", 2048)] {
+        let text = format!("{{ memory: 4GiB, query: {{ memory: {of_queries} }} }}");
+        assert_eq!(budgets(&text, Role::Core, 2).hard_limit_bytes, hard_mib * MIB);
+        assert_eq!(budgets(&text, Role::Edge, 2).hard_limit_bytes, 4 * GIB);
+    }
+}
+
+#[test]
+fn other_settings_override_their_budgets() {
+    let text = "
+memory: 128MiB
+edge: { groups: { limit: 5 } }
+store: { head_size: 16KiB }
+receivers: { max_request: 1GiB, max_connections: 4096 }
+";
+    let of = budgets(text, Role::Core, 2);
+    assert_eq!((of.groups, of.head_bytes), (5, 16 << 10));
+    assert_eq!((of.bodies_bytes, of.flow_control_bytes), (2 * GIB, 256 * MIB));
+}
+
+/// The last columns of the guide's table are examples, which this test computes.
+#[test]
+fn the_guide_has_the_budgets_of_its_examples() {
+    let examples = [
+        budgets("memory: 2GiB", Role::Core, 2),
+        budgets("memory: 8GiB", Role::Core, 4),
+        budgets("memory: 24GiB", Role::Core, 8),
+        budgets("memory: 2GiB", Role::Edge, 2),
+    ];
+    let mut expected = String::new();
+    let mut rows = 0;
+    for line in GUIDE.lines() {
+        let cells = Vec::from_iter(line.split(" | "));
+        let name = cells[0].trim_start_matches("| ");
+        let values: Option<Vec<_>> = examples.iter().map(|of| cell(name, of)).collect();
+        if let Some(values) = values {
+            expected += &format!("| {name} | {} | {} |\n", cells[1], values.join(" | "));
+            rows += 1;
+        } else {
+            expected += &format!("{line}\n");
+        }
+    }
+    assert_eq!(rows, 15);
+    expect_test::expect_file!["../../../../docs/guides/memory.md"].assert_eq(&expected);
+}
+
+/// `None` if no budget has this name.
+fn cell(name: &str, of: &Budgets) -> Option<String> {
+    let size =
+        |bytes: usize| if bytes == 0 { "–".into() } else { format!("{} MiB", bytes / MIB) };
+    let threads = |count: usize| if of.head_bytes == 0 { "–".into() } else { count.to_string() };
+    Some(match name {
+        "Queries" => size(of.queries_bytes),
+        "Hard limit" => size(of.hard_limit_bytes),
+        "Soft limit" => size(of.soft_limit_bytes),
+        "Label sets" => size(of.groups_bytes),
+        "Number of label sets" => format!("{:.1} million", of.groups as f64 / 1e6),
+        "Hashes of requests" => size(of.dedup_bytes),
+        "Tail sampling" => size(of.sampling_bytes),
+        "Request bodies" => size(of.bodies_bytes),
+        "Head" => size(of.head_bytes),
+        "Index cache" => size(of.index_cache_bytes),
+        "RocksDB's block cache" => size(of.block_cache_bytes),
+        "RocksDB's write buffers" => size(of.write_buffer_bytes),
+        "Shards that write at once" => threads(of.shard_writers),
+        "RocksDB's flush threads" => threads(of.flush_threads),
+        "RocksDB's compaction threads" => threads(of.compaction_threads),
+        _ => return None,
+    })
+}

@@ -1,0 +1,11 @@
+//! The setting `memory`, and the budgets that derive from it.
+//!
+//! ```text
+//! Memory (the setting) + Machine + Role ─▶ a number of bytes ─▶ Budgets
+//! ```
+
+mod budgets;
+mod setting;
+
+pub use budgets::Budgets;
+pub use setting::{Machine, Memory, Role};
