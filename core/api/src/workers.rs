@@ -23,6 +23,7 @@ impl Workers {
             .worker_threads(threads)
             .max_blocking_threads(64)
             .on_thread_start(move || lower_priority(nice))
+            .on_thread_park(tributary_memory::release_thread_pages)
             .enable_all()
             .build()?;
         Ok(Workers(Some(Box::leak(Box::new(runtime)).handle().clone())))
