@@ -45,6 +45,7 @@ pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[
     process::running::SPECS,
     scrape::ScrapeMetrics::SPECS,
     self_metrics::SPECS,
+    self_metrics::memory::SPECS,
     self_metrics::process::SPECS,
 ];
 

@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use expect_test::expect_file;
 use tributary_model::Tenant;
-use tributary_proto::MetricSpec;
+use tributary_proto::{MetricKind, MetricSpec};
 
 use super::running::CoreProcess;
 use super::servers::ServerListeners;
+use crate::self_metrics::memory::OF_COMPONENTS;
 
 const PAGE: &str = include_str!("../../../docs/reference/metrics.md");
 
@@ -104,6 +105,15 @@ async fn declared_metrics_are_those_of_a_running_node() {
         if let Some(by) = spec.breakdown {
             assert!(series.is_multiple_of((by.values)().len()), "{name} has {series} series");
         }
+    }
+}
+
+#[test]
+fn memory_by_consumer_adds_up_declared_gauges() {
+    let declared = declared();
+    for name in OF_COMPONENTS.into_iter().flat_map(|(_, gauges)| gauges) {
+        let spec = declared.iter().find(|spec| spec.name == *name);
+        assert_eq!(spec.map(|spec| spec.kind), Some(MetricKind::Gauge), "{name}");
     }
 }
 

@@ -252,6 +252,10 @@ impl Process {
     fn observe(&self) {
         self.registry.add(&[], self_metrics::process);
         self.registry.add(&[], memory::metrics);
+        let budgets = self.options.budgets;
+        let disk = self.folder.disk.clone();
+        self.registry
+            .add_summary(move |metrics| self_metrics::memory::collect(metrics, &budgets, &disk));
         self.registry.add(&[], self_metrics::build_info);
         let disk_space = self.disk_space.clone();
         self.registry.add(&[], move || disk_space::collect(*disk_space.borrow()));

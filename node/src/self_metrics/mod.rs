@@ -4,6 +4,7 @@
 //! stores them as samples, while this port responds.
 
 mod exposition;
+pub(crate) mod memory;
 pub(crate) mod process;
 mod registry;
 

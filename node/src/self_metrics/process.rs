@@ -38,7 +38,8 @@ pub fn process() -> Vec<Metric> {
     values.into_iter().filter_map(|(spec, value)| Some(spec.of(&[], value?))).collect()
 }
 
-fn bytes(status: &str, key: &str) -> Option<f64> {
+/// A size in `/proc/self/status`.
+pub(super) fn bytes(status: &str, key: &str) -> Option<f64> {
     field(status, key).map(|kib| kib * 1024.0)
 }
 

@@ -9,11 +9,16 @@ use tributary_proto::Metric;
 #[derive(Clone, Default)]
 pub struct Registry {
     collectors: Arc<RwLock<Vec<Collector>>>,
+    /// They run after all `collectors`.
+    summaries: Arc<RwLock<Vec<Collector>>>,
 }
+
+/// Gets the metrics that were collected so far, and returns further ones.
+type Collect = dyn Fn(&[Metric]) -> Vec<Metric> + Send + Sync;
 
 struct Collector {
     labels: Vec<(&'static str, String)>,
-    collect: Box<dyn Fn() -> Vec<Metric> + Send + Sync>,
+    collect: Box<Collect>,
 }
 
 impl Registry {
@@ -25,17 +30,26 @@ impl Registry {
         collect: impl Fn() -> Vec<Metric> + Send + Sync + 'static,
     ) {
         let labels = labels.iter().map(|&(name, value)| (name, value.to_owned())).collect();
-        let collector = Collector { labels, collect: Box::new(collect) };
+        let collector = Collector { labels, collect: Box::new(move |_| collect()) };
         // Ignore poisoning: the list is only extended, so a panic leaves it valid.
         self.collectors.write().push(collector);
+    }
+
+    /// Adds metrics that are computed from those of all components.
+    pub fn add_summary(
+        &self,
+        summarise: impl Fn(&[Metric]) -> Vec<Metric> + Send + Sync + 'static,
+    ) {
+        self.summaries.write().push(Collector { labels: Vec::new(), collect: Box::new(summarise) });
     }
 
     /// The metrics of all components, in the order in which these were added.
     pub fn collect(&self) -> Vec<Metric> {
         let collectors = self.collectors.read();
+        let summaries = self.summaries.read();
         let mut metrics = Vec::new();
-        for collector in collectors.iter() {
-            for mut metric in (collector.collect)() {
+        for collector in collectors.iter().chain(summaries.iter()) {
+            for mut metric in (collector.collect)(&metrics) {
                 metric.labels.extend(collector.labels.iter().cloned());
                 metrics.push(metric);
             }

@@ -17,8 +17,8 @@ pub(super) struct Engine {
     options: Options,
     pub(super) reads: Reads,
     env: Env,
-    cache: Cache,
-    buffers: WriteBufferManager,
+    pub(super) cache: Cache,
+    pub(super) buffers: WriteBufferManager,
     /// All databases that were opened. Some may be closed by now.
     databases: Mutex<Vec<Weak<DB>>>,
     /// RocksDB takes no lock for a read-only database, whose files a second one could delete.

@@ -54,6 +54,16 @@ impl RealDisk {
         Ok(RealDisk { root: root.into(), engine: Arc::new(engine) })
     }
 
+    /// The memory that RocksDB's block cache has in use, in bytes.
+    pub fn block_cache_bytes(&self) -> usize {
+        self.engine.cache.get_usage()
+    }
+
+    /// The memory of the rows that RocksDB has not flushed yet, in bytes.
+    pub fn write_buffer_bytes(&self) -> usize {
+        self.engine.buffers.get_usage()
+    }
+
     /// The absolute path of a path on this disk.
     pub fn resolve(&self, path: &str) -> Result<PathBuf> {
         resolve(&self.root, path)
