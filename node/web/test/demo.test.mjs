@@ -132,6 +132,14 @@ for (const [view, path, selector] of [
   });
 }
 
+test("the cluster's view shows the memory by consumer, beside the budgets", async () => {
+  await open("cluster");
+  const memory = page.getByRole("region", { name: "Memory" });
+  const row = memory.getByRole("row", { name: /RocksDB's block cache/ });
+  assert.match(await row.first().innerText(), /\d\s%\s+[\d,.]+\s[MG]iB$/);
+  await memory.locator("canvas").waitFor();
+});
+
 test("a copied link has fixed times", async () => {
   await open("service?name=payment&from=now-15m&region=eu-west-1");
   await page.getByRole("button", { name: "Copy link" }).click();

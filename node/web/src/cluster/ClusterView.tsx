@@ -5,6 +5,7 @@ import { Copyable } from "../ui/Copy";
 import { Destinations } from "./Destinations";
 import { EdgeGraphs } from "./EdgeGraphs";
 import { LargestServices } from "./LargestServices";
+import { Memory } from "./Memory";
 import { findProblems } from "./problems";
 import { type ClusterState, loadState } from "./state";
 import { Cores, EdgeTable, Regions, Targets } from "./tables";
@@ -31,6 +32,7 @@ export function ClusterView() {
       </Card>
       <Destinations />
       <Cores {...state} />
+      <Memory />
       <Backup {...state} />
       <div class="cluster-pair">
         <LargestServices isOperator />
