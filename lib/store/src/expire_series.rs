@@ -1,19 +1,18 @@
-//! The command that removes groups and series of which no data is retained.
+//! The command that removes the counters of groups of which no data is retained.
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
-use tributary_model::{GroupId, SeriesId, Tenant};
+use tributary_model::{GroupId, Tenant};
 
 use crate::delete::ids;
 
-/// Removes groups and series without retained data from the dictionary, along with their counter
-/// sums. If one receives data again, its counters start at zero.
+/// Removes the sums of the expired months of groups without retained data. If one receives data
+/// again, its counters start at zero. Labels and samples expire with their days, without a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpireSeries {
     pub tenant: Tenant,
-    /// If `groups` and `series` are both empty, the scan is complete: every series without data up
-    /// to `until_ms` has been removed.
+    /// If there are none, the scan is complete: every group without data after `until_ms` has been
+    /// removed.
     pub groups: Vec<GroupId>,
-    pub series: Vec<SeriesId>,
     /// Data that ended later is not touched. At most the start of the first month that has retained
     /// data.
     pub until_ms: i64,
@@ -23,18 +22,12 @@ pub struct ExpireSeries {
 }
 
 impl ExpireSeries {
-    pub(crate) fn series_refs(&self) -> usize {
-        self.groups.len() + self.series.len()
-    }
-
     pub(crate) fn encode(&self, w: &mut Writer) {
         w.str(self.tenant.as_str());
         w.signed(self.until_ms);
         w.varint_u64(self.after.map_or(0, |after| after + 1));
         w.varint(self.groups.len() as u64);
         self.groups.iter().for_each(|id| w.fixed(id.0.to_le_bytes()));
-        w.varint(self.series.len() as u64);
-        self.series.iter().for_each(|id| w.fixed(id.0.to_le_bytes()));
     }
 
     pub(crate) fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
@@ -42,7 +35,6 @@ impl ExpireSeries {
         let until_ms = r.signed()?;
         let after = r.varint()?.checked_sub(1);
         let groups = ids(r)?.into_iter().map(GroupId).collect();
-        let series = ids(r)?.into_iter().map(SeriesId).collect();
-        Ok(ExpireSeries { tenant, groups, series, until_ms, after })
+        Ok(ExpireSeries { tenant, groups, until_ms, after })
     }
 }

@@ -1,8 +1,8 @@
 //! The shards of a core, on top of the disk interface and the log of [`tributary_journal`].
 //!
 //! - [`export`]: copies of shards, for backups and for moving them.
-//! - [`shard`]: one shard: how it applies commands and answers queries. `family` encodes its keys
-//!   and values, `index` finds groups and series by their labels.
+//! - [`shard`]: one shard: how it applies commands and answers queries. `run` says how its data
+//!   is laid out, `family` encodes the values, and `index` finds groups and series by their labels.
 //! - [`Scrubber`]: reads all rows regularly, to find damage.
 //! - [`Store`]: all shards of a node.
 //!
@@ -10,6 +10,8 @@
 //! crate knows nothing of PromQL: the `query` crate turns its results into Prometheus series.
 
 mod command;
+mod counter_sum;
+mod definition;
 mod delete;
 mod expire_series;
 pub mod export;
@@ -22,15 +24,16 @@ mod matcher;
 mod metric_selector;
 mod metrics;
 mod number;
+mod run;
 mod scrub;
 pub mod shard;
 mod store;
 mod store_handle;
 
 pub use command::{RuleWrite, SetRetention, ShardCommand};
+pub use counter_sum::CounterSum;
 pub use delete::{DeleteCommand, DeleteId, DeleteRequest, PartlyDeleted, TimeRange};
 pub use expire_series::ExpireSeries;
-pub use family::totals::CounterSum;
 pub use family::{RetentionCutoffs, Tier, date};
 pub use group_selector::GroupSelector;
 pub use listing::{Listing, ListingSubject};

@@ -1,7 +1,10 @@
 //! Metrics of a store, summed over its shards.
 
 use tributary_journal::log::streams::Usage;
-use tributary_proto::{Ack, Histogram, Metric, ProposeError, metric_specs, metrics};
+use tributary_model::Tenant;
+use tributary_proto::{Ack, Gauge, Histogram, Metric, ProposeError, metric_specs, metrics};
+
+use crate::run::{Content, Run, SeriesKind, Stream};
 
 metrics! {
     #[derive(Debug, Default)]
@@ -27,10 +30,25 @@ metrics! {
         /// Memory of the cache for the label index. Its limit is a
         /// [share of `memory`](../guides/memory.md#budgets).
         Gauge "tributary_store_index_cache_bytes" => pub index_cache_bytes;
-        /// Label sets and series that were removed, because all their data had expired.
+        /// Label sets whose counters were removed, because all their data had expired.
         Counter "tributary_store_series_expired_total" => pub series_expired;
-        /// Compaction steps, which merge, move or delete stored rows.
+        /// Compaction steps, which merge, downsample or delete stored data.
         Counter "tributary_store_compactions_total" => pub compactions;
+        /// Bytes that checkpoints and compaction have written to RocksDB, before its compression.
+        Counter "tributary_store_written_bytes_total" => pub written_bytes;
+        /// Size of the stored data, before RocksDB compresses it. `sums` are by five minutes, hours,
+        /// days and months, and `rollups` take the place of expired `windows`.
+        Gauge "tributary_store_run_bytes" by "content" {
+            pub label_set_windows = "label_set_windows",
+            pub label_set_sums = "label_set_sums",
+            pub label_set_rollups = "label_set_rollups",
+            pub aggregate_windows = "aggregate_windows",
+            pub aggregate_sums = "aggregate_sums",
+            pub aggregate_rollups = "aggregate_rollups",
+            pub samples_bytes = "samples",
+            pub exemplars_bytes = "exemplars",
+            pub index_bytes = "index",
+        };
         /// Times that a shard was reopened after a failed disk write.
         Counter "tributary_store_reopened_total" => pub reopened;
         /// Log entries whose data was discarded by [`tributary ctl shard
@@ -81,6 +99,39 @@ impl StoreMetrics {
             Err(ProposeError::Unavailable { .. }) => &self.unavailable,
         };
         counter.add(1);
+    }
+
+    /// Passes the size of each stream of these runs to `change`, with the gauge that includes it.
+    pub(crate) fn each_run_gauge<'a>(
+        &self,
+        lists: impl Iterator<Item = (&'a Tenant, &'a [Run])>,
+        change: fn(&Gauge, u64),
+    ) {
+        for (_, runs) in lists {
+            for stream in Stream::ALL {
+                let bytes = runs.iter().map(|run| run.stream_bytes[stream as usize]).sum();
+                change(self.run_gauge(runs[0].content, stream), bytes);
+            }
+        }
+    }
+
+    fn run_gauge(&self, content: Content, stream: Stream) -> &Gauge {
+        let [windows, sums, rollups] = match content {
+            Content::Samples => return &self.samples_bytes,
+            Content::Exemplars => return &self.exemplars_bytes,
+            Content::Index(_) | Content::MonthIndex => return &self.index_bytes,
+            Content::Deltas { kind: SeriesKind::Aggregates, .. } => {
+                [&self.aggregate_windows, &self.aggregate_sums, &self.aggregate_rollups]
+            }
+            Content::Deltas { .. } => {
+                [&self.label_set_windows, &self.label_set_sums, &self.label_set_rollups]
+            }
+        };
+        match stream {
+            Stream::Values if content.is_downsampled() => rollups,
+            Stream::Values => windows,
+            _ => sums,
+        }
     }
 
     pub(crate) fn collect(

@@ -100,6 +100,7 @@ impl Store {
                     head_bytes: options.head_bytes / usize::from(options.shards),
                     index_cache_bytes: options.index_cache_bytes / usize::from(options.shards),
                     log_bytes: usize::try_from(part).unwrap_or(usize::MAX).min(LOG_BYTES),
+                    phase: phase(consensus.node_number(), shard),
                 };
                 Shard::open(
                     disk.clone(),
@@ -192,6 +193,12 @@ impl Store {
             log.await.expect("the log's task does not panic");
         })
     }
+}
+
+/// A fraction that is spread evenly over the shards of a node, and over consecutive nodes.
+fn phase(node: u64, shard: ShardId) -> f64 {
+    const GOLDEN_RATIO: u64 = 0x9e37_79b9_7f4a_7c15;
+    node.wrapping_add(shard.0.into()).wrapping_mul(GOLDEN_RATIO) as f64 / (u64::MAX as f64 + 1.0)
 }
 
 /// Opens the log that all shards share.

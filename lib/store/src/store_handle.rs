@@ -237,7 +237,7 @@ async fn expire_series_of(shard: &ShardHandle, tenant: &Tenant) -> Result<(), Pr
     }
     let until_ms = view.cutoffs(tenant).month_ms();
     drop(view);
-    let mut from = Some(Vec::new());
+    let mut from = Some(0);
     while let Some(first) = from {
         // Take a new view for each page, so that none keeps old rows on disk for long.
         let Some(Ok(view)) = shard.view() else { return Ok(()) };
@@ -249,8 +249,6 @@ async fn expire_series_of(shard: &ShardHandle, tenant: &Tenant) -> Result<(), Pr
         }
         from = next;
     }
-    let groups = Vec::new();
-    let series = Vec::new();
-    let all = ExpireSeries { tenant: tenant.clone(), groups, series, until_ms, after: None };
+    let all = ExpireSeries { tenant: tenant.clone(), groups: Vec::new(), until_ms, after: None };
     shard.propose(ShardCommand::from(all).into()).await.map(drop)
 }

@@ -300,6 +300,10 @@ impl Consensus for RaftGroups {
         !self.node.is_alone()
     }
 
+    fn node_number(&self) -> u64 {
+        self.node.id
+    }
+
     fn has_room(&self, shard: ShardId) -> bool {
         let state = self.node.state();
         let placement = state.placements.get(&shard.into());

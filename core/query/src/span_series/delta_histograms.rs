@@ -84,10 +84,11 @@ impl SpanSeries {
     ) -> Result<Vec<Series>, SourceError> {
         let tenant = &selection.tenant;
         let names = NativeHistogram::part_names();
-        let mut ids_by_shard = BTreeMap::<u16, Vec<GroupId>>::new();
+        let mut ids_by_shard = BTreeMap::<u16, Vec<_>>::new();
         for labels in histograms {
-            for id in part_ids(tenant, labels, &names) {
-                ids_by_shard.entry(id.shard(self.store.shards())).or_default().push(id);
+            for (id, name) in part_ids(tenant, labels, &names).into_iter().zip(&names) {
+                let of_shard = ids_by_shard.entry(id.shard(self.store.shards())).or_default();
+                of_shard.push((id, labels, name));
             }
             yield_now().await;
         }
@@ -96,9 +97,16 @@ impl SpanSeries {
         let has_span_metrics = AtomicBool::new(false);
         let mut parts = Vec::new();
         for view in views {
-            let Some(mut ids) = ids_by_shard.remove(&view.shard().0) else { continue };
-            ids.sort_unstable();
-            let groups = view.otlp_counters(tenant, &ids).await.map_err(store_error)?;
+            let Some(mut possible) = ids_by_shard.remove(&view.shard().0) else { continue };
+            possible.sort_unstable_by_key(|(id, ..)| *id);
+            let ids = Vec::from_iter(possible.iter().map(|(id, ..)| *id));
+            let exist = view.have_deltas(tenant, &ids).await.map_err(store_error)?;
+            let mut groups = Vec::new();
+            for ((id, labels, name), _) in possible.into_iter().zip(exist).filter(|(_, is)| *is) {
+                let mut labels = labels.clone();
+                labels.set(PART, name);
+                groups.push((id, labels));
+            }
             let reader = ShardReader {
                 view,
                 selection,

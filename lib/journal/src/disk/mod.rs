@@ -114,6 +114,10 @@ pub trait File: Send + Sync {
 /// The position of a family in the list of names that the families were opened with.
 pub type ColumnFamilyId = usize;
 
+/// The name of a family whose rows are written once, in the order of their keys, and deleted in
+/// ranges. RocksDB then has no reason to merge its files.
+pub const ARCHIVE_FAMILY: &str = "archive";
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
     Put(ColumnFamilyId, Vec<u8>, Vec<u8>),
@@ -216,21 +220,34 @@ pub trait Snapshot: Send + Sync {
         range: KeyRange,
         limit: usize,
     ) -> Result<Vec<KeyValue>>;
-    /// The first row of each range.
-    async fn firsts(
+    /// For rows whose keys are a prefix and a number of 16 bytes: finds under each prefix the first
+    /// row at or after each of `numbers`, which ascend. A row that several numbers find is returned
+    /// once. So a row can cover all numbers since that of the row before it.
+    async fn covering(
         &self,
         family: ColumnFamilyId,
-        ranges: Vec<KeyRange>,
-    ) -> Result<Vec<Option<KeyValue>>> {
-        let mut firsts = Vec::with_capacity(ranges.len());
-        for range in ranges {
-            firsts.push(self.page(family, range, 1).await?.pop());
-        }
-        Ok(firsts)
-    }
+        prefixes: Vec<Vec<u8>>,
+        numbers: Arc<[u128]>,
+    ) -> Result<Vec<Vec<KeyValue>>>;
+
     /// The approximate size of the rows in a range, in bytes.
     async fn bytes(&self, family: ColumnFamilyId, range: KeyRange) -> Result<u64> {
         let rows = self.scan(family, vec![range]).await?;
         Ok(rows.iter().flatten().map(|(key, value)| (key.len() + value.len()) as u64).sum())
     }
+}
+
+/// The range of the keys that consist of a prefix and a number of 16 bytes.
+#[cfg(any(feature = "testing", feature = "rocksdb"))]
+fn numbered_keys(prefix: Vec<u8>) -> KeyRange {
+    let end = [&prefix[..], &[0xff; 17]].concat();
+    (prefix, end)
+}
+
+/// Those of some ascending numbers that are above the number in a key.
+#[cfg(any(feature = "testing", feature = "rocksdb"))]
+fn numbers_after<'a>(key: &[u8], numbers: &'a [u128]) -> &'a [u128] {
+    let covered = key.last_chunk().map_or(u128::MAX, |number| u128::from_be_bytes(*number));
+    // The first number has found this row, whatever its key looks like.
+    &numbers[numbers.partition_point(|number| *number <= covered).max(1)..]
 }

@@ -27,6 +27,10 @@ use super::bits;
 /// Minimum length of a column that is compressed with pco. A column of this length is nearly
 /// complete, so it is seldom merged and written again.
 pub(super) const PCO_MIN_LEN: usize = 256;
+/// The same for the columns of deltas. An hour of windows stays packed, as most queries read that,
+/// and pco takes microseconds to begin a column.
+const PCO_MIN_DELTAS_LEN: usize = 512;
+
 /// Minimum length at which pco compresses the two columns inside the sparse encoding.
 const PCO_MIN_SPARSE_LEN: usize = 32;
 /// Maximum length of a column that pco compresses in one chunk.
@@ -49,6 +53,10 @@ const SPARSE: u8 = 7;
 
 pub(super) fn write(values: &[u64], w: &mut Writer) {
     write_with_pco_from(PCO_MIN_LEN, values, w);
+}
+
+pub(super) fn write_of_deltas(values: &[u64], w: &mut Writer) {
+    write_with_pco_from(PCO_MIN_DELTAS_LEN, values, w);
 }
 
 /// Writes a column, and considers pco if it has at least `pco_min_len` values.

@@ -1,5 +1,5 @@
-//! The shard's metadata: the last checkpoint, producers, retention cutoffs, layouts and tombstones.
-//! Commands are checked against it, and a checkpoint writes it in the same batch as the data.
+//! The shard's metadata: the last checkpoint, producers, retention cutoffs, layouts, tombstones and
+//! runs. Commands are checked against it, and a checkpoint writes it in the same batch as the data.
 
 use std::collections::VecDeque;
 
@@ -10,6 +10,7 @@ use tributary_proto::{Digest, ProducerId, Seq};
 use super::tombstone::Tombstone;
 use super::{Damaged, RetentionCutoffs};
 use crate::log_position::{Leader, LogPosition};
+use crate::run::{Run, RunRows};
 
 /// The last checkpoint that the database contains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -61,8 +62,10 @@ const LAYOUT_PREFIX: &[u8] = b"layout/";
 const LAYOUT_V2: u8 = 2;
 /// Followed by the number of the log entry that made the delete.
 const TOMBSTONE_PREFIX: &[u8] = b"deleted/";
-const CLEARED_KEY: &[u8] = b"cleared";
-const CLEARED_V1: u8 = 1;
+/// Followed by the number of the run.
+const RUN_PREFIX: &[u8] = b"run/";
+const RUN_V1: u8 = 1;
+const GARBAGE_V1: u8 = 2;
 const COMMIT_V2: u8 = 2;
 const PRODUCER_V3: u8 = 3;
 const EXPIRED_PRODUCERS_KEY: &[u8] = b"forgotten";
@@ -71,20 +74,6 @@ const EVALUATOR_EPOCH_KEY: &[u8] = b"evaluator";
 const EVALUATOR_EPOCH_V1: u8 = 1;
 const INGESTED_PREFIX: &[u8] = b"taken/";
 const INGESTED_V1: u8 = 1;
-
-/// Number of low bits in a row's version that are free for compaction. Rows that it writes sort
-/// after those of the last checkpoint, and before those of the next.
-const COMPACTION_BITS: u32 = 20;
-
-/// The version of the rows that a checkpoint writes: the last part of their keys.
-pub(crate) fn row_version(commit: u64) -> u64 {
-    commit << COMPACTION_BITS
-}
-
-/// The last checkpoint before a version was written.
-pub(crate) fn checkpoint_of(version: u64) -> u64 {
-    version >> COMPACTION_BITS
-}
 
 impl CheckpointRow {
     pub(crate) fn position(self) -> LogPosition {
@@ -146,8 +135,9 @@ pub(crate) enum StateRow {
     /// With the time at which a batch with this layout was last received.
     Layout(Tenant, Layout, i64),
     Tombstone(Tombstone),
-    /// Compaction has removed all data that the deletes up to this log entry hide.
-    Cleared(u64),
+    Run(Tenant, Run),
+    /// The rows of a run that is unfinished, or has been replaced. They are deleted after a crash.
+    Garbage(RunRows),
     ExpiredProducers(ExpiredProducers),
     /// The epoch of the newest evaluator of rules that has written to the shard.
     EvaluatorEpoch(u64),
@@ -158,6 +148,10 @@ pub(crate) enum StateRow {
 impl StateRow {
     pub(crate) fn key_of_producer(producer: ProducerId) -> Vec<u8> {
         [PRODUCER_PREFIX, &producer.to_bytes()].concat()
+    }
+
+    pub(crate) fn key_of_run(number: u64) -> Vec<u8> {
+        [RUN_PREFIX, &number.to_be_bytes()].concat()
     }
 
     pub(crate) fn key(&self) -> Vec<u8> {
@@ -173,7 +167,8 @@ impl StateRow {
             }
             StateRow::Tombstone(deleted) => [TOMBSTONE_PREFIX, &deleted.at.to_be_bytes()].concat(),
             StateRow::EvaluatorEpoch(_) => EVALUATOR_EPOCH_KEY.to_vec(),
-            StateRow::Cleared(_) => CLEARED_KEY.to_vec(),
+            StateRow::Run(_, run) => StateRow::key_of_run(run.number),
+            StateRow::Garbage(rows) => StateRow::key_of_run(rows.number),
             StateRow::ExpiredProducers(_) => EXPIRED_PRODUCERS_KEY.to_vec(),
             StateRow::IngestedSamples(tenant, month_ms, _) => {
                 [INGESTED_PREFIX, &month_ms.to_be_bytes(), tenant.as_str().as_bytes()].concat()
@@ -194,7 +189,11 @@ impl StateRow {
             StateRow::EvaluatorEpoch(epoch) => {
                 super::seal(EVALUATOR_EPOCH_V1, |w| w.varint(*epoch))
             }
-            StateRow::Cleared(at) => super::seal(CLEARED_V1, |w| w.varint(*at)),
+            StateRow::Run(tenant, run) => super::seal(RUN_V1, |w| {
+                w.str(tenant.as_str());
+                run.encode(w);
+            }),
+            StateRow::Garbage(rows) => super::seal(GARBAGE_V1, |w| w.u8(rows.is_archived.into())),
             StateRow::ExpiredProducers(ExpiredProducers { until_ms, max_watermark_ms }) => {
                 super::seal(EXPIRED_PRODUCERS_V1, |w| {
                     w.signed(*until_ms);
@@ -230,8 +229,15 @@ impl StateRow {
             Ok(StateRow::Tombstone(Tombstone::decode(at, value)?))
         } else if key == EVALUATOR_EPOCH_KEY {
             Ok(StateRow::EvaluatorEpoch(super::open(EVALUATOR_EPOCH_V1, value, Reader::varint)?))
-        } else if key == CLEARED_KEY {
-            Ok(StateRow::Cleared(super::open(CLEARED_V1, value, Reader::varint)?))
+        } else if let Some(number) = key.strip_prefix(RUN_PREFIX) {
+            let number = u64::from_be_bytes(number.try_into().map_err(|_| bad_key)?);
+            if value.first() == Some(&GARBAGE_V1) {
+                let is_archived = super::open(GARBAGE_V1, value, Reader::u8)? > 0;
+                return Ok(StateRow::Garbage(RunRows { number, is_archived }));
+            }
+            super::open(RUN_V1, value, |r| {
+                Ok(StateRow::Run(tenant(r.bytes()?)?, Run::decode(number, r)?))
+            })
         } else if key == EXPIRED_PRODUCERS_KEY {
             let expired = super::open(EXPIRED_PRODUCERS_V1, value, |r| {
                 Ok(ExpiredProducers { until_ms: r.signed()?, max_watermark_ms: r.signed()? })
@@ -257,6 +263,8 @@ mod tests {
 
     use super::*;
     use crate::delete::{DeleteCommand, DeleteId, TimeRange};
+    use crate::family::{DAY_MS, Tier};
+    use crate::run::{Content, SeriesKind};
 
     #[test]
     fn the_bytes_are_pinned() {
@@ -272,6 +280,8 @@ mod tests {
         let tenant = Tenant::new("shop").expect("valid");
         let shop = tenant.clone();
         let layout = Layout::new(60_000, vec![1_000, 1_000_000]).expect("ascends");
+        let tier = Some(Tier::Hours);
+        let hours = Content::Deltas { kind: SeriesKind::Aggregates, layout: layout.id(), tier };
         let deleted = |is_expired_series, at| {
             let delete = DeleteCommand {
                 id: DeleteId(7),
@@ -301,7 +311,8 @@ mod tests {
             StateRow::Layout(tenant.clone(), layout, 5),
             deleted(false, 9),
             deleted(true, 10),
-            StateRow::Cleared(300),
+            StateRow::Run(shop.clone(), Run { entries: 9, ..Run::new(7, hours, -DAY_MS, 300) }),
+            StateRow::Garbage(RunRows { number: 8, is_archived: true }),
             StateRow::EvaluatorEpoch(7),
             StateRow::ExpiredProducers(ExpiredProducers { until_ms: -1, max_watermark_ms: 300 }),
             StateRow::IngestedSamples(shop.clone(), -1, 300),
@@ -315,7 +326,7 @@ mod tests {
         assert_eq!(rows, PINNED);
     }
 
-    const PINNED: [[&str; 2]; 11] = [
+    const PINNED: [[&str; 2]; 12] = [
         ["636f6d6d6974", "0203ac020506db59872b"],
         [
             "736f757263652f010101010101010101010101010101010202020202020202",
@@ -335,7 +346,11 @@ mod tests {
             "64656c657465642f000000000000000a",
             "0604ffffffffffffffffff01ffffffffffffffffff01ffffffffffffffffff01ffffffffffffffffff01ffffffffffffffffff01070000000000000000000000000000000473686f7001d8040201000000000000000000000000000000020000000000000000000000000000000103000000000000000000000000000000010463617274a84bbd62",
         ],
-        ["636c6561726564", "01ac02ec213f12"],
+        [
+            "72756e2f0000000000000007",
+            "010473686f7001030280b6b63aab0d83e1ffefb252ac02ac0200feffffffffffffffff01ffffffffffffffffff01ffffffffffffffffffffffffffffffff00000000000000000000000000000000090000000000000ff9885f",
+        ],
+        ["72756e2f0000000000000008", "0201eb40e804"],
         ["6576616c7561746f72", "01071db6a6c6"],
         ["666f72676f7474656e", "0101d8044059b6d6"],
         ["74616b656e2fffffffffffffffff73686f70", "01ac02ec213f12"],

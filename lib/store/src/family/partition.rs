@@ -1,21 +1,18 @@
-//! Time partitions: the intervals by which rows are divided.
+//! Time partitions: the intervals by which runs and their slices are divided.
 //!
 //! A partition excludes its start and includes its end, as windows are named by their end: the
 //! window that ends at midnight belongs to the day before. Only monthly partitions cross midnight
 //! in UTC, so every partition lies in one month, and every other one also in one day.
 
-use tributary_model::{Layout, day_of};
+use tributary_model::day_of;
 pub(crate) use tributary_proto::DAY_MS;
 
 use super::calendar::{month_start, next_month_start};
-
-/// Maximum number of windows in a partition. Measurements showed the best compression at this
-/// length; with a twelfth of it, data takes a fifth more space.
-pub(crate) const MAX_WINDOWS: u64 = 2880;
+use crate::delete::TimeRange;
 
 pub(crate) const DAY: TimePartition = TimePartition::Part { length_ms: DAY_MS };
 pub(crate) const HOUR: TimePartition = TimePartition::Part { length_ms: 3600 * 1000 };
-pub(crate) const OF_SAMPLES: TimePartition = TimePartition::Part { length_ms: 8 * 3600 * 1000 };
+pub(crate) const EIGHT_HOURS: TimePartition = TimePartition::Part { length_ms: 8 * 3600 * 1000 };
 
 /// A day in UTC, as its number since 1970. The index has parts for each day.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -26,6 +23,10 @@ impl Day {
     /// the last day.
     pub(crate) fn of(end_ms: i64) -> Self {
         Day(day_of(end_ms).clamp(i32::MIN.into(), i32::MAX.into()) as i32)
+    }
+
+    pub(crate) fn start_ms(self) -> i64 {
+        i64::from(self.0) * DAY_MS
     }
 }
 
@@ -38,15 +39,6 @@ pub(crate) enum TimePartition {
 }
 
 impl TimePartition {
-    /// The longest part of a day that holds at most [`MAX_WINDOWS`] windows of the layout.
-    pub(crate) fn of(layout: &Layout) -> Self {
-        let windows = DAY_MS as u32 / layout.window_ms();
-        let parts =
-            (windows.div_ceil(MAX_WINDOWS as u32)..).find(|parts| windows.is_multiple_of(*parts));
-        let parts = parts.expect("a window divides a day");
-        TimePartition::Part { length_ms: DAY_MS / i64::from(parts) }
-    }
-
     /// The start of the partition that contains `time_ms`.
     pub(crate) fn start(self, time_ms: i64) -> i64 {
         // Saturate, as ranges may begin at `i64::MIN`.
@@ -65,6 +57,39 @@ impl TimePartition {
             TimePartition::Part { length_ms } => start_ms.saturating_add(length_ms),
             TimePartition::Month => next_month_start(start_ms),
         }
+    }
+
+    /// The starts of the partitions that overlap a range.
+    pub(crate) fn starts(self, range: TimeRange) -> impl Iterator<Item = i64> {
+        let after = move |time_ms: i64| (time_ms < range.to_ms).then(|| self.start(time_ms + 1));
+        std::iter::successors(after(range.from_ms), move |start_ms| after(self.end(*start_ms)))
+    }
+
+    /// Divides items whose times ascend by partition. Each part comes with its partition's start.
+    pub(crate) fn divide<T>(
+        self,
+        mut items: &[T],
+        time_ms: impl Fn(&T) -> i64,
+    ) -> impl Iterator<Item = (i64, &[T])> {
+        std::iter::from_fn(move || {
+            let start_ms = self.start(time_ms(items.first()?));
+            let len = items.partition_point(|item| self.start(time_ms(item)) == start_ms);
+            Some((start_ms, items.split_off(..len)?))
+        })
+    }
+
+    /// The part of a range that consists of whole partitions, if there is one.
+    pub(crate) fn whole_in(self, range: TimeRange) -> Option<TimeRange> {
+        let shortest_ms = match self {
+            TimePartition::Part { length_ms } => length_ms,
+            TimePartition::Month => 28 * DAY_MS,
+        };
+        if range.to_ms.saturating_sub(range.from_ms) < shortest_ms {
+            return None;
+        }
+        let from_ms = self.end(self.start(range.from_ms));
+        let whole = TimeRange { from_ms, to_ms: self.start(range.to_ms.saturating_add(1)) };
+        (!whole.is_empty()).then_some(whole)
     }
 }
 
@@ -96,12 +121,14 @@ mod tests {
     }
 
     #[test]
-    fn partitions_have_at_most_the_best_number_of_windows() {
-        let of = |window_ms| {
-            let layout = Layout::new(window_ms, vec![1]).expect("divides a day");
-            TimePartition::of(&layout).end(0)
-        };
-        assert_eq!([10_000, 15_000, 60_000, 600_000].map(of), [8 * H, 12 * H, 24 * H, 24 * H]);
-        assert_eq!([12_000, 27_000, 1].map(of), [8 * H, 12 * H, 2880]);
+    fn a_range_overlaps_and_contains_partitions() {
+        let range = |from_ms, to_ms| TimeRange { from_ms, to_ms };
+        assert_eq!(Vec::from_iter(HOUR.starts(range(H, 3 * H))), [H, 2 * H]);
+        assert_eq!(Vec::from_iter(HOUR.starts(range(H - 1, 2 * H + 1))), [0, H, 2 * H]);
+        assert_eq!(HOUR.starts(range(H, H)).count(), 0);
+        assert_eq!(HOUR.starts(range(i64::MAX - 1, i64::MAX)).count(), 1);
+        assert_eq!(HOUR.whole_in(range(H, 3 * H)), Some(range(H, 3 * H)));
+        assert_eq!(HOUR.whole_in(range(1, 3 * H - 1)), Some(range(H, 2 * H)));
+        assert_eq!(HOUR.whole_in(range(1, 2 * H - 1)), None);
     }
 }

@@ -9,7 +9,7 @@
 //! before is not in the tier.
 //!
 //! A delta is in only one tier, which depends on its window and the tenant's cutoffs alone. Query
-//! results therefore do not depend on when compaction moves rows: until then, readers widen the
+//! results therefore do not depend on when compaction moves runs: until then, readers widen the
 //! windows themselves.
 
 use std::collections::BTreeMap;
@@ -17,8 +17,8 @@ use std::collections::BTreeMap;
 use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::{Layout, Tenant, WindowEnd};
 
-use super::partition::{DAY, DAY_MS, TimePartition};
-use super::{ColumnFamilyId, Damaged};
+use super::Damaged;
+use super::partition::{DAY_MS, TimePartition};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
@@ -51,18 +51,6 @@ impl Tier {
         Tier::ALL.into_iter().find(|tier| *tier as u8 == tag)
     }
 
-    pub(crate) fn family(self) -> ColumnFamilyId {
-        if self == Tier::Raw { super::BLOCKS } else { super::ROLLUPS }
-    }
-
-    pub(crate) fn partition(self, layout: &Layout) -> TimePartition {
-        match self {
-            Tier::Raw => TimePartition::of(layout),
-            Tier::Minutes => DAY,
-            Tier::Hours => TimePartition::Month,
-        }
-    }
-
     /// Width of the tier's windows.
     pub fn width_ms(self, layout: &Layout) -> i64 {
         match self {
@@ -73,7 +61,7 @@ impl Tier {
     }
 
     /// The end of the tier's window that contains the window with this `end`.
-    fn window_end(self, end: WindowEnd) -> WindowEnd {
+    pub(crate) fn window_end(self, end: WindowEnd) -> WindowEnd {
         let wide =
             |width: i64| WindowEnd(end.0.saturating_add(width - 1).div_euclid(width) * width);
         match self {

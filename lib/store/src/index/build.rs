@@ -5,30 +5,30 @@ use std::collections::HashMap;
 use super::term;
 use super::term_rows::TermRowBuilder;
 
-/// Builds the rows of a part from groups or series. Each is given by its id and its terms, which
-/// are pairs of field and value. A field occurs once.
-pub(crate) fn build<'a, T>(series: impl IntoIterator<Item = (u128, T)>) -> Vec<Vec<u8>>
+/// Builds the rows of a part from groups or series. Each is given by its id, its encoded
+/// definition and its terms, which are pairs of field and value. A field occurs once.
+pub(crate) fn build<'a, T>(series: impl IntoIterator<Item = (u128, &'a [u8], T)>) -> Vec<Vec<u8>>
 where
     T: IntoIterator<Item = (&'a str, &'a str)>,
 {
     let mut numbers = HashMap::new();
     let mut terms = Vec::new();
     let mut found = Vec::new();
-    for (id, of) in series {
+    for (id, definition, of) in series {
         let from = terms.len();
         for term in of.into_iter().filter(|(_, value)| !value.is_empty()) {
             let next = numbers.len() as u32;
             terms.push(*numbers.entry(term).or_insert(next));
         }
-        found.push((id, from..terms.len()));
+        found.push(((id, definition), from..terms.len()));
     }
-    found.sort_unstable_by_key(|(id, _)| *id);
-    found.dedup_by_key(|(id, _)| *id);
+    found.sort_unstable_by_key(|((id, _), _)| *id);
+    found.dedup_by_key(|((id, _), _)| *id);
 
     let terms_of_each = found.iter().map(|(_, of)| &terms[of.clone()]);
     let by_term = OrdinalsByTerm::new(numbers.len(), terms_of_each);
-    let ids = Vec::from_iter(found.iter().map(|(id, _)| *id));
-    let mut builder = TermRowBuilder::new(&ids);
+    let members = Vec::from_iter(found.iter().map(|(member, _)| *member));
+    let mut builder = TermRowBuilder::new(&members);
     for (field, values) in by_field(numbers) {
         let values = values.into_iter().map(|(value, number)| (value, by_term.ordinals(number)));
         builder.push_field(field, &Vec::from_iter(values));

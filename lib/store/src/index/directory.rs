@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
 
-use super::ids::IDS;
+use super::members::MEMBERS_PER_ROW;
 use super::row;
 use super::term::TermRange;
 use crate::family::Damaged;
@@ -81,9 +81,9 @@ impl Directory {
         1..self.firsts.len() as u32 + 1
     }
 
-    pub(super) fn id_rows(&self) -> Range<u32> {
+    pub(super) fn member_rows(&self) -> Range<u32> {
         let first = self.term_rows().end;
-        first..first + self.series.div_ceil(IDS)
+        first..first + self.series.div_ceil(MEMBERS_PER_ROW)
     }
 }
 

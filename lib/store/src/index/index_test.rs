@@ -9,18 +9,16 @@ use tributary_model::codec::hex;
 
 use super::*;
 use crate::family::Damaged;
+use crate::run::SeriesKind;
 use crate::{MatchOp, Matcher};
 
 type TestSeries = BTreeMap<u128, BTreeMap<&'static str, String>>;
 
 fn part(series: &TestSeries) -> Vec<Vec<u8>> {
     // In reverse order, as the order must not matter.
-    build(
-        series
-            .iter()
-            .rev()
-            .map(|(id, terms)| (*id, terms.iter().map(|(field, value)| (*field, value.as_str())))),
-    )
+    build(series.iter().rev().map(|(id, terms)| {
+        (*id, &b"labels"[..], terms.iter().map(|(field, value)| (*field, value.as_str())))
+    }))
 }
 
 /// Here, every field that begins with a label's name may carry the label.
@@ -36,7 +34,14 @@ fn search(part: &[Vec<u8>], matchers: &[Matcher]) -> Result<Vec<u128>, Damaged> 
     let Some(search) = Search::new(&directory, &conditions) else { return Ok(Vec::new()) };
     let read = |rows: &[u32]| rows.iter().map(|row| &part[*row as usize]).collect::<Vec<_>>();
     let found = search.series_refs(&read(search.rows()))?;
-    found.ids(&read(found.rows()))
+    let mut ids = Vec::new();
+    for number in found.rows() {
+        let row = MemberRow::decode(SeriesKind::Series, *number, &part[*number as usize])?.into();
+        for member in found.members(*number, &row) {
+            ids.push(member?.id);
+        }
+    }
+    Ok(ids)
 }
 
 /// The result that a search must have, found by testing each series.
@@ -184,9 +189,9 @@ fn largest_values_have_the_most_series() {
 
 fn three() -> Vec<Vec<u8>> {
     build([
-        (7, vec![("service", "cart"), ("name", "GET /")]),
-        (3, vec![("service", "cart"), ("name", "GET /a"), ("region", "eu")]),
-        (1 << 100, vec![("service", "shop"), ("name", "GET /a")]),
+        (7, &b"seven"[..], vec![("service", "cart"), ("name", "GET /")]),
+        (3, b"three", vec![("service", "cart"), ("name", "GET /a"), ("region", "eu")]),
+        (1 << 100, b"", vec![("service", "shop"), ("name", "GET /a")]),
     ])
 }
 
@@ -223,7 +228,6 @@ fn missing_and_swapped_rows_are_errors() {
     let condition = Condition { matcher: &matcher, carries: &|field| field == "service" };
     let search = Search::new(&directory, &[condition]).expect("may be there");
     assert!(search.series_refs::<Vec<u8>>(&[]).is_err());
-    assert!(search.series_refs(&part[1..2]).expect("its row").ids::<Vec<u8>>(&[]).is_err());
 }
 
 #[test]
@@ -234,7 +238,7 @@ fn the_bytes_are_pinned() {
 const PINNED: [&str; 3] = [
     "01000303046e616d650206726567696f6e01077365727669636502010a6e616d65ff474554202faa866567",
     "01016a03000000000000000000000000000000010000611141c320c0f5f2ffffc0c2d0c5001093290001651141ffc0cbc4c8d7c2001081c7c5001089c4ce004d010673631102ffc0c2cac8e2c7c2040001011b2b73726e110306000000000000005500000000000000980c6f8e3a300000010000000000010010000000000002003a300000010000000000010010000000010002003a30000001000000000001001000000000000100f9223848",
-    "01020000000000000000000000000000000300000000000000000000000000000007000000100000000000000000000000000c56f591",
+    "010203000000000000000000000000000000030000000000000000000000000000000700000010000000000000000000000000050000000a0000000a0000007468726565736576656e28ff5e25",
 ];
 
 /// Thirty times the fields would take 900 times as long if each field looked at all series.
@@ -243,7 +247,7 @@ fn a_part_with_very_many_fields_is_built_in_linear_time() {
     let names = Vec::from_iter((0..120_000).map(|number| format!("l{number}")));
     let timed = |fields: &[String]| {
         let began = std::time::Instant::now();
-        build(fields.iter().zip(0..).map(|(name, id)| (id, [(name.as_str(), "v")])));
+        build(fields.iter().zip(0..).map(|(name, id)| (id, &[][..], [(name.as_str(), "v")])));
         began.elapsed()
     };
     let few = timed(&names[..4_000]);

@@ -6,7 +6,7 @@ use tributary_model::codec::DecodeError;
 
 use super::directory::Directory;
 use super::term_rows::{Ordinals, TermRow, TermRowBuilder};
-use super::{ids, row, term};
+use super::{members, row, term};
 use crate::family::Damaged;
 
 /// Merges parts into one, which is the same as `build` would make of all their series. Each part is
@@ -14,12 +14,11 @@ use crate::family::Damaged;
 pub(crate) fn merge<R: AsRef<[u8]>>(parts: &[Vec<R>]) -> Result<Vec<Vec<u8>>, Damaged> {
     let parts =
         parts.iter().map(|rows| DecodedPart::decode(rows)).collect::<Result<Vec<_>, _>>()?;
-    let mut ids: Vec<u128> = parts.iter().flat_map(|part| &part.ids).copied().collect();
+    let mut members = Vec::from_iter(parts.iter().flat_map(|part| &part.members).copied());
     // The stable sort is faster here and below, as it uses the sorted runs in its input.
-    ids.sort();
-    ids.dedup();
-    let ordinals: Vec<_> = parts.iter().map(|part| part.ordinals_among(&ids)).collect();
-
+    members.sort_by_key(|(id, _)| *id);
+    members.dedup_by_key(|(id, _)| *id);
+    let ordinals: Vec<_> = parts.iter().map(|part| part.ordinals_among(&members)).collect();
     let mut terms = OpBuilder::new();
     let mut inputs = Vec::new();
     for (part, ordinals) in parts.iter().zip(&ordinals) {
@@ -29,7 +28,7 @@ pub(crate) fn merge<R: AsRef<[u8]>>(parts: &[Vec<R>]) -> Result<Vec<Vec<u8>>, Da
         }
     }
     let mut terms = terms.union();
-    let mut builder = TermRowBuilder::new(&ids);
+    let mut builder = TermRowBuilder::new(&members);
     let mut open_field = String::new();
     let mut values = Vec::new();
     while let Some((key, found)) = terms.next() {
@@ -82,29 +81,34 @@ fn add(found: Ordinals, ordinals: &[u32], to: &mut Vec<u32>) -> Result<(), Decod
 
 struct DecodedPart<'a> {
     rows: Vec<TermRow<'a>>,
-    ids: Vec<u128>,
+    members: Vec<(u128, &'a [u8])>,
 }
 
 impl<'a> DecodedPart<'a> {
     fn decode<R: AsRef<[u8]>>(rows: &'a [R]) -> Result<Self, Damaged> {
         let directory = Directory::decode(rows.first().ok_or(row::MISSING)?.as_ref())?;
         let terms = directory.term_rows();
-        let ids = directory.id_rows();
-        let mut part = DecodedPart { rows: Vec::new(), ids: Vec::new() };
-        for (number, row) in row::numbered(0..ids.end, rows)?.skip(1) {
+        let end = directory.member_rows().end;
+        let mut part = DecodedPart { rows: Vec::new(), members: Vec::new() };
+        for (number, row) in row::numbered(0..end, rows)?.skip(1) {
             if terms.contains(&number) {
                 part.rows.push(TermRow::decode(number, row)?);
             } else {
-                part.ids.extend(ids::decode(number, row)?.iter().copied().map(u128::from_be_bytes));
+                let chunk = members::decode(number, row)?;
+                for at in 0..chunk.len() {
+                    part.members.push((chunk.id(at), chunk.entry(at)?));
+                }
             }
         }
         Ok(part)
     }
 
-    /// Positions of the part's ids in `all`, the sorted ids of all parts.
-    fn ordinals_among(&self, all: &[u128]) -> Vec<u32> {
+    /// Positions of the part's members in `all`, the sorted members of all parts.
+    fn ordinals_among(&self, all: &[(u128, &[u8])]) -> Vec<u32> {
         let mut others = (0..).zip(all);
-        let ordinal = |id| others.find(|(_, other)| *other == id).map(|(ordinal, _)| ordinal);
-        self.ids.iter().filter_map(ordinal).collect()
+        let ordinal = |(id, _): &(u128, _)| {
+            others.find(|(_, (other, _))| other == id).map(|(ordinal, _)| ordinal)
+        };
+        self.members.iter().filter_map(ordinal).collect()
     }
 }

@@ -1,12 +1,12 @@
 //! Searches one index part, in three steps: see the [module](super).
 
 use std::ops::{Range, RangeInclusive};
+use std::sync::Arc;
 
 use roaring::RoaringBitmap;
-use tributary_model::codec::DecodeError;
 
 use super::directory::{Directory, Field};
-use super::ids::{self, IDS};
+use super::members::{MEMBERS_PER_ROW, Member, MemberRow};
 use super::row;
 use super::term::TermRange;
 use super::term_rows::{MAX_TERMS, TermRow};
@@ -27,7 +27,7 @@ pub(crate) struct Condition<'a> {
 /// matches with any of them, and all series if the matcher accepts the empty value.
 pub(crate) struct Search<'a> {
     series: u32,
-    id_rows: Range<u32>,
+    member_rows: Range<u32>,
     tests: Vec<Test<'a>>,
     rows: Vec<u32>,
 }
@@ -60,7 +60,12 @@ impl<'a> Search<'a> {
         let mut rows: Vec<u32> = lookups.flat_map(|lookup| lookup.rows.clone()).collect();
         rows.sort_unstable();
         rows.dedup();
-        Some(Search { series: directory.series_refs(), id_rows: directory.id_rows(), tests, rows })
+        Some(Search {
+            series: directory.series_refs(),
+            member_rows: directory.member_rows(),
+            tests,
+            rows,
+        })
     }
 
     /// The term rows that [`series_refs`](Self::series_refs) needs, in this order.
@@ -83,7 +88,7 @@ impl<'a> Search<'a> {
                 break;
             }
         }
-        Ok(MatchedOrdinals::new(matching, self.id_rows.clone()))
+        Ok(MatchedOrdinals::new(matching, self.member_rows.clone()))
     }
 }
 
@@ -155,21 +160,21 @@ impl<'a> Test<'a> {
 /// The ordinals of the series that a search found.
 pub(crate) struct MatchedOrdinals {
     matching: RoaringBitmap,
-    first_id_row: u32,
+    first_member_row: u32,
     rows: Vec<u32>,
 }
 
 impl MatchedOrdinals {
     /// Any series of a part.
     pub(crate) fn of(directory: &Directory, ordinals: RoaringBitmap) -> Self {
-        Self::new(ordinals, directory.id_rows())
+        Self::new(ordinals, directory.member_rows())
     }
 
-    fn new(matching: RoaringBitmap, id_rows: Range<u32>) -> Self {
-        let first_id_row = id_rows.start;
-        let wanted = |row: &u32| matching.range_cardinality(ordinals(row - first_id_row)) > 0;
-        let rows = id_rows.filter(wanted).collect();
-        MatchedOrdinals { matching, first_id_row, rows }
+    fn new(matching: RoaringBitmap, member_rows: Range<u32>) -> Self {
+        let first_member_row = member_rows.start;
+        let wanted = |row: &u32| matching.range_cardinality(ordinals(row - first_member_row)) > 0;
+        let rows = member_rows.filter(wanted).collect();
+        MatchedOrdinals { matching, first_member_row, rows }
     }
 
     pub(crate) fn len(&self) -> u64 {
@@ -180,26 +185,23 @@ impl MatchedOrdinals {
         self.matching
     }
 
-    /// The id rows that [`ids`](Self::ids) needs, in this order.
+    /// The member rows that [`members`](Self::members) needs, in this order.
     pub(crate) fn rows(&self) -> &[u32] {
         &self.rows
     }
 
-    /// Returns the ids of the series, sorted.
-    pub(crate) fn ids<R: AsRef<[u8]>>(&self, rows: &[R]) -> Result<Vec<u128>, Damaged> {
-        let mut found = Vec::with_capacity(self.matching.len() as usize);
-        for (number, row) in row::numbered(self.rows.iter().copied(), rows)? {
-            let ids = ids::decode(number, row)?;
-            for ordinal in self.matching.range(ordinals(number - self.first_id_row)) {
-                let id = ids.get((ordinal % IDS) as usize).ok_or(DecodeError::Truncated)?;
-                found.push(u128::from_be_bytes(*id));
-            }
-        }
-        Ok(found)
+    /// Returns the series in one of these rows, sorted by id.
+    pub(crate) fn members(
+        &self,
+        number: u32,
+        row: &Arc<MemberRow>,
+    ) -> impl Iterator<Item = Result<Member, Damaged>> {
+        let ordinals = self.matching.range(ordinals(number - self.first_member_row));
+        ordinals.map(|ordinal| Ok(row.member(ordinal)?))
     }
 }
 
-/// The ordinals in an id row. Rows are counted from 0 here.
-fn ordinals(id_row: u32) -> RangeInclusive<u32> {
-    id_row * IDS..=id_row * IDS + (IDS - 1)
+/// The ordinals in a member row. Rows are counted from 0 here.
+fn ordinals(member_row: u32) -> RangeInclusive<u32> {
+    member_row * MEMBERS_PER_ROW..=member_row * MEMBERS_PER_ROW + (MEMBERS_PER_ROW - 1)
 }

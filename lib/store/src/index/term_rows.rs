@@ -14,7 +14,7 @@ use tributary_model::codec::DecodeError;
 
 use super::directory::{Directory, Field};
 use super::term::TermRange;
-use super::{ids, row, term};
+use super::{members, row, term};
 use crate::family::Damaged;
 
 pub(super) const MAX_TERMS: usize = 1024;
@@ -23,16 +23,16 @@ const ROW_BYTES: usize = 16 << 10;
 
 /// Builds a part from fields, which must be sorted by key.
 pub(super) struct TermRowBuilder<'a> {
-    /// The ids of all series, sorted.
-    ids: &'a [u128],
+    /// The ids of all series, sorted, each with its encoded definition.
+    members: &'a [(u128, &'a [u8])],
     directory: Directory,
     rows: Vec<Vec<u8>>,
     open: Option<OpenRow>,
 }
 
 impl<'a> TermRowBuilder<'a> {
-    pub(super) fn new(ids: &'a [u128]) -> Self {
-        TermRowBuilder { ids, directory: Directory::default(), rows: Vec::new(), open: None }
+    pub(super) fn new(members: &'a [(u128, &'a [u8])]) -> Self {
+        TermRowBuilder { members, directory: Directory::default(), rows: Vec::new(), open: None }
     }
 
     /// Adds a field with its sorted values, each with the sorted ordinals of its series. All other
@@ -43,7 +43,7 @@ impl<'a> TermRowBuilder<'a> {
         having.sort_unstable();
         let mut lacking = RoaringBitmap::new();
         let mut next = 0;
-        for ordinal in having.into_iter().chain([self.ids.len() as u32]) {
+        for ordinal in having.into_iter().chain([self.members.len() as u32]) {
             if next < ordinal {
                 lacking.insert_range(next..ordinal);
             }
@@ -78,10 +78,10 @@ impl<'a> TermRowBuilder<'a> {
 
     pub(super) fn finish(mut self) -> Vec<Vec<u8>> {
         self.close();
-        self.directory.series = self.ids.len() as u32;
+        self.directory.series = self.members.len() as u32;
         let mut rows = vec![self.directory.encode()];
         rows.append(&mut self.rows);
-        rows.extend(ids::encode(self.ids, self.directory.id_rows().start));
+        rows.extend(members::encode(self.members, self.directory.member_rows().start));
         rows
     }
 

@@ -6,9 +6,9 @@
 //!                             │
 //!                             ▼                   from time to time
 //!                  apply: head, producers, ─┬─▶ writer: checkpoint: one write batch, flush
-//!                         cutoffs, deletes  │     recent rows, definitions, index, state, checkpoint row
+//!                         cutoffs, deletes  │     runs of data and of the index, state, checkpoint row
 //!                             │             │
-//!                             ▼             └─▶ writer: recent rows ─▶ blocks, totals ─▶ rollups
+//!                             ▼             └─▶ writer: merges, downsamples and drops runs
 //!                      publish a View
 //! ```
 //!
@@ -26,7 +26,7 @@
 //! An export is a checkpoint whose files are hard-linked into another folder before anything else
 //! is written. All data of a shard can be replaced by an export, or dropped: see `place`.
 //!
-//! A query reads one [`View`]: a snapshot of the database, a catalogue of where it has rows, the
+//! A query reads one [`View`]: a snapshot of the database, the catalogue of its runs, the
 //! head, the retention cutoffs, the deletes and the producers' watermarks, all of the same moment.
 //! Snapshot and head are replaced together, so each delta is in exactly one of them.
 //!
@@ -53,10 +53,10 @@ pub use model::read_counters::{ReadCounters, ReadCounts};
 pub(crate) use model::scrub_page::{ScrubCursor, ScrubPage};
 pub use model::view::{ReadBudget, View};
 pub use read::cardinality::{Cardinality, FieldValues, Members};
-pub use read::daily_bytes::DayBytes;
 pub use read::delta_columns::DeltaColumns;
 pub use read::history::{GroupHistory, LayoutHistory, Projection};
 pub use read::listing::request::{DerivedLabels, ListedData, ListingRequest};
+pub use read::sizes::DayBytes;
 pub use read::windows::{WindowRequest, WindowVisitor};
 pub(crate) use storage::place::Place;
 pub use task::handle::ShardHandle;

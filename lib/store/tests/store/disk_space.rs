@@ -2,6 +2,7 @@
 
 #![cfg(feature = "rocksdb")]
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use tributary_journal::disk::real::{self, RealDisk};
 use tributary_model::{DeltaSet, Labels, Tenant};
 use tributary_proto::{Ack, DAY_MS, ProducerMessage, ShardId};
-use tributary_store::{Options, RetentionCutoffs, SetRetention};
+use tributary_store::{Options, RetentionCutoffs, RuleWrite, SetRetention, ShardCommand};
 
 use crate::support::{RunningStore, batch_of};
 
@@ -76,7 +77,7 @@ async fn the_days_of_samples_add_up_to_about_their_bytes() {
 }
 
 #[tokio::test]
-async fn a_month_that_is_gone_gives_its_room_back() {
+async fn expired_days_give_their_space_back() {
     let folder = tempfile::tempdir().expect("a folder");
     let disk = RealDisk::open(folder.path().into(), real::Options::default()).expect("opens");
     let options = Options { shards: 1, ..Options::default() };
@@ -98,7 +99,7 @@ async fn a_month_that_is_gone_gives_its_room_back() {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    // A compaction deletes the expired month while the reader is still open.
+    // A compaction drops the expired days while the reader is still open.
     crate::support::compactions_beyond(&handle, compactions).await;
     let tenant = Tenant::default();
     let ids: Vec<_> = reader.series(&tenant).await.expect("reads").into_keys().collect();
@@ -109,5 +110,44 @@ async fn a_month_that_is_gone_gives_its_room_back() {
     let done = timeout(Duration::from_secs(60), smaller).await;
     let now = table_bytes(folder.path());
     assert!(done.is_ok(), "{now} bytes of {before} are still there");
+    handle.stop().await;
+}
+
+#[tokio::test]
+async fn the_files_of_a_finished_day_are_not_written_again() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let disk = RealDisk::open(folder.path().into(), real::Options::default()).expect("opens");
+    let options = Options { shards: 1, ..Options::default() };
+    let handle = RunningStore::start(&disk, options).await.expect("opens");
+    let mut backed_up = BTreeMap::new();
+    let mut last_bytes = 0;
+    for number in 0..DAYS / 2 {
+        assert_eq!(handle.propose(SHARD, batch(number)).await, Ok(Ack::Applied));
+        // A late sample for the middle of the history.
+        let mut late = DeltaSet::default();
+        let labels = Labels::from_pairs([("__name__", "late")]);
+        let time_ms = i64::from(number) * DAY_MS / 2 + 1;
+        late.tenant(&Tenant::default()).sample(&Tenant::default(), labels, time_ms, 1.0);
+        let write = RuleWrite::Samples(late.encode().into());
+        let command = ShardCommand::FromEvaluator { epoch: 1, write };
+        assert_eq!(handle.propose(SHARD, command).await, Ok(Ack::Applied));
+        handle.checkpoint().await.expect("the disk is well");
+        let mut steps = None;
+        while steps
+            .replace(handle.metrics().compactions.get())
+            .is_none_or(|before| Some(before) != steps)
+        {
+            sleep(Duration::from_millis(100)).await;
+        }
+        let manifest = handle.export(&format!("day{number}"), &[SHARD]).await.expect("exports");
+        let tables = manifest.parts[0].files.iter().filter(|file| file.name.ends_with(".sst"));
+        last_bytes = tables.clone().map(|file| file.bytes).sum();
+        backed_up.extend(tables.map(|file| (file.name.clone(), file.bytes)));
+    }
+    let all_bytes: u64 = backed_up.values().sum();
+    assert!(
+        all_bytes < 2 * last_bytes,
+        "the backups have {all_bytes} bytes, the shard {last_bytes}"
+    );
     handle.stop().await;
 }

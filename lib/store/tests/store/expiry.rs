@@ -107,7 +107,7 @@ async fn a_series_without_retained_data_expires_and_starts_again_at_zero() {
     running.say(batch(2, MARCH, &[1])).await;
     // The cutoff is the start of March, so January's data has expired.
     running.cut(MARCH - 14).await;
-    assert_eq!(running.store.metrics().series_expired.get(), 4);
+    assert_eq!(running.store.metrics().series_expired.get(), 2);
     assert_eq!([running.total(1).await, running.total(2).await], [2, 0], "before a checkpoint");
     running.store.checkpoint().await.expect("writes");
     assert_eq!(running.named().await, (1, 1));
@@ -143,7 +143,8 @@ async fn a_series_that_was_deleted_and_has_expired_does_not_affect_others() {
     crate::support::compactions_beyond(&running.store, 0).await;
     running.cut(MARCH - 14).await;
     running.store.checkpoint().await.expect("writes");
-    assert_eq!(running.named().await, (1, 0));
+    // The labels of a deleted series stay for as long as their day.
+    assert_eq!(running.named().await, (1, 1));
     let view = running.store.views().remove(0);
     let found = view.find_series(&Tenant::default(), &[], MAY * DAY_MS, i64::MAX).await;
     assert_eq!(found.expect("it can be read").len(), 0);

@@ -94,12 +94,9 @@ fn batch(seq: u64, partition: i64) -> ProducerMessage {
     batch_of(ShardId(0), seq, seq as i64, &content)
 }
 
-/// The rows of a group in blocks of January 1970.
-fn blocks_of(number: u8) -> (Vec<u8>, Vec<u8>) {
-    let month = [&b"default\0\0"[..], &(1u64 << 63).to_be_bytes(), &id(number).0.to_be_bytes()];
-    let from = month.concat();
-    let to = [&from[..], &[0xff; 9]].concat();
-    (from, to)
+/// Flips a bit in each row of the archive, which has the first partition.
+fn damage_the_archive(disk: &MemoryDisk) {
+    assert!(disk.flip(SHARD_DIR, "archive", &(Vec::new(), vec![0xff])) > 0);
 }
 
 async fn filled(disk: &MemoryDisk) -> Running {
@@ -117,7 +114,7 @@ async fn a_damaged_row_makes_its_shard_fail_until_the_data_is_replaced() {
     let running = filled(&disk).await;
     running.store.export("before", &[ShardId(0)]).await.expect("the disk is well");
     assert_eq!(running.counts(0).await, [(0, 24); GROUPS as usize]);
-    assert!(disk.flip(SHARD_DIR, "blocks", &blocks_of(2)) > 0);
+    damage_the_archive(&disk);
     assert!(running.store.failed_shards().is_empty(), "nobody has read it yet");
     let progress = running.scrub.round(PATIENCE).await;
     assert_eq!((progress.rounds, progress.shard, progress.ended_ms), (1, None, 1_000_000));
@@ -136,7 +133,7 @@ async fn a_damaged_row_makes_its_shard_fail_until_the_data_is_replaced() {
 async fn a_reader_that_meets_a_damaged_row_makes_the_shard_fail() {
     let disk = MemoryDisk::new();
     let running = filled(&disk).await;
-    assert!(disk.flip(SHARD_DIR, "blocks", &blocks_of(2)) > 0);
+    damage_the_archive(&disk);
     let tenant = Tenant::default();
     let view = running.store.views().remove(0);
     let read = view.group_histories(&tenant, &[id(2)], (0, i64::MAX), &everything()).await;

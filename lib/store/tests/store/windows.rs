@@ -11,7 +11,7 @@ use proptest::sample::select;
 use tributary_journal::disk::ErrorKind;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{
-    Delta, DeltaSet, Group, GroupContent, GroupId, Layout, Naming, Tenant, WindowEnd,
+    Delta, DeltaSet, Family, Group, GroupContent, GroupId, Layout, Naming, Tenant, WindowEnd,
 };
 use tributary_proto::{Ack, DAY_MS, ShardId};
 use tributary_store::{
@@ -114,8 +114,10 @@ impl Shard {
     }
 }
 
+/// The second group is an aggregate, and the others are label sets.
 fn group(number: u8) -> Group {
-    Group { service: format!("s{number}"), ..Group::default() }
+    let family = if number == 1 { Family::Services } else { Family::Spans };
+    Group { family, service: format!("s{number}"), ..Group::default() }
 }
 
 fn ids() -> Vec<GroupId> {
@@ -238,10 +240,11 @@ fn spans(passed: &Passed) -> u64 {
     passed.sums.values().map(|(delta, ..)| delta.spans).sum()
 }
 
-/// One group has a span in every window of a day, and all of it is in blocks.
+/// One group has a span in every window of a day, and all of it is in final runs.
 async fn compacted_day() -> Shard {
     let day = Burst { group: 1, width_ms: 10_000, from_ms: START_MS, windows: 8640, distance: 1 };
-    Shard::after([Step::Add(day), later(10_000, START_MS + DAY_MS), Step::Compact]).await
+    Shard::after([Step::Add(day), later(10_000, START_MS + DAY_MS + 3 * HOUR_MS), Step::Compact])
+        .await
 }
 
 #[tokio::test(start_paused = true)]
@@ -253,8 +256,11 @@ async fn a_long_range_reads_fine_sums_only_at_its_ends() {
         WindowRequest { counters: false, cuts_ms: Some(&[]), ..everything_in(from_ms, to_ms) };
     let (passed, counts) = checked_read(shard.view(), request).await;
     assert_eq!(spans(&passed), 16 + 7 * 30 + 21 * 360 + 10);
-    assert_eq!([counts.windows, counts.five_minute_sums, counts.hour_sums], [16 + 10, 2 + 5, 21]);
-    assert_eq!(counts.rows, 3 + 2 + 2, "the partition in the middle needs only its hourly sums");
+    assert_eq!(
+        [counts.windows, counts.five_minute_sums, counts.hour_sums],
+        [16 + 10, 2 + 5, 7 + 1 + 6]
+    );
+    assert_eq!(counts.rows, 3 + 1 + 3, "the run in the middle needs only its total");
 }
 
 #[tokio::test(start_paused = true)]
@@ -271,7 +277,7 @@ async fn a_cut_before_each_hour_reads_the_windows_of_five_minutes() {
 #[tokio::test(start_paused = true)]
 async fn a_range_after_the_last_checkpoint_reads_no_rows() {
     let mut shard = compacted_day().await;
-    let from_ms = START_MS + DAY_MS + HOUR_MS;
+    let from_ms = START_MS + DAY_MS + 4 * HOUR_MS;
     shard.take(&later(10_000, from_ms)).await;
     let request = WindowRequest { counters: false, ..everything_in(from_ms, i64::MAX) };
     let (passed, counts) = checked_read(shard.view(), request).await;
@@ -281,7 +287,7 @@ async fn a_range_after_the_last_checkpoint_reads_no_rows() {
 
 #[tokio::test(start_paused = true)]
 async fn a_group_that_may_be_too_large_for_a_page_is_read_in_pieces() {
-    let daily = Burst { group: 1, width_ms: 1000, from_ms: 0, windows: 40, distance: 86_400 };
+    let daily = Burst { group: 0, width_ms: 1000, from_ms: 0, windows: 240, distance: 14_400 };
     let shard = Shard::after([Step::Add(daily), Step::Compact]).await;
     let pages = Arc::new(AtomicUsize::new(0));
     let counted = pages.clone();
@@ -294,8 +300,8 @@ async fn a_group_that_may_be_too_large_for_a_page_is_read_in_pieces() {
     let mut collector = Collector { request, passed: Passed::default() };
     let tenant = Tenant::default();
     view.read_windows(&tenant, &ids(), &request, &mut collector).await.expect("reads");
-    assert_eq!(spans(&collector.passed), 40);
-    assert!(pages.load(Ordering::Relaxed) >= 6 * usize::from(GROUPS));
+    assert_eq!(spans(&collector.passed), 240);
+    assert!(pages.load(Ordering::Relaxed) >= 2 * 3);
 
     view.set_budget(Arc::new(|_| Err("too much".into())));
     let mut collector = Collector { request, passed: Passed::default() };

@@ -12,6 +12,7 @@ on_every_disk!(
     a_snapshot_does_not_change,
     a_scan_gives_each_range_in_order,
     pages_continue_after_the_last_key,
+    a_row_covers_the_numbers_up_to_its_own,
     flushed_batches_survive,
     unflushed_batches_survive_as_a_prefix,
     families_can_be_open_only_once,
@@ -148,6 +149,33 @@ async fn pages_continue_after_the_last_key(rig: &mut dyn Rig) {
     assert_eq!(found, names[..20]);
     assert!(snapshot.page(0, (b"k".to_vec(), b"l".to_vec()), 0).await.unwrap().is_empty());
     assert!(snapshot.page(0, (b"z".to_vec(), b"a".to_vec()), 5).await.unwrap().is_empty());
+}
+
+async fn a_row_covers_the_numbers_up_to_its_own(rig: &mut dyn Rig) {
+    let families = open(rig).await;
+    let key = |prefix: u8, number: u128| [&[prefix][..], &number.to_be_bytes()].concat();
+    let mut batch = Batch::default();
+    for number in [10, 20, 30, 40, 50] {
+        batch.put(0, key(1, number), format!("{number}"));
+    }
+    batch.put(0, key(3, u128::MAX), "all");
+    families.write(batch).await.unwrap();
+    let snapshot = families.snapshot();
+    let cases: [(&[u128], &str); 5] = [
+        (&[0], "10"),
+        (&[3, 10, 11, 20, 21], "10 20 30"),
+        (&[1, 10, 41, 51], "10 50"),
+        (&[20, 50], "20 50"),
+        (&[51, u128::MAX], ""),
+    ];
+    for (numbers, expected) in cases {
+        let prefixes = vec![vec![3], vec![1], vec![2]];
+        let found = snapshot.covering(0, prefixes, numbers.into()).await.unwrap();
+        let values = found.iter().map(|rows| {
+            Vec::from_iter(rows.iter().map(|(_, value)| str::from_utf8(value).unwrap())).join(" ")
+        });
+        assert_eq!(Vec::from_iter(values), ["all", expected, ""], "{numbers:?}");
+    }
 }
 
 async fn flushed_batches_survive(rig: &mut dyn Rig) {

@@ -10,7 +10,7 @@ use super::tables::Tables;
 use super::{DiskState, MemoryDisk, exported, refusal};
 use crate::disk::{
     Batch, ColumnFamilies, ColumnFamilyId, DiskError, ErrorKind, KeyRange, KeyValue, Op, Result,
-    Snapshot,
+    Snapshot, numbered_keys, numbers_after,
 };
 
 type Names = &'static [&'static str];
@@ -139,6 +139,29 @@ impl Snapshot for MemorySnapshot {
         limit: usize,
     ) -> Result<Vec<KeyValue>> {
         self.read(family, |tables, name| tables.rows(name, self.at, &range, limit)).await
+    }
+
+    async fn covering(
+        &self,
+        family: ColumnFamilyId,
+        prefixes: Vec<Vec<u8>>,
+        numbers: Arc<[u128]>,
+    ) -> Result<Vec<Vec<KeyValue>>> {
+        let under = |tables: &Tables, name, (prefix, end): KeyRange| {
+            let mut rows = Vec::new();
+            let mut left = &numbers[..];
+            while let Some(number) = left.first() {
+                let range = ([&prefix[..], &number.to_be_bytes()].concat(), end.clone());
+                let Some(row) = tables.rows(name, self.at, &range, 1).pop() else { break };
+                left = numbers_after(&row.0, left);
+                rows.push(row);
+            }
+            rows
+        };
+        self.read(family, |tables, name| {
+            prefixes.into_iter().map(|prefix| under(tables, name, numbered_keys(prefix))).collect()
+        })
+        .await
     }
 }
 

@@ -12,6 +12,7 @@ use rocksdb::{
 use tracing::{error, warn};
 
 use super::{Options, Reads};
+use crate::disk::ARCHIVE_FAMILY;
 
 pub(super) struct Engine {
     options: Options,
@@ -90,9 +91,17 @@ impl Engine {
         db
     }
 
-    /// The options of every family. Atomic flushes require them to be equal.
-    pub(super) fn family(&self) -> DbOptions {
-        self.on(DbOptions::default())
+    pub(super) fn family(&self, name: &str) -> DbOptions {
+        let mut family = self.on(DbOptions::default());
+        if name == ARCHIVE_FAMILY {
+            // No two of its files overlap, so RocksDB moves each to the last level without
+            // rewriting it. That requires the same compression in both levels.
+            family.set_num_levels(2);
+            family.set_compression_type(DBCompressionType::Zstd);
+            family.set_level_zero_file_num_compaction_trigger(2);
+            family.set_write_buffer_size(4 * self.options.memtable_bytes);
+        }
+        family
     }
 
     fn on(&self, mut family: DbOptions) -> DbOptions {
@@ -101,8 +110,6 @@ impl Engine {
         table.set_block_size(16 << 10);
         table.set_cache_index_and_filter_blocks(true);
         table.set_pin_l0_filter_and_index_blocks_in_cache(true);
-        table.set_bloom_filter(10.0, false);
-        table.set_optimize_filters_for_memory(true);
 
         family.set_block_based_table_factory(&table);
         family.set_write_buffer_size(self.options.memtable_bytes);
@@ -112,12 +119,9 @@ impl Engine {
         family.set_compression_type(DBCompressionType::Lz4);
         family.set_bottommost_compression_type(DBCompressionType::Zstd);
         family.set_target_file_size_base(16 << 20);
-        // Late rows are few and spread over a whole month, and each merge rewrites all of that
-        // month's tables. So let late rows collect first: in up to eight tables at level 0, and in
-        // levels that grow by a factor of three.
+        // Most rows outside the archive are deleted within hours, so let tables collect before they
+        // are merged.
         family.set_level_zero_file_num_compaction_trigger(8);
-        family.set_max_bytes_for_level_base(16 << 20);
-        family.set_max_bytes_for_level_multiplier(3.0);
         family
     }
 }

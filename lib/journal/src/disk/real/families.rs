@@ -45,7 +45,7 @@ pub(super) fn open(
     // RocksDB always opens the default family. Without options here it would get larger buffers.
     let families = || {
         let all = [DEFAULT_COLUMN_FAMILY_NAME].iter().chain(names);
-        all.map(|name| ColumnFamilyDescriptor::new(*name, engine.family()))
+        all.map(|name| ColumnFamilyDescriptor::new(*name, engine.family(name)))
     };
     let options = engine.database(dir);
     let opened = DB::open_cf_descriptors(&options, full, families());
@@ -115,6 +115,9 @@ impl ColumnFamilies for RealColumnFamilies {
                 if info.open_snapshots.may_see_deleted() {
                     return Ok(false);
                 }
+                // A table with both the delete and newer rows would overlap all tables between
+                // them, and RocksDB would rewrite these.
+                info.flush(&db)?;
                 // Delete the range again. The first delete may have been compacted into one of the
                 // tables that are removed next, and would then be gone.
                 let again = Op::DeleteRange(of, from.clone(), to.clone());

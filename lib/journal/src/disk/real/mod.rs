@@ -215,9 +215,7 @@ mod tests {
                 Vec::from_iter(rows.map(|(key, value)| (key.clone().into(), value.clone().into())))
             };
             let expected: Vec<Vec<(Bytes, Bytes)>> = ranges.iter().map(rows_of).collect();
-            assert!(snapshot.scan(0, ranges.clone()).await.unwrap() == expected);
-            let firsts = Vec::from_iter(expected.iter().map(|rows| rows.first().cloned()));
-            assert!(snapshot.firsts(0, ranges).await.unwrap() == firsts);
+            assert!(snapshot.scan(0, ranges).await.unwrap() == expected);
         }
     }
 

@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use rocksdb::{DBRawIterator, ErrorKind, ReadOptions, ReadTier};
 
 use super::CheckRead;
-use crate::disk::{KeyRange, KeyValue};
+use crate::disk::{KeyRange, KeyValue, numbers_after};
 
 /// Before a seek, the iterator steps over at most so many rows, and so many bytes of them.
 const MAX_SKIPPED_ROWS: usize = 16;
@@ -89,14 +89,48 @@ impl<'a> RangeReader<'a> {
         while self.iterator.key().is_some_and(|key| key < to.as_slice()) {
             rows.push(self.copy_row()?);
             if rows.len() == limit {
-                self.sought = (limit == 1).then_some(from.as_slice());
+                self.sought = None;
                 return Ok(rows);
             }
             self.iterator.next();
         }
         self.sought = Some(to);
+        self.status().map(|()| rows)
+    }
+
+    /// Returns the rows that cover some numbers. The range begins with their common prefix.
+    pub(super) fn covering(
+        &mut self,
+        (prefix, to): &KeyRange,
+        mut numbers: &[u128],
+    ) -> Result<Vec<KeyValue>, Stop> {
+        self.sought = None;
+        let mut rows = Vec::new();
+        let mut sought = prefix.clone();
+        let mut is_dense = false;
+        while let Some(number) = numbers.first() {
+            sought.truncate(prefix.len());
+            sought.extend_from_slice(&number.to_be_bytes());
+            // If the last number of a row was asked for, the next row probably covers the next one.
+            if is_dense {
+                self.iterator.next();
+            }
+            if !is_dense || self.iterator.key().is_some_and(|key| key < sought.as_slice()) {
+                self.add_work(SEEK_BYTES)?;
+                self.iterator.seek(&sought);
+            }
+            let Some(key) = self.iterator.key().filter(|key| *key < to.as_slice()) else { break };
+            let later = numbers_after(key, numbers);
+            is_dense = key.ends_with(&numbers[numbers.len() - later.len() - 1].to_be_bytes());
+            numbers = later;
+            rows.push(self.copy_row()?);
+        }
+        self.status().map(|()| rows)
+    }
+
+    fn status(&self) -> Result<(), Stop> {
         match self.iterator.status() {
-            Ok(()) => Ok(rows),
+            Ok(()) => Ok(()),
             Err(error) if self.reach == Reach::Memory && error.kind() == ErrorKind::Incomplete => {
                 Err(Stop::OutOfReach)
             }

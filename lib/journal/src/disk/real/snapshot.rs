@@ -12,10 +12,17 @@ use super::sys::OwnedSnapshot;
 use super::{Reads, run_blocking, run_read};
 use crate::disk::{
     Batch, ColumnFamilyId, DiskError, ErrorKind, KeyRange, KeyValue, Op, Result, Snapshot,
+    numbered_keys,
 };
 
 pub(super) struct RealSnapshot {
     version: Arc<Version>,
+}
+
+/// Which rows of each range a read returns.
+enum Rows {
+    First(usize),
+    Covering(Arc<[u128]>),
 }
 
 struct Version {
@@ -39,15 +46,15 @@ impl RealSnapshot {
         RealSnapshot { version: Arc::new(Version { snapshot, info, deletes_before }) }
     }
 
-    /// Returns up to `limit` rows of each range. A switch of threads costs more than a short read,
+    /// Returns the wanted rows of each range. A switch of threads costs more than a short read,
     /// so the first ranges are read on this thread, as far as RocksDB has them in memory.
     async fn read(
         &self,
         family: ColumnFamilyId,
         mut ranges: Vec<KeyRange>,
-        limit: usize,
+        wanted: Rows,
     ) -> Result<Vec<Vec<KeyValue>>> {
-        let mut found = self.version.scan(family, &ranges, limit, Reach::Memory)?;
+        let mut found = self.version.scan(family, &ranges, &wanted, Reach::Memory)?;
         if found.len() == ranges.len() {
             // Callers count on other tasks running during a read.
             yield_now().await;
@@ -55,7 +62,7 @@ impl RealSnapshot {
         }
         let rest = ranges.split_off(found.len());
         let version = Arc::clone(&self.version);
-        let read = move || version.scan(family, &rest, limit, Reach::Disk);
+        let read = move || version.scan(family, &rest, &wanted, Reach::Disk);
         found.extend(run_read(&self.version.info.reads, read).await?);
         Ok(found)
     }
@@ -68,7 +75,7 @@ impl Snapshot for RealSnapshot {
         family: ColumnFamilyId,
         ranges: Vec<KeyRange>,
     ) -> Result<Vec<Vec<KeyValue>>> {
-        self.read(family, ranges, usize::MAX).await
+        self.read(family, ranges, Rows::First(usize::MAX)).await
     }
 
     async fn page(
@@ -77,16 +84,17 @@ impl Snapshot for RealSnapshot {
         range: KeyRange,
         limit: usize,
     ) -> Result<Vec<KeyValue>> {
-        Ok(self.read(family, vec![range], limit).await?.pop().unwrap_or_default())
+        Ok(self.read(family, vec![range], Rows::First(limit)).await?.pop().unwrap_or_default())
     }
 
-    async fn firsts(
+    async fn covering(
         &self,
         family: ColumnFamilyId,
-        ranges: Vec<KeyRange>,
-    ) -> Result<Vec<Option<KeyValue>>> {
-        let rows = self.read(family, ranges, 1).await?;
-        Ok(rows.into_iter().map(|mut rows| rows.pop()).collect())
+        prefixes: Vec<Vec<u8>>,
+        numbers: Arc<[u128]>,
+    ) -> Result<Vec<Vec<KeyValue>>> {
+        let ranges = prefixes.into_iter().map(numbered_keys).collect();
+        self.read(family, ranges, Rows::Covering(numbers)).await
     }
 
     /// Estimates the size from the indexes of the table files.
@@ -108,7 +116,7 @@ impl Version {
         &self,
         family: ColumnFamilyId,
         ranges: &[KeyRange],
-        limit: usize,
+        wanted: &Rows,
         reach: Reach,
     ) -> Result<Vec<Vec<KeyValue>>> {
         let family = self.info.family(self.snapshot.db(), family)?;
@@ -116,7 +124,11 @@ impl Version {
         let mut reader = RangeReader::new(iterator, reach, self.info.reads.check);
         let mut found = Vec::with_capacity(ranges.len());
         for range in ranges {
-            match reader.rows(range, limit) {
+            let rows = match wanted {
+                Rows::First(limit) => reader.rows(range, *limit),
+                Rows::Covering(numbers) => reader.covering(range, numbers),
+            };
+            match rows {
                 Ok(rows) => found.push(rows),
                 Err(Stop::OutOfReach) => break,
                 Err(Stop::OverBudget(reason)) => {

@@ -2,18 +2,30 @@ use proptest::collection::{btree_map, btree_set};
 use proptest::prelude::*;
 use tributary_model::codec::hex;
 
+use tributary_model::WindowEnd;
+use tributary_model::codec::DecodeError;
+
 use super::*;
 use crate::delete::TimeRange;
-use crate::family::Damaged;
 
 const WIDTH_MS: i64 = 10_000;
 
-fn windows(deltas: impl IntoIterator<Item = (i64, Delta)>) -> Windows {
-    deltas.into_iter().map(|(end, delta)| (WindowEnd(end), delta)).collect()
+fn windows(deltas: impl IntoIterator<Item = (i64, Delta)>) -> Vec<Window> {
+    let window = |(end, delta)| Window { first: WindowEnd(end), end: WindowEnd(end), delta };
+    deltas.into_iter().map(window).collect()
 }
 
-fn decode(value: &[u8], layout: &Layout, width_ms: i64) -> Result<Windows, Damaged> {
-    Block::decode(value, layout, width_ms).map(|block| block.visible)
+fn encoded(visible: &[Window], hidden: &[Window]) -> Vec<u8> {
+    let mut w = Writer::new();
+    encode(visible, hidden, &Layout::default(), &mut w);
+    w.into_bytes()
+}
+
+/// The visible and the hidden windows of an entry.
+fn decode(entry: &[u8]) -> Result<[Vec<Window>; 2], DecodeError> {
+    let mut block = Block::default();
+    block.add_entry(entry, &Layout::default(), &mut BlockReader::default())?;
+    Ok([block.visible, block.hidden].map(|windows| windows.as_slice().to_vec()))
 }
 
 fn spans(layout: &Layout, durations_ns: &[u64]) -> Delta {
@@ -30,26 +42,11 @@ fn the_bytes_are_pinned() {
         (20_000, spans(&layout, &[3_000_000, u64::MAX])),
         (30_000, spans(&layout, &[3_000_000])),
     ];
-    let windows = windows(rows);
-    let value = encode(&windows, &layout, WIDTH_MS);
-    let hex = hex(&value);
-    assert_eq!(hex, PINNED);
-    assert_eq!(decode(&value, &layout, WIDTH_MS), Ok(windows));
-}
-
-#[test]
-fn key_round_trips_and_sorts_by_partition_before_layout() {
-    let key = |partition_ms, layout| BlockKey {
-        tenant: Tenant::default(),
-        tier: Tier::Raw,
-        group: GroupId(7),
-        partition_ms,
-        layout: LayoutId(layout),
-    };
-    assert_eq!(BlockKey::decode(&key(-5, 9).row(3)), Some((key(-5, 9), 3)));
-    let suffix = KeySuffix { partition_ms: -5, layout: LayoutId(9), version: 3 };
-    assert_eq!(KeySuffix::of(&key(-5, 9).row(3)), Some(suffix));
-    assert!(key(0, 9).row(9) < key(1, 1).row(1));
+    let visible = windows(rows);
+    let hidden = windows([(1, spans(&layout, &[5]))]);
+    let entry = encoded(&visible, &hidden);
+    assert_eq!(hex(&entry), PINNED);
+    assert_eq!(decode(&entry), Ok([visible, hidden]));
 }
 
 #[test]
@@ -73,8 +70,8 @@ fn a_whole_partition_takes_few_bytes_a_window() {
         };
         let rows = if each > 100 { 30 } else { 1000 };
         let windows = windows((1..=rows).map(|row| (row * WIDTH_MS, delta())));
-        let value = encode(&windows, &layout, WIDTH_MS);
-        assert_eq!(decode(&value, &layout, WIDTH_MS), Ok(windows));
+        let value = encoded(&windows, &[]);
+        assert_eq!(decode(&value), Ok([windows, Vec::new()]));
         assert!(
             value.len() as f64 <= max_bytes * rows as f64,
             "{each} spans of {weight}: {} bytes",
@@ -115,11 +112,19 @@ fn delta() -> impl Strategy<Value = Delta> {
 
 proptest! {
     #[test]
-    fn blocks_round_trip(rows in btree_map(-40..40i64, delta(), 1..30)) {
-        let layout = Layout::default();
-        let windows = windows(rows.into_iter().map(|(end, delta)| (end * WIDTH_MS, delta)));
-        let value = encode(&windows, &layout, WIDTH_MS);
-        prop_assert_eq!(decode(&value, &layout, WIDTH_MS), Ok(windows));
+    fn blocks_round_trip(
+        rows in proptest::collection::vec((-40..40i64, 0..3i64, delta()), 0..30),
+        hidden in btree_map(any::<i64>(), delta(), 0..3),
+    ) {
+        let sum = |(end, length, delta): (i64, i64, Delta)| Window {
+            first: WindowEnd((end - length) * WIDTH_MS),
+            end: WindowEnd(end * WIDTH_MS),
+            delta,
+        };
+        let mut sums = Vec::from_iter(rows.into_iter().map(sum));
+        sums.sort_by_key(|sum| sum.end);
+        let hidden = windows(hidden);
+        prop_assert_eq!(decode(&encoded(&sums, &hidden)), Ok([sums, hidden]));
     }
 
     #[test]
@@ -129,7 +134,6 @@ proptest! {
         values_after in -2..140i64,
         sums: bool,
     ) {
-        let layout = Layout::default();
         let ends = (1..=4 * CHUNK_WINDOWS as i64 + 1).map(|row| row * WIDTH_MS);
         let windows = windows(ends.zip(deltas.into_iter().cycle()));
         let bounds_ms = Vec::from_iter(bounds.into_iter().map(|row| row * WIDTH_MS));
@@ -137,32 +141,30 @@ proptest! {
         let ranges = Vec::from_iter(pairs.map(|(&from_ms, &to_ms)| TimeRange { from_ms, to_ms }));
         let wanted = Wanted { ranges: &ranges, values_after_ms: values_after * WIDTH_MS, sums };
         let mut expected = Vec::new();
-        for (end, delta) in windows.iter() {
+        for Window { end, delta, .. } in &windows {
             if ranges.iter().any(|range| range.contains(end.0)) {
                 let has_values = end.0 > wanted.values_after_ms;
                 let sum = if has_values && sums { delta.sum } else { 0 };
                 let buckets = if has_values { delta.buckets.clone() } else { Vec::new() };
-                expected.push((end, Delta { sum, buckets, ..*delta }));
+                expected.push((*end, Delta { sum, buckets, ..*delta }));
             }
         }
-        let value = encode(&windows, &layout, WIDTH_MS);
+        let value = encoded(&windows, &[]);
         let mut read = Vec::new();
-        let take = |end, delta: &Delta| read.push((end, delta.clone()));
-        let passed = BlockReader::default().each_window(&value, (&layout, WIDTH_MS), wanted, take);
+        let take = |_, end, delta: &Delta| read.push((end, delta.clone()));
+        let visible = EncodedBlock::of(&value).unwrap().visible;
+        let passed = BlockReader::default().read(visible, &Layout::default(), wanted, take);
         prop_assert_eq!(passed, Ok(expected.len()));
         prop_assert_eq!(read, expected);
     }
 
     #[test]
     fn changed_bytes_are_rejected_or_decoded(deltas in proptest::collection::vec(delta(), 1..4), changes: [(usize, u8); 2]) {
-        let layout = Layout::default();
-        let mut w = Writer::new();
-        write(windows((1..).map(|row| row * WIDTH_MS).zip(deltas)).iter(), &layout, WIDTH_MS, &mut w);
-        let mut bytes = w.into_bytes();
+        let mut bytes = encoded(&windows((1..).map(|row| row * WIDTH_MS).zip(deltas)), &[]);
         let len = bytes.len();
         changes.into_iter().for_each(|(at, byte)| bytes[at % len] = byte);
-        let _ = decode(&super::super::seal(BLOCK_V6, |w| w.raw(&bytes)), &layout, WIDTH_MS);
+        let _ = decode(&bytes);
     }
 }
 
-const PINNED: &str = "06039f9c01020002020200021802000b0000200001001b804000020034000000000000d0508d8e3112830f00000000000000055e901b386b6b72953c";
+const PINNED: &str = "140102010000010101800800040100000003000001039f9c01904e02000202000200021802000b0000200001001b804000020034000000000000d0508d8e3112830f00000000000000055e901b386b";

@@ -1,155 +1,87 @@
-//! Blocks: the deltas of one group and layout in one time partition. A partition may have several
-//! blocks, whose deltas are summed when they are read.
+//! Blocks: the entries of a run of deltas. A block has the windows of one group in one slice, or
+//! their sums.
 //!
 //! ```text
-//! rows · first end · gaps │ spans │ weights │ remainders │ sums │ the buckets of 32 windows │ of the next 32 │ …
+//! block:    length of the deleted windows │ the deleted windows │ the other windows
+//! windows:  rows · first end · unit │ gaps │ lengths │ spans │ weights │ remainders │ sums │ the buckets of 32 windows │ of the next 32 │ …
 //! ```
 //!
-//! Gaps, spans, weights and remainders are encoded by [`mod@column`]. A window's count is its
-//! number of spans times their weight, plus a remainder if the weights differ; mostly the last two
-//! columns take a few bytes. The [`sums`] and each chunk of [`buckets`] begin with their length, so
-//! a reader skips what it does not need.
+//! Gaps, lengths, spans, weights and remainders are encoded by [`mod@column`]. The length of a sum
+//! is the distance between its first and its last window, and that of a window is zero. A window's
+//! count is its number of spans times their weight, plus a remainder if the weights differ; mostly
+//! these two columns take a few bytes. The [`sums`] and each chunk of [`buckets`] begin with their
+//! length, so a reader skips what it does not need.
 
 mod bit_stream;
 mod block;
 mod buckets;
 mod reader;
-pub(crate) mod summary;
 mod sums;
 mod windows;
-pub(crate) mod with_sums;
 
-use tributary_model::codec::{DecodeError, Reader, Writer};
-use tributary_model::{Delta, GroupId, Layout, LayoutId, Tenant, WindowEnd};
+use tributary_model::codec::Writer;
+use tributary_model::{Delta, Layout};
 
-pub(crate) use self::block::Block;
+pub(crate) use self::block::{Block, EncodedBlock};
 use self::buckets::{CHUNK_WINDOWS, encode_chunk};
 pub(crate) use self::reader::{BlockReader, Wanted};
-use self::summary::Resolution;
 use self::sums::encode_sums;
-pub(crate) use self::windows::Windows;
-use super::partition::TimePartition;
-use super::{KeyReader, KeyWriter, MAX_WINDOWS, Tier, column};
+pub(crate) use self::windows::{Window, Windows};
+use super::column;
 
-/// The key of a block, in any tier. The sum of a raw block has the same key in the family `totals`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct BlockKey {
-    pub(crate) tenant: Tenant,
-    pub(crate) tier: Tier,
-    pub(crate) group: GroupId,
-    /// The start of the partition.
-    pub(crate) partition_ms: i64,
-    pub(crate) layout: LayoutId,
+/// Stands in the place of the unit if several rows end at the same time, as sums do that would
+/// overflow. Gaps are in milliseconds then.
+const IRREGULAR: u64 = 0;
+
+/// Encodes a block. The ends of both lists of windows must ascend.
+pub(crate) fn encode(visible: &[Window], hidden: &[Window], layout: &Layout, w: &mut Writer) {
+    let mut of_hidden = Writer::new();
+    write(hidden, layout, &mut of_hidden);
+    w.bytes(&of_hidden.into_bytes());
+    write(visible, layout, w);
 }
 
-impl BlockKey {
-    /// The common prefix of all rows of a month, so that a month can be deleted as one key range.
-    /// `month_ms` is its start.
-    pub(crate) fn of_month(tenant: &Tenant, tier: Tier, month_ms: i64) -> KeyWriter {
-        KeyWriter::tenant(tenant).u8(tier as u8).time(month_ms)
-    }
-
-    /// The key of the row with this version.
-    pub(crate) fn row(&self, version: u64) -> Vec<u8> {
-        self.prefix().u64(version).done()
-    }
-
-    /// The common prefix of all rows of the partition in this layout.
-    pub(crate) fn prefix(&self) -> KeyWriter {
-        let month_ms = TimePartition::Month.start(self.partition_ms.saturating_add(1));
-        let of_month = Self::of_month(&self.tenant, self.tier, month_ms);
-        of_month.u128(self.group.0).time(self.partition_ms).u64(self.layout.0)
-    }
-
-    /// The key of a summary is decoded as that of its block.
-    pub(crate) fn decode(row: &[u8]) -> Option<(Self, u64)> {
-        let (prefix, version) = row.split_last_chunk()?;
-        Some((Self::decode_prefix(prefix)?, u64::from_be_bytes(*version)))
-    }
-
-    pub(crate) fn decode_prefix(prefix: &[u8]) -> Option<Self> {
-        let (tenant, mut r) = KeyReader::tenant(prefix)?;
-        let tag = r.u8()?;
-        let tier = Tier::of_tag(tag).or(Resolution::is_tag(tag).then_some(Tier::Raw))?;
-        r.time()?;
-        let group = GroupId(r.u128()?);
-        let partition_ms = r.time()?;
-        Some(BlockKey { tenant, tier, group, partition_ms, layout: LayoutId(r.u64()?) })
-    }
-}
-
-/// The end of the key of a block, which its summaries share. It tells the rows of a group apart,
-/// and is faster to decode than the whole key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct KeySuffix {
-    pub(crate) partition_ms: i64,
-    pub(crate) layout: LayoutId,
-    version: u64,
-}
-
-impl KeySuffix {
-    pub(crate) fn of(row: &[u8]) -> Option<Self> {
-        let (prefix, version) = row.split_last_chunk()?;
-        let (partition_ms, layout) = Self::of_prefix(prefix)?;
-        Some(KeySuffix { partition_ms, layout, version: u64::from_be_bytes(*version) })
-    }
-
-    /// The partition and the layout in a key without a version, such as that of a partition's sum.
-    pub(crate) fn of_prefix(prefix: &[u8]) -> Option<(i64, LayoutId)> {
-        let mut r = KeyReader::new(prefix.last_chunk::<16>()?);
-        Some((r.time()?, LayoutId(r.u64()?)))
-    }
-}
-
-/// Versions 1 to 5 are retired.
-const BLOCK_V6: u8 = 6;
-
-/// Encodes windows. There must be some, and their ends must be multiples of `width_ms` apart.
-fn encode(windows: &Windows, layout: &Layout, width_ms: i64) -> Vec<u8> {
-    super::seal(BLOCK_V6, |w| write(windows.iter(), layout, width_ms, w))
-}
-
-/// Whether a [`BlockReader`] can read the block, which requires that it has no deleted windows.
-pub(crate) fn is_plain(value: &[u8]) -> bool {
-    value.first() == Some(&BLOCK_V6)
-}
-
-/// Number of windows in a block, read from its first bytes only.
-pub(crate) fn windows_of(value: &[u8]) -> u64 {
-    let mut r = Reader::new(value.get(1..).unwrap_or_default());
-    rows(&mut r, MAX_WINDOWS).map_or(0, |rows| rows as u64)
-}
-
-fn write<'a>(
-    windows: impl Iterator<Item = (WindowEnd, &'a Delta)>,
-    layout: &Layout,
-    width_ms: i64,
-    w: &mut Writer,
-) {
-    let (ends, deltas): (Vec<_>, Vec<_>) = windows.unzip();
-    w.varint(ends.len() as u64);
-    write_ends(&ends, width_ms, w);
+fn write(windows: &[Window], layout: &Layout, w: &mut Writer) {
+    let Some(first) = windows.first() else { return };
+    w.varint_u64(windows.len() as u64);
+    w.signed(first.end.0);
+    let mut column = Vec::with_capacity(windows.len());
+    write_times(windows, &mut column, w);
+    let deltas = Vec::from_iter(windows.iter().map(|window| &window.delta));
     let spans = |delta: &&Delta| delta.spans;
     let weight = |delta: &&Delta| delta.count.checked_div(delta.spans).unwrap_or(0);
     let remainder = |delta: &&Delta| delta.count.checked_rem(delta.spans).unwrap_or(delta.count);
     for value in [spans, weight, remainder] {
-        column::write(&Vec::from_iter(deltas.iter().map(value)), w);
+        column.clear();
+        column.extend(deltas.iter().map(value));
+        column::write_of_deltas(&column, w);
     }
     w.bytes(&encode_sums(&deltas, layout));
     deltas.chunks(CHUNK_WINDOWS).for_each(|deltas| w.bytes(&encode_chunk(deltas)));
 }
 
-fn rows(r: &mut Reader<'_>, most: u64) -> Result<usize, DecodeError> {
-    match r.varint()? {
-        rows if (1..=most).contains(&rows) => Ok(rows as usize),
-        _ => Err(DecodeError::Bad("block: rows")),
-    }
+/// Writes the unit of all distances, which mostly is the width of a window, and then the gaps and
+/// the lengths. `column` is memory that is reused.
+fn write_times(windows: &[Window], column: &mut Vec<u64>, w: &mut Writer) {
+    let gaps = windows.windows(2).map(|pair| pair[1].end.0.abs_diff(pair[0].end.0));
+    let lengths = windows.iter().map(|window| window.end.0.abs_diff(window.first.0));
+    let is_regular = gaps.clone().all(|gap| gap > 0);
+    let distances = gaps.clone().chain(lengths.clone());
+    let unit = if is_regular { distances.fold(0, common_divisor).max(1) } else { 1 };
+    w.varint_u64(if is_regular { unit } else { IRREGULAR });
+    column.extend(gaps.map(|gap| gap / unit - u64::from(is_regular)));
+    column::write_of_deltas(column, w);
+    column.clear();
+    column.extend(lengths.map(|length| if length == 0 { 0 } else { length / unit }));
+    column::write_of_deltas(column, w);
 }
 
-fn write_ends(ends: &[WindowEnd], width_ms: i64, w: &mut Writer) {
-    w.signed(ends[0].0);
-    let gap = |pair: &[WindowEnd]| ((pair[1].0 - pair[0].0) / width_ms - 1) as u64;
-    column::write(&ends.windows(2).map(gap).collect::<Vec<_>>(), w);
+/// The greatest common divisor. It is fast if `divisor` divides `number`.
+fn common_divisor(mut divisor: u64, mut number: u64) -> u64 {
+    while divisor != 0 && divisor != number && number != 0 {
+        (divisor, number) = (number % divisor, divisor);
+    }
+    divisor.max(number)
 }
 
 #[cfg(test)]

@@ -3,11 +3,14 @@
 use tributary_model::codec::{DecodeError, Reader};
 use tributary_model::{Delta, Layout, WindowEnd};
 
+use super::IRREGULAR;
 use super::buckets::{CHUNK_WINDOWS, ChunkReader};
 use super::sums::Sums;
-use super::{BLOCK_V6, rows};
 use crate::delete::TimeRange;
-use crate::family::{self, Damaged, MAX_WINDOWS, column};
+use crate::family::column;
+
+/// More rows than a slice can have. Each delete adds at most one deleted window for each hour.
+const MAX_ROWS: u64 = 1 << 20;
 
 /// The windows of a block that a reader needs, and which of their values.
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +34,7 @@ impl Wanted<'_> {
 pub(crate) struct BlockReader {
     ends: Vec<WindowEnd>,
     gaps: Vec<u64>,
+    lengths: Vec<u64>,
     spans: Vec<u64>,
     weights: Vec<u64>,
     remainders: Vec<u64>,
@@ -38,40 +42,33 @@ pub(crate) struct BlockReader {
 }
 
 impl BlockReader {
-    /// Passes the wanted windows of a block that [is plain](super::is_plain) to `take`, in
-    /// ascending order. Returns their number.
+    /// Passes the wanted windows in a part of a [block](super::EncodedBlock) to `take`, in
+    /// ascending order, each with the ends of its first and last window. Returns their number. The
+    /// wanted ranges must not divide the intervals of sums.
     #[inline]
-    pub(crate) fn each_window(
+    pub(crate) fn read(
         &mut self,
-        value: &[u8],
-        (layout, width_ms): (&Layout, i64),
+        bytes: &[u8],
+        layout: &Layout,
         wanted: Wanted<'_>,
-        mut take: impl FnMut(WindowEnd, &Delta),
-    ) -> Result<usize, Damaged> {
-        family::open(BLOCK_V6, value, |r| {
-            self.read(r, (layout, width_ms), MAX_WINDOWS, wanted, |_, end, delta| take(end, delta))
-        })
-    }
-
-    /// The same for a block without its envelope. `take` also gets the index of each window. If no
-    /// range overlaps the block, or its last chunks, all that `r` has left is skipped.
-    #[inline]
-    pub(super) fn read(
-        &mut self,
-        r: &mut Reader<'_>,
-        (layout, width_ms): (&Layout, i64),
-        max_rows: u64,
-        wanted: Wanted<'_>,
-        mut take: impl FnMut(usize, WindowEnd, &Delta),
+        mut take: impl FnMut(WindowEnd, WindowEnd, &Delta),
     ) -> Result<usize, DecodeError> {
-        let all_rows = rows(r, max_rows)?;
+        if bytes.is_empty() {
+            return Ok(0);
+        }
+        let r = &mut Reader::new(bytes);
+        let all_rows = match r.varint()? {
+            rows @ 1..=MAX_ROWS => rows as usize,
+            _ => return Err(DecodeError::Bad("block: rows")),
+        };
         let until_ms = wanted.ranges.last().map_or(i64::MIN, |range| range.to_ms);
-        self.read_ends(r, all_rows, width_ms, until_ms)?;
+        let unit_ms = self.read_ends(r, all_rows, until_ms)?;
         let rows = self.ends.len();
-        let BlockReader { ends, spans, weights, remainders, delta, .. } = self;
+        let BlockReader { ends, lengths, spans, weights, remainders, delta, .. } = self;
         let extent = TimeRange { from_ms: ends[0].0.saturating_sub(1), to_ms: ends[rows - 1].0 };
         let ranges = extent.overlapping(wanted.ranges);
-        let Some(last_range) = ranges.last() else { return r.raw(r.left()).map(|_| 0) };
+        let Some(last_range) = ranges.last() else { return Ok(0) };
+        column::read_first(r, all_rows, rows, lengths)?;
         for values in [&mut *spans, &mut *weights, &mut *remainders] {
             column::read_first(r, all_rows, rows, values)?;
             values.resize(rows, 0);
@@ -100,43 +97,44 @@ impl BlockReader {
                         delta.sum = sums.of(row, &delta.buckets);
                     }
                 }
-                take(row, *end, delta);
+                let length_ms = lengths.get(row).map_or(0, |length| length.wrapping_mul(unit_ms));
+                take(WindowEnd(end.0.wrapping_sub_unsigned(length_ms)), *end, delta);
             }
-        }
-        chunks.finish()?;
-        if rows < all_rows {
-            r.raw(r.left())?;
         }
         Ok(passed)
     }
 
     /// Decodes the ends of the first windows: whole chunks, and at least all up to `until_ms`.
+    /// Returns the unit of their distances.
     fn read_ends(
         &mut self,
         r: &mut Reader<'_>,
         all_rows: usize,
-        width_ms: i64,
         until_ms: i64,
-    ) -> Result<(), DecodeError> {
+    ) -> Result<u64, DecodeError> {
         let mut end = r.signed()?;
-        let widths = (i128::from(until_ms) - i128::from(end)) / i128::from(width_ms);
-        let rows = widths.clamp(0, all_rows as i128) as usize + 1;
+        let unit_ms = r.varint()?;
+        let least_gap = u64::from(unit_ms != IRREGULAR);
+        let units = until_ms.max(end).abs_diff(end).checked_div(unit_ms).unwrap_or(u64::MAX);
+        let unit_ms = unit_ms.max(1);
+        let rows = units.min(all_rows as u64) as usize + 1;
         let rows = rows.next_multiple_of(CHUNK_WINDOWS).min(all_rows);
         column::read_first(r, all_rows - 1, rows - 1, &mut self.gaps)?;
         self.gaps.resize(rows - 1, 0);
-        let windows: i128 = self.gaps.iter().map(|gap| i128::from(*gap) + 1).sum();
-        if i64::try_from(i128::from(end) + windows * i128::from(width_ms)).is_err() {
+        let units: u128 =
+            self.gaps.iter().map(|gap| u128::from(*gap) + u128::from(least_gap)).sum();
+        if units.saturating_mul(unit_ms.into()) > i64::MAX.abs_diff(end).into() {
             return Err(DecodeError::Bad("block: window"));
         }
         self.ends.clear();
         self.ends.push(WindowEnd(end));
         self.ends.extend(self.gaps.iter().map(|gap| {
-            end = end.wrapping_add((*gap as i64).wrapping_add(1).wrapping_mul(width_ms));
+            end = end.wrapping_add_unsigned(gap.wrapping_add(least_gap).wrapping_mul(unit_ms));
             WindowEnd(end)
         }));
         let needed = self.ends.partition_point(|end| end.0 <= until_ms).max(1);
         self.ends.truncate(needed.next_multiple_of(CHUNK_WINDOWS));
-        Ok(())
+        Ok(unit_ms)
     }
 }
 
@@ -194,10 +192,5 @@ impl<'a, 'v> Chunks<'a, 'v> {
             self.end_row = (self.end_row + CHUNK_WINDOWS).min(self.spans.len());
         }
         Ok(encoded)
-    }
-
-    /// Skips the remaining chunks.
-    fn finish(mut self) -> Result<(), DecodeError> {
-        self.skip_to(self.spans.len() - 1).map(drop)
     }
 }

@@ -20,10 +20,9 @@ pub(super) struct Sums<'a> {
 }
 
 pub(super) fn encode_sums(deltas: &[&Delta], layout: &Layout) -> Vec<u8> {
-    let divisor =
-        deltas.iter().fold(0, |divisor, delta| greatest_common_divisor(delta.sum, divisor)).max(1);
+    let divisor = deltas.iter().fold(0, |divisor, delta| common_divisor(divisor, delta.sum)).max(1);
     let difference = |delta: &&Delta| {
-        (delta.sum / divisor).wrapping_sub(estimate(&delta.buckets, layout, divisor)) as i128
+        divided(delta.sum, divisor).wrapping_sub(estimate(&delta.buckets, layout, divisor)) as i128
     };
     let differences = Vec::from_iter(deltas.iter().map(difference));
     let least = differences.iter().min().copied().unwrap_or_default();
@@ -32,7 +31,7 @@ pub(super) fn encode_sums(deltas: &[&Delta], layout: &Layout) -> Vec<u8> {
     w.varint(((least << 1) ^ (least >> 127)) as u128);
     for shift in [0, u64::BITS] {
         let half = |difference: &i128| (difference.wrapping_sub(least) as u128 >> shift) as u64;
-        column::write(&Vec::from_iter(differences.iter().map(half)), &mut w);
+        column::write_of_deltas(&Vec::from_iter(differences.iter().map(half)), &mut w);
     }
     w.into_bytes()
 }
@@ -73,10 +72,19 @@ fn estimate(buckets: &[(u16, u64)], layout: &Layout, divisor: u128) -> u128 {
         u128::from(middles_ns[usize::from(bucket)] / 1000) * u128::from(units)
     };
     let sum = buckets.iter().map(product).fold(0, u128::wrapping_add);
+    divided(sum, divisor)
+}
+
+#[inline]
+fn divided(sum: u128, divisor: u128) -> u128 {
     // The division by a constant is much faster.
     if divisor == SPAN_WEIGHT.into() { sum / u128::from(SPAN_WEIGHT) } else { sum / divisor }
 }
 
-fn greatest_common_divisor(a: u128, b: u128) -> u128 {
-    if b == 0 { a } else { greatest_common_divisor(b, a % b) }
+/// The greatest common divisor. It is fast for the usual one.
+fn common_divisor(divisor: u128, sum: u128) -> u128 {
+    if divisor == SPAN_WEIGHT.into() && sum.is_multiple_of(SPAN_WEIGHT.into()) {
+        return divisor;
+    }
+    if divisor == 0 { sum } else { common_divisor(sum % divisor, divisor) }
 }

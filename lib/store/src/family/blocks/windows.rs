@@ -1,77 +1,194 @@
-//! The deltas of one group and layout, by the ends of their windows.
-
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+//! A list of windows, or of their sums, whose memory is reused from one group to the next.
 
 use tributary_model::{Delta, WindowEnd};
 
-use crate::family::RetentionCutoffs;
+use crate::family::TimePartition;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Windows(BTreeMap<WindowEnd, Delta>);
+/// A window, or the sum of several.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Window {
+    /// The ends of the first and the last window with spans. If none has spans, both are the end of
+    /// the first window.
+    pub(crate) first: WindowEnd,
+    pub(crate) end: WindowEnd,
+    pub(crate) delta: Delta,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Windows {
+    /// The first `len` are the list. The others keep the memory of their buckets.
+    pool: Vec<Window>,
+    len: usize,
+    /// The units of each bucket while windows are added up. Otherwise all are zero.
+    units: Vec<u64>,
+}
 
 impl Windows {
-    pub(crate) fn len(&self) -> usize {
-        self.0.len()
+    pub(crate) fn as_slice(&self) -> &[Window] {
+        &self.pool[..self.len]
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    pub(crate) fn clear(&mut self) {
+        self.len = 0;
     }
 
-    /// In ascending order.
-    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = (WindowEnd, &Delta)> {
-        self.0.iter().map(|(end, delta)| (*end, delta))
+    #[inline]
+    pub(crate) fn push(&mut self, first: WindowEnd, end: WindowEnd, delta: &Delta) {
+        let window = self.next_window();
+        window.first = first;
+        window.end = end;
+        window.delta.count = delta.count;
+        window.delta.spans = delta.spans;
+        window.delta.sum = delta.sum;
+        window.delta.buckets.clone_from(&delta.buckets);
     }
 
-    pub(crate) fn ends(&self) -> impl DoubleEndedIterator<Item = WindowEnd> {
-        self.0.keys().copied()
-    }
-
-    /// Adds a delta to that of its window.
-    pub(crate) fn add(&mut self, end: WindowEnd, delta: Delta) {
-        match self.0.entry(end) {
-            Entry::Vacant(window) => _ = window.insert(delta),
-            Entry::Occupied(mut window) => window.get_mut().merge(&delta),
+    /// Moves the windows that `is_moved` selects to another list. It may change them first.
+    pub(crate) fn move_to(
+        &mut self,
+        other: &mut Windows,
+        mut is_moved: impl FnMut(&mut Window) -> bool,
+    ) {
+        let mut kept = 0;
+        for at in 0..self.len {
+            if is_moved(&mut self.pool[at]) {
+                std::mem::swap(&mut self.pool[at], other.next_window());
+            } else {
+                self.pool.swap(kept, at);
+                kept += 1;
+            }
         }
+        self.len = kept;
     }
 
-    /// Removes and returns the windows for whose end `is_taken` returns true.
-    pub(crate) fn take(&mut self, mut is_taken: impl FnMut(WindowEnd) -> bool) -> Windows {
-        Windows(self.0.extract_if(.., |end, _| is_taken(*end)).collect())
+    /// Gives each window the end that `new_end` returns for it. Then sorts the windows, and merges
+    /// those with the same end.
+    pub(crate) fn merge(&mut self, new_end: impl Fn(WindowEnd) -> WindowEnd) {
+        for window in &mut self.pool[..self.len] {
+            window.end = new_end(window.end);
+            window.first = window.end;
+        }
+        self.combine(|windows| windows.iter().take_while(|one| one.end == windows[0].end).count());
     }
 
-    /// Splits into the windows that end at `time_ms` or before, and the later ones.
-    pub(crate) fn split(mut self, time_ms: i64) -> (Windows, Windows) {
-        let later = time_ms.checked_add(1).map(|next_ms| self.0.split_off(&WindowEnd(next_ms)));
-        (self, Windows(later.unwrap_or_default()))
+    /// Adds up windows, or finer sums, by interval. An interval gets several sums if one would
+    /// overflow.
+    pub(crate) fn add_up(&mut self, interval: TimePartition) {
+        self.combine(|windows| {
+            let end_ms = interval.end(interval.start(windows[0].end.0));
+            let mut units = 0;
+            let fits = |window: &&Window| {
+                units += largest_number(&window.delta);
+                window.end.0 <= end_ms && units <= u128::from(u64::MAX)
+            };
+            windows.iter().take_while(fits).count().max(1)
+        });
     }
 
-    /// Moves each delta to the window that `new_end` returns for it.
-    pub(crate) fn moved(self, mut new_end: impl FnMut(WindowEnd) -> WindowEnd) -> Windows {
-        self.0.into_iter().map(|(end, delta)| (new_end(end), delta)).collect()
+    fn next_window(&mut self) -> &mut Window {
+        if self.len == self.pool.len() {
+            let end = WindowEnd(0);
+            self.pool.push(Window { first: end, end, delta: Delta::default() });
+        }
+        self.len += 1;
+        &mut self.pool[self.len - 1]
     }
 
-    /// Merges windows into the wider ones of the tier that they belong to.
-    pub(crate) fn retained(self, cutoffs: RetentionCutoffs) -> Windows {
-        let is_unchanged = self.ends().next().is_none_or(|first| first.0 > cutoffs.raw_ms);
-        if is_unchanged { self } else { self.moved(|end| cutoffs.window(end)) }
-    }
-
-    pub(crate) fn merge(&mut self, other: Windows) {
-        if self.is_empty() {
-            *self = other;
-        } else {
-            other.0.into_iter().for_each(|(end, delta)| self.add(end, delta));
+    /// Sorts the windows, and replaces consecutive ones by their sum. `parts` gets the remaining
+    /// windows, and returns how many of them make the next sum.
+    fn combine(&mut self, mut parts: impl FnMut(&[Window]) -> usize) {
+        let windows = &mut self.pool[..self.len];
+        // This sort is fast for input that consists of sorted runs.
+        windows.sort_by_key(|window| window.end);
+        self.len = 0;
+        let mut from = 0;
+        while from < windows.len() {
+            let until = from + parts(&windows[from..]);
+            if until > from + 1 {
+                add_to_first(&mut windows[from..until], &mut self.units);
+            }
+            if self.len < from {
+                windows.swap(self.len, from);
+            }
+            self.len += 1;
+            from = until;
         }
     }
 }
 
-/// Deltas of the same window are added up.
-impl FromIterator<(WindowEnd, Delta)> for Windows {
-    fn from_iter<I: IntoIterator<Item = (WindowEnd, Delta)>>(deltas: I) -> Self {
+/// The largest of a delta's numbers that have 64 bits.
+fn largest_number(delta: &Delta) -> u128 {
+    let buckets = delta.buckets.iter().map(|(_, units)| *units);
+    buckets.fold(delta.count.max(delta.spans), u64::max).into()
+}
+
+/// Adds all windows to the first one. Overflow wraps, as in [`Delta::merge`].
+fn add_to_first(windows: &mut [Window], units: &mut Vec<u64>) {
+    let with_spans = windows.iter().filter(|window| window.delta.count > 0);
+    let first = with_spans.clone().map(|window| window.first).min();
+    let ends = first.zip(with_spans.map(|window| window.end).next_back());
+    let mut total = Delta::default();
+    let mut lowest = usize::MAX;
+    let mut above_highest = 0;
+    for Window { delta, .. } in &*windows {
+        total.count = total.count.wrapping_add(delta.count);
+        total.spans = total.spans.wrapping_add(delta.spans);
+        total.sum = total.sum.wrapping_add(delta.sum);
+        let Some((first, last)) = delta.buckets.first().zip(delta.buckets.last()) else { continue };
+        lowest = lowest.min(first.0.into());
+        above_highest = above_highest.max(usize::from(last.0) + 1);
+        if units.len() < above_highest {
+            units.resize(above_highest, 0);
+        }
+        for (bucket, more) in &delta.buckets {
+            let sum = &mut units[usize::from(*bucket)];
+            *sum = sum.wrapping_add(*more);
+        }
+    }
+    let sum = &mut windows[0];
+    (sum.first, sum.end) = ends.unwrap_or((sum.first, sum.end));
+    total.buckets = std::mem::take(&mut sum.delta.buckets);
+    total.buckets.clear();
+    for (bucket, units) in units.iter_mut().enumerate().take(above_highest).skip(lowest) {
+        if *units > 0 {
+            total.buckets.push((bucket as u16, std::mem::take(units)));
+        }
+    }
+    sum.delta = total;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::family::HOUR;
+
+    /// The first second, the last second and the count of each sum by the hour.
+    fn by_hour(counts_by_second: impl IntoIterator<Item = (i64, u64)>) -> Vec<(i64, i64, u64)> {
         let mut windows = Windows::default();
-        deltas.into_iter().for_each(|(end, delta)| windows.add(end, delta));
-        windows
+        for (second, count) in counts_by_second {
+            let end = WindowEnd(second * 1000);
+            windows.push(end, end, &Delta { count, ..Delta::default() });
+        }
+        windows.add_up(HOUR);
+        let sums = windows.as_slice().iter();
+        sums.map(|sum| (sum.first.0 / 1000, sum.end.0 / 1000, sum.delta.count)).collect()
+    }
+
+    #[test]
+    fn each_interval_has_one_sum_with_its_first_and_last_window() {
+        let seconds = (325..=370).rev().map(|window| (10 * window, 1));
+        assert_eq!(by_hour(seconds), [(3250, 3600, 36), (3610, 3700, 10)]);
+    }
+
+    #[test]
+    fn windows_without_spans_are_neither_first_nor_last() {
+        let sums = by_hour([(10, 0), (400, 1), (410, 1), (420, 0), (3610, 0), (3620, 0)]);
+        assert_eq!(sums, [(400, 410, 2), (3610, 3610, 0)]);
+    }
+
+    #[test]
+    fn sums_do_not_overflow() {
+        let sums = by_hour([(10, u64::MAX - 1), (20, 1), (20, 1)]);
+        assert_eq!(sums, [(10, 20, u64::MAX), (20, 20, 1)]);
     }
 }

@@ -1,160 +1,105 @@
-//! Samples of stored series. If a timestamp has two values, the one of the earlier checkpoint
-//! counts.
+//! The entries of a run of samples. An entry is a list of **parts**, and mostly has one. If a
+//! timestamp has two values, that of the earlier part counts.
 //!
 //! ```text
-//! rows │ times │ special values │ form · other values
+//! part:  length │ form │ decoded size, if it has histograms or exemplars │ samples
 //! ```
 //!
-//! [`times`] are stored as their deviation from a regular interval. [`special`] has values like
-//! NaN. The other [`values`] are stored as whole numbers where possible (decision 0013). Times and
-//! values are encoded by [`integers`].
-//!
-//! A row that has histograms or exemplars has another version, and this form:
-//!
-//! ```text
-//! decoded size │ rows │ times │ composite values │ special values │ form · other values
-//! ```
+//! A few floats are [`plain`], and all other samples are in [`columns`]. An entry keeps several
+//! parts only if their histograms are too large to be in memory together.
 
+mod columns;
 mod composite;
 mod floats;
 mod integers;
+mod plain;
 mod rows;
 mod special;
 mod times;
 mod values;
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use tributary_model::codec::{DecodeError, Reader};
-use tributary_model::{Point, SampleValue, SeriesId, Tenant};
+use tributary_model::Point;
+use tributary_model::codec::{DecodeError, Reader, Writer};
 
-use super::{Damaged, KeyReader, KeyWriter, OF_SAMPLES, TimePartition};
+/// A part of an entry.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Part<'a>(&'a [u8]);
 
-pub(crate) type Points = BTreeMap<i64, SampleValue>;
+const PLAIN: u8 = 1;
+const COLUMNS: u8 = 2;
+const WITH_COMPOSITES: u8 = 3;
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct SampleKey {
-    pub(crate) tenant: Tenant,
-    pub(crate) series: SeriesId,
-    /// The start of the partition.
-    pub(crate) partition_ms: i64,
+/// The number of floats from which columns are worth their time. The runs of checkpoints mostly
+/// have fewer, and are merged soon.
+const MIN_COLUMN_POINTS: usize = 64;
+
+/// Appends a part to an entry, unless there are no points. Their times must ascend.
+pub(crate) fn encode(points: &[Point], entry: &mut Writer) {
+    if points.is_empty() {
+        return;
+    }
+    let composite_bytes: usize = points.iter().map(|(_, value)| value.heap_bytes()).sum();
+    let mut w = Writer::onto(Vec::with_capacity(16 + 4 * points.len()));
+    if composite_bytes > 0 {
+        w.u8(WITH_COMPOSITES);
+        w.varint_u64(composite_bytes as u64);
+        columns::write(points, true, &mut w);
+    } else if points.len() >= MIN_COLUMN_POINTS {
+        w.u8(COLUMNS);
+        columns::write(points, false, &mut w);
+    } else {
+        w.u8(PLAIN);
+        plain::write(points, &mut w);
+    }
+    entry.bytes(&w.into_bytes());
 }
 
-impl SampleKey {
-    /// The common prefix of all rows of a month, so that a month can be deleted as one key range.
-    /// `month_ms` is its start.
-    pub(crate) fn of_month(tenant: &Tenant, month_ms: i64) -> KeyWriter {
-        KeyWriter::tenant(tenant).time(month_ms)
-    }
-
-    pub(crate) fn row(&self, version: u64) -> Vec<u8> {
-        self.prefix().u64(version).done()
-    }
-
-    pub(crate) fn prefix(&self) -> KeyWriter {
-        let month_ms = TimePartition::Month.start(self.partition_ms.saturating_add(1));
-        Self::of_month(&self.tenant, month_ms).u128(self.series.0).time(self.partition_ms)
-    }
-
-    pub(crate) fn decode(row: &[u8]) -> Option<Self> {
-        let (tenant, mut r) = KeyReader::tenant(row)?;
-        r.time()?;
-        let series = SeriesId(r.u128()?);
-        Some(SampleKey { tenant, series, partition_ms: r.time()? })
-    }
-}
-
-/// Versions 1 and 2 are retired.
-const SAMPLES_V3: u8 = 3;
-
-/// The number 4 is retired.
-const WITH_COMPOSITES_V2: u8 = 5;
-
-pub(crate) fn encode(points: &Points) -> Vec<u8> {
-    let times: Vec<i64> = points.keys().copied().collect();
-    let composite_bytes: usize = points.values().map(SampleValue::heap_bytes).sum();
-    super::seal(if composite_bytes > 0 { WITH_COMPOSITES_V2 } else { SAMPLES_V3 }, |w| {
-        if composite_bytes > 0 {
-            w.varint_u64(composite_bytes as u64);
+pub(crate) fn parts(entry: &[u8]) -> impl Iterator<Item = Result<Part<'_>, DecodeError>> {
+    let mut r = Reader::new(entry);
+    std::iter::from_fn(move || {
+        let part = (!r.is_empty()).then(|| r.bytes().map(Part))?;
+        if part.is_err() {
+            r = Reader::new(&[]);
         }
-        w.varint_u64(points.len() as u64);
-        if points.is_empty() {
-            return;
-        }
-        times::write(&times, w);
-        if composite_bytes > 0 {
-            composite::write(points.values(), w);
-        }
-        let floats = points.values().filter(|value| matches!(value, SampleValue::Float(_)));
-        floats::write(floats.map(SampleValue::float), w);
+        Some(part)
     })
 }
 
-pub(crate) fn decode(value: &[u8]) -> Result<Points, Damaged> {
-    let mut points = Vec::new();
-    decode_into(value, &(i64::MIN..=i64::MAX), &mut points, |_| Ok(()))?;
-    Ok(points.into_iter().collect())
-}
-
-/// Appends the points of a row that have a `wanted` time, in the order of their times. A small row
-/// can have many large histograms, so `charge` gets the size in bytes of each histogram and
-/// exemplar as it is built, and can end the read.
-pub(crate) fn decode_into(
-    value: &[u8],
-    wanted: &RangeInclusive<i64>,
-    points: &mut Vec<Point>,
-    charge: impl FnMut(usize) -> Result<(), DecodeError>,
-) -> Result<(), Damaged> {
-    let has_composites = value.first() == Some(&WITH_COMPOSITES_V2);
-    super::open(if has_composites { WITH_COMPOSITES_V2 } else { SAMPLES_V3 }, value, |r| {
-        if has_composites {
-            r.varint()?;
+impl Part<'_> {
+    /// Appends the points that have a `wanted` time, in the order of their times. A small part can
+    /// have many large histograms, so `charge` gets the size in bytes of each histogram and
+    /// exemplar as it is built, and can end the read.
+    pub(crate) fn decode_into(
+        self,
+        wanted: &RangeInclusive<i64>,
+        points: &mut Vec<Point>,
+        charge: impl FnMut(usize) -> Result<(), DecodeError>,
+    ) -> Result<(), DecodeError> {
+        let mut r = Reader::new(self.0);
+        match r.u8()? {
+            PLAIN => plain::read(&mut r, wanted, points)?,
+            COLUMNS => columns::read(&mut r, false, wanted, points, charge)?,
+            WITH_COMPOSITES => {
+                r.varint()?;
+                columns::read(&mut r, true, wanted, points, charge)?;
+            }
+            _ => return Err(DecodeError::Bad("samples: form")),
         }
-        let rows = r.varint()?;
-        if rows == 0 {
-            return Ok(());
-        }
-        // A partition has at most one sample for each millisecond.
-        if rows > OF_SAMPLES.end(0) as u64 {
-            return Err(DecodeError::Bad("samples: rows"));
-        }
-        let rows = rows as usize;
-        let times = times::read(r, rows)?;
-        let is_wanted = |(time_ms, _): &Point| wanted.contains(time_ms);
-        if !has_composites {
-            let values = floats::read(r, rows)?.into_iter().map(SampleValue::from);
-            points.extend(times.into_iter().zip(values).filter(is_wanted));
-            return Ok(());
-        }
-        let composites = composite::read(r, rows, |row| wanted.contains(&times[row]), charge)?;
-        let floats = composites.iter().filter(|value| value.is_none()).count();
-        let mut floats = floats::read(r, floats)?.into_iter().map(SampleValue::from);
-        let values = composites.into_iter().filter_map(|value| value.or_else(|| floats.next()));
-        points.extend(times.into_iter().zip(values).filter(is_wanted));
-        Ok(())
-    })
-}
+        r.finish()
+    }
 
-/// The memory that the histograms and exemplars of a row take when it is decoded, in bytes.
-pub(crate) fn composite_bytes(value: &[u8]) -> u64 {
-    value
-        .strip_prefix(&[WITH_COMPOSITES_V2])
-        .and_then(|rest| Reader::new(rest).varint().ok())
-        .unwrap_or(0)
-}
+    /// The memory that its histograms and exemplars take when they are decoded, in bytes.
+    pub(crate) fn composite_bytes(self) -> u64 {
+        let rest = self.0.strip_prefix(&[WITH_COMPOSITES]);
+        rest.and_then(|rest| Reader::new(rest).varint().ok()).unwrap_or(0)
+    }
 
-/// Whether a row has so many histograms that other tasks should run after it was decoded.
-pub(crate) fn is_slow_to_decode(value: &[u8]) -> bool {
-    composite_bytes(value) > 64 << 10
-}
-
-/// Adds the points of a later checkpoint. Returns how many were dropped because their timestamp had
-/// another value.
-pub(crate) fn add_later(into: &mut Points, later: Points) -> u64 {
-    let mut differs =
-        |(time_ms, value): Point| *into.entry(time_ms).or_insert_with(|| value.clone()) != value;
-    later.into_iter().map(|point| u64::from(differs(point))).sum()
+    /// Whether it has so many histograms that other tasks should run after it was decoded.
+    pub(crate) fn is_slow_to_decode(self) -> bool {
+        self.composite_bytes() > 64 << 10
+    }
 }
 
 #[cfg(test)]

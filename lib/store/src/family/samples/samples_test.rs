@@ -1,10 +1,37 @@
+use std::collections::BTreeMap;
+
 use proptest::collection::btree_map;
 use proptest::prelude::*;
+use tributary_model::SampleValue;
 use tributary_model::codec::hex;
 
 use super::*;
 
 const STALE: f64 = f64::from_bits(SampleValue::STALE_BITS);
+
+type Points = BTreeMap<i64, SampleValue>;
+
+/// Encodes points as a part in columns, however few they are.
+fn encode(points: &Points) -> Vec<u8> {
+    let points = Vec::from_iter(points.clone());
+    let mut w = Writer::new();
+    if points.is_empty() {
+        return vec![PLAIN, 0];
+    }
+    if points.iter().any(|(_, value)| value.heap_bytes() > 0) {
+        super::encode(&points, &mut w);
+        return Reader::new(&w.into_bytes()).bytes().unwrap().to_vec();
+    }
+    w.u8(COLUMNS);
+    columns::write(&points, false, &mut w);
+    w.into_bytes()
+}
+
+fn decode(part: &[u8]) -> Result<Points, DecodeError> {
+    let mut points = Vec::new();
+    Part(part).decode_into(&(i64::MIN..=i64::MAX), &mut points, |_| Ok(()))?;
+    Ok(points.into_iter().collect())
+}
 
 fn every(interval_ms: i64, values: impl IntoIterator<Item = f64>) -> Points {
     let times = (1..).map(|at| 1_765_000_000_000 + at * interval_ms);
@@ -72,27 +99,20 @@ fn a_typical_series_takes_few_bytes_a_sample() {
 }
 
 #[test]
-fn every_flipped_bit_is_found() {
-    let value = encode(&every(10_000, [1.0, 2.5, STALE, 1.0 / 3.0]));
-    for at in 0..value.len() * 8 {
-        let mut flipped = value.clone();
-        flipped[at / 8] ^= 1 << (at % 8);
-        assert!(decode(&flipped).is_err(), "bit {at}");
+fn an_entry_has_few_floats_plainly_and_many_in_columns() {
+    let few = every(10_000, [1.0, 1.0, 2.5, STALE]);
+    let many = every(10_000, [1.0; MIN_COLUMN_POINTS]);
+    let mut w = Writer::new();
+    for points in [&few, &Points::new(), &many] {
+        super::encode(&Vec::from_iter(points.clone()), &mut w);
     }
+    let entry = w.into_bytes();
+    assert_eq!(hex(&entry), PINNED_ENTRY);
+    let decoded = parts(&entry).map(|part| decode(part?.0));
+    assert_eq!(Vec::from_iter(decoded), [Ok(few), Ok(many)]);
 }
 
-#[test]
-fn the_earlier_value_stays_and_conflicts_are_counted() {
-    let points = |values: &[(i64, f64)]| -> Points {
-        values.iter().map(|(time_ms, value)| (*time_ms, SampleValue::from(*value))).collect()
-    };
-    let mut sum = points(&[(1, 1.0), (2, f64::NAN), (3, 0.0)]);
-    let later = points(&[(1, 2.0), (2, f64::NAN), (3, -0.0), (4, 3.0)]);
-    assert_eq!(add_later(&mut sum, later.clone()), 2);
-    assert_eq!(sum, points(&[(1, 1.0), (2, f64::NAN), (3, 0.0), (4, 3.0)]));
-    add_later(&mut sum, later);
-    assert_eq!(sum.len(), 4);
-}
+const PINNED_ENTRY: &str = "1f010490b2cb91af3334ff07904e40904e32fd3f904e0181808080808080fd1f110240a0e496a3de66904e00000000010200";
 
 fn value() -> impl Strategy<Value = f64> {
     let any_bits = any::<u64>().prop_map(f64::from_bits);
@@ -146,24 +166,33 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_rejected_or_decoded(rows in 0..99u8, bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
-        let value = crate::family::seal(SAMPLES_V3, |w| {
-            w.u8(rows);
-            w.raw(&bytes);
-        });
-        if let Ok(points) = decode(&value) {
-            prop_assert_eq!(points.len(), usize::from(rows));
+    fn plain_floats_round_trip(values in btree_map(any::<i64>(), value(), 1..20)) {
+        let points = Points::from_iter(values.into_iter().map(|(time_ms, value)| (time_ms, value.into())));
+        let mut w = Writer::new();
+        super::encode(&Vec::from_iter(points.clone()), &mut w);
+        let entry = w.into_bytes();
+        prop_assert_eq!(Vec::from_iter(parts(&entry).map(|part| decode(part?.0))), [Ok(points)]);
+    }
+
+    #[test]
+    fn any_bytes_are_rejected_or_decoded(
+        form in 1..3u8,
+        rows in 0..99u8,
+        bytes in proptest::collection::vec(any::<u8>(), 0..80),
+    ) {
+        if let Ok(points) = decode(&[&[form, rows], &bytes[..]].concat()) {
+            prop_assert!(points.len() <= usize::from(rows));
         }
     }
 }
 
 const PINNED: [&str; 6] = [
-    "03003c41f46a",
-    "0301a0e496a3de660000000100018280808080808004000000a14edabf",
-    "0303a0e496a3de66904e000000000102001828bb9c",
-    "0304a0e496a3de66904e00000101020002029213190200023400e20548c5",
-    "0303a0e496a3de66904e0000000102020202000224020001020001028015c244",
-    "0303a0e496a3de66904e0000000a03aad5aad5aad5aad57fcfe7f3f9bc9ecf97ff01a592c9a492c9a4c27f020001019615524f",
+    "0100",
+    "0201a0e496a3de660000000100018280808080808004000000",
+    "0203a0e496a3de66904e00000000010200",
+    "0204a0e496a3de66904e00000101020002029213190200023400",
+    "0203a0e496a3de66904e000000010202020200022402000102000102",
+    "0203a0e496a3de66904e0000000a03aad5aad5aad5aad57fcfe7f3f9bc9ecf97ff01a592c9a492c9a4c27f02000101",
 ];
 
 #[test]
@@ -192,7 +221,7 @@ fn a_row_keeps_floats_histograms_and_exemplars_and_a_bucket_takes_few_bits() {
     let value = encode(&points);
     assert!(value.len() * 8 < 1920 * 40 * 4, "{} bytes", value.len());
     assert_eq!(
-        composite_bytes(&value),
+        Part(&value).composite_bytes(),
         points.values().map(|value| value.heap_bytes() as u64).sum::<u64>()
     );
     assert_eq!(decode(&value), Ok(points));
@@ -210,7 +239,7 @@ fn wide_histograms_are_charged_one_by_one_as_their_runs_are_read() {
     let read = |wanted, limit_bytes| {
         let mut found = Vec::new();
         let mut bytes = 0;
-        let outcome = decode_into(&value, &wanted, &mut found, |more| {
+        let outcome = Part(&value).decode_into(&wanted, &mut found, |more| {
             bytes += more;
             if bytes > limit_bytes { Err(DecodeError::Bad("too much")) } else { Ok(()) }
         });

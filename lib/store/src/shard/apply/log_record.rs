@@ -12,7 +12,6 @@ use crate::expire_series::ExpireSeries;
 use crate::family::RetentionCutoffs;
 
 const SUSPEND_PRODUCERS: u8 = 7;
-const EXPIRE_SERIES: u8 = 8;
 const EXPIRE_PRODUCERS: u8 = 9;
 const RULE_SAMPLES: u8 = 11;
 /// Numbers 5 and 12 are retired. They were used for deletes without services.
@@ -20,6 +19,8 @@ const DELETE: u8 = 14;
 const RULE_DELETE: u8 = 15;
 /// Number 4 is retired. It was used for cutoffs without that of samples.
 const SET_RETENTION: u8 = 16;
+/// Number 8 is retired. It was used while stored series expired by this command too.
+const EXPIRE_SERIES: u8 = 17;
 
 pub(crate) fn encode(command: &TimestampedCommand) -> Bytes {
     let mut w = Writer::new();
@@ -160,7 +161,6 @@ mod tests {
             ExpireSeries {
                 tenant: Tenant::new("shop").expect("valid"),
                 groups: vec![GroupId(1)],
-                series: vec![SeriesId(2)],
                 until_ms: 3,
                 after: Some(0),
             }
@@ -213,7 +213,7 @@ mod tests {
         "01100473686f700601000204",
         "010e070000000000000000000000000000000473686f70ffffffffffffffffff010601010000000000000000000000000000000102000000000000000000000000000000010463617274",
         "010703030303030303030303030303030303",
-        "01080473686f70060101010000000000000000000000000000000102000000000000000000000000000000",
+        "01110473686f7006010101000000000000000000000000000000",
         "010901",
         "010d producer 0507",
     ];

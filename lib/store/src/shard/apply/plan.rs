@@ -11,10 +11,10 @@ use tributary_proto::{
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::command::{RuleWrite, SetRetention, ShardCommand, TimestampedCommand};
+use crate::definition::SeriesRef;
 use crate::delete::{DeleteCommand, DeleteId, TimeRange};
 use crate::expire_series::ExpireSeries;
 use crate::family::commit::{ExpiredProducers, ProducerState};
-use crate::family::dictionary::SeriesRef;
 use crate::family::tombstone::Tombstone;
 use crate::family::{CutoffsByTenant, RetentionCutoffs, TimePartition};
 use crate::shard::model::active_series::ActiveSeriesCache;
@@ -214,7 +214,7 @@ impl StateChange {
         context: ApplyContext<'_>,
         expired: &ExpireSeries,
     ) -> Result<Ack, ProposeError> {
-        let ExpireSeries { tenant, groups, series, until_ms, after } = expired;
+        let ExpireSeries { tenant, groups, until_ms, after } = expired;
         // Other entries came between. They may have data of these series.
         if after.is_some_and(|after| after + 1 != context.applied) {
             return Ok(Ack::Duplicate);
@@ -222,14 +222,13 @@ impl StateChange {
         let cutoffs = self.cutoffs_of(context, tenant);
         // Counter sums are stored by month, so only whole months expire.
         let to_ms = cutoffs.month_ms().min(TimePartition::Month.start(until_ms.saturating_add(1)));
-        if expired.series_refs() == 0 {
+        if groups.is_empty() {
             self.expired_counts.push((tenant.clone(), to_ms));
             return Ok(Ack::Applied);
         }
         let mut groups = groups.clone();
-        let mut series = series.clone();
         groups.sort_unstable();
-        series.sort_unstable();
+        let series = Vec::new();
         // Tombstones of expired series are never looked up by id.
         let id = DeleteId(0);
         let range = TimeRange { from_ms: i64::MIN, to_ms };

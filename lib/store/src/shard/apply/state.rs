@@ -11,6 +11,7 @@ use tributary_model::codec::DecodeError;
 use tributary_proto::ProducerId;
 
 use crate::delete::DeleteCommand;
+use crate::family::DAY_MS;
 use crate::family::commit::CheckpointRow;
 use crate::log_position::Leader;
 use crate::shard::apply::log_entry::{Answer, EntryContent, LogEntry, decode_commands};
@@ -203,14 +204,17 @@ impl ShardState {
         self.view.head.bytes_behind(self.frozen_until)
     }
 
-    /// Whether rows have expired since the last checkpoint. The writer gets the new cutoffs with
-    /// the next one, and can delete the rows then.
-    pub(crate) fn has_expired_rows(&self) -> bool {
-        let View { catalogue, cutoffs, .. } = &self.view;
-        !self.changed.cutoffs.is_empty()
-            && (catalogue.months_gone(cutoffs).next().is_some()
-                || catalogue.months_of_samples_gone(cutoffs).next().is_some()
-                || catalogue.days_of_exemplars_gone(cutoffs).next().is_some())
+    /// Whether the cutoffs have moved so far that runs expire which a checkpoint should not keep
+    /// waiting. The writer gets the new cutoffs with the next one. The usual step of one day waits
+    /// for it, so that shards and replicas do not all compact at midnight.
+    pub(crate) fn has_expired_runs(&self) -> bool {
+        self.changed.cutoffs.iter().any(|tenant| {
+            let cutoffs = self.view.cutoffs(tenant);
+            let mut oldest = self.view.catalogue.of_tenant(tenant).map(|runs| &runs[0]);
+            oldest.any(|run| {
+                run.period().to_ms.saturating_add(DAY_MS) <= run.content.cutoff_ms(cutoffs)
+            })
+        })
     }
 
     /// Starts a checkpoint: returns all that it has to write.
@@ -260,7 +264,7 @@ impl ShardState {
         self.set_snapshot(snapshot, catalogue);
     }
 
-    /// Drops the entries from the head that a checkpoint has written as rows.
+    /// Drops the entries from the head that a checkpoint has written as runs.
     pub(crate) fn drop_written(&mut self, row: CheckpointRow) {
         self.written_until = row.applied;
         self.view.head.drop_until(row.applied);

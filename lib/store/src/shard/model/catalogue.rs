@@ -1,223 +1,137 @@
-//! A catalogue of where a shard has rows. Queries read nothing else, and the writer finds in it
-//! what to compact.
+//! The catalogue: the descriptions of all runs of a shard. Queries find in it what to read, and the
+//! writer what to compact.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
-use tributary_journal::disk::{self, ColumnFamilyId, Snapshot};
-use tributary_model::{Field, Tenant};
+use tributary_model::Tenant;
 
-use crate::family::blocks::BlockKey;
-use crate::family::commit::checkpoint_of;
-use crate::family::exemplars::ExemplarKey;
-use crate::family::index::{PartKey, SeriesKind};
-use crate::family::recent::{Kind, RecentRows};
-use crate::family::samples::SampleKey;
-use crate::family::{
-    self, CutoffsByTenant, DAY, Day, KeyReader, Tier, TimePartition, after_key, after_prefix,
-};
-use crate::index::Directory;
+use crate::delete::TimeRange;
+use crate::family::{DAY_MS, Day};
+use crate::run::{Content, Run, SeriesKind, Slice, Stream};
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Catalogue {
-    pub(crate) recent_rows: BTreeMap<RecentRows, RecentRunCount>,
-    /// Months with blocks, by their start.
-    pub(crate) months: BTreeSet<(Tenant, Tier, i64)>,
-    pub(crate) months_of_samples: BTreeSet<(Tenant, i64)>,
-    pub(crate) days_of_exemplars: BTreeSet<(Tenant, i64)>,
-    /// The parts of the label index.
-    pub(crate) parts: BTreeMap<PartKey, PartSummary>,
-    /// The last checkpoint that removed expired series from the dictionary, or 0 if none has since
-    /// the shard was loaded.
-    pub(crate) last_expiry: u64,
-}
-
-/// What is known of an index part without reading it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PartSummary {
-    /// Number of groups or series in it.
-    pub(crate) series_refs: u32,
-    /// Whether it may have groups of OTLP delta metrics. Every selector searches for them, and most
-    /// tenants have none.
-    pub(crate) has_otlp_counters: bool,
-}
-
-impl PartSummary {
-    /// `directory` is the part's first row. If it is damaged, the query that searches the part
-    /// reports that.
-    pub(crate) fn of(directory: &[u8]) -> Self {
-        let Ok(directory) = Directory::decode(directory) else {
-            return PartSummary { series_refs: 0, has_otlp_counters: true };
-        };
-        let is_label = |name: &str| matches!(Field::of_name(name), Some(Field::Label(_)));
-        let has_otlp_counters = directory.fields().iter().any(|field| is_label(&field.name));
-        PartSummary { series_refs: directory.series_refs(), has_otlp_counters }
-    }
-}
-
-/// How many rows lie in one set of recent rows.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RecentRunCount {
-    /// Number of checkpoints that added rows since the rows were last merged.
-    pub(crate) commits: u32,
-    /// The last of these checkpoints.
-    pub(crate) last: u64,
-    /// No window in these rows ends later. It is `i64::MAX` for rows from before the last start.
-    pub(crate) last_end_ms: i64,
-}
+/// A copy shares the lists that it does not change. Each list is sorted by period, and within a
+/// period by age.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Catalogue(BTreeMap<Tenant, BTreeMap<Content, Arc<Vec<Run>>>>);
 
 impl Catalogue {
-    /// Reads the catalogue from a snapshot, with one lookup for each partition instead of a scan of
-    /// all rows.
-    pub(crate) async fn of(snapshot: &dyn Snapshot) -> disk::Result<Self> {
-        let mut catalogue = Catalogue::default();
-        visit_prefixes(snapshot, family::RECENT, |key, _| {
-            let (recent, _, last) = RecentRows::decode(key)?;
-            let prefix = recent.prefix().done();
-            // The number of checkpoints is unknown, so assume that the rows need merging.
-            let run_count = RecentRunCount {
-                commits: u32::MAX,
-                last: checkpoint_of(last),
-                last_end_ms: i64::MAX,
-            };
-            catalogue.recent_rows.insert(recent, run_count);
-            Some(prefix)
-        })
-        .await?;
-        for family in [family::BLOCKS, family::ROLLUPS] {
-            visit_prefixes(snapshot, family, |key, _| {
-                let (tenant, mut r) = KeyReader::tenant(key)?;
-                let tier = Tier::of_tag(r.u8()?)?;
-                let month_ms = r.time()?;
-                let prefix = BlockKey::of_month(&tenant, tier, month_ms).done();
-                catalogue.months.insert((tenant, tier, month_ms));
-                Some(prefix)
-            })
-            .await?;
+    pub(crate) fn insert(&mut self, tenant: &Tenant, run: Run) {
+        let of_tenant = self.0.entry(tenant.clone()).or_default();
+        let runs = Arc::make_mut(of_tenant.entry(run.content).or_default());
+        let order = |run: &Run| (run.start_ms, run.last_checkpoint, run.number);
+        runs.insert(runs.partition_point(|other| order(other) < order(&run)), run);
+    }
+
+    pub(crate) fn remove(&mut self, tenant: &Tenant, run: &Run) {
+        let Some(of_tenant) = self.0.get_mut(tenant) else { return };
+        if let Some(runs) = of_tenant.get_mut(&run.content) {
+            Arc::make_mut(runs).retain(|other| other.number != run.number);
         }
-        visit_prefixes(snapshot, family::SAMPLES, |key, _| {
-            let (tenant, mut r) = KeyReader::tenant(key)?;
-            let month_ms = r.time()?;
-            let prefix = SampleKey::of_month(&tenant, month_ms).done();
-            catalogue.months_of_samples.insert((tenant, month_ms));
-            Some(prefix)
-        })
-        .await?;
-        visit_prefixes(snapshot, family::EXEMPLARS, |key, _| {
-            let (tenant, mut r) = KeyReader::tenant(key)?;
-            let day_ms = r.time()?;
-            let prefix = ExemplarKey::of_day(&tenant, day_ms).done();
-            catalogue.days_of_exemplars.insert((tenant, day_ms));
-            Some(prefix)
-        })
-        .await?;
-        visit_prefixes(snapshot, family::INDEX, |key, value| {
-            let part = PartKey::decode(key)?;
-            let prefix = part.prefix().done();
-            catalogue.parts.insert(part, PartSummary::of(value));
-            Some(prefix)
-        })
-        .await?;
-        Ok(catalogue)
+        of_tenant.retain(|_, runs| !runs.is_empty());
+        self.0.retain(|_, of_tenant| !of_tenant.is_empty());
     }
 
-    /// Months whose rows have expired in a tier, but still exist.
-    pub(crate) fn months_gone<'a>(
+    pub(crate) fn tenants(&self) -> impl Iterator<Item = &Tenant> {
+        self.0.keys()
+    }
+
+    /// The runs of each tenant and content. No list is empty.
+    pub(crate) fn all(&self) -> impl Iterator<Item = (&Tenant, &[Run])> {
+        self.0.keys().flat_map(|tenant| self.of_tenant(tenant).map(move |runs| (tenant, runs)))
+    }
+
+    /// A tenant's runs of each content. No list is empty.
+    pub(crate) fn of_tenant<'a>(
         &'a self,
-        cutoffs: &'a CutoffsByTenant,
-    ) -> impl Iterator<Item = &'a (Tenant, Tier, i64)> {
-        self.months.iter().filter(|(tenant, tier, month_ms)| {
-            let cutoffs = cutoffs.get(tenant);
-            cutoffs.is_some_and(|cutoffs| {
-                TimePartition::Month.end(*month_ms) <= cutoffs.gone_ms(*tier)
-            })
-        })
+        tenant: &Tenant,
+    ) -> impl Iterator<Item = &'a [Run]> + use<'a> {
+        self.0.get(tenant).into_iter().flat_map(BTreeMap::values).map(|runs| runs.as_slice())
     }
 
-    pub(crate) fn months_of_samples_gone<'a>(
-        &'a self,
-        cutoffs: &'a CutoffsByTenant,
-    ) -> impl Iterator<Item = &'a (Tenant, i64)> {
-        self.months_of_samples.iter().filter(|(tenant, month_ms)| {
-            let cutoffs = cutoffs.get(tenant);
-            cutoffs.is_some_and(|cutoffs| TimePartition::Month.end(*month_ms) <= cutoffs.samples_ms)
-        })
+    pub(crate) fn runs(&self, tenant: &Tenant, content: Content) -> &[Run] {
+        let runs = self.0.get(tenant).and_then(|of_tenant| of_tenant.get(&content));
+        runs.map_or(&[], |runs| runs.as_slice())
     }
 
-    pub(crate) fn days_of_exemplars_gone<'a>(
-        &'a self,
-        cutoffs: &'a CutoffsByTenant,
-    ) -> impl Iterator<Item = &'a (Tenant, i64)> {
-        self.days_of_exemplars.iter().filter(|(tenant, day_ms)| {
-            cutoffs.get(tenant).is_some_and(|cutoffs| DAY.end(*day_ms) <= cutoffs.exemplars_ms)
-        })
+    /// The slices that may have values in a range, in the order of their runs.
+    pub(crate) fn slices(
+        &self,
+        tenant: &Tenant,
+        content: Content,
+        range: TimeRange,
+    ) -> Vec<Slice<'_>> {
+        let runs = overlapping(self.runs(tenant, content), range).iter();
+        runs.flat_map(|run| Slice::within(run, Stream::Values, run.extent().intersection(range)))
+            .collect()
     }
 
-    /// The parts of the label index for a range of days.
+    /// The parts of the index for a range of days.
     pub(crate) fn parts_of(
         &self,
         tenant: &Tenant,
-        of: SeriesKind,
-        days: RangeInclusive<Day>,
-    ) -> impl Iterator<Item = PartKey> {
-        let part = |day: &Day, commit| PartKey { tenant: tenant.clone(), of, day: *day, commit };
-        let parts = self.parts.range(part(days.start(), 0)..=part(days.end(), u64::MAX));
-        parts.map(|(part, _)| part.clone())
+        kind: SeriesKind,
+        days: &RangeInclusive<Day>,
+    ) -> &[Run] {
+        overlapping(self.runs(tenant, Content::Index(kind)), range_of(days))
     }
 
-    /// The last checkpoint that wrote a part of the tenant's label index.
-    pub(crate) fn last_part_of(&self, tenant: &Tenant) -> u64 {
-        let of_tenant = self.parts.keys().filter(|part| part.tenant == *tenant);
-        of_tenant.map(|part| part.commit).max().unwrap_or_default()
-    }
-
-    /// A catalogue of only those parts of a tenant's label index that were written after checkpoint
-    /// `commit`.
-    pub(crate) fn index_behind(&self, tenant: &Tenant, commit: u64) -> Self {
-        let is_later = |part: &PartKey| part.tenant == *tenant && part.commit > commit;
-        let parts = self.parts.iter().filter(|(part, _)| is_later(part));
-        Catalogue {
-            parts: parts.map(|(part, summary)| (part.clone(), *summary)).collect(),
-            last_expiry: self.last_expiry,
-            ..Catalogue::default()
-        }
-    }
-
-    /// A time after which the tenant's raw blocks have no retained windows. A partition moves to
-    /// blocks only once a later one has recent rows, so this is the start of the last of those.
-    pub(crate) fn blocks_until_ms(&self, tenant: &Tenant) -> i64 {
-        let of_tenant = self.recent_rows_before(tenant, i64::MAX);
-        let of_deltas = of_tenant.filter(|recent| matches!(recent.kind, Kind::Deltas(_)));
-        of_deltas.map(|recent| recent.partition_ms).max().unwrap_or(i64::MAX)
-    }
-
-    /// A tenant's recent rows of partitions that begin before `before_ms`.
-    pub(crate) fn recent_rows_before(
+    /// The same with as few parts as possible: for a whole month of aggregates, the month's index
+    /// takes the place of those that it was made of.
+    pub(crate) fn fewest_parts_of(
         &self,
         tenant: &Tenant,
-        before_ms: i64,
-    ) -> impl Iterator<Item = &RecentRows> {
-        let of_tenant = self.recent_rows.keys().filter(move |recent| recent.tenant == *tenant);
-        of_tenant.filter(move |recent| recent.partition_ms < before_ms)
+        kind: SeriesKind,
+        days: &RangeInclusive<Day>,
+    ) -> Vec<&Run> {
+        let mut parts = Vec::from_iter(self.parts_of(tenant, kind, days));
+        if kind == SeriesKind::Aggregates {
+            let range = range_of(days);
+            let months = overlapping(self.runs(tenant, Content::MonthIndex), range).iter();
+            for month in months.filter(|month| range.intersection(month.period()) == month.period())
+            {
+                let period = month.period();
+                parts.retain(|part| {
+                    part.last_checkpoint > month.last_checkpoint
+                        || !period.contains(part.start_ms.saturating_add(1))
+                });
+                parts.push(month);
+            }
+        }
+        parts
+    }
+
+    /// The last checkpoint that wrote a part of the tenant's index.
+    pub(crate) fn last_part_of(&self, tenant: &Tenant) -> u64 {
+        self.day_parts(tenant).map(|part| part.last_checkpoint).max().unwrap_or_default()
+    }
+
+    /// A catalogue of only those parts of a tenant's index that have data from after a checkpoint.
+    pub(crate) fn index_after(&self, tenant: &Tenant, checkpoint: u64) -> Self {
+        let mut later = Catalogue::default();
+        for part in self.day_parts(tenant).filter(|part| part.last_checkpoint > checkpoint) {
+            later.insert(tenant, part.clone());
+        }
+        later
+    }
+
+    /// All parts of a tenant's index, without those for whole months.
+    pub(crate) fn day_parts(&self, tenant: &Tenant) -> impl Iterator<Item = &Run> {
+        SeriesKind::ALL.into_iter().flat_map(|kind| self.runs(tenant, Content::Index(kind)))
     }
 }
 
-/// Visits one row of each key prefix. `note` gets the first row and returns its prefix; the search
-/// continues after all keys with that prefix. `None` means that the key cannot be read: it is
-/// skipped here, and reported by the query that needs it.
-async fn visit_prefixes(
-    snapshot: &dyn Snapshot,
-    family: ColumnFamilyId,
-    mut note: impl FnMut(&[u8], &[u8]) -> Option<Vec<u8>>,
-) -> disk::Result<()> {
-    let mut from = Vec::new();
-    loop {
-        // Tenant names are UTF-8, so no key begins with 0xff.
-        let page = snapshot.page(family, (from, vec![0xff]), 1).await?;
-        let Some((key, value)) = page.first() else { return Ok(()) };
-        from = match note(key, value) {
-            Some(prefix) => after_prefix(&prefix),
-            None => after_key(key),
-        };
+/// Those runs of a list whose periods overlap a range.
+pub(crate) fn overlapping(runs: &[Run], range: TimeRange) -> &[Run] {
+    if runs.is_empty() || range.is_empty() {
+        return &[];
     }
+    let first_ms = runs[0].content.period().start(range.from_ms + 1);
+    let later = &runs[runs.partition_point(|run| run.start_ms < first_ms)..];
+    &later[..later.partition_point(|run| run.start_ms < range.to_ms)]
+}
+
+fn range_of(days: &RangeInclusive<Day>) -> TimeRange {
+    TimeRange { from_ms: days.start().start_ms(), to_ms: days.end().start_ms() + DAY_MS }
 }

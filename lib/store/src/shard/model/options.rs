@@ -14,4 +14,7 @@ pub(crate) struct ShardOptions {
     /// Size of the shard's part of the log, in bytes, above which a checkpoint is due, however
     /// small the head is.
     pub log_bytes: usize,
+    /// A number below 1 that differs between shards and between nodes. It spreads their checkpoints
+    /// and their compaction over time.
+    pub phase: f64,
 }

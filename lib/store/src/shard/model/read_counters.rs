@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// What some reads have loaded and decoded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReadCounts {
-    /// The number of database rows, including those of the index and the dictionary.
+    /// The number of database rows, which are chunks and rows of the index.
     pub rows: u64,
     /// The size of the keys and values of those rows.
     pub bytes: u64,
@@ -14,6 +14,7 @@ pub struct ReadCounts {
     /// The number of windows that were decoded at full resolution.
     pub windows: u64,
     pub five_minute_sums: u64,
+    /// The number of sums by the hour, the day or the month.
     pub hour_sums: u64,
     pub minute_rollups: u64,
     pub hour_rollups: u64,

@@ -1,14 +1,14 @@
 //! The deletes of a shard, as queries and compaction apply them.
 //!
 //! A delete hides the data that was applied before it. For data in the head, the number of applied
-//! entries shows what came first; for rows, the checkpoint that wrote them does. The checkpoint
-//! that contains the delete leaves the deleted data out of its own rows, and compaction leaves it
-//! out of the rows that it moves. So only rows of earlier checkpoints have to be filtered.
+//! entries shows what came first; for a run, its version does. The checkpoint that contains the
+//! delete leaves the deleted data out of its own runs, and so does compaction from then on. So only
+//! runs of earlier versions have to be filtered.
 //!
 //! ```text
-//! head   until < at            hidden          rows of checkpoints before the delete's   hidden
+//! head   until < at            hidden          runs of versions before the delete's      hidden
 //! ───────────────── delete ─▶ ───────          ──── the delete's checkpoint ─▶ ─────────────────
-//! head   until > at            visible         rows of that checkpoint and later ones    visible
+//! head   until > at            visible         runs of that version and later ones       visible
 //! ```
 //!
 //! Deleted windows become **silent**: they give no samples any more, but counters still include
@@ -17,17 +17,17 @@
 //!
 //! The data of an **expired** series (`is_expired_series`) is hidden in the same way, but counters
 //! do not include it any more. None of it is retained, so the tombstone itself is removed once no
-//! row contains such data.
+//! run contains such data.
 
-use tributary_model::{Exemplars, Layout, Point, Tenant, WindowEnd};
+use tributary_model::{Exemplars, Point, Tenant, WindowEnd};
 
-use crate::delete::{DeleteId, TimeRange};
-use crate::family::blocks::Block;
-use crate::family::commit::{CheckpointRow, checkpoint_of};
-use crate::family::dictionary::SeriesRef;
-use crate::family::samples::Points;
+use crate::definition::SeriesRef;
+use crate::delete::{DeleteCommand, DeleteId, TimeRange};
+use crate::family::blocks::{Block, Windows};
+use crate::family::commit::CheckpointRow;
 use crate::family::tombstone::Tombstone;
-use crate::family::{HOUR, RetentionCutoffs, Tier, TimePartition};
+use crate::family::{HOUR, RetentionCutoffs, Tier};
+use crate::run::{Content, Run};
 
 /// All deletes of a shard, in the order in which they were applied.
 #[derive(Clone, Debug, Default)]
@@ -43,8 +43,8 @@ pub(crate) struct TombstoneSet {
 pub(crate) enum WriteVersion {
     /// The data is in the head: it was applied with this number of entries.
     Entry(u64),
-    /// The data is in a row whose key ends in this version.
-    Row(u64),
+    /// The data is in a run of this version.
+    Run(u64),
 }
 
 /// The deletes that match one group or series.
@@ -76,7 +76,7 @@ impl TombstoneSet {
         });
     }
 
-    /// Removes the tombstones of expired series up to entry `cleared`: no row contains their data
+    /// Removes the tombstones of expired series up to entry `cleared`: no run contains their data
     /// any more.
     pub(crate) fn remove_cleared(&mut self, cleared: u64) {
         self.retain(|tombstone| !tombstone.is_done(cleared));
@@ -119,13 +119,6 @@ impl TombstoneSet {
     }
 }
 
-impl WriteVersion {
-    /// `key`: the key of a row, which ends in its version.
-    pub(crate) fn in_row(key: &[u8]) -> Self {
-        WriteVersion::Row(key.last_chunk().map_or(0, |version| u64::from_be_bytes(*version)))
-    }
-}
-
 impl SeriesTombstones<'_> {
     pub(crate) fn is_empty(&self) -> bool {
         self.tombstones.is_empty()
@@ -136,29 +129,21 @@ impl SeriesTombstones<'_> {
         deletes.map(|tombstone| tombstone.delete.range)
     }
 
-    /// The time before which stored counter sums must be ignored: the series has expired, and no
-    /// checkpoint has removed its sums yet.
-    pub(crate) fn sums_from_ms(&self) -> Option<i64> {
-        let unwritten = self.tombstones.iter().filter(|tombstone| tombstone.commit.is_none());
-        unwritten
-            .filter(|tombstone| tombstone.is_expired_series)
-            .map(|tombstone| tombstone.delete.range.to_ms)
-            .max()
+    /// Whether any of them may hide data of that version in this range.
+    pub(crate) fn affect(&self, version: WriteVersion, range: TimeRange) -> bool {
+        self.tombstones.iter().any(|tombstone| tombstone.affects(version, range))
     }
 
-    /// Hides the deleted windows of a block. Returns whether there were any.
-    pub(crate) fn hide(&self, version: WriteVersion, block: &mut Block, layout: &Layout) -> bool {
+    /// Whether the series has expired since it had the data in a run.
+    pub(crate) fn have_expired(&self, run: &Run) -> bool {
+        let mut expired = self.tombstones.iter().filter(|tombstone| tombstone.is_expired_series);
+        expired.any(|tombstone| tombstone.affects(WriteVersion::Run(run.version), run.period()))
+    }
+
+    /// Hides the deleted windows of a block.
+    pub(crate) fn hide(&self, version: WriteVersion, block: &mut Block) {
         let hiding = self.tombstones.iter().filter(|tombstone| tombstone.applies_to(version));
-        hiding.fold(false, |has_hidden, tombstone| tombstone.hide(block, layout) | has_hidden)
-    }
-
-    /// Removes the deleted samples. Returns whether there were any.
-    pub(crate) fn hide_points(&self, version: WriteVersion, points: &mut Points) -> bool {
-        let before = points.len();
-        for tombstone in self.tombstones.iter().filter(|tombstone| tombstone.applies_to(version)) {
-            points.retain(|time_ms, _| !tombstone.delete.range.contains(*time_ms));
-        }
-        points.len() < before
+        hiding.for_each(|tombstone| tombstone.hide(block));
     }
 
     /// The samples that are not deleted.
@@ -175,14 +160,11 @@ impl SeriesTombstones<'_> {
         })
     }
 
-    /// Removes the exemplars of deleted minutes, as there is one for each minute. Returns whether
-    /// there were any.
-    pub(crate) fn hide_exemplars(&self, version: WriteVersion, exemplars: &mut Exemplars) -> bool {
-        let before = exemplars.len();
+    /// Removes the exemplars of deleted minutes, as there is one for each minute.
+    pub(crate) fn hide_exemplars(&self, version: WriteVersion, exemplars: &mut Exemplars) {
         for tombstone in self.tombstones.iter().filter(|tombstone| tombstone.applies_to(version)) {
             exemplars.retain(|minute_ms| !tombstone.delete.range.contains(minute_ms));
         }
-        exemplars.len() < before
     }
 }
 
@@ -191,9 +173,28 @@ impl Tombstone {
     fn applies_to(&self, version: WriteVersion) -> bool {
         match version {
             WriteVersion::Entry(entries) => entries < self.at,
-            WriteVersion::Row(version) => {
-                self.commit.is_none_or(|commit| checkpoint_of(version) < commit)
+            WriteVersion::Run(version) => self.commit.is_none_or(|commit| version < commit),
+        }
+    }
+
+    fn affects(&self, version: WriteVersion, range: TimeRange) -> bool {
+        self.applies_to(version) && !self.delete.range.intersection(range).is_empty()
+    }
+
+    /// The ids for which a run of its tenant may still have data that it hides.
+    pub(crate) fn ids_in(&self, run: &Run) -> Vec<u128> {
+        let DeleteCommand { groups, series, .. } = &*self.delete;
+        if !self.affects(WriteVersion::Run(run.version), run.period()) {
+            return Vec::new();
+        }
+        match run.content {
+            Content::Samples if run.may_have(series, |id| id.0) => {
+                series.iter().map(|id| id.0).collect()
             }
+            Content::Deltas { .. } | Content::Exemplars if run.may_have(groups, |id| id.0) => {
+                groups.iter().map(|id| id.0).collect()
+            }
+            _ => Vec::new(),
         }
     }
 
@@ -208,35 +209,35 @@ impl Tombstone {
         !self.is_expired_series && self.delete.range.to_ms <= expired_ms
     }
 
-    /// Whether the series has expired and no row contains its data any more.
+    /// Whether the series has expired and no run contains its data any more.
     pub(crate) fn is_done(&self, cleared: u64) -> bool {
         self.is_expired_series && self.commit.is_some() && self.at <= cleared
     }
 
-    fn hide(&self, block: &mut Block, layout: &Layout) -> bool {
+    fn hide(&self, block: &mut Block) {
+        let range = self.delete.range;
         if self.is_expired_series {
-            return self.remove_expired_windows(block);
+            for windows in [&mut block.visible, &mut block.hidden] {
+                windows.move_to(&mut Windows::default(), |window| window.end.0 <= range.to_ms);
+            }
+            return;
         }
-        let deleted =
-            block.visible.take(|end| self.delete.range.contains(self.cutoffs.window(end).0));
-        let has_hidden = !deleted.is_empty();
-        block.hidden.merge(deleted.moved(|end| self.silent_end(end, layout)));
-        has_hidden
+        block.visible.move_to(&mut block.hidden, |window| {
+            let is_deleted = range.contains(self.cutoffs.window(window.end).0);
+            if is_deleted {
+                window.end = self.silent_end(window.end);
+                window.first = window.end;
+            }
+            is_deleted
+        });
     }
 
-    fn remove_expired_windows(&self, block: &mut Block) -> bool {
-        let before = block.len();
-        *block = std::mem::take(block).split(self.delete.range.to_ms).1;
-        block.len() < before
-    }
-
-    /// The time from which a hidden window counts: the start of its hour, but not before its time
-    /// partition or the deleted range. A window that is downsampled already keeps its end.
-    fn silent_end(&self, end: WindowEnd, layout: &Layout) -> WindowEnd {
+    /// The time from which a hidden window counts: the start of its hour, but not before the
+    /// deleted range. A window that is downsampled already keeps its end.
+    fn silent_end(&self, end: WindowEnd) -> WindowEnd {
         if self.cutoffs.tier(end) != Some(Tier::Raw) {
             return end;
         }
-        let start_ms = HOUR.start(end.0).max(TimePartition::of(layout).start(end.0));
-        WindowEnd(start_ms.max(self.delete.range.from_ms) + 1)
+        WindowEnd(HOUR.start(end.0).max(self.delete.range.from_ms) + 1)
     }
 }

@@ -7,17 +7,16 @@ use std::sync::Arc;
 use tributary_journal::disk::{
     self, ColumnFamilyId, DiskError, ErrorKind, KeyRange, KeyValue, Snapshot,
 };
-use tributary_model::codec::hex;
 use tributary_model::{GroupId, Layout, LayoutId, Tenant};
 use tributary_proto::{ProducerMessage, Seq, ShardId};
 
+use crate::definition::SeriesRef;
 use crate::delete::TimeRange;
-use crate::family::dictionary::SeriesRef;
-use crate::family::{
-    self, CutoffsByTenant, DAY_MS, Damaged, Day, KeyWriter, RetentionCutoffs, TimePartition, all_of,
-};
+use crate::family::{CutoffsByTenant, DAY_MS, Damaged, Day, RetentionCutoffs, TimePartition};
+use crate::run::{Run, Slice};
 use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::damage::Damage;
+use crate::shard::model::entries::{EntryReader, FoundEntry};
 use crate::shard::model::head::Head;
 use crate::shard::model::index_cache::IndexCache;
 use crate::shard::model::ingested_samples::IngestedSamples;
@@ -32,7 +31,7 @@ pub(crate) type Layouts = BTreeMap<(Tenant, LayoutId), Arc<Layout>>;
 pub struct View {
     /// The database, as the last checkpoint or compaction left it.
     pub(crate) snapshot: Arc<dyn Snapshot>,
-    /// The partitions, months and days for which the snapshot has rows.
+    /// The runs in the snapshot.
     pub(crate) catalogue: Arc<Catalogue>,
     pub(crate) index_cache: Arc<IndexCache>,
     /// Data that is not in the snapshot yet.
@@ -111,6 +110,22 @@ impl View {
         Ok(found)
     }
 
+    pub(crate) fn entry_reader(&self) -> EntryReader<'_> {
+        EntryReader { snapshot: &*self.snapshot, dir: &self.dir }
+    }
+
+    /// Finds entries as [`EntryReader::find`] does, counts their chunks, and notes damage.
+    pub(crate) async fn find_entries(
+        &self,
+        slices: &[Slice<'_>],
+        ids: &[u128],
+    ) -> disk::Result<Vec<FoundEntry>> {
+        let mut counts = ReadCounts::default();
+        let found = self.entry_reader().find(slices, ids, &mut counts).await;
+        self.count(counts);
+        found.map_err(|error| self.damage.note(error))
+    }
+
     /// The number of log entries that the shard had applied.
     pub fn entries(&self) -> u64 {
         self.applied
@@ -156,13 +171,14 @@ impl View {
 
     /// The end of the last day with data of any tenant. Only days before that of `time_ms` count.
     pub fn latest_before(&self, time_ms: i64) -> Option<i64> {
-        let written = self.catalogue.parts.keys().map(|part| part.day);
+        let parts = self.catalogue.tenants().flat_map(|tenant| self.catalogue.day_parts(tenant));
+        let written = parts.map(Run::day);
         let head_batches =
             self.head.tenants().into_iter().flat_map(|tenant| self.head.of_tenant(tenant));
         let in_head = head_batches
             .flat_map(|of_tenant| of_tenant.pending_index.iter().map(|entry| entry.day));
         let before = written.chain(in_head).filter(|day| *day < Day::of(time_ms));
-        before.max().map(|day| (i64::from(day.0) + 1) * DAY_MS)
+        before.max().map(|day| day.start_ms() + DAY_MS)
     }
 
     /// The number of samples that were ingested for a tenant, in the months that are still
@@ -201,30 +217,10 @@ impl View {
         first.is_some_and(|((_, month_ms), _)| *month_ms < self.cutoffs(tenant).month_ms())
     }
 
-    /// The approximate size of a tenant's rows, in bytes.
-    pub async fn bytes(&self, tenant: &Tenant) -> disk::Result<u64> {
-        let mut bytes = 0;
-        for family in family::COMMIT + 1..family::NAMES.len() {
-            let all = all_of(KeyWriter::tenant(tenant).done());
-            bytes += self.snapshot.bytes(family, all).await?;
-        }
-        Ok(bytes)
-    }
-
-    /// The approximate size of the rows of all tenants and of the head, in bytes.
-    pub async fn total_bytes(&self) -> disk::Result<u64> {
-        let mut bytes = self.head.bytes() as u64;
-        for tenant in self.tenants() {
-            bytes += self.bytes(&tenant).await?;
-        }
-        Ok(bytes)
-    }
-
     /// All tenants with data in this shard.
     pub fn tenants(&self) -> Vec<Tenant> {
         let mut tenants: Vec<_> = self.layouts.keys().map(|(tenant, _)| tenant.clone()).collect();
-        tenants.extend(self.catalogue.months_of_samples.iter().map(|(tenant, _)| tenant.clone()));
-        tenants.extend(self.catalogue.recent_rows.keys().map(|recent| recent.tenant.clone()));
+        tenants.extend(self.catalogue.tenants().cloned());
         tenants.extend(self.head.tenants().into_iter().cloned());
         tenants.sort_unstable();
         tenants.dedup();
@@ -232,17 +228,10 @@ impl View {
     }
 
     pub(crate) fn damaged(&self, family: ColumnFamilyId, key: &[u8], damage: Damaged) -> DiskError {
-        self.damage.note(damaged_row(&self.dir, family, key, damage))
+        self.damage.note(self.entry_reader().damaged(family, key, damage))
     }
-}
 
-pub(crate) fn damaged_row(
-    dir: &str,
-    family: ColumnFamilyId,
-    key: &[u8],
-    damage: Damaged,
-) -> DiskError {
-    let name = family::NAMES[family];
-    let reason = format!("row {}: {damage}", hex(key));
-    DiskError::new(ErrorKind::Corrupt, format!("{dir}/{name}"), "reading", reason)
+    pub(crate) fn damaged_entry(&self, slice: Slice<'_>, id: u128, damage: Damaged) -> DiskError {
+        self.damage.note(self.entry_reader().damaged_entry(slice, id, damage))
+    }
 }

@@ -11,9 +11,9 @@ use tributary_model::{Family, Field, Group, GroupId, METRIC_NAME, Naming, Tenant
 
 use super::find::{PARTS_PER_READ, Wanted, groups_of};
 use crate::delete::TimeRange;
-use crate::family::index::SeriesKind;
 use crate::matcher::{MatchOp, Matcher};
 use crate::metric_selector::MetricSelector;
+use crate::run::SeriesKind;
 use crate::shard::model::view::View;
 
 impl View {
@@ -63,7 +63,7 @@ impl View {
                 }
             }
         }
-        let parts = Vec::from_iter(self.catalogue.parts_of(tenant, SeriesKind::Groups, days));
+        let parts = Vec::from_iter(self.catalogue.parts_of(tenant, SeriesKind::Groups, &days));
         for parts in parts.chunks(PARTS_PER_READ) {
             for directory in self.directories(parts).await? {
                 for field in directory.fields() {

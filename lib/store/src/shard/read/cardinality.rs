@@ -6,10 +6,10 @@ use tributary_journal::disk;
 use tributary_model::{Family, Field, Tenant};
 use tributary_proto::off_runtime;
 
-use crate::family::index::{PartKey, SeriesKind};
-use crate::family::{self, DAY_MS, all_of};
+use crate::family::{self, DAY_MS};
 use crate::index::{self, Directory, largest};
-use crate::shard::model::index_part::new_index_parts;
+use crate::run::{Content, Run, SeriesKind};
+use crate::shard::model::index_part::{index_rows, pending_by_day};
 use crate::shard::model::view::View;
 
 /// More metric families than a tenant has on one day.
@@ -74,22 +74,22 @@ impl View {
         of: SeriesKind,
         most: impl Fn(&str) -> usize + Send + Sync,
     ) -> disk::Result<Members> {
-        let is_wanted = |part: &PartKey| (&part.tenant, part.of) == (tenant, of);
-        let written = self.catalogue.parts.keys().filter(|part| is_wanted(part));
-        let in_head =
-            new_index_parts(tenant, u64::MAX, &self.head).filter(|(part, _)| is_wanted(part));
+        let mut pending = off_runtime(|| pending_by_day(tenant, &self.head));
+        pending.retain(|(kind, _), _| *kind == of);
+        let written = self.catalogue.runs(tenant, Content::Index(of)).last().map(Run::day);
         // Only the last day counts.
-        let in_head = Vec::from_iter(off_runtime(|| in_head.last()));
-        let all = written.clone().chain(in_head.iter().map(|(part, _)| part));
-        let Some(last) = all.max_by_key(|part| part.day) else { return Ok(Members::default()) };
-        let of_day = written.filter(|part| part.day == last.day);
-        let ranges = of_day.map(|part| all_of(part.prefix().done())).collect();
-        let found = self.snapshot.scan(family::INDEX, ranges).await?;
-        let found =
-            found.into_iter().map(|rows| rows.into_iter().map(|(_, value)| value).collect());
-        let in_head = in_head.iter().filter(|(part, _)| part.day == last.day);
-        let in_head = in_head.map(|(_, part)| part.rows.iter().cloned().map(Into::into).collect());
-        let values: Vec<Vec<Bytes>> = found.chain(in_head).collect();
+        let Some(day) = pending.keys().map(|(_, day)| *day).chain(written).max() else {
+            return Ok(Members::default());
+        };
+        let parts = self.catalogue.parts_of(tenant, of, &(day..=day));
+        let mut values = Vec::<Vec<Bytes>>::new();
+        for part in parts {
+            let rows = self.snapshot.scan(part.rows().family(), vec![part.rows().all()]).await?;
+            values.push(rows.into_iter().flatten().map(|(_, value)| value).collect());
+        }
+        if let Some(entries) = pending.get(&(of, day)) {
+            values.push(off_runtime(|| index_rows(entries)).into_iter().map(Bytes::from).collect());
+        }
         // Merge the parts first: a group or series that is in several of them counts once.
         let read = || {
             let rows = index::merge(&values)?;
@@ -101,9 +101,10 @@ impl View {
                 Ok(FieldValues { name: field.name.clone(), values: field.values.into(), largest })
             });
             let fields = fields.collect::<Result<_, family::Damaged>>()?;
-            let day_ms = Some(i64::from(last.day.0) * DAY_MS);
+            let day_ms = Some(day.start_ms());
             Ok(Members { day_ms, count: directory.series_refs().into(), fields })
         };
-        off_runtime(read).map_err(|damage| self.damaged(family::INDEX, &last.row(0), damage))
+        let key = parts.last().map(|part| part.rows().index_row(0)).unwrap_or_default();
+        off_runtime(read).map_err(|damage| self.damaged(family::RECENT, &key, damage))
     }
 }

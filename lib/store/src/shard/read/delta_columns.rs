@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use tributary_model::{Delta, WindowEnd};
 
-use crate::family::totals::CounterSum;
+use crate::counter_sum::CounterSum;
 
 #[derive(Clone, Debug, Default)]
 pub struct DeltaColumns {

@@ -8,14 +8,20 @@ use std::sync::Arc;
 use tributary_journal::disk;
 use tributary_model::codec::Writer;
 use tributary_model::{
-    Delta, DeltaSet, Group, GroupContent, GroupId, Layout, SeriesContent, Tenant, WindowEnd,
+    Delta, DeltaSet, Group, GroupContent, GroupId, Labels, Layout, SeriesContent, SeriesId, Tenant,
+    WindowEnd,
 };
+use tributary_model::{Family, Naming};
 use tributary_proto::Digest;
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::find::{Wanted, groups_of};
 use super::windows::{WindowRequest, WindowVisitor};
 use crate::delete::TimeRange;
+use crate::run::SeriesKind;
 use crate::shard::model::view::View;
+
+const ALL_TIME: (i64, i64) = (i64::MIN, i64::MAX);
 
 impl View {
     /// Returns all deltas and samples at the resolution in which they are retained, without the
@@ -27,6 +33,28 @@ impl View {
             self.dump_samples(&tenant, &mut content).await?;
         }
         Ok(content)
+    }
+
+    /// Returns all groups of a tenant that have data on a retained day.
+    pub async fn groups(&self, tenant: &Tenant) -> disk::Result<BTreeMap<GroupId, Group>> {
+        let mut families = Vec::from(Family::BUILT_IN);
+        families.extend([Family::Sum(String::new()), Family::Otlp]);
+        let aggregates = Vec::from_iter(families.iter().filter_map(Family::aggregate));
+        let naming = Naming::default();
+        let mut found = Vec::new();
+        for (kind, families) in
+            [(SeriesKind::Groups, families), (SeriesKind::Aggregates, aggregates)]
+        {
+            let wanted = Wanted { kind, families: &families, service: None, text: "" };
+            found.extend(self.find_by_fields(tenant, wanted, &[], &naming, ALL_TIME).await?);
+        }
+        let groups = groups_of(found).into_iter();
+        Ok(groups.map(|(id, group)| (id, Arc::unwrap_or_clone(group))).collect())
+    }
+
+    /// The same for its stored series.
+    pub async fn series(&self, tenant: &Tenant) -> disk::Result<BTreeMap<SeriesId, Labels>> {
+        self.find_series(tenant, &[], ALL_TIME.0, ALL_TIME.1).await
     }
 
     async fn dump_groups(&self, tenant: &Tenant, content: &mut DeltaSet) -> disk::Result<()> {

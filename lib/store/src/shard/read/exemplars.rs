@@ -3,11 +3,13 @@
 use std::borrow::Cow;
 
 use tributary_journal::disk;
+use tributary_model::codec::Reader;
 use tributary_model::{Exemplars, GroupId, Tenant};
 
-use crate::family::dictionary::SeriesRef;
-use crate::family::exemplars::{self, ExemplarKey};
-use crate::family::{self, DAY, HOUR};
+use crate::definition::SeriesRef;
+use crate::delete::TimeRange;
+use crate::run::Content;
+use crate::shard::model::entries::{EntryReader, FoundEntry};
 use crate::shard::model::tombstones::WriteVersion;
 use crate::shard::model::view::View;
 
@@ -28,29 +30,20 @@ impl View {
         }
         let tombstones = groups.iter().map(|id| self.deletes.of(tenant, SeriesRef::Group(*id)));
         let tombstones: Vec<_> = tombstones.collect();
-        let days =
-            self.catalogue.days_of_exemplars.iter().filter(|(of, day_ms)| {
-                of == tenant && *day_ms < to_ms && DAY.end(*day_ms) > from_ms
-            });
-        for (_, day_ms) in days {
-            let hours = ExemplarKey::hours_of(*day_ms);
-            let mut ranges = Vec::new();
-            for hour_ms in hours.filter(|hour_ms| *hour_ms < to_ms && HOUR.end(*hour_ms) > from_ms)
-            {
-                let key = |group| ExemplarKey { tenant: tenant.clone(), hour_ms, group };
-                ranges.extend(groups.iter().map(|group| key(*group).rows()));
-            }
-            let scanned = self.scan(family::EXEMPLARS, ranges).await?;
-            for (at, rows) in (0..groups.len()).cycle().zip(&scanned) {
-                for (key, value) in rows {
-                    let mut more = exemplars::decode(value)
-                        .map_err(|damage| self.damaged(family::EXEMPLARS, key, damage))?;
-                    tombstones[at].hide_exemplars(WriteVersion::in_row(key), &mut more);
-                    if histories[at].is_empty() {
-                        histories[at] = more;
-                    } else {
-                        histories[at].merge(&more);
-                    }
+        let slices =
+            self.catalogue.slices(tenant, Content::Exemplars, TimeRange { from_ms, to_ms });
+        let ids = Vec::from_iter(groups.iter().map(|id| id.0));
+        for (first, ids, slices) in Vec::from_iter(EntryReader::pages(&slices, &ids)) {
+            for FoundEntry { series, slice, value } in self.find_entries(slices, ids).await? {
+                let slice = slices[slice];
+                let mut more = Exemplars::decode(&mut Reader::new(&value))
+                    .map_err(|damage| self.damaged_entry(slice, ids[series], damage.into()))?;
+                let at = first + series;
+                tombstones[at].hide_exemplars(WriteVersion::Run(slice.run.version), &mut more);
+                if histories[at].is_empty() {
+                    histories[at] = more;
+                } else {
+                    histories[at].merge(&more);
                 }
             }
         }

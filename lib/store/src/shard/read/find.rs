@@ -16,17 +16,17 @@ use tributary_model::{
     Family, Field, Group, GroupId, Labels, METRIC_NAME, Naming, SeriesId, Tenant,
 };
 
+use crate::definition::{Definition, SeriesRef};
 use crate::delete::{DeleteCommand, DeleteRequest, TimeRange};
-use crate::family::dictionary::{Definition, SeriesRef};
-use crate::family::index::{PartKey, SeriesKind};
 use crate::family::{DAY_MS, Day};
 use crate::group_selector::GroupSelector;
-use crate::index::{Condition, MatchedOrdinals, Search};
+use crate::index::{Condition, MatchedOrdinals, Member, Search};
 use crate::matcher::{MatchOp, Matcher};
+use crate::run::{Run, SeriesKind};
 use crate::shard::model::read_counters::ReadCounts;
 use crate::shard::model::view::View;
 
-/// Number of index parts whose ids are read into memory together.
+/// Number of index parts that are searched together.
 pub(super) const PARTS_PER_READ: usize = 32;
 /// If a service or a metric has at most so many series in a part, the other matchers are not looked
 /// up there. Testing the labels of these series takes less time.
@@ -130,8 +130,8 @@ impl View {
             return 0;
         }
         let days = Day::of(from_ms.saturating_add(1))..=Day::of(to_ms);
-        let parts = self.catalogue.parts_of(tenant, SeriesKind::Groups, days);
-        parts.map(|part| part.day).collect::<BTreeSet<_>>().len()
+        let parts = self.catalogue.parts_of(tenant, SeriesKind::Groups, &days);
+        parts.chunk_by(|one, next| one.start_ms == next.start_ms).count()
     }
 
     /// Returns the series of samples that match and may have samples in the range.
@@ -179,7 +179,7 @@ impl View {
         let Some(candidates) = candidates.filter(|candidates| candidates.dir == self.dir) else {
             return self.matching(deletion).await;
         };
-        let later = self.catalogue.index_behind(&deletion.tenant, candidates.last_checkpoint);
+        let later = self.catalogue.index_after(&deletion.tenant, candidates.last_checkpoint);
         let mut found =
             View { catalogue: Arc::new(later), ..self.clone() }.matching(deletion).await?;
         merge_ids(&mut found.groups, candidates.found.groups);
@@ -253,30 +253,55 @@ impl View {
             return Ok(Vec::new());
         };
         let mut found = self.find_in_head(tenant, wanted, matchers, &days)?;
-        let mut in_head = Vec::from_iter(found.iter().map(Definition::id));
-        in_head.sort_unstable();
-        let mut parts = Vec::from_iter(self.catalogue.parts_of(tenant, wanted.kind, days));
+        let mut parts = self.catalogue.fewest_parts_of(tenant, wanted.kind, &days);
         if matches!(wanted.families, [Family::Otlp]) {
-            parts.retain(|part| self.catalogue.parts[part].has_otlp_counters);
+            parts.retain(|part| part.has_otlp_counters);
         }
-        let mut matched = Vec::new();
-        if let Some(main) = equal_matcher(matchers, main_label) {
-            let by_main = self.search_index(&parts, &[main], &carries).await?;
-            let (few, many): (Vec<_>, Vec<_>) =
-                by_main.into_iter().partition(|(_, found)| found.len() <= MAX_UNFILTERED);
-            matched = few;
-            parts = many.into_iter().map(|(part, _)| part).collect();
-        }
-        matched.extend(self.search_index(&parts, matchers, &carries).await?);
-        let mut ids = self.ids_of(&matched).await?;
         let of_families = |family| GroupId::range_of(tenant, family, None);
         let of_families = Vec::from_iter(wanted.families.iter().map(of_families));
-        ids.retain(|id| {
-            let has_family = of_families.iter().any(|ids| ids.contains(&GroupId(*id)));
-            (has_family || wanted.kind == SeriesKind::Series) && in_head.binary_search(id).is_err()
-        });
-        found.extend(self.read_definitions(tenant, wanted.kind, &ids).await?);
+        let has_family = |id: u128| of_families.iter().any(|ids| ids.contains(&GroupId(id)));
+        // Most series occur on every day, and their labels are decoded for the first.
+        let mut known = Vec::from_iter(found.iter().map(Definition::id));
+        for parts in parts.chunks(PARTS_PER_READ) {
+            for (part, matched) in self.search(parts, (matchers, main_label), &carries).await? {
+                // This sort is fast for input that consists of sorted runs.
+                known.sort();
+                let before = found.len();
+                let mut bytes = 0;
+                let add = |member: Member| {
+                    if (wanted.kind == SeriesKind::Series || has_family(member.id))
+                        && known.binary_search(&member.id).is_err()
+                    {
+                        let (definition, size) = self.definition(part, &member)?;
+                        found.push(definition);
+                        bytes += size;
+                    }
+                    Ok(())
+                };
+                self.each_member(part, &matched, add).await?;
+                self.charge(bytes)?;
+                known.extend(found[before..].iter().map(Definition::id));
+            }
+        }
         Ok(found)
+    }
+
+    /// Searches by the main label first, and by the others only where that leaves many series.
+    async fn search<'a>(
+        &self,
+        parts: &[&'a Run],
+        (matchers, main_label): (&[&Matcher], &str),
+        carries: &(impl Fn(&Matcher, &str) -> bool + Send + Sync),
+    ) -> disk::Result<Vec<(&'a Run, MatchedOrdinals)>> {
+        let (Some(main), 2..) = (equal_matcher(matchers, main_label), matchers.len()) else {
+            return self.search_index(parts, matchers, carries).await;
+        };
+        let by_main = self.search_index(parts, &[main], carries).await?;
+        let (mut few, many): (Vec<_>, Vec<_>) =
+            by_main.into_iter().partition(|(_, found)| found.len() <= MAX_UNFILTERED);
+        let parts = Vec::from_iter(many.into_iter().map(|(part, _)| part));
+        few.extend(self.search_index(&parts, matchers, carries).await?);
+        Ok(few)
     }
 
     /// The service that all matching groups of the head have, if the matchers name one. An external
@@ -335,12 +360,12 @@ impl View {
 
     /// Returns the series that may match, of each part that has some. It reads first the directories
     /// of all parts, and then the rows for the matchers' values.
-    async fn search_index(
+    async fn search_index<'a>(
         &self,
-        parts: &[PartKey],
+        parts: &[&'a Run],
         matchers: &[&Matcher],
         carries: &(impl Fn(&Matcher, &str) -> bool + Send + Sync),
-    ) -> disk::Result<Vec<(PartKey, MatchedOrdinals)>> {
+    ) -> disk::Result<Vec<(&'a Run, MatchedOrdinals)>> {
         if parts.is_empty() {
             return Ok(Vec::new());
         }
@@ -354,10 +379,13 @@ impl View {
                 .zip(&carried)
                 .map(|(matcher, carries)| Condition { matcher, carries })
                 .collect();
-            searches.extend(Search::new(directory, &conditions).map(|search| (part, search)));
+            searches.extend(Search::new(directory, &conditions).map(|search| (*part, search)));
         }
-        let wanted = searches.iter().flat_map(|(part, search)| rows_of(part, search.rows()));
-        let rows = self.index_rows(wanted.collect()).await?;
+        let mut wanted = Vec::new();
+        for (part, search) in &searches {
+            wanted.extend(search.rows().iter().map(|row| (*part, *row)));
+        }
+        let rows = self.term_rows(&wanted).await?;
         let mut rows = rows.as_slice();
         let mut found = Vec::new();
         for (part, search) in &searches {
@@ -366,29 +394,10 @@ impl View {
             let matched = search.series_refs(own_rows);
             let matched = matched.map_err(|damage| self.damaged_part(part, damage))?;
             if matched.len() > 0 {
-                found.push(((*part).clone(), matched));
+                found.push((*part, matched));
             }
         }
         Ok(found)
-    }
-
-    /// Returns the sorted ids of series. It reads those of `PARTS_PER_READ` parts at a time.
-    async fn ids_of(&self, matched: &[(PartKey, MatchedOrdinals)]) -> disk::Result<Vec<u128>> {
-        let mut ids = Vec::new();
-        for found in matched.chunks(PARTS_PER_READ) {
-            let wanted = found.iter().flat_map(|(part, found)| rows_of(part, found.rows()));
-            let rows = self.index_rows(wanted.collect()).await?;
-            let mut rows = rows.as_slice();
-            for (part, found) in found {
-                let (own_rows, rest) = rows.split_at(found.rows().len());
-                rows = rest;
-                ids.extend(found.ids(own_rows).map_err(|damage| self.damaged_part(part, damage))?);
-            }
-            // Most series occur on every day.
-            ids.sort_unstable();
-            ids.dedup();
-        }
-        Ok(ids)
     }
 }
 
@@ -429,17 +438,4 @@ fn merge_ids<T: Ord>(found: &mut Vec<T>, others: Vec<T>) {
     found.extend(others);
     found.sort_unstable();
     found.dedup();
-}
-
-fn rows_of<'a>(part: &'a PartKey, rows: &'a [u32]) -> impl Iterator<Item = (&'a PartKey, u32)> {
-    rows.iter().map(move |row| (part, *row))
-}
-
-impl SeriesKind {
-    pub(crate) fn series_ref(self, id: u128) -> SeriesRef {
-        match self {
-            SeriesKind::Groups | SeriesKind::Aggregates => SeriesRef::Group(GroupId(id)),
-            SeriesKind::Series => SeriesRef::Series(SeriesId(id)),
-        }
-    }
 }

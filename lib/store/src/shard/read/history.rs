@@ -11,8 +11,8 @@ use tributary_model::{Delta, GroupId, Layout, LayoutId, Tenant, WindowEnd};
 
 use super::delta_columns::DeltaColumns;
 use super::windows::{WindowRequest, WindowVisitor};
+use crate::counter_sum::CounterSum;
 use crate::delete::TimeRange;
-use crate::family::totals::CounterSum;
 use crate::shard::model::view::View;
 
 /// The number of windows after which the size of a history is compared with its limit again.

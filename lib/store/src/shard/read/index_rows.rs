@@ -1,120 +1,112 @@
-//! Reads the rows of index parts and of the dictionary, through the shard's cache.
+//! Reads the rows of index parts, through the shard's cache.
 
-use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tributary_journal::disk::{self, ColumnFamilyId, DiskError};
-use tributary_model::Tenant;
+use tributary_journal::disk::{self, DiskError};
 
-use crate::family::dictionary::Definition;
-use crate::family::index::{PartKey, SeriesKind};
+use crate::definition::Definition;
 use crate::family::{self, Damaged, one};
-use crate::index::{self, Directory};
-use crate::shard::model::index_cache::{CacheKey, Content, Entry};
+use crate::index::{self, Directory, MatchedOrdinals, Member, MemberRow};
+use crate::run::{Content, Run, SeriesKind};
+use crate::shard::model::index_cache::{CacheKey, CachedRow, Entry};
 use crate::shard::model::view::View;
 
-/// Number of definitions that are read from the dictionary together: at first, and at most. In
-/// between, as many are read as probably have `DEFINITION_BYTES_PER_READ`.
-const DEFINITIONS_PER_READ: RangeInclusive<usize> = 256..=4096;
-const DEFINITION_BYTES_PER_READ: usize = 1 << 20;
+/// The number of member rows that are read together. They mostly have about 10 KiB each.
+const MEMBER_ROWS_PER_READ: usize = 32;
+
+/// Decodes a row of a part, which is given with its number.
+type Decode = fn(&Run, u32, &[u8]) -> Result<CachedRow, Damaged>;
 
 impl View {
     /// Returns the directory of each part.
-    pub(super) async fn directories(&self, parts: &[PartKey]) -> disk::Result<Vec<Arc<Directory>>> {
-        let keys = parts.iter().map(|part| self.cache_key(part, 0)).collect();
-        let found = self.cached_rows(family::INDEX, keys).await?;
-        let directory = |(part, entry): (&PartKey, Option<Entry>)| match entry {
-            Some(Entry { content: Content::Directory(directory), .. }) => Ok(directory),
-            _ => Err(self.damaged_part(part, index::MISSING)),
-        };
-        parts.iter().zip(found).map(directory).collect()
+    pub(super) async fn directories(&self, parts: &[&Run]) -> disk::Result<Vec<Arc<Directory>>> {
+        let rows = Vec::from_iter(parts.iter().map(|part| (*part, 0)));
+        let decode: Decode = |_, _, row| Ok(CachedRow::Directory(Directory::decode(row)?.into()));
+        let directory = |row| if let CachedRow::Directory(it) = row { Some(it) } else { None };
+        self.cached_rows(&rows, decode, directory).await
     }
 
-    /// Returns rows of parts by their numbers, which are not 0.
-    pub(super) async fn index_rows(&self, rows: Vec<(&PartKey, u32)>) -> disk::Result<Vec<Bytes>> {
-        let keys = rows.iter().map(|(part, number)| self.cache_key(part, *number)).collect();
-        let found = self.cached_rows(family::INDEX, keys).await?;
-        let value = |((part, _), entry): ((&PartKey, u32), Option<Entry>)| match entry {
-            Some(Entry { content: Content::Row(value), .. }) => Ok(value),
-            _ => Err(self.damaged_part(part, index::MISSING)),
+    /// Returns term rows of parts by their numbers.
+    pub(super) async fn term_rows(&self, rows: &[(&Run, u32)]) -> disk::Result<Vec<Bytes>> {
+        let decode: Decode = |_, _, row| {
+            family::check_envelope(row)?;
+            // The row shares its buffer with others, which the cache must not keep.
+            Ok(CachedRow::Terms(Bytes::copy_from_slice(row)))
         };
-        rows.into_iter().zip(found).map(value).collect()
+        let terms = |row| if let CachedRow::Terms(it) = row { Some(it) } else { None };
+        self.cached_rows(rows, decode, terms).await
     }
 
-    /// Returns the definitions of these ids. Groups and series that have expired have none.
-    pub(super) async fn read_definitions(
+    /// Passes the groups or series that were found in a part to `take`, in the order of their ids.
+    pub(super) async fn each_member(
         &self,
-        tenant: &Tenant,
-        kind: SeriesKind,
-        ids: &[u128],
-    ) -> disk::Result<Vec<Definition>> {
-        let mut found = Vec::new();
-        let mut left = ids;
-        let mut at_once = *DEFINITIONS_PER_READ.start();
-        while let Some(ids) =
-            left.split_off(..at_once.min(left.len())).filter(|ids| !ids.is_empty())
-        {
-            let key = |id: &u128| CacheKey::Definition {
-                tenant: tenant.clone(),
-                series_ref: kind.series_ref(*id),
-                last_expiry: self.catalogue.last_expiry,
+        part: &Run,
+        found: &MatchedOrdinals,
+        mut take: impl FnMut(Member) -> disk::Result<()>,
+    ) -> disk::Result<()> {
+        let decode: Decode = |part, number, row| {
+            let kind = match part.content {
+                Content::Index(kind) => kind,
+                _ => SeriesKind::Aggregates,
             };
-            let entries =
-                self.cached_rows(family::DICTIONARY, ids.iter().map(key).collect()).await?;
-            let bytes: usize = entries.iter().flatten().map(|entry| entry.bytes).sum();
-            self.charge(bytes)?;
-            at_once = (DEFINITION_BYTES_PER_READ * ids.len() / bytes.max(1))
-                .clamp(1, *DEFINITIONS_PER_READ.end());
-            for entry in entries.into_iter().flatten() {
-                if let Content::Definition(definition) = entry.content {
-                    found.push(definition);
+            Ok(CachedRow::Members(MemberRow::decode(kind, number, row)?.into()))
+        };
+        let members = |row| if let CachedRow::Members(it) = row { Some(it) } else { None };
+        for numbers in found.rows().chunks(MEMBER_ROWS_PER_READ) {
+            let rows = Vec::from_iter(numbers.iter().map(|number| (part, *number)));
+            let rows = self.cached_rows(&rows, decode, members).await?;
+            for (number, row) in numbers.iter().zip(&rows) {
+                for member in found.members(*number, row) {
+                    take(member.map_err(|damage| self.damaged_part(part, damage))?)?;
                 }
             }
+            self.charge(0)?;
         }
-        Ok(found)
+        Ok(())
     }
 
-    pub(super) fn damaged_part(&self, part: &PartKey, damage: Damaged) -> DiskError {
-        self.damaged(family::INDEX, &part.row(0), damage)
-    }
-
-    fn cache_key(&self, part: &PartKey, number: u32) -> CacheKey {
-        let series_refs = self.catalogue.parts[part].series_refs;
-        CacheKey::IndexRow { part: part.clone(), series_refs, number }
-    }
-
-    /// Returns the entry of each key that has a row. One scan reads those that the cache lacks.
-    async fn cached_rows(
+    /// Returns the definition of a member of a part, and the size of that in bytes.
+    pub(super) fn definition(
         &self,
-        family: ColumnFamilyId,
-        keys: Vec<CacheKey>,
-    ) -> disk::Result<Vec<Option<Entry>>> {
-        let mut entries = self.index_cache.get(&keys);
-        let missing = keys.into_iter().zip(&mut entries).filter(|(_, entry)| entry.is_none());
-        let missing = Vec::from_iter(missing);
-        let ranges = missing.iter().map(|(key, _)| one(key.row())).collect();
-        for ((key, entry), rows) in missing.into_iter().zip(self.scan(family, ranges).await?) {
-            let Some((row, value)) = rows.first() else { continue };
-            let content =
-                decode(&key, row, value).map_err(|damage| self.damaged(family, row, damage))?;
-            let read = entry.insert(Entry { content, bytes: value.len() });
-            self.index_cache.insert(key, read.clone());
-        }
-        Ok(entries)
+        part: &Run,
+        member: &Member,
+    ) -> disk::Result<(Definition, usize)> {
+        member.definition().map_err(|damage| self.damaged_part(part, damage.into()))
     }
-}
 
-fn decode(key: &CacheKey, row: &[u8], value: &[u8]) -> Result<Content, Damaged> {
-    Ok(match key {
-        CacheKey::IndexRow { number: 0, .. } => {
-            Content::Directory(Directory::decode(value)?.into())
+    pub(super) fn damaged_part(&self, part: &Run, damage: Damaged) -> DiskError {
+        self.damaged(part.rows().family(), &part.rows().index_row(0), damage)
+    }
+
+    /// Returns each row as `expected` gives it. One scan of each family reads those that the cache
+    /// lacks.
+    async fn cached_rows<T>(
+        &self,
+        rows: &[(&Run, u32)],
+        decode: Decode,
+        expected: fn(CachedRow) -> Option<T>,
+    ) -> disk::Result<Vec<T>> {
+        let key = |&(part, row): &(&Run, u32)| CacheKey { run: part.number, row };
+        let mut entries = self.index_cache.get(rows.iter().map(key));
+        for family in [family::ARCHIVE, family::RECENT] {
+            let is_missing =
+                |at: &usize| entries[*at].is_none() && rows[*at].0.rows().family() == family;
+            let missing = Vec::from_iter((0..rows.len()).filter(is_missing));
+            let range = |at: &usize| one(rows[*at].0.rows().index_row(rows[*at].1));
+            let found = self.scan(family, missing.iter().map(range).collect()).await?;
+            for (at, found) in missing.into_iter().zip(found) {
+                let Some((row_key, value)) = found.first() else { continue };
+                let row = decode(rows[at].0, rows[at].1, value)
+                    .map_err(|damage| self.damaged(family, row_key, damage))?;
+                let entry = entries[at].insert(Entry { row, bytes: value.len() });
+                self.index_cache.insert(key(&rows[at]), entry.clone());
+            }
         }
-        CacheKey::IndexRow { .. } => {
-            family::check_envelope(value)?;
-            // The value shares its buffer with other rows, which the cache must not keep.
-            Content::Row(Bytes::copy_from_slice(value))
-        }
-        CacheKey::Definition { .. } => Content::Definition(Definition::decode(row, value)?.1),
-    })
+        let found = rows.iter().zip(entries).map(|((part, _), entry)| {
+            let row = entry.and_then(|entry| expected(entry.row));
+            row.ok_or_else(|| self.damaged_part(part, index::MISSING))
+        });
+        found.collect()
+    }
 }

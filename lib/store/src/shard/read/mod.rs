@@ -2,9 +2,7 @@
 
 mod aggregates;
 pub(crate) mod cardinality;
-pub(crate) mod daily_bytes;
 pub(crate) mod delta_columns;
-mod dictionary;
 #[cfg(feature = "testing")]
 mod dump;
 mod exemplars;
@@ -12,5 +10,7 @@ pub(crate) mod find;
 pub(crate) mod history;
 mod index_rows;
 pub(crate) mod listing;
+mod presence;
 mod samples;
+pub(crate) mod sizes;
 pub(crate) mod windows;

@@ -3,16 +3,17 @@
 use std::ops::RangeInclusive;
 
 use tokio::task::yield_now;
-use tributary_journal::disk::{self, ColumnFamilyId, KeyRange};
+use tributary_journal::disk;
 use tributary_model::codec::DecodeError;
 use tributary_model::{Point, SeriesId, Tenant, keep_first_values};
 
-use crate::family::dictionary::SeriesRef;
-use crate::family::recent::{Kind, RecentRows};
-use crate::family::samples::{self, SampleKey};
-use crate::family::{self, OF_SAMPLES, TimePartition, all_of};
+use crate::definition::SeriesRef;
+use crate::delete::TimeRange;
+use crate::family::samples::{self, Part};
+use crate::run::Content;
+use crate::shard::model::entries::{EntryReader, FoundEntry};
 use crate::shard::model::read_counters::ReadCounts;
-use crate::shard::model::tombstones::{SeriesTombstones, WriteVersion};
+use crate::shard::model::tombstones::WriteVersion;
 use crate::shard::model::view::View;
 
 /// The size that a float has in a query, with its time.
@@ -37,41 +38,49 @@ impl View {
             return Ok(histories);
         }
         let times = from_ms + 1..=to_ms;
-        let first = OF_SAMPLES.start(*times.start());
-        let months = self.catalogue.months_of_samples.iter().filter(|(of, month_ms)| {
-            of == tenant && *month_ms < to_ms && TimePartition::Month.end(*month_ms) > from_ms
-        });
-        for (_, month_ms) in months {
-            let of_series = |id: SeriesId| SampleKey::of_month(tenant, *month_ms).u128(id.0);
-            let inside = series
-                .iter()
-                .map(|id| (of_series(*id).time(first).done(), of_series(*id).time(to_ms).done()));
-            self.add_samples(
-                family::SAMPLES,
-                inside.collect(),
-                &times,
-                &tombstones,
-                &mut histories,
-            )
-            .await?;
-        }
-        let all_recent = self.catalogue.recent_rows_before(tenant, to_ms);
-        let is_wanted =
-            |recent: &&RecentRows| recent.kind == Kind::Samples && recent.partition_ms >= first;
-        for recent in all_recent.filter(is_wanted) {
-            let rows = series.iter().map(|id| all_of(recent.of_series_ref(id.0).done()));
-            self.add_samples(family::RECENT, rows.collect(), &times, &tombstones, &mut histories)
-                .await?;
+        let slices = self.catalogue.slices(tenant, Content::Samples, TimeRange { from_ms, to_ms });
+        let ids = Vec::from_iter(series.iter().map(|id| id.0));
+        let mut points = Vec::new();
+        let mut uncharged = 0;
+        for (first, ids, slices) in Vec::from_iter(EntryReader::pages(&slices, &ids)) {
+            for FoundEntry { series, slice, value } in self.find_entries(slices, ids).await? {
+                let slice = slices[slice];
+                let damaged =
+                    |damage: DecodeError| self.damaged_entry(slice, ids[series], damage.into());
+                for part in samples::parts(&value) {
+                    let part = part.map_err(damaged)?;
+                    self.decode_part(part, &times, &mut points)?.map_err(damaged)?;
+                    uncharged += points.len() * FLOAT_BYTES;
+                    if uncharged >= CHARGED_AT_ONCE_BYTES {
+                        self.charge(std::mem::take(&mut uncharged))?;
+                    }
+                    let version = WriteVersion::Run(slice.run.version);
+                    let at = first + series;
+                    histories[at].reserve(points.len());
+                    histories[at].extend(tombstones[at].visible_points(version, points.drain(..)));
+                    if part.is_slow_to_decode() {
+                        yield_now().await;
+                    }
+                }
+            }
         }
         let mut counts = ReadCounts::default();
         for (entry, head_batch) in self.head.by_entry(tenant) {
             for ((history, id), tombstones) in histories.iter_mut().zip(series).zip(&tombstones) {
                 let Some(later) = head_batch.samples.get(*id) else { continue };
                 let wanted = later.filter(|(time_ms, _)| times.contains(time_ms));
-                let visible = tombstones.visible_points(WriteVersion::Entry(entry), wanted);
-                counts.head_bytes += self.add_from_head(visible, history)? as u64;
+                for point in tombstones.visible_points(WriteVersion::Entry(entry), wanted) {
+                    let bytes = FLOAT_BYTES + point.1.heap_bytes();
+                    history.push(point);
+                    counts.head_bytes += bytes as u64;
+                    uncharged += bytes;
+                    if uncharged >= CHARGED_AT_ONCE_BYTES {
+                        self.charge(std::mem::take(&mut uncharged))?;
+                    }
+                }
             }
         }
+        self.charge(uncharged)?;
         for history in &mut histories {
             keep_first_values(history);
             counts.samples += history.len() as u64;
@@ -80,54 +89,19 @@ impl View {
         Ok(histories)
     }
 
-    /// Returns the size of the points in bytes.
-    fn add_from_head(
+    /// Decodes a part, and charges its histograms. The outer error says that the budget has ended
+    /// the read, which says nothing about the part.
+    fn decode_part(
         &self,
-        points: impl Iterator<Item = Point>,
-        history: &mut Vec<Point>,
-    ) -> disk::Result<usize> {
-        let mut charged = 0;
-        let mut uncharged = 0;
-        for point in points {
-            uncharged += FLOAT_BYTES + point.1.heap_bytes();
-            history.push(point);
-            if uncharged >= CHARGED_AT_ONCE_BYTES {
-                charged += uncharged;
-                self.charge(std::mem::take(&mut uncharged))?;
-            }
-        }
-        self.charge(uncharged)?;
-        Ok(charged + uncharged)
-    }
-
-    async fn add_samples(
-        &self,
-        family: ColumnFamilyId,
-        ranges: Vec<KeyRange>,
+        part: Part<'_>,
         times: &RangeInclusive<i64>,
-        tombstones: &[SeriesTombstones<'_>],
-        histories: &mut [Vec<Point>],
-    ) -> disk::Result<()> {
-        let scanned = self.scan(family, ranges).await?;
-        let mut later = Vec::new();
-        for ((history, tombstones), rows) in histories.iter_mut().zip(tombstones).zip(&scanned) {
-            for (key, value) in rows {
-                let mut charged = Ok(());
-                let decoded = samples::decode_into(value, times, &mut later, |bytes| {
-                    charged = self.charge(bytes);
-                    if charged.is_ok() { Ok(()) } else { Err(DecodeError::Bad("over budget")) }
-                });
-                // A read that the budget has ended says nothing about the row.
-                charged?;
-                decoded.map_err(|damage| self.damaged(family, key, damage))?;
-                self.charge(later.len() * FLOAT_BYTES)?;
-                history
-                    .extend(tombstones.visible_points(WriteVersion::in_row(key), later.drain(..)));
-                if samples::is_slow_to_decode(value) {
-                    yield_now().await;
-                }
-            }
-        }
-        Ok(())
+        points: &mut Vec<Point>,
+    ) -> disk::Result<Result<(), DecodeError>> {
+        let mut charged = Ok(());
+        let decoded = part.decode_into(times, points, |bytes| {
+            charged = self.charge(bytes);
+            if charged.is_ok() { Ok(()) } else { Err(DecodeError::Bad("over budget")) }
+        });
+        charged.map(|()| decoded)
     }
 }

@@ -46,6 +46,10 @@ impl Database {
         Ok(Database { disk, dir, families, has_failed: false, full_errors: 0, damage })
     }
 
+    pub(crate) fn dir(&self) -> &Arc<str> {
+        &self.dir
+    }
+
     /// Whether the database rejects writes until it has been opened again.
     pub(crate) fn has_failed(&self) -> bool {
         self.has_failed
@@ -138,6 +142,15 @@ impl Snapshot for ClosedSnapshot {
     async fn page(&self, _: ColumnFamilyId, _: KeyRange, _: usize) -> disk::Result<Vec<KeyValue>> {
         Err(self.0.clone())
     }
+
+    async fn covering(
+        &self,
+        _: ColumnFamilyId,
+        _: Vec<Vec<u8>>,
+        _: Arc<[u128]>,
+    ) -> disk::Result<Vec<Vec<KeyValue>>> {
+        Err(self.0.clone())
+    }
 }
 
 /// A snapshot that records damage found by its reads.
@@ -165,12 +178,14 @@ impl Snapshot for ReportingSnapshot {
         self.snapshot.page(family, range, limit).await.map_err(|error| self.damage.note(error))
     }
 
-    async fn firsts(
+    async fn covering(
         &self,
         family: ColumnFamilyId,
-        ranges: Vec<KeyRange>,
-    ) -> disk::Result<Vec<Option<KeyValue>>> {
-        self.snapshot.firsts(family, ranges).await.map_err(|error| self.damage.note(error))
+        prefixes: Vec<Vec<u8>>,
+        numbers: Arc<[u128]>,
+    ) -> disk::Result<Vec<Vec<KeyValue>>> {
+        let rows = self.snapshot.covering(family, prefixes, numbers).await;
+        rows.map_err(|error| self.damage.note(error))
     }
 
     async fn bytes(&self, family: ColumnFamilyId, range: KeyRange) -> disk::Result<u64> {

@@ -1,6 +1,7 @@
 //! Loads a shard's metadata from its last checkpoint.
 //!
-//! Groups and series are not loaded. The cache of active series fills as they get new data.
+//! That includes the description of each run, but no groups or series.
+//! The cache of active series fills as they get new data.
 
 use std::sync::Arc;
 
@@ -10,22 +11,23 @@ use crate::family;
 use crate::family::CutoffsByTenant;
 use crate::family::commit::{CheckpointRow, StateRow};
 use crate::metrics::StoreMetrics;
+use crate::run::RunRows;
 use crate::shard::model::catalogue::Catalogue;
+use crate::shard::model::entries::EntryReader;
 use crate::shard::model::head::Head;
 use crate::shard::model::index_cache::IndexCache;
 use crate::shard::model::ingested_samples::IngestedSamples;
 use crate::shard::model::options::ShardOptions;
 use crate::shard::model::producers::Producers;
 use crate::shard::model::tombstones::TombstoneSet;
-use crate::shard::model::view::{Layouts, View, damaged_row};
+use crate::shard::model::view::{Layouts, View};
 use crate::shard::storage::database::Database;
 
 /// A shard as of its last checkpoint.
 pub(crate) struct LoadedShard {
     pub(crate) written: CheckpointRow,
-    /// The log entry of the last purged tombstone. Rows contain no data any more that it or an
-    /// earlier one hides.
-    pub(crate) cleared: u64,
+    /// The rows that belong to no run, and have not been deleted yet.
+    pub(crate) garbage: Vec<RunRows>,
     pub(crate) view: View,
     /// All stored deletes, including those that have expired but still have a row.
     pub(crate) deletes: Arc<TombstoneSet>,
@@ -42,7 +44,8 @@ pub(crate) async fn load(
 ) -> disk::Result<LoadedShard> {
     let snapshot = database.snapshot();
     let mut written = CheckpointRow::default();
-    let mut cleared = 0;
+    let mut catalogue = Catalogue::default();
+    let mut garbage = Vec::new();
     let mut deletes = TombstoneSet::default();
     let mut producers = Producers::default();
     let mut cutoffs = CutoffsByTenant::new();
@@ -50,9 +53,10 @@ pub(crate) async fn load(
     let mut layouts_used_ms = std::collections::BTreeMap::new();
     let mut ingested = IngestedSamples::new();
     let rows = snapshot.scan(family::COMMIT, vec![(Vec::new(), vec![0xff])]).await?;
+    let reader = EntryReader { snapshot: &*snapshot, dir: &dir };
     for (key, value) in rows.concat() {
         let row = StateRow::decode(&key, &value)
-            .map_err(|damage| damaged_row(&dir, family::COMMIT, &key, damage))?;
+            .map_err(|damage| reader.damaged(family::COMMIT, &key, damage))?;
         match row {
             StateRow::Checkpoint(found) => written = found,
             StateRow::Producer(producer, state) => producers.insert(producer, state),
@@ -64,7 +68,8 @@ pub(crate) async fn load(
             // Rows are sorted by entry number, which is the order in which the deletes were
             // applied.
             StateRow::Tombstone(tombstone) => deletes.push(tombstone),
-            StateRow::Cleared(at) => cleared = at,
+            StateRow::Run(tenant, run) => catalogue.insert(&tenant, run),
+            StateRow::Garbage(rows) => garbage.push(rows),
             StateRow::EvaluatorEpoch(epoch) => producers.evaluator_epoch = Some(epoch),
             StateRow::ExpiredProducers(expired) => producers.expired = expired,
             StateRow::IngestedSamples(tenant, month_ms, samples) => {
@@ -78,7 +83,6 @@ pub(crate) async fn load(
         layouts = (**known).clone();
         layouts_used_ms = (**used_ms).clone();
     }
-    let catalogue = Catalogue::of(&*snapshot).await?;
     let all_deletes = Arc::new(deletes.clone());
     cutoffs.iter().for_each(|(tenant, cutoffs)| deletes.remove_expired(tenant, *cutoffs));
     let view = View {
@@ -99,5 +103,5 @@ pub(crate) async fn load(
         budget: None,
         counters: None,
     };
-    Ok(LoadedShard { written, cleared, view, deletes: all_deletes })
+    Ok(LoadedShard { written, garbage, view, deletes: all_deletes })
 }

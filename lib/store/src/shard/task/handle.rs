@@ -4,13 +4,12 @@
 use std::sync::Arc;
 
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
-use tributary_model::Tenant;
+use tributary_model::{GroupId, Tenant};
 use tributary_proto::{Ack, ProposeError, ShardId};
 
 use crate::command::TimestampedCommand;
 use crate::delete::DeleteRequest;
 use crate::family::commit::CheckpointRow;
-use crate::family::dictionary::SeriesRef;
 use crate::shard::model::scrub_page::{ScrubCursor, ScrubPage};
 use crate::shard::model::view::View;
 use crate::shard::task::published_view::{PublishedView, ShardFailure};
@@ -88,13 +87,13 @@ impl ShardHandle {
         self.ask(|answer| ProposerRequest::Delete(deletion, candidates, answer)).await?
     }
 
-    /// Expires those of the given series of which no data is retained.
+    /// Expires those of the given groups of which no data is retained.
     pub(crate) async fn expire_series(
         &self,
         tenant: Tenant,
-        series_refs: Vec<SeriesRef>,
+        groups: Vec<GroupId>,
     ) -> Result<Ack, ProposeError> {
-        self.ask(|answer| ProposerRequest::ExpireSeries(tenant, series_refs, answer)).await?
+        self.ask(|answer| ProposerRequest::ExpireSeries(tenant, groups, answer)).await?
     }
 
     /// Checks a page of rows for damage, once the writer has no more urgent work.

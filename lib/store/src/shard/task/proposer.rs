@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 use tracing::{Instrument, debug_span, warn};
 use tributary_model::codec::Writer;
-use tributary_model::{Limit, Tenant};
+use tributary_model::{GroupId, Limit, Tenant};
 use tributary_proto::{
     Ack, ProducerMessage, ProposeError, ShardId, Shutdown, off_runtime_if_large, poll_off_runtime,
 };
@@ -21,7 +21,6 @@ use tributary_proto::{
 use crate::command::{ShardCommand, TimestampedCommand};
 use crate::delete::DeleteRequest;
 use crate::expire_series::ExpireSeries;
-use crate::family::dictionary::SeriesRef;
 use crate::family::tombstone::Tombstone;
 use crate::log_position::EntryId;
 use crate::metrics::StoreMetrics;
@@ -52,6 +51,9 @@ pub trait Consensus: Send + Sync + 'static {
 
     /// Whether the cluster has other nodes, from which lost data can be copied.
     fn has_peers(&self) -> bool;
+
+    /// A number that differs between the nodes of a cluster.
+    fn node_number(&self) -> u64;
 
     /// Whether the shard's disks have room for batches. Other commands always pass, since they are
     /// small or free space.
@@ -117,8 +119,8 @@ impl Proposer {
                 ProposerRequest::Delete(deletion, candidates, waiter) => {
                     let _ = waiter.send(self.delete(&deletion, candidates).await);
                 }
-                ProposerRequest::ExpireSeries(tenant, series_refs, waiter) => {
-                    let _ = waiter.send(self.expire_series(tenant, series_refs).await);
+                ProposerRequest::ExpireSeries(tenant, groups, waiter) => {
+                    let _ = waiter.send(self.expire_series(tenant, groups).await);
                 }
                 ProposerRequest::Forward(request) => drop(self.shard_task.send(request).await),
             }
@@ -252,12 +254,12 @@ impl Proposer {
         self.propose_one(ShardCommand::from(delete).into()).await
     }
 
-    /// Searches again for series without retained data, since some may have got new data after the
+    /// Searches again for groups without retained data, since some may have got new data after the
     /// caller's search. It does so several times if other nodes propose entries meanwhile. What
     /// remains expires in the next round.
-    async fn expire_series(&mut self, tenant: Tenant, series_refs: Vec<SeriesRef>) -> Answer {
+    async fn expire_series(&mut self, tenant: Tenant, groups: Vec<GroupId>) -> Answer {
         for _ in 0..EXPIRE_ATTEMPTS {
-            if self.try_to_expire(&tenant, series_refs.clone()).await? {
+            if self.try_to_expire(&tenant, &groups).await? {
                 return Ok(Ack::Applied);
             }
         }
@@ -268,14 +270,14 @@ impl Proposer {
     async fn try_to_expire(
         &mut self,
         tenant: &Tenant,
-        series_refs: Vec<SeriesRef>,
+        groups: &[GroupId],
     ) -> Result<bool, ProposeError> {
         if !self.consensus.caught_up(self.shard).await? {
             // The others do it.
             return Ok(true);
         }
         let view = self.view()?;
-        let expired = view.without_data(tenant, series_refs).await;
+        let expired = view.without_data(tenant, groups).await;
         let expired = expired.map_err(|error| self.unavailable(&error))?;
         if expired.is_empty() {
             return Ok(true);
@@ -283,16 +285,8 @@ impl Proposer {
         let until_ms = view.cutoffs(tenant).month_ms();
         let after = Some(view.entries());
         drop(view);
-        let groups = Vec::new();
-        let series = Vec::new();
-        let mut command = ExpireSeries { tenant: tenant.clone(), groups, series, until_ms, after };
-        for series_ref in expired {
-            match series_ref {
-                SeriesRef::Group(id) => command.groups.push(id),
-                SeriesRef::Series(id) => command.series.push(id),
-            }
-        }
-        let count = command.series_refs() as u64;
+        let count = expired.len() as u64;
+        let command = ExpireSeries { tenant: tenant.clone(), groups: expired, until_ms, after };
         let is_applied =
             self.propose_one(ShardCommand::from(command).into()).await? == Ack::Applied;
         self.metrics.series_expired.add(if is_applied { count } else { 0 });

@@ -6,14 +6,13 @@ use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{MetadataKey, StreamId};
-use tributary_model::Tenant;
+use tributary_model::{GroupId, Tenant};
 use tributary_proto::{Ack, ProposeError, ShardId};
 
 use crate::command::{RuleWrite, ShardCommand, TimestampedCommand};
 use crate::delete::DeleteRequest;
 use crate::export::{ExportError, Import};
 use crate::family::commit::CheckpointRow;
-use crate::family::dictionary::SeriesRef;
 use crate::shard::apply::log_entry::Answer;
 use crate::shard::model::scrub_page::{ScrubCursor, ScrubPage};
 use crate::shard::read::find::DeleteCandidates;
@@ -21,7 +20,7 @@ use crate::shard::read::find::DeleteCandidates;
 pub(crate) enum ProposerRequest {
     Proposal(Proposal),
     Delete(Arc<DeleteRequest>, Option<DeleteCandidates>, oneshot::Sender<Answer>),
-    ExpireSeries(Tenant, Vec<SeriesRef>, oneshot::Sender<Answer>),
+    ExpireSeries(Tenant, Vec<GroupId>, oneshot::Sender<Answer>),
     /// For the shard's task, which gets it after everything that was proposed before.
     Forward(ShardRequest),
 }
@@ -81,7 +80,7 @@ pub(crate) fn payload_bytes(command: &ShardCommand) -> usize {
         ShardCommand::FromEvaluator { write: RuleWrite::Samples(payload), .. } => payload.len(),
         ShardCommand::DeleteCommand(delete)
         | ShardCommand::FromEvaluator { write: RuleWrite::Delete(delete), .. } => delete.bytes(),
-        ShardCommand::ExpireSeries(expired) => expired.series_refs() * size_of::<u128>(),
+        ShardCommand::ExpireSeries(expired) => expired.groups.len() * size_of::<u128>(),
         ShardCommand::SetRetention(_)
         | ShardCommand::SuspendProducers { .. }
         | ShardCommand::ExpireProducers { .. } => 0,

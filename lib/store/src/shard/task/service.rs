@@ -7,7 +7,6 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
@@ -16,7 +15,7 @@ use tracing::{Instrument, debug_span, error};
 use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{StreamError, StreamId};
-use tributary_proto::{Backoff, ProposeError, Shutdown, off_runtime_if_large};
+use tributary_proto::{Backoff, Gauge, ProposeError, Shutdown, off_runtime_if_large};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::family::Damaged;
@@ -24,6 +23,7 @@ use crate::log_position::{EntryId, LogPosition};
 use crate::metrics::StoreMetrics;
 use crate::shard::apply::log_entry::{Answer, LogEntry};
 use crate::shard::apply::state::ShardState;
+use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::error::ShardError;
 use crate::shard::model::options::ShardOptions;
 use crate::shard::model::scrub_page::ScrubCursor;
@@ -38,16 +38,12 @@ use crate::shard::task::request::{ApplyRequest, MAX_REQUESTS, ScrubReply, ShardR
 use crate::shard::task::shard_storage::{OpenShard, ShardStorage};
 use crate::shard::task::writer_permits::WriterPermits;
 use crate::shard::task::writer_slot::{CheckpointWaiter, MAX_BACKOFF, RETRY_BACKOFF, WriterSlot};
-use crate::shard::writer::job::CompactionEffort;
 
 /// A head may grow to this many times `head_bytes` before entries have to wait.
 const MAX_HEAD_FACTOR: usize = 4;
 /// This many bytes of the head count as one byte of an entry in the estimate of how long the entry
 /// takes to apply.
 const HEAD_BYTES_PER_ENTRY_BYTE: usize = 16;
-/// Time without new commands after which the writer also does optional compaction.
-const IDLE_AFTER: Duration = Duration::from_secs(2);
-
 pub(crate) struct ShardService {
     pub(crate) options: ShardOptions,
     pub(crate) storage: ShardStorage,
@@ -66,8 +62,8 @@ pub(crate) struct ShardService {
     pub(crate) retry: Option<Instant>,
     /// The backoff after the next failed checkpoint.
     pub(crate) backoff: Backoff,
-    /// When the shard counts as idle, unless a command comes before.
-    pub(crate) idle_from: Instant,
+    /// Whether a checkpoint has begun since the shard was opened.
+    pub(crate) has_begun_checkpoint: bool,
     /// Callers that wait for the checkpoint in progress, and callers that need one that begins
     /// later.
     pub(crate) waiting: Vec<CheckpointWaiter>,
@@ -76,6 +72,8 @@ pub(crate) struct ShardService {
     pub(crate) scrub: Option<(ScrubCursor, ScrubReply)>,
     /// The size of this head as it is included in the store's metrics.
     counted_bytes: u64,
+    /// The same for the runs of this catalogue.
+    counted_runs: Arc<Catalogue>,
     requests: mpsc::Receiver<ShardRequest>,
     pub(crate) published: watch::Sender<PublishedView>,
     pub(crate) replica: watch::Sender<Option<ReplicaState>>,
@@ -102,11 +100,12 @@ impl ShardService {
             commits: 0,
             retry: None,
             backoff: Backoff::new(RETRY_BACKOFF, MAX_BACKOFF),
-            idle_from: Instant::now() + IDLE_AFTER,
+            has_begun_checkpoint: false,
             waiting: Vec::new(),
             next_waiting: Vec::new(),
             scrub: None,
             counted_bytes: 0,
+            counted_runs: Arc::default(),
             requests,
             published,
             replica,
@@ -126,9 +125,7 @@ impl ShardService {
             self.begin_work().await;
             let damage = self.state.view.damage.clone();
             let retry = self.retry;
-            let idle_from = self.idle_from;
-            let may_idle =
-                retry.is_none() && self.writer.has_compaction_work(CompactionEffort::Full);
+            let compaction = if retry.is_none() { self.writer.compaction_due() } else { None };
             tokio::select! {
                 // Shutdown comes before new work. A command without an acknowledgement is proposed
                 // again later.
@@ -140,7 +137,7 @@ impl ShardService {
                     self.retry = None;
                     self.begin_checkpoint().await;
                 }
-                () = sleep_until(idle_from), if may_idle => self.begin_compaction(CompactionEffort::Full),
+                () = sleep_until(compaction.unwrap_or_else(Instant::now)), if compaction.is_some() => {}
                 received = self.requests.recv_many(&mut requests, MAX_REQUESTS) => {
                     if received == 0 {
                         break;
@@ -184,6 +181,7 @@ impl ShardService {
             let _ = waiter.send(Err(unavailable));
         }
         self.metrics.head_bytes.sub(self.counted_bytes);
+        self.count_runs(Arc::default());
         let dir = self.state.view.dir.clone();
         let ShardService {
             options,
@@ -211,7 +209,6 @@ impl ShardService {
             // Callers may have gone away.
             match request {
                 ShardRequest::Apply(ApplyRequest { stream, until, answer }) => {
-                    self.idle_from = Instant::now() + IDLE_AFTER;
                     let shard = self.options.shard.0;
                     let span = debug_span!(target: "tributary::batch", "apply", shard);
                     match self.apply_log(stream, until).instrument(span).await {
@@ -311,14 +308,18 @@ impl ShardService {
         self.unavailable(error)
     }
 
-    /// Waits for the checkpoint in progress if the head is far too large. Returns an error if the
-    /// last checkpoint failed.
+    /// Lets the writer work while the head is far too large. Returns an error if the last checkpoint
+    /// failed.
     async fn wait_for_room(&mut self) -> Result<(), ShardError> {
+        while self.is_head_full() && self.retry.is_none() {
+            self.begin_work().await;
+            if !matches!(self.writer, WriterSlot::Busy(_)) {
+                break;
+            }
+            self.wait_for_writer().await;
+        }
         if !self.is_head_full() {
             return Ok(());
-        }
-        if self.retry.is_none() {
-            self.wait_for_writer().await;
         }
         match self.retry {
             Some(_) => Err(ShardError::HeadIsFull { bytes: self.state.view.head.bytes() }),
@@ -335,7 +336,17 @@ impl ShardService {
         self.metrics.head_bytes.add(bytes);
         self.metrics.head_bytes.sub(self.counted_bytes);
         self.counted_bytes = bytes;
+        self.count_runs(self.state.view.catalogue.clone());
         self.publish_view();
+    }
+
+    /// Lets the store's metrics include these runs, in place of the earlier ones.
+    fn count_runs(&mut self, catalogue: Arc<Catalogue>) {
+        if !Arc::ptr_eq(&catalogue, &self.counted_runs) {
+            let before = std::mem::replace(&mut self.counted_runs, catalogue);
+            self.metrics.each_run_gauge(self.counted_runs.all(), Gauge::add);
+            self.metrics.each_run_gauge(before.all(), Gauge::sub);
+        }
     }
 
     /// Gives queries the current view.

@@ -89,7 +89,7 @@ impl ShardStorage {
         let loaded = load(&database, &self.options, self.metrics.clone(), dir, None).await?;
         let log =
             ShardLog::open(self.streams.reader().clone(), place, Index(loaded.written.applied))?;
-        let writer = Box::new(RowWriter::new(database, &loaded));
+        let writer = Box::new(RowWriter::new(database, &loaded, self.options.phase));
         Ok(OpenShard { writer, state: ShardState::new(loaded.view, loaded.written.leader), log })
     }
 

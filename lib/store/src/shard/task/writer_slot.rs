@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 use tributary_proto::ProposeError;
 
 use crate::shard::model::checkpoint::WrittenCheckpoint;
@@ -11,7 +12,6 @@ use crate::shard::model::error::ShardError;
 use crate::shard::model::scrub_page::ScrubPage;
 use crate::shard::task::request::{ExportRequest, ScrubReply};
 use crate::shard::writer::Writer;
-use crate::shard::writer::job::CompactionEffort;
 
 /// The shard's writer: at hand, or working in a task of its own.
 pub(crate) enum WriterSlot {
@@ -42,9 +42,13 @@ pub(crate) const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 pub(crate) const MAX_BACKOFF: Duration = Duration::from_secs(16);
 
 impl WriterSlot {
-    /// Whether the writer has compaction work to do. False while it is busy.
-    pub(crate) fn has_compaction_work(&self, effort: CompactionEffort) -> bool {
-        matches!(self, WriterSlot::Idle(writer) if writer.has_compaction_work(effort))
+    /// When the next step of compaction is due. `None` while the writer is busy, or has no work.
+    pub(crate) fn compaction_due(&self) -> Option<Instant> {
+        if let WriterSlot::Idle(writer) = self { writer.compaction_due() } else { None }
+    }
+
+    pub(crate) fn is_behind(&self) -> bool {
+        matches!(self, WriterSlot::Idle(writer) if writer.is_behind())
     }
 
     /// Waits until the writer has ended its work, and drops it with its result.

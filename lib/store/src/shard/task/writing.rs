@@ -1,6 +1,7 @@
 //! The jobs that the shard's task gives its writer, and the handling of their results.
 //!
-//! The writer does one thing at a time: a checkpoint if one is due, otherwise compaction. If a
+//! The writer does one thing at a time: a checkpoint if one is due, otherwise compaction. While
+//! compaction is behind, it goes first, so the head fills up and entries wait in the log. If a
 //! checkpoint fails, the data stays in the head and in the log, and the checkpoint is tried again
 //! after a backoff.
 
@@ -21,18 +22,20 @@ use crate::shard::task::request::ExportRequest;
 use crate::shard::task::service::ShardService;
 use crate::shard::task::writer_slot::{CheckpointWaiter, RETRY_BACKOFF, WriterResult, WriterSlot};
 use crate::shard::writer::Writer;
-use crate::shard::writer::job::CompactionEffort;
 
 /// Number of commits after which a checkpoint is due, however small the head is: four hours of
-/// windows. Fewer and longer rows take less space and less compaction.
+/// windows. Fewer and larger runs take less space and less compaction.
 const MAX_HEAD_COMMITS: u32 = 1440;
 
 impl ShardService {
     fn is_checkpoint_due(&self) -> bool {
-        let is_large = self.state.unwritten_bytes() > self.options.head_bytes;
-        let is_old = self.commits >= MAX_HEAD_COMMITS;
-        let is_long = self.is_log_full || self.log_bytes > self.options.log_bytes;
-        is_large || is_old || is_long || self.state.has_expired_rows()
+        // All heads grow alike. An early first checkpoint keeps the later ones apart too.
+        let share = if self.has_begun_checkpoint { 1.0 } else { 1.0 - 0.75 * self.options.phase };
+        let is_large = self.state.unwritten_bytes() as f64 > share * self.options.head_bytes as f64;
+        let is_old = f64::from(self.commits) >= share * f64::from(MAX_HEAD_COMMITS);
+        let is_long = self.log_bytes as f64 > share * self.options.log_bytes as f64;
+        let is_due = is_large || is_old || is_long || self.state.has_expired_runs();
+        self.is_log_full || (is_due && !self.writer.is_behind())
     }
 
     /// Gives the writer its next work, if it is idle.
@@ -60,18 +63,17 @@ impl ShardService {
                 };
                 (writer, WriterResult::Scrubbed(page, waiter))
             });
-        } else if self.writer.has_compaction_work(CompactionEffort::Required) {
-            self.begin_compaction(CompactionEffort::Required);
+        } else if self.writer.compaction_due().is_some_and(|due| due <= Instant::now()) {
+            self.begin_compaction();
         }
     }
 
-    pub(crate) fn begin_compaction(&mut self, effort: CompactionEffort) {
+    fn begin_compaction(&mut self) {
         let permits = self.permits.clone();
         self.send_writer(|mut writer| async move {
-            // RocksDB reclaims space in its own thread, so no permit is needed.
-            let _permit =
-                if writer.is_reclaiming(effort) { None } else { Some(permits.acquire().await) };
-            let done = isolated(writer.compact(effort)).await;
+            // RocksDB frees space in its own thread, so no permit is needed.
+            let _permit = if writer.is_collecting() { None } else { Some(permits.acquire().await) };
+            let done = isolated(writer.compact()).await;
             (writer, WriterResult::Compacted(done))
         });
     }
@@ -93,14 +95,14 @@ impl ShardService {
             self.answer_waiting(&Ok(()));
             return Ok(());
         }
+        self.has_begun_checkpoint = true;
         self.commits = 0;
         self.log_bytes = 0;
         let input = self.state.freeze();
         let shard = self.options.shard.0;
         let permits = self.permits.clone();
         self.send_writer(|mut writer| async move {
-            // Encoded rows take several times the memory of the head, and all shards have
-            // checkpoints at the same time.
+            // A checkpoint takes memory of its own, and many shards may have one at the same time.
             let _permit = permits.acquire().await;
             let span = debug_span!(target: "tributary::batch", "checkpoint", shard);
             let done = isolated(writer.checkpoint(input)).instrument(span).await;
@@ -125,10 +127,9 @@ impl ShardService {
         }
         let snapshot = writer.snapshot();
         let catalogue = writer.catalogue();
-        self.metrics.samples_in_conflict.add(std::mem::take(&mut writer.conflicts));
-        if writer.waits_for_readers() {
-            self.idle_from = self.idle_from.max(Instant::now() + RETRY_BACKOFF);
-        }
+        let counts = std::mem::take(&mut writer.done);
+        self.metrics.samples_in_conflict.add(counts.conflicts);
+        self.metrics.written_bytes.add(counts.written_bytes);
         self.writer = WriterSlot::Idle(writer);
         match done {
             WriterResult::Checkpoint(Ok(written)) => {
@@ -235,7 +236,8 @@ impl ShardService {
             return Err(DiskError::new(ErrorKind::Corrupt, &*dir, "read again", reason).into());
         }
         if let WriterSlot::Idle(writer) = std::mem::replace(&mut self.writer, WriterSlot::Gone) {
-            self.writer = WriterSlot::Idle(Box::new(Writer::new(writer.database, &loaded)));
+            let writer = Writer::new(writer.database, &loaded, self.options.phase);
+            self.writer = WriterSlot::Idle(Box::new(writer));
         }
         // The checkpoint may be durable although it seemed to fail. The new snapshot is published
         // only after the head has dropped what it contains, so that no query counts data twice.

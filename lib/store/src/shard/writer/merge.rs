@@ -1,135 +1,158 @@
-//! Decides which rows of a partition are merged into one, and merges them.
+//! Merges runs of chunks. The same code downsamples and purges them.
+//!
+//! A merge writes one stream after the other, and one slice after the other, so its keys ascend and
+//! its memory does not grow with the runs. A stream of sums is made from the same stream of each
+//! input, or else from the next finer one that the input has.
 
-use tributary_journal::disk::{Batch, KeyValue};
-use tributary_model::Layout;
+use std::sync::Arc;
 
-use crate::family::Damaged;
-use crate::family::blocks::summary::{delete_block, put_block};
-use crate::family::blocks::{self, Block, BlockKey};
-use crate::shard::model::tombstones::{SeriesTombstones, WriteVersion};
+use tokio::task::yield_now;
+use tributary_journal::disk::Batch;
+use tributary_model::Tenant;
 
-/// Rows are merged once they hold together at least this many times the windows of the largest of
-/// them. So a window is rewritten at most as often as the logarithm of a partition's length to this
-/// base.
-const FAN_IN: u64 = 8;
+use super::combiner::Combiner;
+use super::job::MergeJob;
+use super::{Writer, put_state};
+use crate::delete::TimeRange;
+use crate::family;
+use crate::family::commit::StateRow;
+use crate::run::{Run, RunBuilder, Slice, Stream};
+use crate::shard::model::entries::EntryReader;
+use crate::shard::model::error::ShardError;
 
-/// When to merge rows. One row for the whole partition takes the fewest bytes, but costs the most
-/// writes.
-#[derive(Clone, Copy)]
-pub(super) enum MergePolicy {
-    /// Merge only rows of similar size: see [`FAN_IN`].
-    SizeTiered,
-    /// The partition has ended: merge all rows if the others hold at least 1/16 of the windows of
-    /// the largest.
-    Ended,
-    /// There is nothing else to do: merge all rows if the others hold at least 1/64 of the windows
-    /// of the largest.
-    Idle,
+/// A step ends once it has read this many bytes. A checkpoint can come between two steps.
+const STEP_BYTES: u64 = 1 << 20;
+
+/// The number of chunks that are read together from all inputs, and the least from each.
+const PAGE_CHUNKS: usize = 48;
+const MIN_PAGE_CHUNKS: usize = 4;
+
+/// A merge in progress.
+pub(super) struct Merge {
+    job: MergeJob,
+    output: RunBuilder,
+    /// The stream and the start of the slice that is being written. `None` at the end.
+    slice: Option<(Stream, i64)>,
+    /// The id with which that slice continues.
+    next_id: u128,
 }
 
-impl MergePolicy {
-    /// How many times larger than all others together the largest row may be if all are merged. 0:
-    /// they never are.
-    fn max_ratio(self) -> u64 {
-        match self {
-            MergePolicy::SizeTiered => 0,
-            MergePolicy::Ended => 16,
-            MergePolicy::Idle => 64,
+impl Writer {
+    pub(super) async fn begin_merge(&mut self, job: MergeJob) -> Result<(), ShardError> {
+        let run = job.output(self.take_number(), self.written.id);
+        self.end_file(&run, job.input_bytes()).await?;
+        let slice = first_slice(&run, &Stream::ALL);
+        self.continue_merge(Merge { job, output: RunBuilder::new(run), slice, next_id: 0 }).await
+    }
+
+    /// Writes a run again if it has data that was deleted. Otherwise only its version changes.
+    pub(super) async fn purge(&mut self, tenant: Tenant, run: Run) -> Result<(), ShardError> {
+        let of_tenant = self.deletes.iter().filter(|tombstone| tombstone.delete.tenant == tenant);
+        let mut ids = Vec::from_iter(of_tenant.flat_map(|tombstone| tombstone.ids_in(&run)));
+        ids.sort_unstable();
+        ids.dedup();
+        let snapshot = self.database.snapshot();
+        let reader = EntryReader { snapshot: &*snapshot, dir: self.database.dir() };
+        if reader.contains(&Vec::from_iter(Slice::coarsest(&run)), &ids).await?.contains(&true) {
+            let Run { content, level, .. } = run;
+            return self.begin_merge(MergeJob { tenant, inputs: vec![run], content, level }).await;
         }
+        let purged = Run { version: self.written.id, ..run.clone() };
+        let mut batch = Batch::default();
+        put_state(&mut batch, &StateRow::Run(tenant.clone(), purged.clone()));
+        self.write(batch).await?;
+        let catalogue = Arc::make_mut(&mut self.catalogue);
+        catalogue.remove(&tenant, &run);
+        catalogue.insert(&tenant, purged);
+        Ok(())
     }
-}
 
-/// Returns the index of the first row to merge: this one and all later ones become one row.
-/// `windows` is the number of windows in each row, the oldest first.
-pub(super) fn first_to_merge(windows: &[u64], policy: MergePolicy) -> usize {
-    let mut sum = 0;
-    let mut largest = 0;
-    let mut from = windows.len();
-    for (at, &held) in windows.iter().enumerate().rev() {
-        sum += held;
-        largest = held.max(largest);
-        if sum >= FAN_IN * largest {
-            from = at;
+    /// Does one step of a merge.
+    pub(super) async fn continue_merge(&mut self, mut merge: Merge) -> Result<(), ShardError> {
+        if let Err(error) = self.merge_some(&mut merge).await {
+            self.garbage.add_unfinished(merge.output.run.rows());
+            return Err(error);
         }
-    }
-    if (sum - largest) * policy.max_ratio() >= largest.max(1) { 0 } else { from }
-}
-
-/// Adds a block to a partition that has the rows `existing`: as one more row, or merged with the
-/// last of them. `row_version` is the version of rows that are written now.
-pub(super) fn add_to_partition(
-    batch: &mut Batch,
-    key: &BlockKey,
-    layout: &Layout,
-    tombstones: &SeriesTombstones<'_>,
-    row_version: u64,
-    mut block: Block,
-    existing: &[KeyValue],
-) -> Result<(), Damaged> {
-    let width_ms = key.tier.width_ms(layout);
-    let window_counts = existing.iter().map(|(_, value)| blocks::windows_of(value));
-    let window_counts: Vec<u64> = window_counts.chain([block.len() as u64]).collect();
-    let from = first_to_merge(&window_counts, MergePolicy::Ended).min(existing.len());
-    block.add(merge_blocks(&existing[from..], layout, tombstones, width_ms)?);
-    existing[from..].iter().for_each(|(row, _)| delete_block(batch, key, row));
-    // The last row may have the same version: several partitions of a finer tier can be moved to
-    // this one between two checkpoints.
-    let last = existing.last().and_then(|(key, _)| key.last_chunk());
-    let row_version =
-        last.map_or(row_version, |last| row_version.max(u64::from_be_bytes(*last) + 1));
-    put_block(batch, key, key.row(row_version), &block, layout);
-    Ok(())
-}
-
-/// Merges rows into one block, without deleted data.
-pub(super) fn merge_blocks(
-    rows: &[KeyValue],
-    layout: &Layout,
-    tombstones: &SeriesTombstones<'_>,
-    width_ms: i64,
-) -> Result<Block, Damaged> {
-    let mut merged = Block::default();
-    for row in rows {
-        merged.add(read_block(row, layout, tombstones, width_ms)?);
-    }
-    Ok(merged)
-}
-
-/// Reads the block of a row without deleted data. The caller writes it with a new row version,
-/// after which these tombstones do not apply to it any more.
-pub(super) fn read_block(
-    (key, value): &KeyValue,
-    layout: &Layout,
-    tombstones: &SeriesTombstones<'_>,
-    width_ms: i64,
-) -> Result<Block, Damaged> {
-    let mut block = Block::decode(value, layout, width_ms)?;
-    tombstones.hide(WriteVersion::in_row(key), &mut block, layout);
-    Ok(block)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rows_are_merged_once_they_hold_many_times_the_windows_of_the_largest() {
-        let first = |windows: &[u64]| first_to_merge(windows, MergePolicy::SizeTiered);
-        assert_eq!(first(&[]), 0);
-        assert_eq!(first(&[1; 7]), 7);
-        assert_eq!(first(&[1; 32]), 0);
-        assert_eq!(first(&[32, 1, 1, 1, 1, 1, 1, 1, 1]), 1);
-        assert_eq!(first(&[32; 8]), 0);
-        assert_eq!(first(&[256, 32, 32, 32, 32, 32, 32, 32, 1, 31]), 1);
+        if merge.slice.is_some() {
+            self.merge = Some(merge);
+            return Ok(());
+        }
+        self.end_file(&merge.output.run, merge.job.input_bytes()).await
     }
 
-    #[test]
-    fn an_ended_partition_becomes_one_row_unless_little_was_added_to_its_largest() {
-        assert_eq!(first_to_merge(&[2048, 256, 256, 32, 5], MergePolicy::Ended), 0);
-        assert_eq!(first_to_merge(&[2800, 100, 75], MergePolicy::Ended), 0);
-        assert_eq!(first_to_merge(&[2800, 100, 74], MergePolicy::Ended), 3);
-        assert_eq!(first_to_merge(&[2800, 1, 1, 1, 1, 1, 1, 1, 1], MergePolicy::Ended), 1);
-        assert_eq!(first_to_merge(&[2800, 44], MergePolicy::Idle), 0);
-        assert_eq!(first_to_merge(&[2800, 43], MergePolicy::Idle), 2);
+    async fn merge_some(&mut self, merge: &mut Merge) -> Result<(), ShardError> {
+        let Merge { job, output, .. } = merge;
+        let mut batch = Batch::default();
+        put_state(&mut batch, &StateRow::Garbage(output.run.rows()));
+        let snapshot = self.database.snapshot();
+        let reader = EntryReader { snapshot: &*snapshot, dir: self.database.dir() };
+        let mut combiner = Combiner::new(&job.tenant, job.content, &self.layouts, &self.deletes);
+        let mut read_bytes = 0;
+        while let Some((stream, start_ms)) = merge.slice
+            && read_bytes < STEP_BYTES
+        {
+            let sources = sources(&job.inputs, Slice { run: &output.run, stream, start_ms });
+            let chunks = (PAGE_CHUNKS / sources.len().max(1)).max(MIN_PAGE_CHUNKS);
+            let page = reader.page(&sources, merge.next_id, chunks).await?;
+            for entries in page.entries.chunk_by(|one, next| one.0 == next.0) {
+                let id = entries[0].0;
+                let parts = entries.iter().map(|(_, slice, value)| (sources[*slice], &value[..]));
+                let entry =
+                    combiner.combine(id, stream, parts, &mut output.run).map_err(|damage| {
+                        reader.damaged_entry(sources[entries[0].1], id, damage.into())
+                    })?;
+                if !entry.is_empty() {
+                    output.push(&mut batch, (stream, start_ms), id, entry);
+                }
+            }
+            let sizes = page.entries.iter().map(|(id, _, value)| size_of_val(id) + value.len());
+            read_bytes += sizes.sum::<usize>() as u64;
+            merge.next_id = page.next_id.unwrap_or(0);
+            if page.next_id.is_none() {
+                output.end_slices(&mut batch);
+                merge.slice = next_slice(Slice { run: &output.run, stream, start_ms });
+            }
+            yield_now().await;
+        }
+        self.done.conflicts += combiner.conflicts;
+        self.debt_bytes = self.debt_bytes.saturating_sub(read_bytes);
+        if merge.slice.is_some() {
+            return self.write(batch).await;
+        }
+        // All data may have been deleted.
+        let run = (output.run.bytes() > 0).then(|| output.run.clone());
+        if run.is_none() {
+            batch = Batch::default();
+            batch.delete(family::COMMIT, StateRow::key_of_run(output.run.number));
+        }
+        self.replace(&job.tenant, batch, &job.inputs, run).await
     }
+}
+
+impl Merge {
+    pub(super) fn first_run(&self) -> u64 {
+        self.job.inputs[0].number
+    }
+}
+
+/// The slices of the inputs that a slice of the output is made from, the oldest first.
+fn sources<'a>(inputs: &'a [Run], output: Slice<'_>) -> Vec<Slice<'a>> {
+    let of_input = |run: &'a Run| {
+        let stream = run.streams().rfind(|stream| *stream <= output.stream)?;
+        Some(Slice::within(run, stream, output.range().intersection(run.extent())))
+    };
+    inputs.iter().filter_map(of_input).flatten().collect()
+}
+
+/// The first slice of the first of these streams that a run needs.
+fn first_slice(run: &Run, streams: &[Stream]) -> Option<(Stream, i64)> {
+    let stream = *streams.iter().find(|stream| run.needs(**stream))?;
+    Some((stream, run.content.slices(stream).start(run.first_ms)))
+}
+
+fn next_slice(slice: Slice<'_>) -> Option<(Stream, i64)> {
+    let Slice { run, stream, .. } = slice;
+    let rest = TimeRange { from_ms: slice.range().to_ms, to_ms: run.last_ms };
+    let next = Slice::within(run, stream, rest).next().map(|next| (stream, next.start_ms));
+    next.or_else(|| first_slice(run, &Stream::ALL[stream as usize + 1..]))
 }

@@ -1,40 +1,42 @@
-//! Writes a shard's rows: checkpoints and compaction. The writer owns the shard's database, and
+//! Writes a shard's runs: checkpoints and compaction. The writer owns the shard's database, and
 //! works beside the task that applies entries.
 //!
 //! ```text
-//!      checkpoint         merge         move                  downsample          drop
-//! head ─────────▶ recent ──────▶ recent ─────▶ blocks, totals ──────────▶ rollups ────▶
-//!                 many rows      fewer   when the               when the tier
-//!                                        partition ends         expires
+//!       checkpoint            merge              its period ends             its tier expires
+//! head ───────────▶ level 0 ────────▶ level 1 ──────────────────▶ final ────────────────────▶ coarser
+//!                  ╰──── the family `recent` ───╯                ╰────── the family `archive` ──────╯
 //! ```
 //!
-//! Each arrow is one batch of writes, or several that each move some groups. So a delta is in
-//! exactly one place for every reader, and after every crash. Only a checkpoint writes new data.
-//! Compaction changes where rows are but not what a query returns, so it can run at any time. A
-//! step that moves rows leaves out deleted data; [`purge`] removes it from rows that do not move.
+//! Each arrow writes a new run, in one or several batches. The last batch also changes the
+//! catalogue. So a delta is in exactly one run for every reader, and after every crash. Only a
+//! checkpoint writes new data. Compaction changes where data is but not what a query returns, so it
+//! can run at any time. It leaves out deleted data.
 
 mod checkpoint;
-mod downsample;
-mod exemplars;
-mod expire;
+mod combiner;
+mod garbage;
+mod head_runs;
 mod index;
-pub(crate) mod job;
+mod job;
 mod merge;
-mod merge_recent;
-mod purge;
 mod schedule;
 mod scrub;
-mod series_rows;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tokio::time::Instant;
 use tracing::warn;
-use tributary_journal::disk::{DeletedRange, Snapshot};
+use tributary_journal::disk::{Batch, Snapshot};
+use tributary_model::Tenant;
 
-use crate::family::CutoffsByTenant;
-use crate::family::commit::{CheckpointRow, row_version};
+use self::garbage::Garbage;
+use self::job::Job;
+use self::merge::Merge;
+use self::schedule::Schedule;
+use crate::family::commit::{CheckpointRow, StateRow};
+use crate::family::{self, CutoffsByTenant};
+use crate::run::Run;
 use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::error::ShardError;
 use crate::shard::model::ingested_samples::IngestedSamples;
@@ -42,9 +44,8 @@ use crate::shard::model::tombstones::TombstoneSet;
 use crate::shard::model::view::{Layouts, View};
 use crate::shard::storage::database::Database;
 use crate::shard::storage::load::LoadedShard;
-use crate::shard::writer::job::{CompactionEffort, Job, JobKey};
 
-/// Writes checkpoints and compacts rows, one step at a time.
+/// Writes checkpoints and compacts runs, one step at a time.
 pub(crate) struct Writer {
     pub(crate) database: Database,
     /// The last checkpoint that is known to be durable.
@@ -55,47 +56,73 @@ pub(crate) struct Writer {
     layouts: Arc<Layouts>,
     deletes: Arc<TombstoneSet>,
     ingested: Arc<IngestedSamples>,
-    /// The log entry of the last purged tombstone. Rows contain no data any more that it or an
-    /// earlier one hides.
+    /// See [`ShardOptions::phase`](crate::shard::ShardOptions::phase).
+    phase: f64,
+    /// The number of the next run.
+    next_number: u64,
+    /// The runs of a checkpoint that has failed. The next attempt deletes what is there of them.
+    unconfirmed: Vec<u64>,
+    /// The log entry of the last purged tombstone. No run has data any more that it or an earlier
+    /// one hides.
     cleared: u64,
-    /// Number of samples that were dropped because there was another value for the same time. Reset
-    /// when the metric is updated.
+    /// What it has done since the metrics were updated.
+    pub(crate) done: WriterCounts,
+    /// The merge that is in progress.
+    merge: Option<Merge>,
+    /// The job that follows it.
+    next_job: Option<Job>,
+    garbage: Garbage,
+    /// The bytes that compaction has to read before the next checkpoint, while it has work.
+    debt_bytes: u64,
+    /// The first run of each job that failed, with the checkpoint until which it is skipped so that
+    /// others can run.
+    postponed: BTreeMap<u64, u64>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct WriterCounts {
+    /// Samples that were dropped because there was another value for the same time.
     pub(crate) conflicts: u64,
-    /// The job that is in progress.
-    job: Option<Job>,
-    /// Deleted ranges that still take disk space, mostly because a reader's snapshot contains their
-    /// rows.
-    unreclaimed: Vec<DeletedRange>,
-    /// When it last failed to free such a range.
-    last_reclaim: Instant,
-    /// Jobs that failed, with the checkpoint until which each is skipped so that others can run.
-    postponed: BTreeMap<JobKey, u64>,
+    pub(crate) written_bytes: u64,
 }
 
 /// Number of checkpoints for which a failed job is skipped.
 const POSTPONED_CHECKPOINTS: u64 = 32;
 
+/// For each byte of a checkpoint, compaction reads this many before the next one, unless it has
+/// nothing left to do. That is more than it needs in the long run, so a backfill cannot outrun it.
+const DEBT_FACTOR: u64 = 6;
+
+/// A run of the archive with at least this many bytes gets files of its own, so that dropping it
+/// rewrites nothing. Smaller ones share a file.
+const OWN_FILES_BYTES: u64 = 1 << 20;
+
 impl Writer {
-    pub(crate) fn new(
-        database: Database,
-        LoadedShard { written, cleared, view, deletes }: &LoadedShard,
-    ) -> Self {
-        let View { catalogue, cutoffs, layouts, ingested, .. } = view.clone();
-        Writer {
+    pub(crate) fn new(database: Database, loaded: &LoadedShard, phase: f64) -> Self {
+        let View { catalogue, cutoffs, layouts, ingested, .. } = loaded.view.clone();
+        let runs = catalogue.all().flat_map(|(_, runs)| runs).map(|run| run.number);
+        let numbers = runs.chain(loaded.garbage.iter().map(|rows| rows.number));
+        let mut writer = Writer {
             database,
-            written: *written,
+            written: loaded.written,
+            next_number: numbers.max().map_or(0, |last| last + 1),
             catalogue,
             cutoffs,
             layouts,
-            deletes: deletes.clone(),
+            deletes: loaded.deletes.clone(),
             ingested,
-            cleared: *cleared,
-            conflicts: 0,
-            job: None,
-            unreclaimed: Vec::new(),
-            last_reclaim: Instant::now(),
+            phase,
+            unconfirmed: Vec::new(),
+            cleared: 0,
+            done: WriterCounts::default(),
+            merge: None,
+            next_job: None,
+            garbage: Garbage::new(loaded.garbage.clone()),
+            debt_bytes: 0,
             postponed: BTreeMap::new(),
-        }
+        };
+        writer.plan();
+        writer
     }
 
     pub(crate) fn snapshot(&self) -> Arc<dyn Snapshot> {
@@ -106,74 +133,122 @@ impl Writer {
         self.catalogue.clone()
     }
 
-    /// The version of rows that compaction writes now. Tombstones of the last checkpoint and of
-    /// earlier ones do not apply to such rows.
-    fn row_version(&self) -> u64 {
-        row_version(self.written.id)
+    /// When the next step of compaction is due. `None` if there is nothing to do.
+    pub(crate) fn compaction_due(&self) -> Option<Instant> {
+        if self.has_job() { Some(Instant::now()) } else { self.garbage.due() }
     }
 
-    /// Does one step of compaction. Returns whether it wrote anything.
-    pub(crate) async fn compact(&mut self, effort: CompactionEffort) -> Result<bool, ShardError> {
-        let Some(job) = self.job.take().or_else(|| self.next_job(effort)) else { return Ok(false) };
-        let key = job.key();
-        match self.run(job).await {
-            Err(error) if !self.database.has_failed() && !error.is_damage() => {
-                warn!(%error, "compaction of some rows failed, and is tried again later");
-                self.postpone(key);
-                Ok(false)
-            }
-            done => done,
-        }
-    }
-
-    /// Skips a failed job for a while: a disk that cannot read some rows may still read others.
-    fn postpone(&mut self, key: JobKey) {
-        self.postponed.insert(key, self.written.id + POSTPONED_CHECKPOINTS);
-    }
-
-    async fn run(&mut self, job: Job) -> Result<bool, ShardError> {
-        match job {
-            Job::RecentRows(job) => self.merge_recent(job).await,
-            Job::Downsample(job) => self.downsample(job).await,
-            Job::Purge(job) => self.purge(job).await,
-            Job::DropSamples { tenant, month_ms } => self.drop_samples(tenant, month_ms).await,
-            Job::DropExemplars { tenant, day_ms } => self.drop_exemplars(tenant, day_ms).await,
-            Job::MergeParts(parts) => self.merge_parts(parts).await,
-            Job::DropParts(parts) => self.drop_parts(parts).await,
-            Job::Reclaim(mut ranges) => {
-                if let Some(deleted) = ranges.pop() {
-                    self.unreclaimed.retain(|other| *other != deleted);
-                    let reclaimed = self.database.reclaim(deleted.clone()).await;
-                    if !matches!(reclaimed, Ok(true)) {
-                        self.unreclaimed.push(deleted);
-                        self.last_reclaim = Instant::now();
-                    }
-                    // The data is deleted in any case, so this is not a failure of the job.
-                    if let Err(error) = reclaimed {
-                        warn!(%error, "disk space could not be freed; it is tried again later");
-                    }
-                }
-                self.job = (!ranges.is_empty()).then_some(Job::Reclaim(ranges));
-                Ok(false)
-            }
-        }
+    /// Whether compaction has to go on before the next checkpoint.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.debt_bytes > 0 && self.has_job()
     }
 
     /// Whether the next step only frees disk space. The database does that in a thread of its own,
     /// and may take long.
-    pub(crate) fn is_reclaiming(&self, effort: CompactionEffort) -> bool {
-        match &self.job {
-            Some(job) => matches!(job, Job::Reclaim(..)),
-            None => matches!(self.next_job(effort), Some(Job::Reclaim(..))),
+    pub(crate) fn is_collecting(&self) -> bool {
+        self.merge.is_none() && (self.next_job.is_none() || self.garbage.is_urgent())
+    }
+
+    /// Does one step of compaction. Returns whether it wrote anything.
+    pub(crate) async fn compact(&mut self) -> Result<bool, ShardError> {
+        if self.is_collecting() {
+            return self.garbage.collect(&mut self.database).await;
+        }
+        let first_run = self.merge.as_ref().map(Merge::first_run);
+        let first_run = first_run.or(self.next_job.as_ref().map(Job::first_run));
+        let stepped = self.step().await;
+        if stepped.is_err() {
+            // A disk that cannot read some rows may still read others.
+            self.postponed.extend(first_run.zip(Some(self.written.id + POSTPONED_CHECKPOINTS)));
+        }
+        if self.merge.is_none() {
+            self.plan();
+        }
+        match stepped {
+            Err(error) if !self.database.has_failed() && !error.is_damage() => {
+                warn!(%error, "compaction of some runs failed, and is tried again later");
+                Ok(false)
+            }
+            stepped => stepped.map(|()| true),
         }
     }
 
-    /// Whether the only work left may be to free disk space that readers' snapshots still need.
-    pub(crate) fn waits_for_readers(&self) -> bool {
-        self.job.is_none() && !self.unreclaimed.is_empty()
+    fn has_job(&self) -> bool {
+        self.merge.is_some() || self.next_job.is_some()
     }
 
-    pub(crate) fn has_compaction_work(&self, effort: CompactionEffort) -> bool {
-        self.job.is_some() || self.next_job(effort).is_some()
+    async fn step(&mut self) -> Result<(), ShardError> {
+        if let Some(merge) = self.merge.take() {
+            return self.continue_merge(merge).await;
+        }
+        match self.next_job.take() {
+            Some(Job::Merge(job)) if job.content.is_index() => self.merge_index(job).await,
+            Some(Job::Merge(job)) => self.begin_merge(job).await,
+            Some(Job::Purge(tenant, run)) => self.purge(tenant, run).await,
+            Some(Job::Drop(tenant, runs)) => {
+                self.replace(&tenant, Batch::default(), &runs, None).await
+            }
+            None => Ok(()),
+        }
     }
+
+    /// Chooses the next job. That is needed whenever the runs, the cutoffs or the deletes change.
+    fn plan(&mut self) {
+        self.postponed.retain(|_, until| self.written.id < *until);
+        let schedule = Schedule::new(&self.catalogue, &self.cutoffs, self.written.id, self.phase);
+        let (cleared, purges) = schedule.purges(&self.deletes, self.cleared);
+        let is_allowed = |job: &Job| !self.postponed.contains_key(&job.first_run());
+        self.next_job = schedule.jobs().chain(purges).find(is_allowed);
+        self.cleared = cleared;
+    }
+
+    fn take_number(&mut self) -> u64 {
+        self.next_number += 1;
+        self.next_number - 1
+    }
+
+    /// Lets a run take the place of others. `batch` has the last of its rows. Nothing has changed
+    /// after an error.
+    async fn replace(
+        &mut self,
+        tenant: &Tenant,
+        mut batch: Batch,
+        replaced: &[Run],
+        run: Option<Run>,
+    ) -> Result<(), ShardError> {
+        replaced.iter().for_each(|run| Garbage::retire(run.rows(), &mut batch));
+        if let Some(run) = &run {
+            put_state(&mut batch, &StateRow::Run(tenant.clone(), run.clone()));
+        }
+        self.write(batch).await?;
+        let is_merged_again = run.as_ref().is_some_and(|run| !run.rows().is_archived);
+        let catalogue = Arc::make_mut(&mut self.catalogue);
+        for run in replaced {
+            catalogue.remove(tenant, run);
+            self.garbage.add_retired(run.rows(), !is_merged_again);
+        }
+        if let Some(run) = run {
+            catalogue.insert(tenant, run);
+        }
+        Ok(())
+    }
+
+    async fn write(&mut self, batch: Batch) -> Result<(), ShardError> {
+        let bytes = batch.bytes() as u64;
+        self.database.write(batch).await?;
+        self.done.written_bytes += bytes;
+        Ok(())
+    }
+
+    /// Ends the current file of the archive, before and after a large run is written to it.
+    async fn end_file(&mut self, run: &Run, bytes: u64) -> Result<(), ShardError> {
+        if run.rows().is_archived && bytes >= OWN_FILES_BYTES {
+            self.database.flush().await?;
+        }
+        Ok(())
+    }
+}
+
+fn put_state(batch: &mut Batch, row: &StateRow) {
+    batch.put(family::COMMIT, row.key(), row.value());
 }

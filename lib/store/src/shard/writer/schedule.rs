@@ -1,96 +1,197 @@
-//! Chooses the next compaction job, from the catalogue of rows and the tenants' retention cutoffs.
+//! Decides which compaction is due, from the catalogue and the tenants' retention cutoffs.
+//!
+//! While a period is open, each checkpoint adds a run to it, and runs of the same level are merged.
+//! Some time after its end, they become one final run. Late data adds small runs beside that, which
+//! is written again only once they have a quarter of its size.
+//!
+//! No clock is involved. A period has ended when the shard has later data.
 
-use std::time::Duration;
+use tributary_model::{Tenant, WindowEnd};
 
-use tributary_model::Tenant;
+use super::job::{Job, MergeJob};
+use crate::delete::TimeRange;
+use crate::family::{CutoffsByTenant, RetentionCutoffs, Tier, TimePartition};
+use crate::run::{Content, FINAL_LEVEL, Run, SeriesKind};
+use crate::shard::model::catalogue::{Catalogue, overlapping};
+use crate::shard::model::tombstones::TombstoneSet;
 
-use super::Writer;
-use crate::family::RetentionCutoffs;
-use crate::family::recent::RecentRows;
-use crate::shard::model::catalogue::RecentRunCount;
-use crate::shard::writer::job::{CompactionEffort, DownsampleJob, Job, MergeRecentRows};
+/// The number of runs of level 0 that are merged, and that of any higher level. So a value is
+/// written twice in a period with up to 7 checkpoints, three times with up to 127, and four times
+/// with up to 2,047.
+const FIRST_FAN_IN: usize = 8;
+const LATER_FAN_IN: usize = 16;
 
-/// How often to try again to free the disk space of rows that a reader's snapshot still contained.
-const RECLAIM_INTERVAL: Duration = Duration::from_secs(5);
-/// Number of checkpoints after which the recent rows of a partition are merged.
-const CHECKPOINTS_PER_MERGE: u32 = 8;
+/// The most runs in one job.
+const MAX_INPUTS: usize = 32;
 
-impl Writer {
-    /// Returns the most urgent job, without those that failed lately.
-    pub(super) fn next_job(&self, effort: CompactionEffort) -> Option<Job> {
-        let is_postponed = |job: &Job| {
-            let until = self.postponed.get(&job.key());
-            until.is_some_and(|until| self.written.id < *until)
-        };
-        let jobs = self.recent_to_merge(effort).map(Job::RecentRows);
-        let jobs = jobs.chain(self.months_to_downsample().map(Job::Downsample));
-        let jobs = jobs.chain(self.samples_to_drop());
-        let jobs = jobs.chain(self.exemplars_to_drop());
-        // After the expired months, which are dropped together with the deleted data in them.
-        let jobs = jobs.chain(self.next_purge().map(Job::Purge));
-        let jobs = jobs.chain(self.parts_to_drop().map(Job::DropParts));
-        let jobs = jobs.chain(self.parts_to_merge().map(Job::MergeParts));
-        let is_due =
-            effort == CompactionEffort::Full || self.last_reclaim.elapsed() > RECLAIM_INTERVAL;
-        let reclaim = (is_due && !self.unreclaimed.is_empty())
-            .then(|| Job::Reclaim(self.unreclaimed.clone()));
-        let mut jobs = jobs.chain(reclaim);
-        jobs.find(|job| self.postponed.is_empty() || !is_postponed(job))
+/// A period becomes final this long after its end at the earliest, when all but late data is there.
+const MIN_FINAL_DELAY_MS: i64 = 10 * 60_000;
+
+/// The time over which shards and replicas spread their final merges.
+const FINAL_SPREAD_MS: f64 = 2.0 * 3_600_000.0;
+
+/// Late runs are made final once so many checkpoints have added none.
+const QUIET_CHECKPOINTS: u64 = 2;
+
+/// A final run is merged with later ones if it has at most this many times their bytes.
+const MAX_SIZE_RATIO: u64 = 4;
+
+/// The index of a month is made again once it lacks so many parts of its days.
+const MIN_PARTS_FOR_MONTH: usize = 4;
+
+#[derive(Clone, Copy)]
+pub(super) struct Schedule<'a> {
+    catalogue: &'a Catalogue,
+    cutoffs: &'a CutoffsByTenant,
+    /// The last checkpoint.
+    checkpoint: u64,
+    /// Periods that end at this time or before can become final.
+    ended_ms: i64,
+}
+
+impl<'a> Schedule<'a> {
+    pub(super) fn new(
+        catalogue: &'a Catalogue,
+        cutoffs: &'a CutoffsByTenant,
+        checkpoint: u64,
+        phase: f64,
+    ) -> Self {
+        let with_data = catalogue.all().filter(|(_, runs)| !runs[0].content.is_index());
+        let last_periods = with_data.filter_map(|(_, runs)| periods(runs).next_back());
+        let newest_ms = last_periods.flatten().map(|run| run.last_ms).max().unwrap_or(i64::MIN);
+        let delay_ms = MIN_FINAL_DELAY_MS + (phase * FINAL_SPREAD_MS) as i64;
+        Schedule { catalogue, cutoffs, checkpoint, ended_ms: newest_ms.saturating_sub(delay_ms) }
     }
 
-    fn recent_to_merge(&self, effort: CompactionEffort) -> impl Iterator<Item = MergeRecentRows> {
-        self.catalogue.recent_rows.iter().filter_map(move |(recent, run_count)| {
-            let has_ended = self.has_ended(recent);
-            let RecentRunCount { commits, last, .. } = *run_count;
-            // An ended partition may receive late data for a while: wait until none has come in for
-            // some checkpoints.
-            let is_settled =
-                has_ended && self.written.id >= last + u64::from(CHECKPOINTS_PER_MERGE);
-            let is_due = match effort {
-                CompactionEffort::Required => commits >= CHECKPOINTS_PER_MERGE || is_settled,
-                CompactionEffort::Full => commits > 1 || (has_ended && commits > 0),
-            };
-            is_due.then(|| MergeRecentRows {
-                recent: recent.clone(),
-                has_ended,
-                effort,
-                since: self.written.id,
-                cursor: recent.prefix().done(),
+    /// All jobs that are due but the purges, the most urgent first.
+    pub(super) fn jobs(self) -> impl Iterator<Item = Job> {
+        let by_period = move || {
+            let all = self.catalogue.all();
+            all.flat_map(|(tenant, runs)| periods(runs).map(move |runs| (tenant, runs)))
+        };
+        let drops = self.catalogue.all().filter_map(move |(tenant, runs)| self.drop(tenant, runs));
+        let levels = by_period().filter_map(|(tenant, runs)| merge_level(tenant, runs));
+        let downsamples =
+            self.catalogue.all().flat_map(move |(of, runs)| self.downsample(of, runs));
+        let finals = by_period().filter_map(move |(tenant, runs)| self.finish(tenant, runs));
+        let months = self.catalogue.tenants().flat_map(move |tenant| self.index_months(tenant));
+        drops.chain(levels.chain(downsamples).chain(finals).chain(months).map(Job::Merge))
+    }
+
+    /// Returns the log entry up to which all deletes are purged, and the purges for the next one.
+    /// `cleared` is an earlier result.
+    pub(super) fn purges(self, deletes: &TombstoneSet, mut cleared: u64) -> (u64, Vec<Job>) {
+        let known = cleared;
+        for tombstone in deletes.iter().filter(|one| one.at > known && one.commit.is_some()) {
+            let tenant = &tombstone.delete.tenant;
+            let all = self.catalogue.of_tenant(tenant);
+            let runs = all.flat_map(|runs| overlapping(runs, tombstone.delete.range));
+            let stale = runs.filter(|run| !tombstone.ids_in(run).is_empty()).take(MAX_INPUTS);
+            let purges = Vec::from_iter(stale.map(|run| Job::Purge(tenant.clone(), run.clone())));
+            if !purges.is_empty() {
+                return (cleared, purges);
+            }
+            cleared = tombstone.at;
+        }
+        (cleared, Vec::new())
+    }
+
+    fn cutoffs_of(self, tenant: &Tenant) -> RetentionCutoffs {
+        self.cutoffs.get(tenant).copied().unwrap_or_default()
+    }
+
+    fn expired(self, tenant: &Tenant, runs: &'a [Run]) -> &'a [Run] {
+        let cutoffs = self.cutoffs_of(tenant);
+        &runs[..runs.partition_point(|run| run.is_expired(cutoffs))]
+    }
+
+    fn drop(self, tenant: &Tenant, runs: &'a [Run]) -> Option<Job> {
+        if matches!(runs[0].content, Content::Deltas { .. }) {
+            return None;
+        }
+        let first = self.expired(tenant, runs).chunks(MAX_INPUTS).next()?;
+        Some(Job::Drop(tenant.clone(), first.to_vec()))
+    }
+
+    /// Moves expired deltas to the tier that retains them, one day at a time.
+    fn downsample(self, tenant: &'a Tenant, runs: &'a [Run]) -> impl Iterator<Item = MergeJob> {
+        let cutoffs = self.cutoffs_of(tenant);
+        let days = self.expired(tenant, runs).chunk_by(|one, next| one.day() == next.day());
+        days.filter_map(move |runs| {
+            let Content::Deltas { kind, layout, .. } = runs[0].content else { return None };
+            // Expired hours stay until their whole month has expired, as counters need their sum.
+            let is_retained = runs[0].start_ms >= cutoffs.month_ms();
+            let tier = is_retained.then(|| cutoffs.storage_tier(WindowEnd(runs[0].period().to_ms)));
+            Some(merge(tenant, runs, Content::Deltas { kind, layout, tier }, 0))
+        })
+    }
+
+    /// Merges the runs of a period that has ended.
+    fn finish(self, tenant: &Tenant, runs: &[Run]) -> Option<MergeJob> {
+        let last = runs.last()?;
+        let ended_ms = match last.content {
+            Content::Deltas { tier: Some(Tier::Hours), .. } => self.cutoffs_of(tenant).minutes_ms,
+            content if content.is_downsampled() => i64::MAX,
+            _ => self.ended_ms,
+        };
+        let is_archived = |run: &Run| run.rows().is_archived;
+        let has_late_data = is_archived(&runs[0]) && !is_archived(last);
+        let is_quiet = self.checkpoint >= last.last_checkpoint + QUIET_CHECKPOINTS;
+        if last.period().to_ms > ended_ms || (has_late_data && !is_quiet) {
+            return None;
+        }
+        let mut later_bytes: u64 = runs.iter().map(Run::bytes).sum();
+        let first = runs.iter().position(|run| {
+            later_bytes -= run.bytes();
+            !is_archived(run) || run.bytes() <= MAX_SIZE_RATIO * later_bytes
+        })?;
+        Some(merge(tenant, &runs[first..], last.content, FINAL_LEVEL))
+    }
+
+    /// Copies the index of the aggregates of each month that has ended.
+    fn index_months(self, tenant: &'a Tenant) -> impl Iterator<Item = MergeJob> {
+        let month_of = |run: &Run| TimePartition::Month.start(run.start_ms.saturating_add(1));
+        let days = self.catalogue.runs(tenant, Content::Index(SeriesKind::Aggregates));
+        let months = days.chunk_by(move |one, next| month_of(one) == month_of(next));
+        months.filter_map(move |days| {
+            let from_ms = month_of(&days[0]);
+            let month = TimeRange { from_ms, to_ms: TimePartition::Month.end(from_ms) };
+            let known = overlapping(self.catalogue.runs(tenant, Content::MonthIndex), month);
+            let is_new =
+                |day: &&Run| known.iter().all(|of| day.last_checkpoint > of.last_checkpoint);
+            let is_due = month.to_ms <= self.ended_ms
+                && month.from_ms >= self.cutoffs_of(tenant).hours_ms
+                && days.iter().filter(is_new).count() >= MIN_PARTS_FOR_MONTH;
+            is_due.then(|| MergeJob {
+                tenant: tenant.clone(),
+                inputs: days.iter().filter(is_new).chain(known).cloned().collect(),
+                content: Content::MonthIndex,
+                level: FINAL_LEVEL,
             })
         })
     }
-
-    /// Whether a partition has ended: the tenant has newer data of the same kind, in a later
-    /// partition. Reads rely on this: see `Catalogue::blocks_until_ms`.
-    fn has_ended(&self, recent: &RecentRows) -> bool {
-        let following = self.catalogue.recent_rows.range(recent..).map(|(other, _)| other);
-        let mut of_tenant = following.take_while(|other| other.tenant == recent.tenant);
-        of_tenant.any(|other| other.kind == recent.kind && other.partition_ms > recent.partition_ms)
-    }
-
-    fn months_to_downsample(&self) -> impl Iterator<Item = DownsampleJob> {
-        self.catalogue.months_gone(&self.cutoffs).map(|(tenant, tier, month_ms)| {
-            let tenant = tenant.clone();
-            let tier = *tier;
-            let month_ms = *month_ms;
-            DownsampleJob { tenant, tier, month_ms, cursor: Vec::new() }
-        })
-    }
-
-    fn samples_to_drop(&self) -> impl Iterator<Item = Job> {
-        let months = self.catalogue.months_of_samples_gone(&self.cutoffs);
-        months.map(|(tenant, month_ms)| Job::DropSamples {
-            tenant: tenant.clone(),
-            month_ms: *month_ms,
-        })
-    }
-
-    fn exemplars_to_drop(&self) -> impl Iterator<Item = Job> {
-        let days = self.catalogue.days_of_exemplars_gone(&self.cutoffs);
-        days.map(|(tenant, day_ms)| Job::DropExemplars { tenant: tenant.clone(), day_ms: *day_ms })
-    }
-
-    pub(super) fn cutoffs_of(&self, tenant: &Tenant) -> RetentionCutoffs {
-        self.cutoffs.get(tenant).copied().unwrap_or_default()
-    }
 }
+
+/// Merges consecutive runs of one level, once there are enough.
+fn merge_level(tenant: &Tenant, runs: &[Run]) -> Option<MergeJob> {
+    let is_due = |runs: &&[Run]| match runs[0].level {
+        0 => runs.len() >= FIRST_FAN_IN,
+        level => level < FINAL_LEVEL - 1 && runs.len() >= LATER_FAN_IN,
+    };
+    let runs = runs.chunk_by(|one, next| one.level == next.level).find(is_due)?;
+    Some(merge(tenant, runs, runs[0].content, runs[0].level + 1))
+}
+
+fn merge(tenant: &Tenant, runs: &[Run], content: Content, level: u8) -> MergeJob {
+    let inputs = runs[..runs.len().min(MAX_INPUTS)].to_vec();
+    MergeJob { tenant: tenant.clone(), inputs, content, level }
+}
+
+/// Divides the runs of one content by period.
+fn periods(runs: &[Run]) -> impl DoubleEndedIterator<Item = &[Run]> {
+    runs.chunk_by(|one, next| one.start_ms == next.start_ms)
+}
+
+#[cfg(test)]
+#[path = "schedule_test.rs"]
+mod tests;

@@ -2,12 +2,12 @@
 //! and those of the values.
 
 use super::Writer;
-use crate::family::{after_key, check};
+use crate::family::{after_key, check_envelope};
 use crate::shard::model::error::ShardError;
 use crate::shard::model::scrub_page::{ScrubCursor, ScrubPage};
 
 /// Number of rows in a page.
-const PAGE_ROWS: usize = 256;
+const PAGE_ROWS: usize = 64;
 
 impl Writer {
     /// Checks one page of a family. The log is read elsewhere.
@@ -15,8 +15,8 @@ impl Writer {
         let ScrubCursor { family, from } = cursor;
         let snapshot = self.database.snapshot();
         let rows = snapshot.page(family, (from, vec![0xff]), PAGE_ROWS).await?;
-        for (key, value) in &rows {
-            check(family, key, value)?;
+        for (_, value) in &rows {
+            check_envelope(value)?;
         }
         let next = match rows.last() {
             Some((last, _)) => Some(ScrubCursor { family, from: after_key(last) }),

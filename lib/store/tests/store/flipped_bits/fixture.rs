@@ -19,7 +19,7 @@ use crate::support::{RunningStore, batch_of, producer};
 const SHARD: ShardId = ShardId(0);
 pub(crate) const PARTITION_MS: i64 = 8 * 3600 * 1000;
 const PARTITIONS: i64 = 3;
-/// The number of commits in each partition. The last one leaves some recent rows.
+/// The number of commits in each partition. The last one leaves some runs outside the archive.
 const COMMITS: i64 = 12;
 
 pub(crate) struct Running {
@@ -192,17 +192,7 @@ impl Told {
 
 /// Lists the SST files, each with the column family that its properties name.
 pub(crate) fn tables(folder: &Path) -> Vec<(String, PathBuf)> {
-    const NAMES: [&str; 9] = [
-        "commit",
-        "dictionary",
-        "recent",
-        "blocks",
-        "totals",
-        "rollups",
-        "samples",
-        "index",
-        "exemplars",
-    ];
+    const NAMES: [&str; 3] = ["commit", "recent", "archive"];
     let files = fs::read_dir(folder.join("shards/00000")).expect("a shard");
     let paths = files.map(|file| file.expect("a file").path());
     let of_table = |path: PathBuf| {

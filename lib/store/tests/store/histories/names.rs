@@ -100,6 +100,7 @@ impl Residents {
 
 fn group(tenant: &Tenant, number: u32, more_labels: &[(String, String)]) -> (GroupId, Group) {
     let family = match number % 5 {
+        2 => Family::Services,
         3 => Family::Instances,
         4 => Family::Sum("tokens".into()),
         _ => Family::Spans,

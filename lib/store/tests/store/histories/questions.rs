@@ -175,7 +175,7 @@ impl Question {
                         &names.classic_buckets,
                     );
                     let has_windows = told.values().any(|told| !told.windows.is_empty());
-                    has_windows && matches(&matchers, group)
+                    has_windows && !group.family.is_aggregate() && matches(&matchers, group)
                 });
                 Answer::Found(found.map(|(number, _)| number).collect())
             }

@@ -15,9 +15,8 @@ use tributary_model::{
 
 use super::pending_index::PendingIndex;
 use super::samples::SampleBatch;
+use crate::definition::SeriesRef;
 use crate::family::Day;
-use crate::family::blocks::Block;
-use crate::family::dictionary::SeriesRef;
 use crate::shard::model::active_series::ActiveSeriesCache;
 use crate::shard::model::ingested_samples::{SamplesByDay, samples_of};
 
@@ -355,13 +354,6 @@ impl LayoutBatch {
             merged.push(id, &[]);
         }
         merged
-    }
-
-    /// The deltas of one group.
-    pub(crate) fn block(&self, id: GroupId) -> Option<Block> {
-        let mut block = Block::default();
-        block.add_deltas(self.deltas(self.groups.binary_search(&id).ok()?), &self.layout);
-        Some(block)
     }
 
     pub(crate) fn cursor(&self) -> BatchCursor<'_> {

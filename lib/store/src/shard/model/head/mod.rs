@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use tributary_model::{Deltas, GroupId, LayoutId, SeriesId, Tenant};
 
-use crate::family::dictionary::SeriesRef;
+use crate::definition::SeriesRef;
 use crate::shard::model::tombstones::TombstoneSet;
 
 mod batch;
@@ -84,12 +84,6 @@ impl Head {
         self.batches.iter().filter_map(|batch| Some((batch.until(), batch.tenant(tenant)?)))
     }
 
-    /// The end of a tenant's latest window, in any layout.
-    pub(crate) fn last_end_ms(&self, tenant: &Tenant) -> i64 {
-        let layouts = self.of_tenant(tenant).flat_map(|of_tenant| &of_tenant.layouts);
-        layouts.map(|of_layout| of_layout.last_end.0).max().unwrap_or(i64::MIN)
-    }
-
     pub(crate) fn tenants(&self) -> Vec<&Tenant> {
         let all = self.batches.iter().flat_map(|batch| batch.tenants());
         let mut tenants: Vec<_> = all.map(|(tenant, _)| tenant).collect();
@@ -99,18 +93,24 @@ impl Head {
     }
 
     /// A tenant's deltas of one layout, sorted by group. Those of one group are in the order in
-    /// which they were applied.
-    pub(crate) fn by_group(&self, tenant: &Tenant, id: LayoutId) -> Vec<(GroupId, Deltas<'_>)> {
-        let layouts = self.of_tenant(tenant).flat_map(|of_tenant| &of_tenant.layouts);
-        let runs: Vec<&LayoutBatch> = layouts.filter(|of_layout| of_layout.id == id).collect();
-        let mut all = Vec::with_capacity(runs.iter().map(|run| run.len()).sum());
-        runs.iter().for_each(|run| all.extend(run.groups()));
+    /// which they were applied, each with the number of entries applied up to it.
+    pub(crate) fn by_group(
+        &self,
+        tenant: &Tenant,
+        id: LayoutId,
+    ) -> Vec<(GroupId, u64, Deltas<'_>)> {
+        let mut all = Vec::new();
+        for (entry, batch) in self.by_entry(tenant) {
+            for of_layout in batch.layouts.iter().filter(|of_layout| of_layout.id == id) {
+                all.extend(of_layout.groups().map(|(group, deltas)| (group, entry, deltas)));
+            }
+        }
         // The sort must be stable. It is fast, since the input consists of sorted runs.
-        all.sort_by_key(|(group, _)| *group);
+        all.sort_by_key(|(group, ..)| *group);
         all
     }
 
-    /// The same for a tenant's samples, each part with the number of entries applied up to it.
+    /// The same for a tenant's samples.
     pub(crate) fn by_series(&self, tenant: &Tenant) -> Vec<(SeriesId, u64, HeadPoints<'_>)> {
         let runs = self.by_entry(tenant).map(|(entry, batch)| {
             batch.samples.iter().map(move |(id, points)| (id, entry, points))

@@ -7,8 +7,8 @@ use std::ops::RangeInclusive;
 use tributary_model::codec::Reader;
 use tributary_model::{Field, Group, GroupId, Labels, METRIC_NAME};
 
+use crate::definition::{Definition, SeriesRef};
 use crate::family::Day;
-use crate::family::dictionary::{Definition, SeriesRef};
 use crate::matcher::Matcher;
 use crate::shard::model::active_series::ActiveSeriesCache;
 

@@ -1,5 +1,5 @@
 //! Adds groups and series to a listing by their definitions, which come from the head or from the
-//! dictionary.
+//! index.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tributary_model::{Family, Labels, NativeHistogram};
 
 use super::deletes::ListedDeletes;
 use super::request::{ListedData, ListingRequest};
-use crate::family::dictionary::Definition;
+use crate::definition::Definition;
 use crate::listing::{Listing, ListingSubject};
 use crate::matcher::Matcher;
 use crate::shard::model::view::View;

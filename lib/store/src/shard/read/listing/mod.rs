@@ -3,11 +3,11 @@
 //! ```text
 //! head's pending entries ─────────────────────────────────────────────────────┐
 //! index part: matchers ─▶ postings ─┬─▶ terms that have a selected series ────┼─▶ Listing
-//!                                   └─▶ ids ─▶ dictionary ─┬──────────────────┤
+//!                                   └─▶ their definitions ─┬──────────────────┤
 //!                                                          └─▶ any data left? ┘
 //! ```
 //!
-//! Names and values come from the terms. The dictionary is read for whole series, and for labels
+//! Names and values come from the terms. Definitions are read for whole series, and for labels
 //! that several fields of a part compete for, such as a dimension and an external label that are
 //! both called `region`. Samples and windows are read only to find out whether anything is left of
 //! a series that a delete has touched, and only if it would add something to the listing.
@@ -19,7 +19,7 @@ mod part_labels;
 mod part_rows;
 pub(crate) mod request;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use tokio::task::yield_now;
@@ -32,9 +32,10 @@ use self::part_rows::PartRows;
 use self::request::{ListedData, ListingRequest};
 use super::find::metric_name;
 use crate::family::Day;
-use crate::family::index::PartKey;
+use crate::index::Member;
 use crate::listing::Listing;
 use crate::matcher::{MatchOp, Matcher};
+use crate::run::Run;
 use crate::shard::model::head::IndexEntry;
 use crate::shard::model::read_counters::ReadCounts;
 use crate::shard::model::view::View;
@@ -44,9 +45,9 @@ const PARTS_PER_STEP: usize = 8;
 /// Number of groups or series whose definitions are in memory together.
 const DEFINITIONS_PER_STEP: usize = 128;
 
-/// The groups or series whose definitions are needed, each with whether a delete may have hidden
-/// its data on all its days.
-type NeededIds = BTreeMap<u128, bool>;
+/// The groups or series whose definitions were looked at, each with whether a delete may have
+/// hidden its data on all its days so far.
+type SeenIds = BTreeMap<u128, bool>;
 
 impl View {
     /// Adds what the matching groups or series of the request's days have to a listing.
@@ -67,18 +68,18 @@ impl View {
         let request = ListingRequest { matchers: &matchers, ..request };
         let mut collector = Collector::new(self, request, listing);
         collector.add_head(&days).await?;
-        let mut parts = Vec::from_iter(self.catalogue.parts_of(request.tenant, kind, days));
+        let mut parts = Vec::from_iter(self.catalogue.parts_of(request.tenant, kind, &days));
         if matches!(request.data, ListedData::OtlpCounters) {
-            parts.retain(|part| self.catalogue.parts[part].has_otlp_counters);
+            parts.retain(|part| part.has_otlp_counters);
         }
-        let mut needed = NeededIds::new();
+        let mut seen = SeenIds::new();
         for parts in parts.chunks(PARTS_PER_STEP) {
             if collector.listing.is_complete() {
                 break;
             }
-            collector.add_parts(parts, &mut needed).await?;
+            collector.add_parts(parts, &mut seen).await?;
         }
-        collector.add_from_dictionary(needed).await
+        Ok(())
     }
 }
 
@@ -136,56 +137,67 @@ impl<'a> Collector<'a> {
     }
 
     /// Each step reads the rows of all these parts in one scan.
-    async fn add_parts(&mut self, keys: &[PartKey], needed: &mut NeededIds) -> disk::Result<()> {
+    async fn add_parts(&mut self, runs: &[&Run], seen: &mut SeenIds) -> disk::Result<()> {
         let view = self.view;
-        let directories = view.directories(keys).await?;
+        let directories = view.directories(runs).await?;
         let mut parts = Vec::new();
-        for (key, directory) in keys.iter().zip(&directories) {
-            parts.extend(PartListing::new(key, directory, self));
+        for (run, directory) in runs.iter().zip(&directories) {
+            parts.extend(PartListing::new(run, directory, self));
         }
 
-        let wanted = parts.iter().map(|part| (part.key, part.selection_rows())).collect();
+        let wanted = parts.iter().map(|part| (part.run, part.selection_rows())).collect();
         let selection_rows = PartRows::read(view, wanted).await?;
         for (part, rows) in parts.iter_mut().zip(selection_rows) {
-            part.select(&rows, self).map_err(|damage| view.damaged_part(part.key, damage))?;
+            part.select(&rows, self).map_err(|damage| view.damaged_part(part.run, damage))?;
         }
 
-        let wanted = parts.iter().map(|part| (part.key, part.term_rows())).collect();
+        let wanted = parts.iter().map(|part| (part.run, part.term_rows())).collect();
         let term_rows = PartRows::read(view, wanted).await?;
         for (part, rows) in parts.iter_mut().zip(term_rows) {
-            part.add_terms(&rows, self).map_err(|damage| view.damaged_part(part.key, damage))?;
+            part.add_terms(&rows, self).map_err(|damage| view.damaged_part(part.run, damage))?;
             view.charge(0)?;
             yield_now().await;
         }
 
-        let unsettled = Vec::from_iter(parts.iter().map(PartListing::unsettled));
-        let mut wanted = Vec::new();
-        for (part, unsettled) in parts.iter().zip(&unsettled) {
-            wanted.push((part.key, BTreeSet::from_iter(unsettled.rows().iter().copied())));
-        }
-        let id_rows = PartRows::read(view, wanted).await?;
-        for ((part, unsettled), rows) in parts.into_iter().zip(unsettled).zip(id_rows) {
-            let key = part.key;
-            let ids = part.add_ids(unsettled, &rows, self);
-            for (id, may_be_deleted) in ids.map_err(|damage| view.damaged_part(key, damage))? {
-                *needed.entry(id).or_insert(true) &= may_be_deleted;
+        for part in parts {
+            if self.listing.is_complete() {
+                break;
             }
+            let run = part.run;
+            let unsettled = part.unsettled();
+            let mut members = Vec::new();
+            let add = |member| {
+                members.push(member);
+                Ok(())
+            };
+            view.each_member(run, &unsettled, add).await?;
+            let mut needed = part.add_members(unsettled, members, self);
+            needed.retain(|(member, may_be_deleted)| {
+                let is_news = seen.get(&member.id).is_none_or(|was| *was && !may_be_deleted);
+                if is_news {
+                    seen.insert(member.id, *may_be_deleted);
+                }
+                is_news
+            });
+            self.add_members(run, &needed).await?;
         }
         Ok(())
     }
 
-    async fn add_from_dictionary(&mut self, needed: NeededIds) -> disk::Result<()> {
-        let ListingRequest { tenant, data, .. } = self.request;
-        let ids = Vec::from_iter(needed.keys().copied());
-        for ids in ids.chunks(DEFINITIONS_PER_STEP) {
+    /// Each member comes with whether a delete may have hidden its data on the part's day.
+    async fn add_members(&mut self, part: &Run, members: &[(Member, bool)]) -> disk::Result<()> {
+        for members in members.chunks(DEFINITIONS_PER_STEP) {
             if self.listing.is_complete() {
                 break;
             }
             let mut definitions = Vec::new();
-            for definition in self.view.read_definitions(tenant, data.kind(), ids).await? {
-                let may_be_deleted = needed.get(&definition.id()) == Some(&true);
-                definitions.push((definition, may_be_deleted));
+            let mut bytes = 0;
+            for (member, may_be_deleted) in members {
+                let (definition, size) = self.view.definition(part, member)?;
+                definitions.push((definition, *may_be_deleted));
+                bytes += size;
             }
+            self.view.charge(bytes)?;
             self.add_definitions(definitions).await?;
         }
         Ok(())

@@ -10,13 +10,13 @@ use super::part_labels::PartLabels;
 use super::part_rows::PartRows;
 use super::request::ListedData;
 use crate::family::Damaged;
-use crate::family::index::PartKey;
-use crate::index::{Directory, MatchedOrdinals, Search, TermScan};
+use crate::index::{Directory, MatchedOrdinals, Member, Search, TermScan};
 use crate::listing::{Listing, ListingSubject};
+use crate::run::Run;
 
 /// A listing's progress in one part. As in the index, "series" also stands for groups here.
 pub(super) struct PartListing<'a> {
-    pub(super) key: &'a PartKey,
+    pub(super) run: &'a Run,
     directory: &'a Directory,
     labels: PartLabels<'a>,
     search: Search<'a>,
@@ -35,7 +35,7 @@ pub(super) struct PartListing<'a> {
 impl<'a> PartListing<'a> {
     /// Returns `None` if no series can match.
     pub(super) fn new<'c: 'a>(
-        key: &'a PartKey,
+        run: &'a Run,
         directory: &'a Directory,
         collector: &Collector<'c>,
     ) -> Option<Self> {
@@ -60,7 +60,7 @@ impl<'a> PartListing<'a> {
         let has_families = matches!(request.data, ListedData::SpanMetrics { .. })
             && directory.fields().iter().any(|field| field.name == family);
         Some(PartListing {
-            key,
+            run,
             directory,
             labels,
             search,
@@ -161,7 +161,7 @@ impl<'a> PartListing<'a> {
             }
         }
         self.candidates.retain(|(text, series)| !series.is_empty() && listing.wants_text(text));
-        if !collector.deletes.touch(self.key.day) {
+        if !collector.deletes.touch(self.run.day()) {
             for (text, _) in std::mem::take(&mut self.candidates) {
                 listing.add_text(&text);
             }
@@ -169,7 +169,7 @@ impl<'a> PartListing<'a> {
         Ok(())
     }
 
-    /// The series whose ids [`add_ids`](Self::add_ids) needs.
+    /// The series that [`add_members`](Self::add_members) needs.
     pub(super) fn unsettled(&self) -> MatchedOrdinals {
         let mut ordinals = RoaringBitmap::new();
         if self.has_exact_terms {
@@ -180,21 +180,23 @@ impl<'a> PartListing<'a> {
         MatchedOrdinals::of(self.directory, ordinals)
     }
 
-    /// Adds the candidates that a series has which no delete touches. Returns the ids of the series
-    /// whose definitions are needed, each with whether it may be deleted.
-    pub(super) fn add_ids(
+    /// Adds the candidates that a series has which no delete touches. `members` are the unsettled
+    /// series. Returns those whose definitions are needed, each with whether it may be deleted.
+    pub(super) fn add_members(
         self,
         unsettled: MatchedOrdinals,
-        rows: &PartRows,
+        members: Vec<Member>,
         collector: &mut Collector<'_>,
-    ) -> Result<Vec<(u128, bool)>, Damaged> {
-        let ids = unsettled.ids(&rows.rows(unsettled.rows().iter().copied()))?;
-        let may_hide = |id: u128| collector.deletes.may_hide(id, self.key.day);
+    ) -> Vec<(Member, bool)> {
+        let day = self.run.day();
+        let may_hide = |member: &Member| collector.deletes.may_hide(member.id, day);
         if !self.has_exact_terms {
-            return Ok(ids.into_iter().map(|id| (id, may_hide(id))).collect());
+            let with_doubts = members.into_iter().map(|member| (may_hide(&member), member));
+            return with_doubts.map(|(may_be_deleted, member)| (member, may_be_deleted)).collect();
         }
         let ordinals = unsettled.into_ordinals();
-        let deleted = Vec::from_iter(ordinals.iter().zip(ids).filter(|(_, id)| may_hide(*id)));
+        let deleted = ordinals.iter().zip(members).filter(|(_, member)| may_hide(member));
+        let deleted = Vec::from_iter(deleted);
         let deleted_ordinals = RoaringBitmap::from_iter(deleted.iter().map(|(at, _)| *at));
         let mut doubtful = RoaringBitmap::new();
         for (text, series) in &self.candidates {
@@ -205,6 +207,6 @@ impl<'a> PartListing<'a> {
             }
         }
         let needed = deleted.into_iter().filter(|(at, _)| doubtful.contains(*at));
-        Ok(needed.map(|(_, id)| (id, true)).collect())
+        needed.map(|(_, member)| (member, true)).collect()
     }
 }

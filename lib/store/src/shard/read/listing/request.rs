@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use tributary_model::{Family, Field, Labels, Naming, NativeHistogram, Tenant};
 
 use crate::delete::TimeRange;
-use crate::family::index::SeriesKind;
 use crate::matcher::Matcher;
+use crate::run::SeriesKind;
 
 /// A search for the labels of one kind of data.
 #[derive(Clone, Copy)]

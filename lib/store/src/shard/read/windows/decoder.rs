@@ -1,4 +1,4 @@
-//! Decodes the rows and the head of one group after the other, and passes them to a visitor.
+//! Decodes the entries and the head of one group after the other, and passes them to a visitor.
 
 use std::sync::Arc;
 
@@ -6,25 +6,24 @@ use tributary_journal::disk;
 use tributary_model::codec::DecodeError;
 use tributary_model::{Delta, Layout, LayoutId, WindowEnd};
 
-use super::page::{BAD_KEY, Row, RowContent};
 use super::plan::{PageGroup, ReadPlan};
 use super::sink::Sink;
 use super::visitor::WindowVisitor;
+use crate::counter_sum::CounterSum;
 use crate::delete::TimeRange;
-use crate::family::blocks::summary::{Resolution, each_sum};
-use crate::family::blocks::with_sums::{each_window_or_sum, has_sums};
-use crate::family::blocks::{self, Block, BlockReader, KeySuffix, Wanted};
-use crate::family::totals::{CounterSum, MonthKey};
-use crate::family::{DAY, Damaged, Tier, TimePartition};
+use crate::family::Tier;
+use crate::family::blocks::{Block, BlockReader, EncodedBlock, Wanted};
+use crate::run::Stream;
+use crate::shard::model::entries::FoundEntry;
 use crate::shard::model::head::BatchCursor;
 use crate::shard::model::read_counters::ReadCounts;
 use crate::shard::model::tombstones::WriteVersion;
 
 const CHECKED: &str = "the deltas were checked when the batch was read";
-const UNKNOWN_LAYOUT: Damaged = Damaged::Content(DecodeError::Bad("unknown layout"));
+const UNKNOWN_LAYOUT: DecodeError = DecodeError::Bad("unknown layout");
 
-pub(super) struct Decoder<'a, V> {
-    plan: &'a ReadPlan<'a>,
+pub(super) struct Decoder<'a, 'p, V> {
+    plan: &'a ReadPlan<'p>,
     /// The tenant's layouts, by ascending id.
     layouts: Vec<LayoutState<'a>>,
     /// The batches of the head that do not end before the range, each with the number of entries
@@ -33,6 +32,8 @@ pub(super) struct Decoder<'a, V> {
     reader: BlockReader,
     /// The memory into which deltas of the head are decoded.
     delta: Delta,
+    /// The memory for the windows of a group with deletes.
+    block: Block,
     visitor: &'a mut V,
     pub(super) counts: ReadCounts,
 }
@@ -40,17 +41,15 @@ pub(super) struct Decoder<'a, V> {
 struct LayoutState<'a> {
     id: LayoutId,
     layout: &'a Arc<Layout>,
-    raw_partition: TimePartition,
     /// The opening sum of the current group.
     opening: CounterSum,
 }
 
-impl<'a, V: WindowVisitor> Decoder<'a, V> {
-    pub(super) fn new(plan: &'a ReadPlan<'a>, visitor: &'a mut V) -> Self {
+impl<'a, 'p, V: WindowVisitor> Decoder<'a, 'p, V> {
+    pub(super) fn new(plan: &'a ReadPlan<'p>, visitor: &'a mut V) -> Self {
         let layouts = plan.view.layouts(plan.tenant).map(|(id, layout)| LayoutState {
             id,
             layout,
-            raw_partition: TimePartition::of(layout),
             opening: CounterSum::default(),
         });
         let mut head = Vec::new();
@@ -65,6 +64,7 @@ impl<'a, V: WindowVisitor> Decoder<'a, V> {
             head,
             reader: BlockReader::default(),
             delta: Delta::default(),
+            block: Block::default(),
             visitor,
             counts: ReadCounts::default(),
         }
@@ -74,10 +74,16 @@ impl<'a, V: WindowVisitor> Decoder<'a, V> {
         self.visitor.begin(group.index, &Vec::from_iter(group.tombstones.ranges()));
     }
 
-    pub(super) fn add_rows(&mut self, group: &PageGroup<'_>, rows: &[Row]) -> disk::Result<()> {
-        for (content, (key, value)) in rows {
-            let added = self.add_row(group, *content, key, value);
-            added.map_err(|damage| self.plan.view.damaged(content.family(), key, damage))?;
+    pub(super) fn add_entries(
+        &mut self,
+        group: &PageGroup<'_>,
+        entries: &[FoundEntry],
+    ) -> disk::Result<()> {
+        for entry in entries {
+            self.add_entry(group, entry).map_err(|damage| {
+                let slice = group.sources.slices[entry.slice];
+                self.plan.view.damaged_entry(slice, group.id.0, damage.into())
+            })?;
         }
         Ok(())
     }
@@ -96,84 +102,47 @@ impl<'a, V: WindowVisitor> Decoder<'a, V> {
         self.visitor.end();
     }
 
-    fn add_row(
-        &mut self,
-        group: &PageGroup<'_>,
-        content: RowContent,
-        key: &[u8],
-        value: &[u8],
-    ) -> Result<(), Damaged> {
-        let ReadPlan { range, request, resolutions, .. } = self.plan;
-        let decoded = [range.decoded];
-        let (tier, ranges) = match content {
-            RowContent::MonthSum | RowContent::PartitionSum => {
-                return self.add_total(content, key, value);
-            }
-            RowContent::Summary(resolution) => (Tier::Raw, resolutions.sums(resolution)),
-            RowContent::SummarizedBlock => (Tier::Raw, &resolutions.windows[..]),
-            RowContent::Block(tier) => (tier, &decoded[..]),
-            RowContent::Recent(_) => (Tier::Raw, &decoded[..]),
-        };
-        let state = if let RowContent::Recent(id) = content {
-            find(&mut self.layouts, id)?
-        } else {
-            let suffix = KeySuffix::of(key).ok_or(BAD_KEY)?;
-            let state = find(&mut self.layouts, suffix.layout)?;
-            if state.partition(tier).end(suffix.partition_ms) <= range.totals_to_ms {
-                return Ok(());
-            }
-            state
-        };
+    fn add_entry(&mut self, group: &PageGroup<'_>, entry: &FoundEntry) -> Result<(), DecodeError> {
+        let ReadPlan { range, request, .. } = self.plan;
+        let slice = group.sources.slices[entry.slice];
+        if group.tombstones.have_expired(slice.run) {
+            return Ok(());
+        }
+        let part = &group.sources.parts[entry.slice];
+        let ranges = group.sources.ranges(part);
+        let state = find(&mut self.layouts, part.layout)?;
         let layout: &Layout = state.layout;
-        let width_ms = tier.width_ms(layout);
-        let wanted = Wanted { ranges, values_after_ms: range.values_after_ms, sums: request.sums };
+        let is_values = slice.stream == Stream::Values;
+        // The ends of a sum may be those of raw windows in any tier.
+        let tier = if is_values { part.tier } else { Tier::Raw };
         let mut sink =
             Sink::new(self.plan, state.layout, &mut state.opening, tier, &mut *self.visitor);
-        let passed = if let RowContent::Summary(_) = content {
-            each_sum(&mut self.reader, value, layout, wanted, |first, last, delta| {
-                sink.add(first, last, delta);
-            })?
-        } else if group.tombstones.is_empty() && has_sums(value) {
-            let may_add_up = |first, last| self.plan.may_add_up(first, last);
-            let take = |first, last, delta: &Delta| sink.add(first, last, delta);
-            let passed =
-                each_window_or_sum(&mut self.reader, value, layout, wanted, may_add_up, take)?;
-            self.counts.hour_sums += passed.sums as u64;
-            passed.windows
-        } else if group.tombstones.is_empty() && blocks::is_plain(value) {
-            self.reader.each_window(value, (layout, width_ms), wanted, |end, delta| {
-                sink.add(end, end, delta);
-            })?
+        let version = WriteVersion::Run(slice.run.version);
+        let passed = if is_values && group.tombstones.affect(version, slice.run.period()) {
+            self.block.clear();
+            self.block.add_entry(&entry.value, layout, &mut self.reader)?;
+            group.tombstones.hide(version, &mut self.block);
+            sink.add_block(&self.block, ranges, request.counters)
         } else {
-            let mut block = Block::decode(value, layout, width_ms)?;
-            group.tombstones.hide(WriteVersion::in_row(key), &mut block, layout);
-            sink.add_block(&block, ranges, request.counters)
+            let EncodedBlock { visible, hidden } = EncodedBlock::of(&entry.value)?;
+            let values_after_ms = range.values_after_ms;
+            let wanted = Wanted { ranges, values_after_ms, sums: request.sums };
+            if request.counters {
+                let take = |_, end, delta: &Delta| sink.add_hidden(end, delta);
+                self.reader.read(hidden, layout, wanted, take)?;
+            }
+            let take = |first, last, delta: &Delta| sink.add(first, last, delta);
+            self.reader.read(visible, layout, wanted, take)?
         };
-        let counter = match (content, tier) {
-            (RowContent::Summary(Resolution::Hour), _) => &mut self.counts.hour_sums,
-            (RowContent::Summary(Resolution::FiveMinutes), _) => &mut self.counts.five_minute_sums,
-            (_, Tier::Raw) => &mut self.counts.windows,
-            (_, Tier::Minutes) => &mut self.counts.minute_rollups,
-            (_, Tier::Hours) => &mut self.counts.hour_rollups,
+        let counter = match (slice.stream, part.tier) {
+            (Stream::Values, Tier::Raw) => &mut self.counts.windows,
+            (Stream::Values, Tier::Minutes) => &mut self.counts.minute_rollups,
+            (Stream::Values, Tier::Hours) => &mut self.counts.hour_rollups,
+            (Stream::FiveMinutes, _) => &mut self.counts.five_minute_sums,
+            (Stream::Hours | Stream::Days | Stream::Months, _) => &mut self.counts.hour_sums,
         };
         *counter += passed as u64;
         Ok(())
-    }
-
-    /// Adds the sum of a month or of a partition to the opening sum.
-    fn add_total(&mut self, content: RowContent, key: &[u8], value: &[u8]) -> Result<(), Damaged> {
-        let state = if content == RowContent::MonthSum {
-            find(&mut self.layouts, MonthKey::decode(key).ok_or(BAD_KEY)?.layout)?
-        } else {
-            let (partition_ms, id) = KeySuffix::of_prefix(key).ok_or(BAD_KEY)?;
-            let state = find(&mut self.layouts, id)?;
-            if state.raw_partition.end(partition_ms) > self.plan.range.totals_to_ms {
-                return Ok(());
-            }
-            state
-        };
-        let buckets = self.plan.request.buckets.then(|| state.layout.buckets());
-        state.opening.add_value(value, buckets)
     }
 
     fn add_head(&mut self, group: &PageGroup<'_>) {
@@ -204,10 +173,10 @@ impl<'a, V: WindowVisitor> Decoder<'a, V> {
             );
             let mut passed = 0;
             if has_deletes {
-                let mut block = Block::default();
-                block.add_deltas(deltas, layout);
-                group.tombstones.hide(WriteVersion::Entry(*entry), &mut block, layout);
-                passed = sink.add_block(&block, &[decoded], request.counters);
+                self.block.clear();
+                self.block.add_deltas(deltas, layout, &mut self.delta);
+                group.tombstones.hide(WriteVersion::Entry(*entry), &mut self.block);
+                passed = sink.add_block(&self.block, &[decoded], request.counters);
             } else {
                 let layout_for = |end: WindowEnd| with_buckets.contains(end.0).then_some(layout);
                 let read = deltas.each_with(layout_for, &mut self.delta, |end, delta| {
@@ -224,20 +193,10 @@ impl<'a, V: WindowVisitor> Decoder<'a, V> {
     }
 }
 
-impl LayoutState<'_> {
-    fn partition(&self, tier: Tier) -> TimePartition {
-        match tier {
-            Tier::Raw => self.raw_partition,
-            Tier::Minutes => DAY,
-            Tier::Hours => TimePartition::Month,
-        }
-    }
-}
-
 fn find<'s, 'a>(
     layouts: &'s mut [LayoutState<'a>],
     id: LayoutId,
-) -> Result<&'s mut LayoutState<'a>, Damaged> {
+) -> Result<&'s mut LayoutState<'a>, DecodeError> {
     let at = layouts.binary_search_by_key(&id, |state| state.id).map_err(|_| UNKNOWN_LAYOUT)?;
     Ok(&mut layouts[at])
 }

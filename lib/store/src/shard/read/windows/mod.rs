@@ -1,37 +1,37 @@
 //! Reads the windows of groups in a range of time. All reads of deltas take this path.
 //!
 //! ```text
-//!  whole months   whole partitions   windows       from     windows, or sums of them    to
-//! ──────────────┼──────────────────┼───────────────┼──────────────────────────────────────▶
-//!  monthly sums   partition sums     blocks, rollups, summaries
-//!  ╰──── the opening sum, only for counters ──────╯ ╰───── passed to the visitor ───────╯
+//!  months     days    hours   windows   from       windows, or sums of them       to
+//! ─────────┼───────┼───────┼───────────┼───────────────────────────────────────────▶
+//!  ╰─ the opening sum, for counters ───╯ ╰────────── passed to the visitor ───────╯
 //! ```
 //!
-//! A delta is in exactly one of blocks, rollups, recent rows and head. The monthly and partition
-//! sums contain blocks and rollups only, so an opening sum needs recent rows and the head for all
-//! time before the range. Summaries take the place of blocks in intervals without a cut.
+//! A delta is in exactly one run, or in the head. Each run is read by itself, from the coarsest of
+//! its streams that no cut divides.
 //!
-//! A read first makes a [`ReadPlan`] from the catalogue, which says what rows a group can have. It
-//! then loads the rows of as many groups as fit into a [`Page`], with one scan for each column
-//! family, and a [`Decoder`] passes their windows and those of the head to the visitor.
+//! A read first makes a [`ReadPlan`] from the catalogue, which lists the slices that a group needs.
+//! It then loads the entries of as many groups as fit into a page, and a [`Decoder`] passes their
+//! windows and those of the head to the visitor.
 
 mod decoder;
-mod page;
 mod plan;
 mod read_range;
 mod resolutions;
 mod sink;
+mod sources;
 mod visitor;
+
+use std::ops::Range;
 
 use tokio::task::yield_now;
 use tributary_journal::disk;
 use tributary_model::{GroupId, Tenant};
 
 use self::decoder::Decoder;
-use self::page::Page;
-use self::plan::ReadPlan;
+use self::plan::{PageGroup, ReadPlan};
 pub use self::read_range::WindowRequest;
 pub use self::visitor::WindowVisitor;
+use crate::shard::model::entries::FoundEntry;
 use crate::shard::model::view::View;
 
 impl View {
@@ -39,7 +39,7 @@ impl View {
     /// they ascend.
     ///
     /// The memory that it needs does not grow with the number of groups or with the range. Between
-    /// two pages of rows, it lets other tasks run and checks the view's budget.
+    /// two pages of entries, it lets other tasks run and checks the view's budget.
     pub async fn read_windows(
         &self,
         tenant: &Tenant,
@@ -54,27 +54,55 @@ impl View {
         let mut decoder = Decoder::new(&plan, visitor);
         let mut done = 0;
         while done < groups.len() {
-            let of_page = plan.next_groups(groups, done);
-            let pieces = plan.pieces(&of_page[0]);
-            for (piece, parts) in pieces.iter().enumerate() {
+            let page = plan.next_groups(groups, done);
+            let pieces = page[0].sources.pieces();
+            for (piece, slices) in pieces.iter().enumerate() {
                 if done > 0 || piece > 0 {
                     yield_now().await;
                 }
-                let page = Page::load(&plan, &of_page, parts).await?;
+                let of_piece = (pieces.len() > 1).then(|| slices.clone());
+                let entries = self.load_page(&page, of_piece).await?;
                 self.charge(0)?;
-                for (group, rows) in of_page.iter().zip(&page.rows) {
+                let mut entries = entries.as_slice();
+                for (at, group) in page.iter().enumerate() {
                     if piece == 0 {
                         decoder.begin(group);
                     }
-                    decoder.add_rows(group, rows)?;
+                    let own = entries.iter().take_while(|entry| entry.series == at).count();
+                    decoder.add_entries(group, entries.split_off(..own).unwrap_or_default())?;
                     if piece + 1 == pieces.len() {
                         decoder.end(group);
                     }
                 }
                 self.count(std::mem::take(&mut decoder.counts));
             }
-            done += of_page.len();
+            done += page.len();
         }
         Ok(())
+    }
+
+    /// Loads the entries of some groups, sorted by group. With `piece`, it reads only these of
+    /// their slices.
+    async fn load_page(
+        &self,
+        page: &[PageGroup<'_>],
+        piece: Option<Range<usize>>,
+    ) -> disk::Result<Vec<FoundEntry>> {
+        let mut entries = Vec::new();
+        let mut left = Vec::from_iter(0..page.len());
+        // Mostly all groups have the same sources.
+        while let Some(first) = left.first() {
+            let sources = page[*first].sources;
+            let has_them = |at: &mut usize| std::ptr::eq(page[*at].sources, sources);
+            let positions = Vec::from_iter(left.extract_if(.., has_them));
+            let ids = Vec::from_iter(positions.iter().map(|at| page[*at].id.0));
+            let slices = piece.clone().unwrap_or(0..sources.slices.len());
+            for entry in self.find_entries(&sources.slices[slices.clone()], &ids).await? {
+                let series = positions[entry.series];
+                entries.push(FoundEntry { series, slice: slices.start + entry.slice, ..entry });
+            }
+        }
+        entries.sort_by_key(|entry| entry.series);
+        Ok(entries)
     }
 }

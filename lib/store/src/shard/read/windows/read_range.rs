@@ -1,9 +1,7 @@
 //! A request for windows, and its times as they apply to stored windows.
 
-use tributary_model::WindowEnd;
-
 use crate::delete::TimeRange;
-use crate::family::{DAY, RetentionCutoffs, Tier, TimePartition};
+use crate::family::RetentionCutoffs;
 
 /// What [`View::read_windows`](crate::View::read_windows) reads. A window that is older than the
 /// tenant's raw data counts with the end of its rollup: see [`RetentionCutoffs::window`].
@@ -36,19 +34,12 @@ pub(super) struct ReadRange {
     pub(super) from_ms: i64,
     /// Those that end at this time or before need neither their sum nor their buckets.
     pub(super) values_after_ms: i64,
-    /// The tier of the first window. Only rows of this tier and of finer ones are read.
-    pub(super) tier: Tier,
-    /// Blocks and rollups of partitions that end at this time or before are not read. The opening
-    /// sum has them from monthly and partition sums.
-    pub(super) totals_to_ms: i64,
 }
 
 impl ReadRange {
     pub(super) fn new(request: &WindowRequest<'_>, cutoffs: RetentionCutoffs) -> Self {
         let from_ms = cutoffs.boundary(request.range.from_ms.max(cutoffs.hours_ms));
         let to_ms = cutoffs.boundary(request.range.to_ms).max(from_ms);
-        let next_ms = from_ms.saturating_add(1);
-        let tier = cutoffs.tier(WindowEnd(next_ms)).unwrap_or(Tier::Raw);
         let values_after_ms = if !request.sums && !request.buckets {
             i64::MAX
         } else if request.counters {
@@ -56,18 +47,8 @@ impl ReadRange {
         } else {
             cutoffs.boundary(request.values_after_ms)
         };
-        let totals_to_ms = match tier {
-            Tier::Minutes if request.counters => DAY.start(next_ms),
-            Tier::Hours if request.counters => TimePartition::Month.start(next_ms),
-            _ => from_ms,
-        };
         let decoded =
             TimeRange { from_ms: if request.counters { i64::MIN } else { from_ms }, to_ms };
-        ReadRange { cutoffs, decoded, from_ms, values_after_ms, tier, totals_to_ms }
-    }
-
-    /// The start of the month of the first window.
-    pub(super) fn month_ms(&self) -> i64 {
-        TimePartition::Month.start(self.from_ms.saturating_add(1))
+        ReadRange { cutoffs, decoded, from_ms, values_after_ms }
     }
 }

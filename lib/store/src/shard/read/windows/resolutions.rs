@@ -6,74 +6,59 @@
 //! ```
 
 use crate::delete::TimeRange;
-use crate::family::blocks::summary::Resolution;
+use crate::run::Stream;
 
-/// A range of time, divided by where its windows are read. Each list is in ascending order.
-#[derive(Debug, Default, PartialEq, Eq)]
+/// Ranges of time, divided among the streams of a run.
+#[derive(Debug, Default)]
 pub(super) struct Resolutions {
-    hours: Vec<TimeRange>,
-    five_minutes: Vec<TimeRange>,
-    /// What is left for the blocks.
-    pub(super) windows: Vec<TimeRange>,
+    has_stream: [bool; Stream::ALL.len()],
+    /// What is read from each stream, in ascending order.
+    ranges: [Vec<TimeRange>; Stream::ALL.len()],
 }
 
 impl Resolutions {
-    pub(super) fn only_windows(range: TimeRange) -> Self {
-        Resolutions { windows: vec![range], ..Resolutions::default() }
-    }
-
-    /// Divides the range from the first to the last of `cuts_ms`, which ascend.
-    pub(super) fn between(cuts_ms: &[i64]) -> Self {
+    pub(super) fn new(streams: impl Iterator<Item = Stream>) -> Self {
         let mut resolutions = Resolutions::default();
-        for pair in cuts_ms.windows(2) {
-            let range = TimeRange { from_ms: pair[0], to_ms: pair[1] };
-            let Some(fine) = whole_intervals(range, Resolution::FiveMinutes) else {
-                append(&mut resolutions.windows, range);
-                continue;
-            };
-            append_margins(&mut resolutions.windows, range, fine);
-            match whole_intervals(fine, Resolution::Hour) {
-                Some(coarse) => {
-                    append_margins(&mut resolutions.five_minutes, fine, coarse);
-                    append(&mut resolutions.hours, coarse);
-                }
-                None => append(&mut resolutions.five_minutes, fine),
-            }
-        }
+        streams.for_each(|stream| resolutions.has_stream[stream as usize] = true);
         resolutions
     }
 
-    /// The ranges that are read from the summaries of this resolution.
-    pub(super) fn sums(&self, resolution: Resolution) -> &[TimeRange] {
-        match resolution {
-            Resolution::Hour => &self.hours,
-            Resolution::FiveMinutes => &self.five_minutes,
+    pub(super) fn of(&self, stream: Stream) -> &[TimeRange] {
+        &self.ranges[stream as usize]
+    }
+
+    /// Adds the range between two cuts. It must follow all earlier ones.
+    pub(super) fn add(&mut self, range: TimeRange) {
+        self.divide(range, &Stream::ALL);
+    }
+
+    /// The same for a range whose windows are needed one by one.
+    pub(super) fn add_windows(&mut self, range: TimeRange) {
+        self.append(Stream::Values, range);
+    }
+
+    fn divide(&mut self, range: TimeRange, streams: &[Stream]) {
+        for (finer, &stream) in streams.iter().enumerate().rev() {
+            if self.has_stream[stream as usize]
+                && let Some(whole) = stream.interval().and_then(|of| of.whole_in(range))
+            {
+                self.divide(TimeRange { to_ms: whole.from_ms, ..range }, &streams[..finer]);
+                self.append(stream, whole);
+                return self.divide(TimeRange { from_ms: whole.to_ms, ..range }, &streams[..finer]);
+            }
         }
+        self.append(Stream::Values, range);
     }
-}
 
-/// The part of a range that consists of whole intervals, if there is one.
-fn whole_intervals(range: TimeRange, resolution: Resolution) -> Option<TimeRange> {
-    let length_ms = resolution.interval_ms();
-    let to_next_ms = (length_ms - range.from_ms.rem_euclid(length_ms)) % length_ms;
-    let from_ms = range.from_ms.checked_add(to_next_ms)?;
-    let to_ms = range.to_ms.checked_sub(range.to_ms.rem_euclid(length_ms))?;
-    (from_ms < to_ms).then_some(TimeRange { from_ms, to_ms })
-}
-
-/// Appends the parts of `outer` before and after `inner`.
-fn append_margins(ranges: &mut Vec<TimeRange>, outer: TimeRange, inner: TimeRange) {
-    append(ranges, TimeRange { from_ms: outer.from_ms, to_ms: inner.from_ms });
-    append(ranges, TimeRange { from_ms: inner.to_ms, to_ms: outer.to_ms });
-}
-
-fn append(ranges: &mut Vec<TimeRange>, range: TimeRange) {
-    if range.is_empty() {
-        return;
-    }
-    match ranges.last_mut() {
-        Some(last) if last.to_ms == range.from_ms => last.to_ms = range.to_ms,
-        _ => ranges.push(range),
+    fn append(&mut self, stream: Stream, range: TimeRange) {
+        if range.is_empty() {
+            return;
+        }
+        let ranges = &mut self.ranges[stream as usize];
+        match ranges.last_mut() {
+            Some(last) if last.to_ms == range.from_ms => last.to_ms = range.to_ms,
+            _ => ranges.push(range),
+        }
     }
 }
 
@@ -83,18 +68,22 @@ mod tests {
 
     const MINUTE_MS: i64 = 60_000;
 
-    /// The minutes that are read from hourly sums, from sums by five minutes, and from blocks.
-    fn divided(cuts: &[i64]) -> [Vec<(i64, i64)>; 3] {
-        let cuts_ms = Vec::from_iter(cuts.iter().map(|minute| minute * MINUTE_MS));
-        let Resolutions { hours, five_minutes, windows } = Resolutions::between(&cuts_ms);
-        let minutes = |range: TimeRange| (range.from_ms / MINUTE_MS, range.to_ms / MINUTE_MS);
-        [hours, five_minutes, windows].map(|ranges| ranges.into_iter().map(minutes).collect())
+    /// The minutes that are read from each of some streams.
+    fn divided<const N: usize>(streams: [Stream; N], cuts: &[i64]) -> [Vec<(i64, i64)>; N] {
+        let mut resolutions = Resolutions::new(streams.into_iter());
+        for pair in cuts.windows(2) {
+            resolutions.add(TimeRange { from_ms: pair[0] * MINUTE_MS, to_ms: pair[1] * MINUTE_MS });
+        }
+        let minutes = |range: &TimeRange| (range.from_ms / MINUTE_MS, range.to_ms / MINUTE_MS);
+        streams.map(|stream| resolutions.of(stream).iter().map(minutes).collect())
     }
+
+    const OF_HOURS: [Stream; 3] = [Stream::Hours, Stream::FiveMinutes, Stream::Values];
 
     #[test]
     fn fine_sums_are_read_only_around_cuts() {
         assert_eq!(
-            divided(&[-13, 120, 239, 240, 240, 307]),
+            divided(OF_HOURS, &[-13, 120, 239, 240, 240, 307]),
             [
                 vec![(0, 180), (240, 300)],
                 vec![(-10, 0), (180, 235), (300, 305)],
@@ -105,13 +94,12 @@ mod tests {
 
     #[test]
     fn short_steps_read_one_range_of_windows() {
-        assert_eq!(divided(&[0, 2, 4, 6, 8, 10]), [vec![], vec![], vec![(0, 10)]]);
+        assert_eq!(divided(OF_HOURS, &[0, 2, 4, 6, 8, 10]), [vec![], vec![], vec![(0, 10)]]);
     }
 
     #[test]
-    fn the_ends_of_time_are_read_as_windows() {
-        let Resolutions { hours, windows, .. } = Resolutions::between(&[i64::MIN, i64::MAX]);
-        assert_eq!(hours.len(), 1);
-        assert_eq!([windows[0].from_ms, windows[1].to_ms], [i64::MIN, i64::MAX]);
+    fn a_finer_stream_takes_the_place_of_a_missing_one() {
+        let [days, windows] = divided([Stream::Days, Stream::Values], &[-90, 1500]);
+        assert_eq!([days, windows], [vec![(0, 1440)], vec![(-90, 0), (1440, 1500)]]);
     }
 }

@@ -6,12 +6,12 @@ use tributary_model::{Delta, Layout, WindowEnd};
 
 use super::plan::ReadPlan;
 use super::visitor::WindowVisitor;
+use crate::counter_sum::CounterSum;
 use crate::delete::TimeRange;
-use crate::family::blocks::Block;
-use crate::family::totals::CounterSum;
+use crate::family::blocks::{Block, Window};
 use crate::family::{RetentionCutoffs, Tier};
 
-/// Takes the windows of one row or batch. It adds those before the range to the opening sum, and
+/// Takes the windows of one entry or batch. It adds those before the range to the opening sum, and
 /// passes the others to the visitor.
 pub(super) struct Sink<'s, V> {
     layout: &'s Arc<Layout>,
@@ -20,7 +20,7 @@ pub(super) struct Sink<'s, V> {
     from_ms: i64,
     needs_buckets: bool,
     cutoffs: RetentionCutoffs,
-    /// Windows that end at this time or before belong to a coarser tier than that of their row.
+    /// Windows that end at this time or before belong to a coarser tier than that of their run.
     coarser_to_ms: i64,
 }
 
@@ -65,6 +65,14 @@ impl<'s, V: WindowVisitor> Sink<'s, V> {
         }
     }
 
+    pub(super) fn add_hidden(&mut self, end: WindowEnd, delta: &Delta) {
+        if end.0 <= self.from_ms {
+            self.add_to_opening(delta);
+        } else {
+            self.visitor.hidden(self.layout, self.cutoffs.window(end), delta);
+        }
+    }
+
     /// Adds the windows of a decoded block that lie in `ranges`, and returns their number.
     pub(super) fn add_block(
         &mut self,
@@ -72,22 +80,18 @@ impl<'s, V: WindowVisitor> Sink<'s, V> {
         ranges: &[TimeRange],
         with_hidden: bool,
     ) -> usize {
-        let is_wanted = |end: WindowEnd| {
-            let at = ranges.partition_point(|range| range.to_ms < end.0);
-            ranges.get(at).is_some_and(|range| range.contains(end.0))
+        let is_wanted = |window: &&Window| {
+            let at = ranges.partition_point(|range| range.to_ms < window.end.0);
+            ranges.get(at).is_some_and(|range| range.contains(window.end.0))
         };
         let mut passed = 0;
-        for (end, delta) in block.visible.iter().filter(|(end, _)| is_wanted(*end)) {
-            self.add(end, end, delta);
+        for window in block.visible.as_slice().iter().filter(is_wanted) {
+            self.add(window.first, window.end, &window.delta);
             passed += 1;
         }
         if with_hidden {
-            for (end, delta) in block.hidden.iter().filter(|(end, _)| is_wanted(*end)) {
-                if end.0 <= self.from_ms {
-                    self.add_to_opening(delta);
-                } else {
-                    self.visitor.hidden(self.layout, self.cutoffs.window(end), delta);
-                }
+            for window in block.hidden.as_slice().iter().filter(is_wanted) {
+                self.add_hidden(window.end, &window.delta);
             }
         }
         passed

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use tributary_model::{Delta, Layout, WindowEnd};
 
+use crate::counter_sum::CounterSum;
 use crate::delete::TimeRange;
-use crate::family::totals::CounterSum;
 
 /// Receives the windows of one group after the other: see
 /// [`View::read_windows`](crate::View::read_windows).

@@ -227,11 +227,9 @@ impl Proposal {
 
     fn forget(shard: usize, forgets: &Deletion, names: &Names) -> Self {
         let groups = names.groups(shard, forgets.tenant);
-        let series = names.series(shard, forgets.tenant);
         let forget = ExpireSeries {
             tenant: names.tenants[forgets.tenant].clone(),
             groups: forgets.groups.iter().map(|group| groups[*group].0).collect(),
-            series: forgets.series.iter().map(|series_of| series[*series_of].0).collect(),
             until_ms: forgets.to,
             after: None,
         };

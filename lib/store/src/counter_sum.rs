@@ -1,0 +1,50 @@
+//! The value of a group's counters.
+
+use tributary_model::Delta;
+
+/// The sum of deltas, wide enough never to overflow.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CounterSum {
+    /// In units of 1/1024 span.
+    pub count: u128,
+    pub spans: u128,
+    pub sum: u128,
+    /// In units of 1/1024 span. Zeros at the end may be missing.
+    pub buckets: Vec<u128>,
+}
+
+impl CounterSum {
+    /// Sets everything to zero, and keeps the memory.
+    pub(crate) fn clear(&mut self) {
+        self.count = 0;
+        self.spans = 0;
+        self.sum = 0;
+        self.buckets.clear();
+    }
+
+    /// Adds a delta. `bucket` says where each of its buckets is added.
+    #[inline]
+    pub(crate) fn add_delta(&mut self, delta: &Delta, bucket: impl Fn(u16) -> usize) {
+        self.add_totals([delta.count.into(), delta.spans.into(), delta.sum]);
+        delta
+            .buckets
+            .iter()
+            .for_each(|(theirs, units)| self.add_bucket(bucket(*theirs), (*units).into()));
+    }
+
+    /// Adds the count, the number of spans and the sum.
+    #[inline]
+    pub(crate) fn add_totals(&mut self, [count, spans, sum]: [u128; 3]) {
+        self.count = self.count.wrapping_add(count);
+        self.spans = self.spans.wrapping_add(spans);
+        self.sum = self.sum.wrapping_add(sum);
+    }
+
+    #[inline]
+    pub(crate) fn add_bucket(&mut self, bucket: usize, units: u128) {
+        if self.buckets.len() <= bucket {
+            self.buckets.resize(bucket + 1, 0);
+        }
+        self.buckets[bucket] = self.buckets[bucket].wrapping_add(units);
+    }
+}

@@ -1,0 +1,57 @@
+//! The encoding of samples in columns, which is the smallest for many of them.
+//!
+//! ```text
+//! rows │ times │ composite values, if there are any │ special values │ form · other values
+//! ```
+//!
+//! [`times`] are stored as their deviation from a regular interval. [`composite`] has histograms
+//! and exemplars, and [`special`](super::special) values like NaN. The other
+//! [`values`](super::values) are stored as whole numbers where possible (decision 0013).
+
+use std::ops::RangeInclusive;
+
+use tributary_model::codec::{DecodeError, Reader, Writer};
+use tributary_model::{Point, SampleValue};
+
+use super::{composite, floats, times};
+use crate::family::EIGHT_HOURS;
+
+/// Writes points whose times ascend. There must be some.
+pub(super) fn write(points: &[Point], has_composites: bool, w: &mut Writer) {
+    w.varint_u64(points.len() as u64);
+    times::write(&Vec::from_iter(points.iter().map(|(time_ms, _)| *time_ms)), w);
+    let values = points.iter().map(|(_, value)| value);
+    if has_composites {
+        composite::write(values.clone(), w);
+    }
+    let floats = values.filter(|value| matches!(value, SampleValue::Float(_)));
+    floats::write(floats.map(SampleValue::float), w);
+}
+
+pub(super) fn read(
+    r: &mut Reader<'_>,
+    has_composites: bool,
+    wanted: &RangeInclusive<i64>,
+    points: &mut Vec<Point>,
+    charge: impl FnMut(usize) -> Result<(), DecodeError>,
+) -> Result<(), DecodeError> {
+    let rows = r.varint()?;
+    // A period has at most one sample for each millisecond.
+    if rows == 0 || rows > EIGHT_HOURS.end(0) as u64 {
+        return Err(DecodeError::Bad("samples: rows"));
+    }
+    let rows = rows as usize;
+    let times = times::read(r, rows)?;
+    let is_wanted = |(time_ms, _): &Point| wanted.contains(time_ms);
+    if !has_composites {
+        let values = floats::read(r, rows)?.into_iter().map(SampleValue::from);
+        points.extend(times.into_iter().zip(values).filter(is_wanted));
+        return Ok(());
+    }
+    let composites = composite::read(r, rows, |row| wanted.contains(&times[row]), charge)?;
+    let floats = composites.iter().filter(|value| value.is_none()).count();
+    let mut floats = floats::read(r, floats)?.into_iter().map(SampleValue::from);
+    let values = composites.into_iter().filter_map(|value| value.or_else(|| floats.next()));
+    points.extend(times.into_iter().zip(values).filter(is_wanted));
+    Ok(())
+}

@@ -1,0 +1,55 @@
+//! Writes the rows of a new run.
+
+use std::collections::BTreeMap;
+
+use tributary_journal::disk::Batch;
+
+use super::chunk::ChunkBuilder;
+use super::content::Stream;
+use super::description::Run;
+use super::slice::Slice;
+
+/// The size that a chunk does not exceed, in bytes, unless it has only one entry. A read of a
+/// single series copies and checks this much.
+const CHUNK_BYTES: usize = 8 << 10;
+
+#[derive(Debug)]
+pub(crate) struct RunBuilder {
+    pub(crate) run: Run,
+    /// The chunks that are not full yet, by stream and start of the slice.
+    open: BTreeMap<(Stream, i64), ChunkBuilder>,
+}
+
+impl RunBuilder {
+    pub(crate) fn new(run: Run) -> Self {
+        RunBuilder { run, open: BTreeMap::new() }
+    }
+
+    /// Adds an entry with a greater id than all others in its slice. Full chunks go to `batch`.
+    pub(crate) fn push(&mut self, batch: &mut Batch, slice: (Stream, i64), id: u128, entry: &[u8]) {
+        let chunk = self.open.entry(slice).or_default();
+        if chunk.bytes() + entry.len() > CHUNK_BYTES {
+            put_chunk(&mut self.run, slice, chunk, batch);
+        }
+        chunk.push(id, entry);
+        self.run.first_id = self.run.first_id.min(id);
+        self.run.last_id = self.run.last_id.max(id);
+        self.run.entries += u64::from(slice.0 == Stream::Values);
+    }
+
+    /// Writes the last chunk of each slice that has been begun.
+    pub(crate) fn end_slices(&mut self, batch: &mut Batch) {
+        for (slice, mut chunk) in std::mem::take(&mut self.open) {
+            put_chunk(&mut self.run, slice, &mut chunk, batch);
+        }
+    }
+}
+
+fn put_chunk(run: &mut Run, slice: (Stream, i64), chunk: &mut ChunkBuilder, batch: &mut Batch) {
+    let (stream, start_ms) = slice;
+    let Some(last_id) = chunk.last_id() else { return };
+    let key = Slice { run, stream, start_ms }.prefix().u128(last_id).done();
+    let value = chunk.seal();
+    run.stream_bytes[stream as usize] += value.len() as u64;
+    batch.put(run.rows().family(), key, value);
+}

@@ -1,0 +1,177 @@
+//! What a run contains, and how that is divided by time.
+
+use tributary_model::codec::{DecodeError, Reader, Writer};
+use tributary_model::{GroupId, LayoutId};
+
+use crate::family::{DAY, EIGHT_HOURS, HOUR, RetentionCutoffs, Tier, TimePartition};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Content {
+    /// The deltas of one layout. Without a tier, they have expired, and only the sum of the month
+    /// is left, which counters need.
+    Deltas {
+        kind: SeriesKind,
+        layout: LayoutId,
+        tier: Option<Tier>,
+    },
+    Samples,
+    Exemplars,
+    /// The labels of all that has data on a day, and their inverted index.
+    Index(SeriesKind),
+    /// A copy of the aggregates' index for all days of a month, which serves long ranges.
+    MonthIndex,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SeriesKind {
+    /// All groups but the aggregates.
+    Groups = 1,
+    /// Stored series.
+    Series = 2,
+    Aggregates = 3,
+}
+
+/// The values of a run, or their sums by an interval. The finest is first.
+///
+/// Sums include deleted windows. So a group with deletes is read from them only for the opening sum
+/// of its counters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Stream {
+    Values,
+    FiveMinutes,
+    Hours,
+    Days,
+    Months,
+}
+
+const FIVE_MINUTES: TimePartition = TimePartition::Part { length_ms: 5 * 60_000 };
+const TWO_HOURS: TimePartition = TimePartition::Part { length_ms: 2 * 3_600_000 };
+
+const DELTAS: u8 = 1;
+const SAMPLES: u8 = 2;
+const EXEMPLARS: u8 = 3;
+const INDEX: u8 = 4;
+const MONTH_INDEX: u8 = 5;
+/// Takes the place of a tier's tag.
+const EXPIRED: u8 = u8::MAX;
+
+impl Content {
+    /// The periods of its runs.
+    pub(crate) fn period(self) -> TimePartition {
+        match self {
+            Content::Deltas { tier: Some(Tier::Raw), .. }
+            | Content::Samples
+            | Content::Exemplars => EIGHT_HOURS,
+            Content::Deltas { tier: Some(Tier::Minutes), .. } | Content::Index(_) => DAY,
+            Content::Deltas { .. } | Content::MonthIndex => TimePartition::Month,
+        }
+    }
+
+    /// The slices of a stream. They are short where queries read many series for a short time, as
+    /// they do with aggregates and exemplars. Otherwise they are long, since each entry has a fixed
+    /// cost. A slice is made of whole slices of finer streams and tiers.
+    pub(crate) fn slices(self, stream: Stream) -> TimePartition {
+        use SeriesKind::{Aggregates, Groups};
+        let Content::Deltas { kind, tier: Some(tier), .. } = self else {
+            return if self == Content::Exemplars { HOUR } else { self.period() };
+        };
+        match (kind, tier, stream) {
+            (Aggregates, Tier::Raw, Stream::Values) => HOUR,
+            (Aggregates, Tier::Raw, Stream::FiveMinutes) => TWO_HOURS,
+            (Aggregates, Tier::Minutes, Stream::Values | Stream::FiveMinutes) => EIGHT_HOURS,
+            (Groups, Tier::Hours, Stream::Values) => DAY,
+            _ => self.period(),
+        }
+    }
+
+    /// The time up to which the periods of this content have expired. Deltas then move to a coarser
+    /// tier, and all else is dropped.
+    pub(crate) fn cutoff_ms(self, cutoffs: RetentionCutoffs) -> i64 {
+        match self {
+            Content::Deltas { tier, .. } => tier.map_or(i64::MIN, |tier| cutoffs.gone_ms(tier)),
+            Content::Samples => cutoffs.samples_ms,
+            Content::Exemplars => cutoffs.exemplars_ms,
+            Content::Index(kind) => kind.expired_ms(cutoffs),
+            Content::MonthIndex => SeriesKind::Aggregates.expired_ms(cutoffs),
+        }
+    }
+
+    pub(crate) fn is_index(self) -> bool {
+        matches!(self, Content::Index(_) | Content::MonthIndex)
+    }
+
+    /// Whether these are deltas in wider windows than edges sent.
+    pub(crate) fn is_downsampled(self) -> bool {
+        matches!(self, Content::Deltas { tier, .. } if tier != Some(Tier::Raw))
+    }
+
+    pub(super) fn encode(self, w: &mut Writer) {
+        match self {
+            Content::Deltas { kind, layout, tier } => {
+                w.raw(&[DELTAS, kind as u8, tier.map_or(EXPIRED, |tier| tier as u8)]);
+                w.fixed(layout.0.to_le_bytes());
+            }
+            Content::Samples => w.u8(SAMPLES),
+            Content::Exemplars => w.u8(EXEMPLARS),
+            Content::Index(kind) => w.raw(&[INDEX, kind as u8]),
+            Content::MonthIndex => w.u8(MONTH_INDEX),
+        }
+    }
+
+    pub(super) fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(match r.u8()? {
+            DELTAS => {
+                let kind = SeriesKind::decode(r)?;
+                let tier = match r.u8()? {
+                    EXPIRED => None,
+                    tag => Some(Tier::of_tag(tag).ok_or(DecodeError::Bad("run: tier"))?),
+                };
+                Content::Deltas { kind, tier, layout: LayoutId(u64::from_le_bytes(r.fixed()?)) }
+            }
+            SAMPLES => Content::Samples,
+            EXEMPLARS => Content::Exemplars,
+            INDEX => Content::Index(SeriesKind::decode(r)?),
+            MONTH_INDEX => Content::MonthIndex,
+            _ => return Err(DecodeError::Bad("run: content")),
+        })
+    }
+}
+
+impl SeriesKind {
+    pub(crate) const ALL: [SeriesKind; 3] =
+        [SeriesKind::Groups, SeriesKind::Series, SeriesKind::Aggregates];
+
+    pub(crate) fn of_group(id: GroupId) -> Self {
+        if id.is_aggregate() { SeriesKind::Aggregates } else { SeriesKind::Groups }
+    }
+
+    /// The time up to which the data of this kind has expired.
+    pub(crate) fn expired_ms(self, cutoffs: RetentionCutoffs) -> i64 {
+        match self {
+            SeriesKind::Groups | SeriesKind::Aggregates => cutoffs.hours_ms,
+            SeriesKind::Series => cutoffs.samples_ms,
+        }
+    }
+
+    fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let tag = r.u8()?;
+        let kind = SeriesKind::ALL.into_iter().find(|kind| *kind as u8 == tag);
+        kind.ok_or(DecodeError::Bad("run: kind"))
+    }
+}
+
+impl Stream {
+    pub(crate) const ALL: [Stream; 5] =
+        [Stream::Values, Stream::FiveMinutes, Stream::Hours, Stream::Days, Stream::Months];
+
+    /// The intervals whose windows are added up. `None` for the values.
+    pub(crate) fn interval(self) -> Option<TimePartition> {
+        match self {
+            Stream::Values => None,
+            Stream::FiveMinutes => Some(FIVE_MINUTES),
+            Stream::Hours => Some(HOUR),
+            Stream::Days => Some(DAY),
+            Stream::Months => Some(TimePartition::Month),
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! The description of a run.
+
+use tributary_journal::disk::{ColumnFamilyId, KeyRange};
+use tributary_model::codec::{DecodeError, Reader, Writer};
+
+use super::content::{Content, SeriesKind, Stream};
+use crate::delete::TimeRange;
+use crate::family::{self, Day, KeyWriter, RetentionCutoffs, Tier};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Run {
+    pub(crate) number: u64,
+    pub(crate) content: Content,
+    /// The start of its period.
+    pub(crate) start_ms: i64,
+    /// The last checkpoint from which it has data. If two runs have a sample for the same time,
+    /// that of the earlier one counts.
+    pub(crate) last_checkpoint: u64,
+    /// The deletes of this checkpoint and of earlier ones have been applied to it.
+    pub(crate) version: u64,
+    /// How often its data was merged, or [`FINAL_LEVEL`].
+    pub(crate) level: u8,
+    /// No window or sample lies outside these times.
+    pub(crate) first_ms: i64,
+    pub(crate) last_ms: i64,
+    /// No entry lies outside these ids.
+    pub(crate) first_id: u128,
+    pub(crate) last_id: u128,
+    /// The number of entries in the stream of values. For an index, the number of series.
+    pub(crate) entries: u64,
+    /// The size of each stream, before RocksDB compresses it.
+    pub(crate) stream_bytes: [u64; Stream::ALL.len()],
+    /// Whether an index may have groups of OTLP delta metrics. Every selector searches for them,
+    /// and most tenants have none.
+    pub(crate) has_otlp_counters: bool,
+}
+
+/// Where the rows of a run are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct RunRows {
+    pub(crate) number: u64,
+    pub(crate) is_archived: bool,
+}
+
+/// The level of a run that was written after its period had ended.
+pub(crate) const FINAL_LEVEL: u8 = u8::MAX;
+
+/// Label sets get sums by five minutes if their entries have this size on average, in bytes. That
+/// takes spans in most windows. For rare spans the sums would be almost as large as the windows.
+const DENSE_ENTRY_BYTES: u64 = 16 << 10;
+
+impl Run {
+    /// A run without data.
+    pub(crate) fn new(number: u64, content: Content, start_ms: i64, checkpoint: u64) -> Self {
+        Run {
+            number,
+            content,
+            start_ms,
+            last_checkpoint: checkpoint,
+            version: checkpoint,
+            level: 0,
+            first_ms: i64::MAX,
+            last_ms: i64::MIN,
+            first_id: u128::MAX,
+            last_id: 0,
+            entries: 0,
+            stream_bytes: Default::default(),
+            has_otlp_counters: false,
+        }
+    }
+
+    /// A run is in the archive if it will stay for days.
+    pub(crate) fn rows(&self) -> RunRows {
+        let is_archived = self.level == FINAL_LEVEL || self.content.is_downsampled();
+        RunRows { number: self.number, is_archived }
+    }
+
+    pub(crate) fn period(&self) -> TimeRange {
+        TimeRange { from_ms: self.start_ms, to_ms: self.content.period().end(self.start_ms) }
+    }
+
+    /// The day on which its period begins.
+    pub(crate) fn day(&self) -> Day {
+        Day::of(self.start_ms.saturating_add(1))
+    }
+
+    /// The part of its period in which it has data.
+    pub(crate) fn extent(&self) -> TimeRange {
+        TimeRange { from_ms: self.first_ms.saturating_sub(1), to_ms: self.last_ms }
+    }
+
+    pub(crate) fn include_times(&mut self, first_ms: i64, last_ms: i64) {
+        self.first_ms = self.first_ms.min(first_ms);
+        self.last_ms = self.last_ms.max(last_ms);
+    }
+
+    /// Whether any of these ids, which ascend, lies between the run's first and last.
+    pub(crate) fn may_have<T>(&self, ids: &[T], id_of: impl Fn(&T) -> u128) -> bool {
+        let first = ids.get(ids.partition_point(|id| id_of(id) < self.first_id));
+        first.is_some_and(|id| id_of(id) <= self.last_id)
+    }
+
+    pub(crate) fn is_expired(&self, cutoffs: RetentionCutoffs) -> bool {
+        self.period().to_ms <= self.content.cutoff_ms(cutoffs)
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.stream_bytes.iter().sum()
+    }
+
+    /// The streams that it has, the finest first.
+    pub(crate) fn streams(&self) -> impl DoubleEndedIterator<Item = Stream> + Clone {
+        Stream::ALL.into_iter().filter(|stream| self.stream_bytes[*stream as usize] > 0)
+    }
+
+    /// Whether a run that is being written gets a stream. The finer ones are written first.
+    pub(crate) fn needs(&self, stream: Stream) -> bool {
+        let Content::Deltas { kind, tier, .. } = self.content else {
+            return stream == Stream::Values;
+        };
+        let is_dense = self.stream_bytes[0] >= DENSE_ENTRY_BYTES * self.entries;
+        // Most queries read aggregates, so these have sums from the start.
+        let is_aggregated = kind == SeriesKind::Aggregates;
+        let has_sums = is_aggregated || self.rows().is_archived;
+        match (tier, stream) {
+            (None, _) => stream == Stream::Months,
+            (Some(_), Stream::Values) => true,
+            (Some(Tier::Hours), _) => stream >= Stream::Days,
+            (Some(_), Stream::FiveMinutes) => has_sums && (is_aggregated || is_dense),
+            (Some(_), _) => has_sums && stream != Stream::Months,
+        }
+    }
+
+    /// Encodes all but the number.
+    pub(crate) fn encode(&self, w: &mut Writer) {
+        self.content.encode(w);
+        w.signed(self.start_ms);
+        w.varint_u64(self.last_checkpoint);
+        w.varint_u64(self.version);
+        w.u8(self.level);
+        w.signed(self.first_ms);
+        w.signed(self.last_ms);
+        w.fixed(self.first_id.to_le_bytes());
+        w.fixed(self.last_id.to_le_bytes());
+        w.varint_u64(self.entries);
+        self.stream_bytes.iter().for_each(|bytes| w.varint_u64(*bytes));
+        w.u8(self.has_otlp_counters.into());
+    }
+
+    pub(crate) fn decode(number: u64, r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Run {
+            number,
+            content: Content::decode(r)?,
+            start_ms: r.signed()?,
+            last_checkpoint: r.varint()?,
+            version: r.varint()?,
+            level: r.u8()?,
+            first_ms: r.signed()?,
+            last_ms: r.signed()?,
+            first_id: u128::from_le_bytes(r.fixed()?),
+            last_id: u128::from_le_bytes(r.fixed()?),
+            entries: r.varint()?,
+            stream_bytes: [r.varint()?, r.varint()?, r.varint()?, r.varint()?, r.varint()?],
+            has_otlp_counters: r.u8()? > 0,
+        })
+    }
+}
+
+impl RunRows {
+    pub(crate) fn family(self) -> ColumnFamilyId {
+        if self.is_archived { family::ARCHIVE } else { family::RECENT }
+    }
+
+    pub(crate) fn prefix(self) -> KeyWriter {
+        KeyWriter::new().u64(self.number)
+    }
+
+    pub(crate) fn all(self) -> KeyRange {
+        family::all_of(self.prefix().done())
+    }
+
+    /// The key of a row in a run of the index.
+    pub(crate) fn index_row(self, row: u32) -> Vec<u8> {
+        self.prefix().u32(row).done()
+    }
+}

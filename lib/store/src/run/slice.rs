@@ -1,0 +1,41 @@
+//! A slice of one stream of a run: the unit in which chunks are sorted by id.
+
+use super::content::Stream;
+use super::description::Run;
+use crate::delete::TimeRange;
+use crate::family::KeyWriter;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Slice<'a> {
+    pub(crate) run: &'a Run,
+    pub(crate) stream: Stream,
+    pub(crate) start_ms: i64,
+}
+
+impl<'a> Slice<'a> {
+    /// The slices of a stream that overlap a range, which must not reach beyond the run's period.
+    pub(crate) fn within(
+        run: &'a Run,
+        stream: Stream,
+        range: TimeRange,
+    ) -> impl Iterator<Item = Self> {
+        let starts = run.content.slices(stream).starts(range);
+        starts.map(move |start_ms| Slice { run, stream, start_ms })
+    }
+
+    /// The fewest slices that have an entry for each group or series of a run.
+    pub(crate) fn coarsest(run: &'a Run) -> impl Iterator<Item = Self> {
+        let stream = run.streams().next_back().unwrap_or(Stream::Values);
+        Slice::within(run, stream, run.extent())
+    }
+
+    pub(crate) fn range(self) -> TimeRange {
+        let to_ms = self.run.content.slices(self.stream).end(self.start_ms);
+        TimeRange { from_ms: self.start_ms, to_ms }
+    }
+
+    /// The common prefix of its chunks.
+    pub(crate) fn prefix(self) -> KeyWriter {
+        self.run.rows().prefix().u8(self.stream as u8).time(self.start_ms)
+    }
+}

@@ -1,0 +1,182 @@
+//! Reads the entries of runs: those of some ids for queries, or all of them for compaction.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tributary_journal::disk::{self, ColumnFamilyId, DiskError, ErrorKind, KeyValue, Snapshot};
+use tributary_model::codec::hex;
+
+use crate::family::{self, Damaged, after_prefix};
+use crate::run::{Chunk, Slice};
+use crate::shard::model::read_counters::ReadCounts;
+
+/// The most chunks that [`EntryReader::pages`] lets one page have.
+const PAGE_CHUNKS: usize = 2048;
+
+/// The runs in a snapshot of a shard's database.
+#[derive(Clone, Copy)]
+pub(crate) struct EntryReader<'a> {
+    pub(crate) snapshot: &'a dyn Snapshot,
+    /// The shard's folder, for errors.
+    pub(crate) dir: &'a str,
+}
+
+/// An entry that was asked for by its id.
+#[derive(Clone, Debug)]
+pub(crate) struct FoundEntry {
+    /// The positions of its id and of its slice among those that were asked for.
+    pub(crate) series: usize,
+    pub(crate) slice: usize,
+    pub(crate) value: Bytes,
+}
+
+/// All entries of some slices in a range of ids.
+#[derive(Debug, Default)]
+pub(crate) struct EntryPage {
+    /// The id, the position of the slice, and the value, sorted by the first two.
+    pub(crate) entries: Vec<(u128, usize, Bytes)>,
+    /// The id with which the next page begins. `None` after the last page.
+    pub(crate) next_id: Option<u128>,
+}
+
+impl EntryReader<'_> {
+    /// Returns the entries of these ids in these slices, sorted by the position of the id, and then
+    /// by that of the slice. It loads each chunk once, and adds it to `counts`.
+    pub(crate) async fn find(
+        self,
+        slices: &[Slice<'_>],
+        ids: &[u128],
+        counts: &mut ReadCounts,
+    ) -> disk::Result<Vec<FoundEntry>> {
+        let mut wanted = Vec::from_iter(ids.iter().copied().zip(0..));
+        wanted.sort_unstable();
+        let sorted_ids = Arc::from_iter(wanted.iter().map(|(id, _)| *id));
+        let mut found = Vec::new();
+        for family in [family::ARCHIVE, family::RECENT] {
+            let is_wanted = |(_, slice): &(usize, &Slice<'_>)| {
+                slice.run.rows().family() == family && slice.run.may_have(&sorted_ids, |id| *id)
+            };
+            let of_family = Vec::from_iter(slices.iter().enumerate().filter(is_wanted));
+            if of_family.is_empty() {
+                continue;
+            }
+            let prefixes = of_family.iter().map(|(_, slice)| slice.prefix().done()).collect();
+            let rows = self.snapshot.covering(family, prefixes, Arc::clone(&sorted_ids)).await?;
+            for ((slice, _), rows) in of_family.into_iter().zip(rows) {
+                let mut left = wanted.as_slice();
+                for (key, value) in &rows {
+                    counts.rows += 1;
+                    counts.bytes += (key.len() + value.len()) as u64;
+                    take_entries(value, slice, &mut left, &mut found)
+                        .map_err(|damage| self.damaged(family, key, damage))?;
+                }
+            }
+        }
+        found.sort_unstable_by_key(|entry| (entry.series, entry.slice));
+        Ok(found)
+    }
+
+    /// Divides a read into calls of [`find`](Self::find) with a limited size, even if each entry is
+    /// in another chunk. Each has the position of its first id, its ids, and its slices.
+    pub(crate) fn pages<'p, 's>(
+        slices: &'p [Slice<'s>],
+        ids: &'p [u128],
+    ) -> impl Iterator<Item = (usize, &'p [u128], &'p [Slice<'s>])> {
+        (0..).step_by(PAGE_CHUNKS).zip(ids.chunks(PAGE_CHUNKS)).flat_map(move |(first, ids)| {
+            slices.chunks(PAGE_CHUNKS / ids.len()).map(move |slices| (first, ids, slices))
+        })
+    }
+
+    /// Returns for each id whether one of the slices has an entry for it.
+    pub(crate) async fn contains(
+        self,
+        slices: &[Slice<'_>],
+        ids: &[u128],
+    ) -> disk::Result<Vec<bool>> {
+        let mut is_found = vec![false; ids.len()];
+        for (first, ids, slices) in Vec::from_iter(EntryReader::pages(slices, ids)) {
+            for entry in self.find(slices, ids, &mut ReadCounts::default()).await? {
+                is_found[first + entry.series] = true;
+            }
+        }
+        Ok(is_found)
+    }
+
+    /// Returns the entries of all slices from an id on, as far as `chunks` chunks of each reach.
+    pub(crate) async fn page(
+        self,
+        slices: &[Slice<'_>],
+        first_id: u128,
+        chunks: usize,
+    ) -> disk::Result<EntryPage> {
+        let mut entries = Vec::new();
+        let mut last_id = u128::MAX;
+        for (at, slice) in slices.iter().enumerate() {
+            let family = slice.run.rows().family();
+            let range =
+                (slice.prefix().u128(first_id).done(), after_prefix(&slice.prefix().done()));
+            let rows = self.snapshot.page(family, range, chunks).await?;
+            let before = entries.len();
+            for row in &rows {
+                add_entries(row, at, first_id, &mut entries)
+                    .map_err(|damage| self.damaged(family, &row.0, damage))?;
+            }
+            if rows.len() == chunks
+                && let Some((id, ..)) = entries[before..].last()
+            {
+                last_id = last_id.min(*id);
+            }
+        }
+        entries.retain(|(id, ..)| *id <= last_id);
+        // This sort is stable, and fast for input that consists of sorted runs.
+        entries.sort_by_key(|(id, ..)| *id);
+        Ok(EntryPage { entries, next_id: last_id.checked_add(1) })
+    }
+
+    /// The error for an entry that cannot be decoded.
+    pub(crate) fn damaged_entry(self, slice: Slice<'_>, id: u128, damage: Damaged) -> DiskError {
+        self.damaged(slice.run.rows().family(), &slice.prefix().u128(id).done(), damage)
+    }
+
+    pub(crate) fn damaged(self, family: ColumnFamilyId, key: &[u8], damage: Damaged) -> DiskError {
+        let path = format!("{}/{}", self.dir, family::NAMES[family]);
+        DiskError::new(ErrorKind::Corrupt, path, "reading", format!("row {}: {damage}", hex(key)))
+    }
+}
+
+/// Moves those ids out of `wanted` that a chunk covers, and adds the entries that it has for them.
+fn take_entries(
+    value: &Bytes,
+    slice: usize,
+    wanted: &mut &[(u128, usize)],
+    found: &mut Vec<FoundEntry>,
+) -> Result<(), Damaged> {
+    let chunk = Chunk::open(value)?;
+    let mut at = wanted.first().map_or(0, |(id, _)| chunk.first_from(*id));
+    while let Some(&(id, series)) = wanted.first()
+        && at < chunk.len()
+    {
+        if chunk.id(at) < id {
+            at += 1;
+            continue;
+        }
+        if chunk.id(at) == id {
+            found.push(FoundEntry { series, slice, value: value.slice_ref(chunk.entry(at)?) });
+        }
+        *wanted = &wanted[1..];
+    }
+    Ok(())
+}
+
+fn add_entries(
+    (_, value): &KeyValue,
+    slice: usize,
+    first_id: u128,
+    entries: &mut Vec<(u128, usize, Bytes)>,
+) -> Result<(), Damaged> {
+    let chunk = Chunk::open(value)?;
+    for at in chunk.first_from(first_id)..chunk.len() {
+        entries.push((chunk.id(at), slice, value.slice_ref(chunk.entry(at)?)));
+    }
+    Ok(())
+}

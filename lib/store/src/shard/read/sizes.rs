@@ -1,0 +1,92 @@
+//! The disk space of a shard's data, by tenant and by day. It follows from the catalogue, so no rows
+//! are read.
+
+use std::collections::BTreeMap;
+use std::ops::AddAssign;
+
+use tributary_journal::disk;
+use tributary_model::Tenant;
+
+use crate::family::{self, DAY, DAY_MS, Tier};
+use crate::run::{Content, Run, SeriesKind, Stream};
+use crate::shard::model::view::View;
+
+/// The approximate bytes of one day, by the retention after which they are freed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DayBytes {
+    pub raw: u64,
+    pub minutes: u64,
+    /// The sums by the hour, and all else that stays for as long as the day has span metrics.
+    pub hours: u64,
+    pub exemplars: u64,
+    pub samples: u64,
+}
+
+impl AddAssign for DayBytes {
+    fn add_assign(&mut self, other: Self) {
+        self.raw += other.raw;
+        self.minutes += other.minutes;
+        self.hours += other.hours;
+        self.exemplars += other.exemplars;
+        self.samples += other.samples;
+    }
+}
+
+impl View {
+    /// The approximate size of a tenant's runs, in bytes.
+    pub async fn bytes(&self, tenant: &Tenant) -> disk::Result<u64> {
+        let bytes: u64 = self.catalogue.of_tenant(tenant).flatten().map(Run::bytes).sum();
+        Ok((bytes as f64 * self.compression().await?) as u64)
+    }
+
+    /// The approximate size of the runs of all tenants and of the head, in bytes.
+    pub async fn total_bytes(&self) -> disk::Result<u64> {
+        let bytes: u64 = self.catalogue.all().flat_map(|(_, runs)| runs).map(Run::bytes).sum();
+        Ok((bytes as f64 * self.compression().await?) as u64 + self.head.bytes() as u64)
+    }
+
+    /// The approximate bytes on disk of each day that has data, by the days since 1970. The bytes
+    /// of a month's run are divided evenly among its days.
+    pub async fn daily_bytes(&self, tenant: &Tenant) -> disk::Result<BTreeMap<i64, DayBytes>> {
+        let compression = self.compression().await?;
+        let mut days = BTreeMap::<i64, DayBytes>::new();
+        for run in self.catalogue.of_tenant(tenant).flatten() {
+            let starts = Vec::from_iter(DAY.starts(run.extent()));
+            let share = compression / starts.len() as f64;
+            for start_ms in starts {
+                let day = days.entry(start_ms.div_euclid(DAY_MS)).or_default();
+                for stream in run.streams() {
+                    let bytes = run.stream_bytes[stream as usize] as f64 * share;
+                    *day.of(run.content, stream) += bytes as u64;
+                }
+            }
+        }
+        Ok(days)
+    }
+
+    /// The share of their bytes that runs take once RocksDB has compressed them.
+    async fn compression(&self) -> disk::Result<f64> {
+        let runs = self.catalogue.all().flat_map(|(_, runs)| runs);
+        let archived: u64 = runs.filter(|run| run.rows().is_archived).map(Run::bytes).sum();
+        let on_disk = self.snapshot.bytes(family::ARCHIVE, (Vec::new(), vec![0xff])).await?;
+        let is_known = (MIN_MEASURED_BYTES..archived).contains(&on_disk);
+        Ok(if is_known { on_disk as f64 / archived as f64 } else { 1.0 })
+    }
+}
+
+/// A smaller archive says nothing about compression, as much of it may still be in a memtable.
+const MIN_MEASURED_BYTES: u64 = 1 << 20;
+
+impl DayBytes {
+    /// The field for a stream. Sums by the hour stand for the hours that will be made of a run.
+    fn of(&mut self, content: Content, stream: Stream) -> &mut u64 {
+        match content {
+            Content::Samples | Content::Index(SeriesKind::Series) => &mut self.samples,
+            Content::Exemplars => &mut self.exemplars,
+            _ if stream >= Stream::Hours => &mut self.hours,
+            Content::Deltas { tier: Some(Tier::Raw), .. } => &mut self.raw,
+            Content::Deltas { tier: Some(Tier::Minutes), .. } => &mut self.minutes,
+            _ => &mut self.hours,
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Finds in the catalogue which slices a read needs of a group, and which parts of them.
+
+use std::ops::Range;
+
+use tributary_model::{Layout, LayoutId, Tenant};
+
+use super::read_range::{ReadRange, WindowRequest};
+use super::resolutions::Resolutions;
+use crate::delete::TimeRange;
+use crate::family::{DAY_MS, HOUR, Tier, TimePartition};
+use crate::run::{Content, Run, SeriesKind, Slice, Stream};
+use crate::shard::model::catalogue::overlapping;
+use crate::shard::model::view::View;
+
+/// The most windows that a page has if its groups have spans in every window. A window takes 2 to
+/// 40 bytes, so that is at most about 20 MiB.
+pub(super) const PAGE_WINDOWS: u64 = 1 << 19;
+
+/// The size of a chunk, counted in windows. An entry comes with all others of its chunk.
+const CHUNK_WINDOWS: u64 = 200;
+
+/// The size of a sum, counted in windows.
+const SUM_WINDOWS: u64 = 4;
+
+pub(super) struct Sources<'a> {
+    cuts_ms: Option<&'a [i64]>,
+    range: ReadRange,
+    /// Whether they are for groups with deletes, which need their windows one by one.
+    has_deletes: bool,
+    pub(super) slices: Vec<Slice<'a>>,
+    /// What is read of each of these slices.
+    pub(super) parts: Vec<SlicePart>,
+    /// The ranges to which the parts refer.
+    ranges: Vec<TimeRange>,
+    /// The most windows that a group has in all slices.
+    pub(super) windows: u64,
+}
+
+pub(super) struct SlicePart {
+    pub(super) layout: LayoutId,
+    pub(super) tier: Tier,
+    ranges: Range<usize>,
+    windows: u64,
+}
+
+impl<'a> Sources<'a> {
+    pub(super) fn new(request: &WindowRequest<'a>, range: ReadRange, has_deletes: bool) -> Self {
+        Sources {
+            cuts_ms: request.cuts_ms,
+            range,
+            has_deletes,
+            slices: Vec::new(),
+            parts: Vec::new(),
+            ranges: Vec::new(),
+            windows: 0,
+        }
+    }
+
+    /// Adds the slices of all runs of one kind.
+    pub(super) fn add_runs(&mut self, view: &'a View, tenant: &Tenant, wanted: SeriesKind) {
+        for runs in view.catalogue.of_tenant(tenant) {
+            let Content::Deltas { kind, layout: id, tier } = runs[0].content else { continue };
+            if kind != wanted {
+                continue;
+            }
+            // The decoder reports a layout that is unknown.
+            let layout = view.layouts.get(&(tenant.clone(), id));
+            let tier = tier.unwrap_or(Tier::Hours);
+            let width_ms = layout.map_or(Layout::MIN_WINDOW_MS.into(), |of| tier.width_ms(of));
+            for run in overlapping(runs, self.range.decoded) {
+                self.add_run(run, id, tier, width_ms);
+            }
+        }
+    }
+
+    /// The times that are read of a slice, in ascending order.
+    pub(super) fn ranges(&self, part: &SlicePart) -> &[TimeRange] {
+        &self.ranges[part.ranges.clone()]
+    }
+
+    /// Divides the slices into pages. There is one, unless a single group is too large for it.
+    pub(super) fn pieces(&self) -> Vec<Range<usize>> {
+        let mut pieces = Vec::new();
+        let mut first = 0;
+        let mut windows = 0;
+        for (index, part) in self.parts.iter().enumerate() {
+            if windows + part.windows > PAGE_WINDOWS && index > first {
+                pieces.push(first..index);
+                first = index;
+                windows = 0;
+            }
+            windows += part.windows;
+        }
+        pieces.push(first..self.parts.len());
+        pieces
+    }
+
+    fn add_run(&mut self, run: &'a Run, layout: LayoutId, tier: Tier, width_ms: i64) {
+        let mut extent = run.extent();
+        if self.has_deletes {
+            // A deleted window counts from the start of its hour.
+            extent.from_ms = HOUR.start(run.first_ms);
+        }
+        if extent.intersection(self.range.decoded).is_empty() {
+            return;
+        }
+        let resolutions = self.resolutions(run, extent, tier, width_ms);
+        for stream in run.streams() {
+            let ranges = extent.overlapping(resolutions.of(stream));
+            let Some((first, last)) = ranges.first().zip(ranges.last()) else { continue };
+            let all = TimeRange { from_ms: first.from_ms, to_ms: last.to_ms }.intersection(extent);
+            for slice in Slice::within(run, stream, all) {
+                let inside = slice.range().overlapping(ranges);
+                if inside.is_empty() {
+                    continue;
+                }
+                let ranges = self.ranges.len()..self.ranges.len() + inside.len();
+                self.ranges.extend_from_slice(inside);
+                let windows = most_windows(slice.range().intersection(extent), stream, width_ms);
+                self.windows += windows;
+                self.slices.push(slice);
+                self.parts.push(SlicePart { layout, tier, ranges, windows });
+            }
+        }
+    }
+
+    /// Divides the times at which a run has data among its streams.
+    fn resolutions(&self, run: &Run, extent: TimeRange, tier: Tier, width_ms: i64) -> Resolutions {
+        let ReadRange { decoded, from_ms, cutoffs, .. } = self.range;
+        let mut resolutions = Resolutions::new(run.streams());
+        if self.has_deletes && run.period().to_ms > from_ms {
+            resolutions.add_windows(decoded);
+            return resolutions;
+        }
+        let month_ms = TimePartition::Month.start(run.first_ms);
+        // Sums may reach beyond a cut if the run has nothing there.
+        let moved = |cut_ms: i64| {
+            if cut_ms <= extent.from_ms {
+                month_ms
+            } else if cut_ms >= extent.to_ms {
+                TimePartition::Month.end(month_ms)
+            } else if tier == Tier::Raw && 300_000 % width_ms == 0 {
+                // A cut at 12:00:07 separates the same windows of 10 s as one at 12:00:00.
+                cut_ms - cut_ms.rem_euclid(width_ms)
+            } else {
+                cut_ms
+            }
+        };
+        let mut previous_ms = moved(from_ms);
+        resolutions.add(TimeRange { from_ms: moved(decoded.from_ms), to_ms: previous_ms });
+        let Some(cuts_ms) = self.cuts_ms else {
+            resolutions.add_windows(TimeRange { from_ms: previous_ms, to_ms: decoded.to_ms });
+            return resolutions;
+        };
+        let inside = extent.intersection(TimeRange { from_ms, ..decoded });
+        let later = &cuts_ms[cuts_ms.partition_point(|cut_ms| *cut_ms <= inside.from_ms)..];
+        let later = later.iter().map(|cut_ms| cutoffs.boundary(*cut_ms));
+        for cut_ms in later.take_while(|cut_ms| *cut_ms < inside.to_ms).chain([decoded.to_ms]) {
+            let to_ms = moved(cut_ms).max(previous_ms);
+            resolutions.add(TimeRange { from_ms: previous_ms, to_ms });
+            previous_ms = to_ms;
+        }
+        resolutions
+    }
+}
+
+/// The most windows that the chunk of an entry with data in this range can have.
+fn most_windows(range: TimeRange, stream: Stream, width_ms: i64) -> u64 {
+    let intervals = |length_ms: i64| range.to_ms.abs_diff(range.from_ms).div_ceil(length_ms as u64);
+    let windows = match stream.interval() {
+        None => intervals(width_ms),
+        Some(TimePartition::Part { length_ms }) => SUM_WINDOWS * intervals(length_ms),
+        Some(TimePartition::Month) => SUM_WINDOWS * intervals(31 * DAY_MS),
+    };
+    windows.max(CHUNK_WINDOWS)
+}

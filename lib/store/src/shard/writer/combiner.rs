@@ -1,0 +1,194 @@
+//! Makes one entry of all that the inputs of a merge have for a group or series.
+
+use tributary_model::codec::{DecodeError, Reader, Writer};
+use tributary_model::{Exemplars, GroupId, Layout, Point, SeriesId, Tenant, keep_first_values};
+
+use crate::definition::SeriesRef;
+use crate::delete::TimeRange;
+use crate::family::Tier;
+use crate::family::blocks::{self, Block, BlockReader};
+use crate::family::samples;
+use crate::run::{Content, Run, Slice, Stream};
+use crate::shard::model::tombstones::{SeriesTombstones, TombstoneSet, WriteVersion};
+use crate::shard::model::view::Layouts;
+
+/// The samples of a series are encoded in several parts if their histograms take more memory than
+/// this, in bytes. That takes several large ones a second.
+const MAX_PART_BYTES: u64 = 16 << 20;
+
+/// An entry of an input, with its slice.
+type Input<'a> = (Slice<'a>, &'a [u8]);
+
+/// It keeps its memory from one entry to the next.
+pub(super) struct Combiner<'a> {
+    tenant: &'a Tenant,
+    content: Content,
+    layout: Option<&'a Layout>,
+    deletes: &'a TombstoneSet,
+    /// Samples that were dropped because there was another value for the same time.
+    pub(super) conflicts: u64,
+    reader: BlockReader,
+    block: Block,
+    /// The windows of one input, while deletes are applied to them.
+    single: Block,
+    points: Vec<Point>,
+    entry: Vec<u8>,
+}
+
+impl<'a> Combiner<'a> {
+    pub(super) fn new(
+        tenant: &'a Tenant,
+        content: Content,
+        layouts: &'a Layouts,
+        deletes: &'a TombstoneSet,
+    ) -> Self {
+        let layout = match content {
+            Content::Deltas { layout, .. } => layouts.get(&(tenant.clone(), layout)),
+            _ => None,
+        };
+        Combiner {
+            tenant,
+            content,
+            layout: layout.map(|layout| &**layout),
+            deletes,
+            conflicts: 0,
+            reader: BlockReader::default(),
+            block: Block::default(),
+            single: Block::default(),
+            points: Vec::new(),
+            entry: Vec::new(),
+        }
+    }
+
+    /// Returns the entry for a stream of `output`, which is empty if all data was deleted. It widens
+    /// the times of `output` if windows move.
+    pub(super) fn combine<'e>(
+        &'e mut self,
+        id: u128,
+        stream: Stream,
+        inputs: impl Iterator<Item = Input<'e>> + Clone,
+        output: &mut Run,
+    ) -> Result<&'e [u8], DecodeError> {
+        let series_ref = match self.content {
+            Content::Samples => SeriesRef::Series(SeriesId(id)),
+            _ => SeriesRef::Group(GroupId(id)),
+        };
+        let tombstones = self.deletes.of(self.tenant, series_ref);
+        let is_deleted = |range: TimeRange| !range.intersection(output.period()).is_empty();
+        if stream == Stream::FiveMinutes && tombstones.ranges().any(is_deleted) {
+            // No query reads these sums, and they would keep more of the deleted data than needed.
+            return Ok(&[]);
+        }
+        let mut all = inputs.clone();
+        if let (Some((slice, entry)), None) = (all.next(), all.next())
+            && slice.stream == stream
+            && (stream != Stream::Values || slice.run.content == self.content)
+            && !tombstones.affect(WriteVersion::Run(slice.run.version), slice.run.period())
+        {
+            return Ok(entry);
+        }
+        self.entry.clear();
+        let mut w = Writer::onto(std::mem::take(&mut self.entry));
+        match self.content {
+            Content::Deltas { tier, .. } => {
+                let layout = self.layout.ok_or(DecodeError::Bad("unknown layout"))?;
+                self.read_blocks(inputs, &tombstones, layout)?;
+                self.write_block(stream, tier.unwrap_or(Tier::Hours), layout, output, &mut w);
+            }
+            Content::Samples => self.combine_samples(inputs, &tombstones, &mut w)?,
+            _ => combine_exemplars(inputs, &tombstones, &mut w)?,
+        }
+        self.entry = w.into_bytes();
+        Ok(&self.entry)
+    }
+
+    fn read_blocks<'e>(
+        &mut self,
+        inputs: impl Iterator<Item = Input<'e>>,
+        tombstones: &SeriesTombstones<'_>,
+        layout: &Layout,
+    ) -> Result<(), DecodeError> {
+        self.block.clear();
+        for (slice, entry) in inputs.filter(|(slice, _)| !tombstones.have_expired(slice.run)) {
+            if tombstones.is_empty() || slice.stream != Stream::Values {
+                self.block.add_entry(entry, layout, &mut self.reader)?;
+            } else {
+                self.single.add_entry(entry, layout, &mut self.reader)?;
+                tombstones.hide(WriteVersion::Run(slice.run.version), &mut self.single);
+                self.block.append(&mut self.single);
+            }
+        }
+        Ok(())
+    }
+
+    fn write_block(
+        &mut self,
+        stream: Stream,
+        tier: Tier,
+        layout: &Layout,
+        output: &mut Run,
+        w: &mut Writer,
+    ) {
+        match stream.interval() {
+            Some(interval) => self.block.add_up(interval),
+            None => self.block.merge(|end| tier.window_end(end)),
+        }
+        if let Some((first_ms, last_ms)) = self.block.extent() {
+            output.include_times(first_ms, last_ms);
+            let Block { visible, hidden } = &self.block;
+            blocks::encode(visible.as_slice(), hidden.as_slice(), layout, w);
+        }
+    }
+
+    fn combine_samples<'e>(
+        &mut self,
+        inputs: impl Iterator<Item = Input<'e>>,
+        tombstones: &SeriesTombstones<'_>,
+        w: &mut Writer,
+    ) -> Result<(), DecodeError> {
+        let mut composite_bytes = 0;
+        for (slice, entry) in inputs {
+            for part in samples::parts(entry) {
+                let part = part?;
+                if composite_bytes > 0 && composite_bytes + part.composite_bytes() > MAX_PART_BYTES
+                {
+                    self.write_points(w);
+                    composite_bytes = 0;
+                }
+                composite_bytes += part.composite_bytes();
+                let known = self.points.len();
+                part.decode_into(&(i64::MIN..=i64::MAX), &mut self.points, |_| Ok(()))?;
+                if !tombstones.is_empty() {
+                    let later = self.points.split_off(known).into_iter();
+                    let version = WriteVersion::Run(slice.run.version);
+                    self.points.extend(tombstones.visible_points(version, later));
+                }
+            }
+        }
+        self.write_points(w);
+        Ok(())
+    }
+
+    fn write_points(&mut self, w: &mut Writer) {
+        self.conflicts += keep_first_values(&mut self.points);
+        samples::encode(&self.points, w);
+        self.points.clear();
+    }
+}
+
+fn combine_exemplars<'e>(
+    inputs: impl Iterator<Item = Input<'e>>,
+    tombstones: &SeriesTombstones<'_>,
+    w: &mut Writer,
+) -> Result<(), DecodeError> {
+    let mut all = Exemplars::default();
+    for (slice, entry) in inputs {
+        let mut more = Exemplars::decode(&mut Reader::new(entry))?;
+        tombstones.hide_exemplars(WriteVersion::Run(slice.run.version), &mut more);
+        all.merge(&more);
+    }
+    if !all.is_empty() {
+        all.encode(w);
+    }
+    Ok(())
+}

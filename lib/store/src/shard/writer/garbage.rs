@@ -1,0 +1,124 @@
+//! Deletes the rows that belong to no run any more, and frees their disk space.
+//!
+//! RocksDB deletes a range with a tombstone, and merges all files that the tombstone's file
+//! overlaps. In the archive, each tombstone therefore gets a file of its own. Until then, a row in
+//! the family `commit` remembers the garbage. The files of the run are removed as a whole once no
+//! query reads them.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tracing::warn;
+use tributary_journal::disk::{Batch, DeletedRange, KeyRange};
+
+use crate::family;
+use crate::family::commit::StateRow;
+use crate::run::RunRows;
+use crate::shard::model::error::ShardError;
+use crate::shard::storage::database::Database;
+
+/// How often to try again to free the disk space of rows that a reader's snapshot still contained.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+pub(super) struct Garbage {
+    /// Rows that have not been deleted yet.
+    undeleted: Vec<RunRows>,
+    /// Deleted ranges of the archive that still take disk space, each with the time for the next
+    /// attempt. The earliest is last.
+    unreclaimed: Vec<(Instant, KeyRange)>,
+    /// A range of the family `recent` in which deleted rows take disk space.
+    of_recent: Option<KeyRange>,
+}
+
+impl Garbage {
+    pub(super) fn new(undeleted: Vec<RunRows>) -> Self {
+        Garbage { undeleted, unreclaimed: Vec::new(), of_recent: None }
+    }
+
+    /// Adds what removes a run from the catalogue to a batch.
+    pub(super) fn retire(rows: RunRows, batch: &mut Batch) {
+        if rows.is_archived {
+            let row = StateRow::Garbage(rows);
+            batch.put(family::COMMIT, row.key(), row.value());
+        } else {
+            Garbage::delete(rows, batch);
+        }
+    }
+
+    /// Adds what deletes a run, with its description, to a batch.
+    pub(super) fn delete(rows: RunRows, batch: &mut Batch) {
+        let (from, to) = rows.all();
+        batch.delete_range(rows.family(), from, to);
+        batch.delete(family::COMMIT, StateRow::key_of_run(rows.number));
+    }
+
+    /// Notes a run that a batch has [retired](Self::retire). In the family `recent`, RocksDB frees
+    /// the space by itself when more rows follow, unless `is_reclaimed` asks for it now.
+    pub(super) fn add_retired(&mut self, rows: RunRows, is_reclaimed: bool) {
+        if rows.is_archived {
+            self.undeleted.push(rows);
+        } else if is_reclaimed {
+            let (from, to) = rows.all();
+            let (first, last) = self.of_recent.take().unwrap_or_else(|| rows.all());
+            self.of_recent = Some((from.min(first), to.max(last)));
+        }
+    }
+
+    /// Notes a run that will not be finished.
+    pub(super) fn add_unfinished(&mut self, rows: RunRows) {
+        self.undeleted.push(rows);
+    }
+
+    /// When there is something to do. `None` if there is no garbage.
+    pub(super) fn due(&self) -> Option<Instant> {
+        if !self.undeleted.is_empty() || self.of_recent.is_some() {
+            return Some(Instant::now());
+        }
+        self.unreclaimed.last().map(|(due, _)| *due)
+    }
+
+    /// Whether it goes before other jobs, which would leave more garbage.
+    pub(super) fn is_urgent(&self) -> bool {
+        !self.undeleted.is_empty() || self.is_reclaim_due()
+    }
+
+    /// Does one step. Returns whether it has deleted rows. Their space is freed in a later step,
+    /// when new views no longer contain them.
+    pub(super) async fn collect(&mut self, database: &mut Database) -> Result<bool, ShardError> {
+        if self.is_reclaim_due()
+            && let Some((_, range)) = self.unreclaimed.pop()
+        {
+            if !reclaim(database, range.clone(), true).await {
+                self.unreclaimed.insert(0, (Instant::now() + RETRY_INTERVAL, range));
+            }
+        } else if let Some(&rows) = self.undeleted.last() {
+            let mut batch = Batch::default();
+            Garbage::delete(rows, &mut batch);
+            database.flush().await?;
+            database.write(batch).await?;
+            database.flush().await?;
+            self.undeleted.pop();
+            if rows.is_archived {
+                self.unreclaimed.push((Instant::now(), rows.all()));
+            }
+            return Ok(true);
+        } else if let Some(range) = self.of_recent.take() {
+            reclaim(database, range, false).await;
+        }
+        Ok(false)
+    }
+
+    fn is_reclaim_due(&self) -> bool {
+        self.unreclaimed.last().is_some_and(|(due, _)| *due <= Instant::now())
+    }
+}
+
+/// Returns whether the space is free. The rows are deleted in any case, so an error is no failure.
+async fn reclaim(database: &Database, range: KeyRange, is_archived: bool) -> bool {
+    let family = if is_archived { family::ARCHIVE } else { family::RECENT };
+    let reclaimed =
+        database.reclaim(DeletedRange { family, range, is_for_good: is_archived }).await;
+    reclaimed
+        .inspect_err(|error| warn!(%error, "disk space could not be freed yet"))
+        .unwrap_or(false)
+}

@@ -1,0 +1,182 @@
+//! Turns the head into runs: one for each tenant, content and period in which it has data.
+
+use std::collections::BTreeMap;
+
+use tributary_journal::disk::Batch;
+use tributary_model::codec::Writer;
+use tributary_model::{Delta, Exemplars, GroupId, Layout, Tenant, keep_first_values};
+
+use super::index::put_part;
+use crate::definition::SeriesRef;
+use crate::family::blocks::{self, Block, Window};
+use crate::family::{HOUR, Tier, samples};
+use crate::run::{Content, Run, RunBuilder, SeriesKind, Stream};
+use crate::shard::model::error::ShardError;
+use crate::shard::model::head::Head;
+use crate::shard::model::index_part::{index_rows, pending_by_day};
+use crate::shard::model::tombstones::{TombstoneSet, WriteVersion};
+
+/// The runs of one tenant in a checkpoint. Deleted data is not written.
+pub(super) struct HeadRuns<'a> {
+    pub(super) tenant: &'a Tenant,
+    pub(super) head: &'a Head,
+    pub(super) deletes: &'a TombstoneSet,
+    pub(super) checkpoint: u64,
+    /// The number of the next run.
+    pub(super) next_number: &'a mut u64,
+    pub(super) batch: &'a mut Batch,
+    /// The runs so far, by their content and the start of their period.
+    pub(super) runs: BTreeMap<(Content, i64), RunBuilder>,
+}
+
+impl HeadRuns<'_> {
+    pub(super) fn add_index(&mut self) -> Result<(), ShardError> {
+        for ((kind, day), entries) in pending_by_day(self.tenant, self.head) {
+            let content = Content::Index(kind);
+            let mut run = self.new_run(content, day.start_ms());
+            put_part(&mut run, index_rows(&entries), self.batch)?;
+            self.runs.insert((content, day.start_ms()), RunBuilder::new(run));
+        }
+        Ok(())
+    }
+
+    pub(super) fn add_deltas(&mut self, layout: &Layout) {
+        let id = layout.id();
+        let mut block = Block::default();
+        let mut single = Block::default();
+        let mut delta = Delta::default();
+        for parts in self.head.by_group(self.tenant, id).chunk_by(|a, b| a.0 == b.0) {
+            let group = parts[0].0;
+            let tombstones = self.deletes.of(self.tenant, SeriesRef::Group(group));
+            block.clear();
+            for (_, entry, deltas) in parts {
+                if tombstones.is_empty() {
+                    block.add_deltas(*deltas, layout, &mut delta);
+                } else {
+                    single.add_deltas(*deltas, layout, &mut delta);
+                    tombstones.hide(WriteVersion::Entry(*entry), &mut single);
+                    block.append(&mut single);
+                }
+            }
+            block.merge(|end| end);
+            let kind = SeriesKind::of_group(group);
+            let content = Content::Deltas { kind, layout: id, tier: Some(Tier::Raw) };
+            self.add_block(content, Stream::Values, group, &block, layout);
+            let empty = Run::new(0, content, 0, 0);
+            for stream in Stream::ALL.into_iter().filter(|stream| empty.needs(*stream)) {
+                let Some(interval) = stream.interval() else { continue };
+                // No sum reaches beyond the period of its run.
+                block.add_up(if stream == Stream::Days { content.period() } else { interval });
+                self.add_block(content, stream, group, &block, layout);
+            }
+        }
+    }
+
+    /// Returns how many samples were dropped because there is another value for the same time.
+    pub(super) fn add_samples(&mut self) -> u64 {
+        let mut conflicts = 0;
+        let mut points = Vec::new();
+        let mut entry = Vec::new();
+        for parts in self.head.by_series(self.tenant).chunk_by(|a, b| a.0 == b.0) {
+            let series = parts[0].0;
+            let tombstones = self.deletes.of(self.tenant, SeriesRef::Series(series));
+            points.clear();
+            for (_, entry, part) in parts {
+                points.extend(tombstones.visible_points(WriteVersion::Entry(*entry), part.clone()));
+            }
+            conflicts += keep_first_values(&mut points);
+            for (_, points) in Content::Samples.period().divide(&points, |point| point.0) {
+                entry.clear();
+                let mut w = Writer::onto(entry);
+                samples::encode(points, &mut w);
+                entry = w.into_bytes();
+                let times = (points[0].0, points[points.len() - 1].0);
+                self.push(Content::Samples, Stream::Values, series.0, times, &entry);
+            }
+        }
+        conflicts
+    }
+
+    pub(super) fn add_exemplars(&mut self) {
+        let mut by_group = BTreeMap::<GroupId, Exemplars>::new();
+        for (entry, head_batch) in self.head.by_entry(self.tenant) {
+            for (group, exemplars) in &head_batch.exemplars {
+                let mut visible = exemplars.clone();
+                let tombstones = self.deletes.of(self.tenant, SeriesRef::Group(*group));
+                tombstones.hide_exemplars(WriteVersion::Entry(entry), &mut visible);
+                by_group.entry(*group).or_default().merge(&visible);
+            }
+        }
+        for (group, exemplars) in by_group {
+            let all = Vec::from_iter(exemplars.iter());
+            for (_, minutes) in HOUR.divide(&all, |(minute_ms, _)| *minute_ms) {
+                let mut of_hour = Exemplars::default();
+                minutes.iter().for_each(|(_, exemplar)| of_hour.add(**exemplar));
+                let mut w = Writer::new();
+                of_hour.encode(&mut w);
+                let times = (minutes[0].0, minutes[minutes.len() - 1].0);
+                self.push(Content::Exemplars, Stream::Values, group.0, times, &w.into_bytes());
+            }
+        }
+    }
+
+    /// Writes the last chunks, and returns the runs.
+    pub(super) fn finish(self) -> Vec<Run> {
+        let finish = |mut builder: RunBuilder| {
+            builder.end_slices(self.batch);
+            builder.run
+        };
+        self.runs.into_values().map(finish).collect()
+    }
+
+    /// Adds an entry for each slice in which a block has windows. They must be sorted.
+    fn add_block(
+        &mut self,
+        content: Content,
+        stream: Stream,
+        group: GroupId,
+        block: &Block,
+        layout: &Layout,
+    ) {
+        let slices = content.slices(stream);
+        let mut lists = [block.visible.as_slice(), block.hidden.as_slice()];
+        let first_end = |list: &&[Window]| list.first().map(|window| window.end.0);
+        while let Some(first_ms) = lists.iter().filter_map(first_end).min() {
+            let start_ms = slices.start(first_ms);
+            let [visible, hidden] = lists.each_mut().map(|list| {
+                let inside = list.partition_point(|window| slices.start(window.end.0) == start_ms);
+                list.split_off(..inside).unwrap_or_default()
+            });
+            let last_ms = visible.last().into_iter().chain(hidden.last()).map(|last| last.end.0);
+            let times = (first_ms, last_ms.fold(first_ms, i64::max));
+            let mut w = Writer::onto(Vec::with_capacity(64 + 8 * visible.len()));
+            blocks::encode(visible, hidden, layout, &mut w);
+            self.push(content, stream, group.0, times, &w.into_bytes());
+        }
+    }
+
+    /// Adds an entry whose first and last time are given, and lie in one slice.
+    fn push(
+        &mut self,
+        content: Content,
+        stream: Stream,
+        id: u128,
+        times: (i64, i64),
+        entry: &[u8],
+    ) {
+        let (first_ms, last_ms) = times;
+        let key = (content, content.period().start(first_ms));
+        if !self.runs.contains_key(&key) {
+            let run = self.new_run(content, key.1);
+            self.runs.insert(key, RunBuilder::new(run));
+        }
+        let builder = self.runs.get_mut(&key).expect("it was just inserted");
+        builder.run.include_times(first_ms, last_ms);
+        builder.push(self.batch, (stream, content.slices(stream).start(first_ms)), id, entry);
+    }
+
+    fn new_run(&mut self, content: Content, start_ms: i64) -> Run {
+        *self.next_number += 1;
+        Run::new(*self.next_number - 1, content, start_ms, self.checkpoint)
+    }
+}

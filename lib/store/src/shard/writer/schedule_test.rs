@@ -1,0 +1,145 @@
+use std::collections::BTreeSet;
+
+use tributary_model::LayoutId;
+
+use super::*;
+use crate::family::DAY_MS;
+
+const HOUR_MS: i64 = 3_600_000;
+
+const RAW: Content =
+    Content::Deltas { kind: SeriesKind::Groups, layout: LayoutId(1), tier: Some(Tier::Raw) };
+
+/// A catalogue whose jobs are done at once, and take no bytes away.
+#[derive(Default)]
+struct Model {
+    catalogue: Catalogue,
+    cutoffs: CutoffsByTenant,
+    checkpoint: u64,
+    numbers: u64,
+    phase: f64,
+    added_bytes: u64,
+    written_bytes: u64,
+}
+
+impl Model {
+    /// Writes a checkpoint with some bytes at each of these times, and compacts.
+    fn add(&mut self, content: Content, parts: &[(i64, u64)]) {
+        self.checkpoint += 1;
+        for &(time_ms, bytes) in parts {
+            self.numbers += 1;
+            let start_ms = content.period().start(time_ms);
+            let mut run = Run::new(self.numbers, content, start_ms, self.checkpoint);
+            run.include_times(time_ms, time_ms);
+            self.added_bytes += bytes;
+            self.insert(run, bytes);
+        }
+        while let Some(job) = self.next_job() {
+            let (replaced, merge) = match job {
+                Job::Merge(merge) => (merge.replaced(), Some(merge)),
+                Job::Drop(_, runs) => (runs, None),
+                Job::Purge(..) => unreachable!("nothing is deleted"),
+            };
+            replaced.iter().for_each(|run| self.catalogue.remove(&Tenant::default(), run));
+            if let Some(merge) = merge {
+                self.numbers += 1;
+                self.insert(merge.output(self.numbers, self.checkpoint), merge.input_bytes());
+            }
+        }
+    }
+
+    fn next_job(&self) -> Option<Job> {
+        Schedule::new(&self.catalogue, &self.cutoffs, self.checkpoint, self.phase).jobs().next()
+    }
+
+    fn insert(&mut self, mut run: Run, bytes: u64) {
+        run.stream_bytes[0] = bytes;
+        self.written_bytes += bytes;
+        self.catalogue.insert(&Tenant::default(), run);
+    }
+
+    fn runs(&self, content: Content) -> &[Run] {
+        self.catalogue.runs(&Tenant::default(), content)
+    }
+}
+
+#[test]
+fn a_value_is_written_at_most_four_times() {
+    for (every_ms, most_writes) in [(2 * HOUR_MS, 2), (300_000, 3), (30_000, 4)] {
+        let mut model = Model::default();
+        for time_ms in (1..=2 * DAY_MS / every_ms).map(|at| at * every_ms) {
+            model.add(RAW, &[(time_ms, 1000)]);
+            assert!(model.runs(RAW).len() < 40, "{} runs", model.runs(RAW).len());
+        }
+        assert!(model.written_bytes <= most_writes * model.added_bytes, "every {every_ms} ms");
+        let first_day = overlapping(model.runs(RAW), TimeRange { from_ms: 0, to_ms: DAY_MS });
+        assert_eq!(Vec::from_iter(first_day.iter().map(|run| run.level)), [FINAL_LEVEL; 3]);
+    }
+}
+
+#[test]
+fn late_data_does_not_rewrite_a_final_run_each_time() {
+    let mut model = Model::default();
+    model.add(Content::Samples, &[(HOUR_MS, 1_000_000), (DAY_MS, 1)]);
+    let mut first_runs = BTreeSet::new();
+    for checkpoint in 0..3000 {
+        let late = [(HOUR_MS, 300)];
+        model.add(Content::Samples, if checkpoint % 3 == 0 { &late } else { &[] });
+        first_runs.insert(model.runs(Content::Samples)[0].number);
+        assert!(model.runs(Content::Samples).len() < 10);
+    }
+    assert_eq!(first_runs.len(), 2, "it has grown by a quarter once");
+}
+
+#[test]
+fn replicas_finish_a_period_at_different_times() {
+    let finished_ms = |phase| {
+        let mut model = Model { phase, ..Model::default() };
+        (1..).map(|minute| minute * 60_000).find(|time_ms| {
+            model.add(RAW, &[(*time_ms, 1000)]);
+            model.runs(RAW)[0].level == FINAL_LEVEL
+        })
+    };
+    assert_eq!([0.0, 0.5].map(finished_ms), [490, 550].map(|minute| Some(minute * 60_000)));
+}
+
+#[test]
+fn after_400_days_most_months_are_one_run() {
+    let mut model = Model::default();
+    for day in 1..=440 {
+        let before = |days: i64| (day - days) * DAY_MS;
+        let cutoffs = RetentionCutoffs {
+            raw_ms: before(40),
+            minutes_ms: before(40),
+            hours_ms: before(400),
+            ..RetentionCutoffs::default()
+        };
+        model.cutoffs.insert(Tenant::default(), cutoffs);
+        model.add(RAW, &[1, 9, 17].map(|hour| (before(0) + hour * HOUR_MS, 1000)));
+    }
+    let of_tier =
+        |tier| model.runs(Content::Deltas { kind: SeriesKind::Groups, layout: LayoutId(1), tier });
+    assert_eq!(of_tier(Some(Tier::Raw)).len(), 3 * 41);
+    assert_eq!(of_tier(Some(Tier::Hours)).len(), 12 + 4, "February has four days so far");
+    assert_eq!(of_tier(None).len(), 1);
+}
+
+#[test]
+fn a_month_of_aggregates_gets_one_index_and_loses_it_when_it_expires() {
+    let days = Content::Index(SeriesKind::Aggregates);
+    let mut model = Model::default();
+    for day in 0..33 {
+        model.add(days, &[(day * DAY_MS + 1, 1000)]);
+        model.add(RAW, &[(day * DAY_MS + HOUR_MS, 1000)]);
+    }
+    model.add(days, &[(5 * DAY_MS + 1, 10)]);
+    let parts = |model: &Model, last| {
+        let days = crate::family::Day(0)..=crate::family::Day(last);
+        model.catalogue.fewest_parts_of(&Tenant::default(), SeriesKind::Aggregates, &days).len()
+    };
+    assert_eq!([29, 30, 32].map(|last| parts(&model, last)), [31, 2, 4]);
+    let cutoffs = RetentionCutoffs { hours_ms: 31 * DAY_MS, ..RetentionCutoffs::default() };
+    model.cutoffs.insert(Tenant::default(), RetentionCutoffs::default().moved(cutoffs));
+    model.add(RAW, &[]);
+    assert_eq!([model.runs(Content::MonthIndex).len(), model.runs(days).len()], [0, 2]);
+}
