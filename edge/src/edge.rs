@@ -267,7 +267,8 @@ impl Edge {
                 reserve,
                 unstored,
             };
-            let sequencer = Sequencer::new(current, &options, recovered, clock, metrics, inputs);
+            let sequencer =
+                Sequencer::new(current, seed, &options, recovered, clock, metrics, inputs);
             Ok(Edge { sequencer, outbox: outbox_service, senders })
         })
     }

@@ -85,6 +85,9 @@ metrics! {
         Gauge "tributary_edge_groups_bytes" => pub groups_bytes;
         /// Label sets that were removed from memory after `edge.groups.idle` without spans.
         Counter "tributary_edge_groups_retired_total" => pub groups_retired;
+        /// Memory used to remember the stored series whose labels the shards have, so that their
+        /// samples travel without labels.
+        Gauge "tributary_edge_known_series_bytes" => pub known_series_bytes;
         /// Exemplars that were dropped because 50,000 were already in memory.
         Counter "tributary_edge_exemplars_left_out_total" => pub exemplars_left_out;
         /// Deltas in windows that are still open: one for each label set and window.

@@ -63,8 +63,10 @@ impl World {
     }
 
     fn flush(&mut self, to_s: i64) {
-        let flush =
-            self.state.prepare_flush(PRODUCER, ENDED, to_s * 1000, 4).expect("has something");
+        let flush = self
+            .state
+            .prepare_flush(PRODUCER, ENDED, to_s * 1000, 4, |_| false)
+            .expect("has something");
         self.state.apply(Index(self.next), Record::Flush(flush.record)).expect("names nothing");
         self.next += 1;
     }

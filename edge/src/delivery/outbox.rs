@@ -16,8 +16,8 @@
 //! On a full disk, all writes borrow from the [`DiskReserve`], and [`Outbox::free_space`] writes
 //! the purges.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -56,12 +56,25 @@ const SMALL_RECORD_BYTES: usize = 128;
 /// How long kept messages may fill the disk while they wait for the backup.
 const BACKUP_PATIENCE: Duration = Duration::from_secs(60);
 
+/// What a shard is known to have of the batches that were added for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Confirmation {
+    /// It has stored all of them completely.
+    Complete,
+    /// It has not acknowledged all of them yet.
+    Pending,
+    /// It may lack some of their content for good.
+    Doubtful,
+}
+
 #[derive(Clone)]
 pub(crate) struct Outbox {
     streams: StreamsHandle,
     reserve: Arc<DiskReserve>,
     /// The first message of each shard that is not acknowledged.
     acked: Arc<Mutex<BTreeMap<ShardId, Index>>>,
+    /// The shards that have become [`Confirmation::Doubtful`].
+    doubtful: Arc<Mutex<BTreeSet<ShardId>>>,
     /// The first message of each shard that is not purged. The log writes most purges later.
     purged: Arc<Mutex<BTreeMap<ShardId, Index>>>,
     /// Whether some of these purges were not passed to the log, because the disk was full.
@@ -110,6 +123,7 @@ impl Outbox {
             streams,
             reserve,
             acked: Default::default(),
+            doubtful: Default::default(),
             purged: Default::default(),
             has_deferred_purges: Default::default(),
             blocking_since: None,
@@ -181,6 +195,7 @@ impl Outbox {
                             "a batch is too large for the outbox: its counts are lost, and an empty batch replaces it"
                         );
                         metrics.batches_dropped.add(1);
+                        self.note_doubt(shard);
                         let empty = DeltaSet::default().encode();
                         *lost = batch(lost.producer, shard, lost.seq, lost.watermark_ms, empty);
                         continue;
@@ -210,6 +225,26 @@ impl Outbox {
     pub(crate) fn waiting(&self, shard: ShardId) -> Range<Index> {
         let Range { start, end } = self.bounds(shard);
         self.acked.lock().get(&shard).copied().unwrap_or_default().max(start)..end
+    }
+
+    /// Notes that a shard may lack content of a batch. The cursor must pass that batch only
+    /// afterwards.
+    pub(crate) fn note_doubt(&self, shard: ShardId) {
+        self.doubtful.lock().insert(shard);
+    }
+
+    /// Returns [`Confirmation::Doubtful`] once after each doubt. Later results cover only the
+    /// batches that are added from then on.
+    pub(crate) fn take_confirmation(&self, shard: ShardId) -> Confirmation {
+        // The cursor is read first, so that no doubt about a batch before it is missed.
+        let is_acked = self.waiting(shard).is_empty();
+        if self.doubtful.lock().remove(&shard) {
+            Confirmation::Doubtful
+        } else if is_acked {
+            Confirmation::Complete
+        } else {
+            Confirmation::Pending
+        }
     }
 
     /// The acknowledged messages that are still here.
@@ -375,7 +410,12 @@ impl Outbox {
     async fn evict(&self, metrics: &EdgeMetrics) -> Result<(), StreamError> {
         let messages = self.kept_messages();
         for shard in self.shards() {
-            self.purge(shard, self.kept(shard).end).await?;
+            let kept = self.kept(shard);
+            // A restored shard may lack labels that later batches leave out.
+            if !kept.is_empty() {
+                self.note_doubt(shard);
+            }
+            self.purge(shard, kept.end).await?;
         }
         if messages > 0 {
             warn!(

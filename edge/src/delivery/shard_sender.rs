@@ -10,6 +10,9 @@
 //! Acknowledged messages stay in the outbox until they are in the cluster's backup. If the shard
 //! responds from another timeline, it was restored, and the sender sends them all again (decision
 //! 0054).
+//!
+//! Later batches may refer to the labels in earlier ones. So the sender tells the outbox whenever
+//! the shard may not have stored all of a batch (decision 0084).
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -223,6 +226,8 @@ impl ShardSender {
                     {
                         *sent_watermark_ms = (*watermark_ms).max(*sent_watermark_ms);
                     }
+                } else {
+                    self.outbox.note_doubt(self.shard);
                 }
                 // If this fails, the message is sent again after a restart, and the shard
                 // recognizes it.
@@ -351,8 +356,8 @@ impl ShardSender {
         let mut attempts = Attempts::new();
         loop {
             match self.propose(message).await? {
-                Ok(ack @ (Ack::Applied | Ack::Duplicate)) => {
-                    let is_new = delivery == Delivery::First && ack == Ack::Applied;
+                Ok(ack @ (Ack::Applied | Ack::AppliedInPart | Ack::Duplicate)) => {
+                    let is_new = delivery == Delivery::First && ack != Ack::Duplicate;
                     self.record_ack(message, is_new, &attempts);
                     return Ok(());
                 }
@@ -405,7 +410,17 @@ impl ShardSender {
         let answer = self.shards.propose(self.shard, message.clone()).await;
         let timeline = Timeline(self.shards.progress(self.shard).timeline);
         if answer.is_ok() && std::mem::replace(&mut self.timeline, timeline) != timeline {
+            self.outbox.note_doubt(self.shard);
             return Err(TimelineChanged);
+        }
+        let is_doubtful = match answer {
+            Ok(Ack::Applied) | Err(ProposeError::Unavailable { .. }) => false,
+            Ok(Ack::OutOfSequence(_)) => true,
+            // The lost response to a duplicate may have been `AppliedInPart`.
+            _ => matches!(message, ProducerMessage::Batch(_)),
+        };
+        if is_doubtful {
+            self.outbox.note_doubt(self.shard);
         }
         Ok(answer)
     }
@@ -475,7 +490,7 @@ impl ShardSender {
         let answer =
             self.shards.propose(self.shard, ProducerMessage::Gap { producer, from, until }).await;
         if answer == Ok(Ack::Applied) {
-            warn!(shard = self.shard.0, %producer, %from, %until, "the shard lacks batches that this edge no longer has, and goes on without their counts");
+            warn!(shard = self.shard.0, %producer, %from, %until, "the shard lacks batches that this edge no longer has, and goes on without their counts; if they had the labels of a series, its other samples of that day are not found until the series gets a new one");
             self.metrics.batches_lost.add(until.next().0.saturating_sub(from.0));
         }
         matches!(answer, Ok(Ack::Applied | Ack::Duplicate))

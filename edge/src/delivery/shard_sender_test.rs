@@ -11,6 +11,7 @@ use tributary_proto::testing::TokioClock;
 use tributary_proto::{BootId, Digest, EdgeId};
 
 use super::*;
+use crate::delivery::outbox::Confirmation;
 
 const SHARD: ShardId = ShardId(3);
 
@@ -255,11 +256,30 @@ async fn messages_that_are_not_in_the_backup_are_sent_again_to_a_new_timeline() 
         ProducerMessage::Watermark { producer: producer(), after: Seq(2), watermark_ms: 110_000 };
     assert_eq!(send_watermark(110_000).await, [watermark.clone(), batch(1), batch(2), watermark]);
     assert_eq!(sender.outbox.saved_cursor(SHARD), (Index(2), Timeline(1)));
+    assert_eq!(sender.outbox.take_confirmation(SHARD), Confirmation::Doubtful);
 
     answer_with(1, 10);
     send_watermark(120_000).await;
     assert!(sender.outbox.kept(SHARD).is_empty());
     assert_eq!((sender.metrics.batches_lost.get(), sender.metrics.batches_rejected.get()), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_batch_that_is_applied_completely_confirms_its_labels() {
+    let cases = [
+        (vec![Ok(Ack::Applied)], Confirmation::Complete),
+        (vec![unavailable(), Ok(Ack::Applied)], Confirmation::Complete),
+        (vec![unavailable(); 1000], Confirmation::Pending),
+        (vec![unavailable(), Ok(Ack::Duplicate)], Confirmation::Doubtful),
+        (vec![Ok(Ack::AppliedInPart)], Confirmation::Doubtful),
+        (vec![Ok(Ack::OutOfSequence(Seq(1)))], Confirmation::Doubtful),
+    ];
+    for (answers, expected) in cases {
+        let sender = run([batch(2)], answers).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(sender.outbox.take_confirmation(SHARD), expected);
+        assert_ne!(sender.outbox.take_confirmation(SHARD), Confirmation::Doubtful);
+    }
 }
 
 #[tokio::test(start_paused = true)]

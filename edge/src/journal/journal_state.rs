@@ -17,7 +17,7 @@ use bytes::Bytes;
 use tracing::warn;
 use tributary_journal::log::Index;
 use tributary_model::codec::{DecodeError, Reader, Writer};
-use tributary_model::{DeltaSet, Layout, LayoutId, RequestSamples, WindowEnd};
+use tributary_model::{DeltaSet, Layout, LayoutId, RequestSamples, SampleRow, WindowEnd};
 use tributary_otlp::{GroupIndex, GroupNumber, GroupTable, RequestDeltas, Totals, WindowDeltas};
 use tributary_proto::{DeltaBatch, Digest, ProducerId, Seq, ShardId};
 use tributary_receivers::SourceOffsets;
@@ -177,24 +177,41 @@ impl JournalState {
     }
 
     /// Prepares the flush of a producer's windows to this number of shards, or returns `None` if
-    /// there is nothing to flush.
+    /// there is nothing to flush. `is_known` tells for each series whether its shard has the
+    /// labels. The record has its results, so that a replay derives the same batches.
     pub(crate) fn prepare_flush(
         &self,
         producer: ProducerId,
         scope: FlushScope,
         watermark_ms: i64,
         shards: u16,
+        mut is_known: impl FnMut(&SampleRow<'_>) -> bool,
     ) -> Option<PreparedFlush> {
         let state = self.producers.get(&producer);
         let state = state.filter(|state| state.open.would_take(scope, watermark_ms))?;
         // A shard that has the number of a damaged producer's first batch may have counted the
         // others with it.
         let max_batches = |_| if state.is_damaged { 1 } else { usize::MAX };
-        let payloads = state.open.batches(scope, watermark_ms, shards, max_batches, &self.groups);
+        let mut series = state.open.series();
+        for row in &mut series {
+            row.is_known = is_known(row);
+        }
+        let mut known_series = Vec::from_iter(series.iter().map(|row| row.is_known));
+        if !known_series.contains(&true) {
+            known_series.clear();
+        }
+        let payloads =
+            state.open.batches(scope, watermark_ms, &series, shards, max_batches, &self.groups);
         let counts = payloads.iter().map(|(shard, all)| (ShardId(*shard), all.len() as u32));
         let last_seqs = padded(&state.last_seqs, shards.into());
-        let record =
-            FlushRecord { producer, scope, watermark_ms, last_seqs, batches: counts.collect() };
+        let record = FlushRecord {
+            producer,
+            scope,
+            watermark_ms,
+            last_seqs,
+            known_series,
+            batches: counts.collect(),
+        };
         Some(PreparedFlush { record, payloads })
     }
 
@@ -341,11 +358,20 @@ impl JournalState {
 
     fn replay_flush(&mut self, at: Index, record: FlushRecord) -> FlushedBatches {
         self.set_last_seqs(record.producer, &record.last_seqs);
-        let FlushRecord { producer, scope, watermark_ms, last_seqs, batches } = &record;
+        let FlushRecord { producer, scope, watermark_ms, last_seqs, known_series, batches } =
+            &record;
         let max_batches = |shard| batches.get(&ShardId(shard)).map_or(1, |count| *count as usize);
         let open = &self.producers[producer].open;
         let shards = last_seqs.len() as u16;
-        let payloads = open.batches(*scope, *watermark_ms, shards, max_batches, &self.groups);
+        let mut series = open.series();
+        // If damaged requests are missing, the bits belong to other series. All keep their labels.
+        if known_series.len() == series.len() {
+            for (row, is_known) in series.iter_mut().zip(known_series) {
+                row.is_known = *is_known;
+            }
+        }
+        let payloads =
+            open.batches(*scope, *watermark_ms, &series, shards, max_batches, &self.groups);
         self.flush(at, PreparedFlush { record, payloads })
     }
 

@@ -111,7 +111,8 @@ impl TestEdge {
     fn flush(&mut self, boot: u8, scope: FlushScope, to_s: i64) -> Option<Index> {
         let to = if scope == FlushScope::All { "whole".into() } else { format!("to {to_s}") };
         let what = format!("flush {boot} {to}");
-        let Some(flush) = self.state.prepare_flush(producer(boot), scope, to_s * 1000, SHARDS)
+        let Some(flush) =
+            self.state.prepare_flush(producer(boot), scope, to_s * 1000, SHARDS, |_| false)
         else {
             writeln!(self.script, "- {what}: nothing to take").unwrap();
             return None;
@@ -303,7 +304,8 @@ fn many_samples_are_cut_into_parts() {
         samples.add(&mut vec![("a", &number.to_string()), ("b", &long)], &[(1, 1.0.into())]);
     }
     state.merge_samples(Index(1), producer(1), samples.finish());
-    let flush = state.prepare_flush(producer(1), ENDED, 0, SHARDS).expect("there are samples");
+    let flush =
+        state.prepare_flush(producer(1), ENDED, 0, SHARDS, |_| false).expect("there are samples");
     let largest = state.flush(Index(2), flush).iter().map(|batch| batch.payload.len()).max();
     assert!(largest.is_some_and(|bytes| bytes < 2 * BATCH_TARGET_BYTES), "{largest:?}");
 }
@@ -317,7 +319,8 @@ fn many_points_of_one_series_are_cut_into_parts() {
         samples.add(&mut vec![("a", "b")], &Vec::from_iter(times.map(|time| (time, 1.0.into()))));
         state.merge_samples(Index(request as u64), producer(1), samples.finish());
     }
-    let flush = state.prepare_flush(producer(1), ENDED, 0, SHARDS).expect("there are samples");
+    let flush =
+        state.prepare_flush(producer(1), ENDED, 0, SHARDS, |_| false).expect("there are samples");
     let mut all = DeltaSet::default();
     for batch in state.flush(Index(40), flush) {
         assert!(batch.payload.len() < 2 * BATCH_TARGET_BYTES);
@@ -325,6 +328,34 @@ fn many_points_of_one_series_are_cut_into_parts() {
     }
     let series = all.tenants.values().flat_map(|tenant| tenant.samples.values());
     assert_eq!(Vec::from_iter(series.map(|series| series.points.len())), [400_000]);
+}
+
+#[test]
+fn a_replay_leaves_out_the_same_labels_unless_a_request_is_missing() {
+    let requests = ["a", "b"].map(|job| {
+        let mut samples = tributary_model::RequestSamplesBuilder::new(&Tenant::default());
+        for number in 0..20 {
+            samples.add(&mut vec![("job", job), ("n", &number.to_string())], &[(1, 1.0.into())]);
+        }
+        samples.finish()
+    });
+    let with = |requests: &[RequestSamples]| {
+        let mut state = state();
+        for (at, request) in (1..).map(Index).zip(requests) {
+            state.merge_samples(at, producer(1), request.clone());
+        }
+        state
+    };
+    let mut live = with(&requests);
+    let is_known = |row: &SampleRow<'_>| row.labels.contains(&b'a');
+    let flush = live.prepare_flush(producer(1), ENDED, 0, SHARDS, is_known).expect("has samples");
+    let record = Record::decode(&Record::Flush(flush.record.clone()).encode().into()).unwrap();
+    let replayed = |requests| with(requests).apply(Index(3), record.clone()).unwrap().unwrap();
+    let has_all_labels = |batch: &DeltaBatch| DeltaSet::decode(&batch.payload).is_ok();
+    let batches = live.flush(Index(3), flush);
+    assert!(!batches.iter().all(has_all_labels));
+    assert_eq!(replayed(&requests), batches);
+    assert!(replayed(&requests[1..]).iter().all(has_all_labels));
 }
 
 #[test]
@@ -354,7 +385,8 @@ fn large_groups_of_one_shard_are_cut_into_small_batches_and_the_last_one_has_the
         state.apply(Index(1), Record::Definitions(define.clone())).unwrap();
         state.apply(Index(2), Record::decode(&header.record(&deltas)).unwrap()).unwrap();
     }
-    let flush = live.prepare_flush(producer(1), ENDED, 10_000, SHARDS).expect("has data");
+    let flush =
+        live.prepare_flush(producer(1), ENDED, 10_000, SHARDS, |_| false).expect("has data");
     let again = replayed.apply(Index(3), Record::Flush(flush.record.clone())).unwrap();
     let batches = live.flush(Index(3), flush);
     assert!(again.as_ref() == Some(&batches));
@@ -380,6 +412,7 @@ fn a_flush_without_data_has_no_batches_and_needs_no_ack() {
         scope: FlushScope::All,
         watermark_ms: 0,
         last_seqs: last_seqs.clone(),
+        known_series: Vec::new(),
         batches: BTreeMap::new(),
     };
     let flushed = state.apply(Index(9), Record::Flush(flush)).expect("a flush refers to no group");

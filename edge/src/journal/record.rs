@@ -92,6 +92,9 @@ pub(crate) struct FlushRecord {
     pub(crate) watermark_ms: i64,
     /// The last batch number given to each shard before this flush.
     pub(crate) last_seqs: LastSeqs,
+    /// For each series of each request in this flush, whether its shard had the labels already. It
+    /// is empty if that holds for none.
+    pub(crate) known_series: Vec<bool>,
     /// The number of batches for each shard that has any in this flush.
     pub(crate) batches: BTreeMap<ShardId, u32>,
 }
@@ -139,8 +142,9 @@ const CLOSED: u8 = 5;
 const DEFINITIONS: u8 = 6;
 const SAMPLES: u8 = 7;
 const CHECKPOINT: u8 = 8;
-const FLUSH: u8 = 9;
 const REQUEST_WITH_OFFSET: u8 = 10;
+/// Number 9 is retired. It was used for flushes without known series.
+const FLUSH: u8 = 11;
 
 impl Record {
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -289,6 +293,7 @@ impl FlushRecord {
         self.scope.encode(w);
         w.signed(self.watermark_ms);
         encode_last_seqs(&self.last_seqs, w);
+        encode_bits(&self.known_series, w);
         w.varint(self.batches.len() as u64);
         for (shard, count) in &self.batches {
             w.varint(shard.0);
@@ -302,6 +307,7 @@ impl FlushRecord {
             scope: FlushScope::decode(r)?,
             watermark_ms: r.signed()?,
             last_seqs: decode_last_seqs(r)?,
+            known_series: decode_bits(r)?,
             batches: batch_counts(r)?,
         })
     }
@@ -385,6 +391,23 @@ fn batch_counts(r: &mut Reader<'_>) -> Result<BTreeMap<ShardId, u32>, DecodeErro
     Ok(counts)
 }
 
+fn encode_bits(bits: &[bool], w: &mut Writer) {
+    w.varint_u64(bits.len() as u64);
+    for of_byte in bits.chunks(8) {
+        w.u8(of_byte.iter().rfold(0, |byte, bit| byte << 1 | u8::from(*bit)));
+    }
+}
+
+fn decode_bits(r: &mut Reader<'_>) -> Result<Vec<bool>, DecodeError> {
+    let count = usize::try_from(r.varint()?).map_err(|_| DecodeError::Truncated)?;
+    let bytes = r.raw(count.div_ceil(8))?;
+    let is_set = |at: usize| bytes[at / 8] >> (at % 8) & 1 == 1;
+    if (count..8 * bytes.len()).any(is_set) {
+        return Err(DecodeError::Bad("bits: one is set after the last"));
+    }
+    Ok((0..count).map(is_set).collect())
+}
+
 fn encode_last_seqs(last_seqs: &LastSeqs, w: &mut Writer) {
     w.varint(last_seqs.len() as u64);
     last_seqs.iter().for_each(|seq| w.varint(seq.0));
@@ -409,7 +432,8 @@ mod tests {
         let flush = |scope| {
             let last_seqs = last_seqs.clone();
             let batches = batches.clone();
-            FlushRecord { producer, scope, watermark_ms: -1, last_seqs, batches }
+            let known_series = Vec::from_iter((0..9).map(|at| at % 4 == 0));
+            FlushRecord { producer, scope, watermark_ms: -1, last_seqs, known_series, batches }
         };
         let checkpoint =
             |is_damaged| ProducerCheckpoint { producer, is_damaged, last_seqs: last_seqs.clone() };
@@ -509,9 +533,9 @@ mod tests {
         "0302 producer 0764656661756c7402010000000000000000000000000000078080a8b1e39fe7cb1788270102ac020100000000000000\
     01a09c0101ac0205040c",
         "0307 producer 0764656661756c7401010161016201020000000000000040",
-        "0309 producer 01e0d403010200bc05020001ac0203",
-        "0309 producer 02010200bc05020001ac0203",
-        "0309 producer 03010200bc05020001ac0203",
+        "030b producer 01e0d403010200bc05091101020001ac0203",
+        "030b producer 02010200bc05091101020001ac0203",
+        "030b producer 03010200bc05091101020001ac0203",
         "030802 producer 000200bc05 producer 010200bc0501f403",
         "03080000",
         "0305 producer ",

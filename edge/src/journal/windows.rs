@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use tributary_journal::log::Index;
-use tributary_model::{Layout, RequestSamples, WindowEnd};
+use tributary_model::{Layout, RequestSamples, SampleRow, WindowEnd};
 use tributary_otlp::{GroupTable, RequestDeltas, WindowDeltas};
 
 use crate::journal::record::FlushScope;
@@ -76,17 +76,27 @@ impl OpenWindows {
             || self.first.keys().any(|end| takes(scope, watermark_ms, *end))
     }
 
-    /// Encodes the batches of a flush, by shard. See [`WindowDeltas::batches`].
+    /// The series of all requests, in the order of the journal.
+    pub(crate) fn series(&self) -> Vec<SampleRow<'_>> {
+        let count = self.samples.iter().map(|request| request.rows().len()).sum();
+        let mut series = Vec::with_capacity(count);
+        self.samples.iter().for_each(|request| series.extend(request.rows()));
+        series
+    }
+
+    /// Encodes the batches of a flush, by shard. See [`WindowDeltas::batches`]. `series` are those
+    /// of [`Self::series`], of which the known ones are marked.
     pub(crate) fn batches(
         &self,
         scope: FlushScope,
         watermark_ms: i64,
+        series: &[SampleRow<'_>],
         shards: u16,
         max_batches: impl Fn(u16) -> usize,
         groups: &GroupTable,
     ) -> Payloads {
         let passes = |end| takes(scope, watermark_ms, end);
-        self.deltas.batches(passes, &self.samples, shards, max_batches, groups)
+        self.deltas.batches(passes, series, shards, max_batches, groups)
     }
 
     pub(crate) fn take(&mut self, scope: FlushScope, watermark_ms: i64) -> FlushedWindows {
@@ -189,7 +199,7 @@ mod tests {
         with_sample.add(&mut vec![("__name__", "up")], &[(1, 1.0.into())]);
         open.merge_samples(Index(3), with_sample.finish());
         assert_eq!(open.first_needed(), Some(Index(3)));
-        assert_eq!(open.batches(ENDED, 0, 4, |_| 1, &GroupTable::new(1)).len(), 1);
+        assert_eq!(open.batches(ENDED, 0, &open.series(), 4, |_| 1, &GroupTable::new(1)).len(), 1);
         open.take(ENDED, 0);
         assert!(open.is_empty());
     }

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use tracing::{Instrument, debug_span, info, warn};
 use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_journal::log::Index;
+use tributary_model::SampleRow;
 use tributary_proto::{ProducerId, ProducerMessage, ShardId, off_runtime_if_large};
 
 use super::Sequencer;
@@ -99,9 +100,16 @@ impl Sequencer {
         self.store_batches().await?;
         let shards = self.senders.len() as u16;
         let bytes = self.journal_state.open_bytes(producer);
-        let prepare = || self.journal_state.prepare_flush(producer, scope, watermark_ms, shards);
+        let confirmations = (0..shards).map(|shard| self.outbox.take_confirmation(ShardId(shard)));
+        self.known_series.begin_flush(self.began.elapsed(), confirmations);
+        // A shard may reject the batches of an earlier process, so no others depend on them.
+        let is_current = Some(producer) == self.current;
+        let is_known = |row: &SampleRow<'_>| is_current && self.known_series.check_and_add(row);
+        let prepare =
+            || self.journal_state.prepare_flush(producer, scope, watermark_ms, shards, is_known);
         let Some(flush) = off_runtime_if_large(bytes, prepare) else { return Ok(()) };
-        let at = self.append_record(&Record::Flush(flush.record.clone())).await?;
+        let appended = self.append_record(&Record::Flush(flush.record.clone())).await;
+        let at = appended.inspect_err(|_| self.known_series.forget_all())?;
         self.metrics.flushes.add(1);
         let flushed = off_runtime_if_large(bytes, || self.journal_state.flush(at, flush));
         self.unstored.insert(at, by_shard(flushed));

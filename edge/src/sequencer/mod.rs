@@ -20,11 +20,13 @@ use tributary_proto::{Clock, ProducerId, Shutdown, off_runtime_if_large};
 
 mod flushing;
 mod journal;
+mod known_series;
 mod sync_delay;
 
 use tributary_receivers::{IngestError, SourceOffsets};
 
 use self::flushing::{ByShard, by_shard};
+use self::known_series::KnownSeries;
 use self::sync_delay::{DELAY, SyncDelay};
 use crate::dedup::Dedup;
 use crate::delivery::outbox::Outbox;
@@ -77,6 +79,7 @@ pub(crate) struct Sequencer {
     observe_next: Instant,
     /// The groups that the journal's current segment defines. `None` without a producer.
     definitions: Option<SegmentDefinitions>,
+    known_series: KnownSeries,
     exemplars: OpenExemplars,
     pub(crate) keep_traces: Arc<OnceLock<KeepTraces>>,
     dedup: Dedup,
@@ -124,8 +127,10 @@ pub(crate) struct RecoveredEdge {
 }
 
 impl Sequencer {
+    /// `seed` must be secret and random.
     pub(crate) fn new(
         current: Option<ProducerId>,
+        seed: u64,
         options: &Options,
         found: RecoveredEdge,
         clock: Arc<dyn Clock>,
@@ -158,6 +163,7 @@ impl Sequencer {
             retire_next: now,
             observe_next: now,
             definitions,
+            known_series: KnownSeries::new(seed),
             exemplars: OpenExemplars::default(),
             keep_traces: Arc::default(),
             dedup,
@@ -451,6 +457,7 @@ impl Sequencer {
         self.metrics.totals_bytes.set(self.journal_state.totals_bytes() as u64);
         self.metrics.groups.set(self.groups.len() as u64);
         self.metrics.groups_bytes.set(self.groups.bytes() as u64);
+        self.metrics.known_series_bytes.set(self.known_series.bytes() as u64);
         self.metrics.dedup_entries.set(self.dedup.len());
         self.metrics.dedup_bytes.set(self.dedup.bytes() as u64);
         self.metrics.dedup_evicted.set(self.dedup.evicted());

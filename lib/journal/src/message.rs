@@ -2,12 +2,14 @@
 //! of a shard.
 //!
 //! A record starts with a version and a kind. Batches are compressed, since their labels repeat: to
-//! a third of the size, for a tenth of the time that applying a batch takes.
+//! a third of the size, for a tenth of the time that applying a batch takes. Those that name most
+//! of their series by id are not.
 
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use tributary_model::codec::{DecodeError, Reader, Writer};
+use tributary_model::is_mostly_references;
 use tributary_proto::{DeltaBatch, Digest, ProducerId, ProducerMessage, Seq, ShardId};
 
 use crate::log::MAX_RECORD_BYTES;
@@ -147,16 +149,15 @@ const ZSTD: u8 = 1;
 
 /// Writes a payload as the last part of a record.
 pub fn compress(payload: &Bytes, w: &mut Writer) {
-    let compressed = COMPRESSED_BYTES
-        .contains(&payload.len())
-        .then(|| zstd::bulk::compress(payload, ZSTD_LEVEL));
+    let is_worth_it = COMPRESSED_BYTES.contains(&payload.len()) && !is_mostly_references(payload);
+    let compressed = is_worth_it.then(|| zstd::bulk::compress(payload, ZSTD_LEVEL));
     match compressed {
         Some(Ok(compressed)) if compressed.len() < payload.len() => {
             w.u8(ZSTD);
             w.varint_u64(payload.len() as u64);
             w.raw(&compressed);
         }
-        // The payload is not in the range, does not shrink, or there is no memory to compress it.
+        // The payload is not worth it, does not shrink, or there is no memory to compress it.
         _ => {
             w.u8(UNCOMPRESSED);
             w.raw(payload);

@@ -6,6 +6,7 @@
 //! - An [aggregate](Group::aggregate) is a group that adds up the groups of one service.
 //! - [`DeltaSet`] holds deltas by tenant, layout, group and window. Merging two sets adds them up,
 //!   in any order. [`sections`] reads an encoded set without copying it.
+//! - A batch is such a set. It may also have samples whose series are named only by their ids.
 //! - [`Exemplars`] are the slowest spans of each group. They add nothing to the counters.
 //! - [`Naming`] turns a group into metric names and labels. It has no influence on where data is
 //!   stored.
@@ -31,10 +32,12 @@ mod spans;
 mod tenant;
 mod text;
 
+pub use batches::batch_decoder::BatchDecoder;
 pub use batches::batch_writer::{BATCH_TARGET_BYTES, BatchWriter};
 pub use batches::delta_set::{DeltaSet, GroupContent, LayoutContent, SeriesContent, TenantContent};
+pub use batches::references::REFERENCE_BYTES;
 pub use batches::request_samples::{RequestSamples, RequestSamplesBuilder, SampleRow};
-pub use batches::section::{Deltas, Section, sections};
+pub use batches::section::{Deltas, Section, is_mostly_references, sections};
 pub use compensated_sum::compensated_add;
 pub use encoding::Encoding;
 pub use ha_labels::HaLabels;

@@ -73,10 +73,7 @@ impl SampleValue {
 
     #[inline]
     pub fn encode(&self, w: &mut Writer) {
-        let (bits, bytes) = match self {
-            SampleValue::Float(bits) => (*bits, &[][..]),
-            SampleValue::Composite(bytes) => (COMPOSITE_FOLLOWS, &bytes[..]),
-        };
+        let (bits, bytes) = self.parts();
         w.fixed(bits.to_le_bytes());
         if bits == COMPOSITE_FOLLOWS {
             w.bytes(bytes);
@@ -88,6 +85,34 @@ impl SampleValue {
         match u64::from_le_bytes(r.fixed()?) {
             COMPOSITE_FOLLOWS => Self::decode_composite(r.bytes()?),
             bits => Ok(SampleValue::Float(bits)),
+        }
+    }
+
+    /// Encodes the value without the zeros at the end of a float. A small integer takes two or
+    /// three bytes.
+    #[inline]
+    pub(crate) fn encode_short(&self, w: &mut Writer) {
+        let (bits, bytes) = self.parts();
+        w.varint_u64(bits.swap_bytes());
+        if bits == COMPOSITE_FOLLOWS {
+            w.bytes(bytes);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn decode_short(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        match r.varint()?.swap_bytes() {
+            COMPOSITE_FOLLOWS => Self::decode_composite(r.bytes()?),
+            bits => Ok(SampleValue::Float(bits)),
+        }
+    }
+
+    /// The bits that are encoded, and the bytes that may follow them.
+    #[inline]
+    fn parts(&self) -> (u64, &[u8]) {
+        match self {
+            SampleValue::Float(bits) => (*bits, &[]),
+            SampleValue::Composite(bytes) => (COMPOSITE_FOLLOWS, bytes),
         }
     }
 

@@ -90,7 +90,7 @@ metric_specs! {
 impl StoreMetrics {
     pub(crate) fn count(&self, answer: &Result<Ack, ProposeError>) {
         let counter = match answer {
-            Ok(Ack::Applied) => &self.applied,
+            Ok(Ack::Applied | Ack::AppliedInPart) => &self.applied,
             Ok(Ack::Duplicate) => &self.duplicates,
             Ok(Ack::OutOfSequence(_)) => &self.resends,
             Ok(Ack::DigestMismatch) => &self.forked,

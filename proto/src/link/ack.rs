@@ -8,6 +8,7 @@ impl From<Result<Ack, ProposeError>> for CommandResponse {
     fn from(answer: Result<Ack, ProposeError>) -> Self {
         let outcome = match answer {
             Ok(Ack::Applied) => Outcome::Applied(Empty {}),
+            Ok(Ack::AppliedInPart) => Outcome::AppliedInPart(Empty {}),
             Ok(Ack::Duplicate) => Outcome::Duplicate(Empty {}),
             Ok(Ack::OutOfSequence(from)) => Outcome::OutOfSequence(from.0),
             Ok(Ack::DigestMismatch) => Outcome::DigestMismatch(Empty {}),
@@ -25,6 +26,7 @@ impl CommandResponse {
         // `Request::check` lets no empty response pass.
         match self.outcome.unwrap_or_else(|| Outcome::Unavailable("the answer is empty".into())) {
             Outcome::Applied(_) => Ok(Ack::Applied),
+            Outcome::AppliedInPart(_) => Ok(Ack::AppliedInPart),
             Outcome::Duplicate(_) => Ok(Ack::Duplicate),
             Outcome::OutOfSequence(from) => Ok(Ack::OutOfSequence(Seq(from))),
             Outcome::DigestMismatch(_) => Ok(Ack::DigestMismatch),

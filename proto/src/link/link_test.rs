@@ -28,9 +28,10 @@ fn exchange<A>(
     }
 }
 
-fn acks() -> [Result<Ack, ProposeError>; 7] {
+fn acks() -> [Result<Ack, ProposeError>; 8] {
     [
         Ok(Ack::Applied),
+        Ok(Ack::AppliedInPart),
         Ok(Ack::Duplicate),
         Ok(Ack::OutOfSequence(Seq(8))),
         Ok(Ack::DigestMismatch),

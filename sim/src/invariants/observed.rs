@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tributary_link::ProtocolErrors;
-use tributary_model::DeltaSet;
+use tributary_model::BatchDecoder;
 use tributary_proto::{Ack, DeltaBatch, ProducerId, ProducerMessage, ProposeError, Seq, ShardId};
 use tributary_store::StoreHandle;
 
@@ -39,6 +39,8 @@ struct Inner {
     counted: BTreeSet<(ShardId, ProducerId, Seq)>,
     /// The content of the batches that each shard has acknowledged.
     acked: BTreeMap<ShardId, (Tally, HeldMetrics)>,
+    /// The labels of the acknowledged batches, to which later ones may refer.
+    decoder: BatchDecoder,
     violation: Option<Violation>,
     /// Whether an edge has reported at startup that it lost records.
     damage_told: bool,
@@ -104,7 +106,7 @@ impl Observed {
         {
             inner.violation.get_or_insert(violation);
         }
-        if matches!(answer, Ok(Ack::Applied | Ack::Duplicate)) {
+        if matches!(answer, Ok(Ack::Applied | Ack::AppliedInPart | Ack::Duplicate)) {
             inner.took(shard, entry);
         }
     }
@@ -154,7 +156,9 @@ impl Inner {
             }
             ProducerMessage::Batch(DeltaBatch { seq, payload, .. }) => {
                 if self.counted.insert((shard, producer, *seq)) {
-                    let content = DeltaSet::decode(payload).expect("the shard could read it");
+                    let content = self.decoder.decode(payload);
+                    let content =
+                        content.expect("the shard has acknowledged the labels of its ids");
                     let (spans, metrics) = self.acked.entry(shard).or_default();
                     spans.merge(&tally_of(&content));
                     metrics.add(&content);

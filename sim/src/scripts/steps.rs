@@ -54,7 +54,10 @@ impl Cores {
                         core.cluster.store().propose(ShardId(shard), batch(shard, seq)).await
                     })
                 };
-                while !matches!(propose().await, Some(Ok(Ack::Applied | Ack::Duplicate))) {
+                while !matches!(
+                    propose().await,
+                    Some(Ok(Ack::Applied | Ack::AppliedInPart | Ack::Duplicate))
+                ) {
                     sleep(RETRY_BACKOFF).await;
                 }
             }))

@@ -3,7 +3,7 @@
 
 use tributary_journal::message::{decode_message, encode_message, inflated_bytes};
 use tributary_link::frame::{MAX_REQUEST_BYTES, read_content, read_lengths};
-use tributary_model::{DeltaSet, decode_exemplars};
+use tributary_model::{DeltaSet, decode_exemplars, sections};
 use tributary_proto::ProducerMessage;
 use tributary_proto::link::{LinkRequest, RequestKind};
 
@@ -23,7 +23,11 @@ pub fn check(mut data: &[u8]) {
     assert!(message.payload_bytes() <= reserved);
     assert_eq!(decode_message(&encode_message(&message)).as_ref(), Ok(&message));
     match message {
-        ProducerMessage::Batch(batch) => drop(DeltaSet::decode(&batch.payload)),
+        ProducerMessage::Batch(batch) => {
+            // Only the first of these reads on after a reference.
+            let is_valid = sections(&batch.payload, |_| Ok(())).is_ok();
+            assert!(is_valid || DeltaSet::decode(&batch.payload).is_err());
+        }
         ProducerMessage::Exemplars { payload, .. } => drop(decode_exemplars(&payload)),
         ProducerMessage::Watermark { .. }
         | ProducerMessage::Gap { .. }

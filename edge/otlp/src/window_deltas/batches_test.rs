@@ -22,7 +22,8 @@ fn batches(label_bytes: usize, times: &[i64], max_batches: usize) -> Vec<Vec<u8>
     for time in times {
         expected.tenant(&tenant).sample(&tenant, Labels::from_pairs([("a", &value)]), *time, 1.0);
     }
-    let samples = [request.finish()];
+    let request = request.finish();
+    let samples = Vec::from_iter(request.rows());
     let groups = GroupTable::new(1);
     let mut by_shard =
         WindowDeltas::default().batches(|_| true, &samples, 1, |_| max_batches, &groups);
@@ -78,6 +79,7 @@ proptest! {
         if let [only] = &all[..] {
             prop_assert_eq!(&only.batches(3), &expected);
         }
-        prop_assert_eq!(WindowDeltas::default().batches(|_| true, &all, 3, |_| usize::MAX, &GroupTable::new(1)), expected);
+        let rows = Vec::from_iter(all.iter().flat_map(RequestSamples::rows));
+        prop_assert_eq!(WindowDeltas::default().batches(|_| true, &rows, 3, |_| usize::MAX, &GroupTable::new(1)), expected);
     }
 }

@@ -18,8 +18,7 @@ mod cells;
 use cells::{Cells, RowSum};
 use tributary_model::codec::Writer;
 use tributary_model::{
-    BatchWriter, Delta, Group, GroupId, Layout, LayoutId, RequestSamples, SampleRow, Tenant,
-    WindowEnd,
+    BatchWriter, Delta, Group, GroupId, Layout, LayoutId, SampleRow, Tenant, WindowEnd,
 };
 
 use crate::group_table::{Definition, GroupIndex, GroupTable};
@@ -123,14 +122,14 @@ impl WindowDeltas {
     /// Encodes `samples`, the windows for which `passes` returns true and their aggregates as
     /// batches of about [`BATCH_TARGET_BYTES`](tributary_model::BATCH_TARGET_BYTES), by shard.
     /// Shards without data are absent. `max_batches` limits the batches of a shard, of which the
-    /// last one may then be larger. The requests must be in the order of their arrival.
+    /// last one may then be larger. The samples must be in the order of their arrival.
     ///
     /// The group table is locked for a short time only and then released again: it may have a
     /// million groups, and requests with new groups wait for it.
     pub fn batches(
         &self,
         passes: impl Fn(WindowEnd) -> bool,
-        samples: &[RequestSamples],
+        samples: &[SampleRow<'_>],
         shards: u16,
         max_batches: impl Fn(u16) -> usize,
         groups: &GroupTable,
@@ -141,7 +140,7 @@ impl WindowDeltas {
         let mut rows: BTreeMap<u16, &[BatchRow<'_>]> =
             rows.chunk_by(|a, b| a.shard == b.shard).map(|rows| (rows[0].shard, rows)).collect();
         let mut by_shard = vec![Vec::new(); shards.into()];
-        for row in samples.iter().flat_map(RequestSamples::rows) {
+        for row in samples {
             by_shard[usize::from(row.id.shard(shards))].push(row);
         }
         let mut batches = BTreeMap::new();
@@ -202,7 +201,7 @@ impl WindowDeltas {
     fn write_shard<'a>(
         &'a self,
         rows: &[BatchRow<'_>],
-        samples: &[SampleRow<'a>],
+        samples: &[&SampleRow<'a>],
         tenants: &'a [Tenant],
         groups: &GroupTable,
         writer: &mut BatchWriter<'a>,
@@ -211,7 +210,7 @@ impl WindowDeltas {
             .chunk_by(|a, b| a.tenant_at == b.tenant_at)
             .map(|rows| (&tenants[rows[0].tenant_at as usize], rows))
             .collect();
-        let samples: BTreeMap<&Tenant, &[SampleRow<'_>]> = samples
+        let samples: BTreeMap<&Tenant, &[&SampleRow<'_>]> = samples
             .chunk_by(|a, b| a.tenant == b.tenant)
             .map(|rows| (rows[0].tenant, rows))
             .collect();
@@ -422,7 +421,8 @@ mod tests {
             samples.add(&mut vec![("__name__", "up")], &[(5, 1.0.into())]);
             let up = Labels::from_pairs([("__name__", "up")]);
             expected.tenant(&tenant).sample(&tenant, up, 5, 1.0);
-            let batches = window_deltas.batches(|_| true, &[samples.finish()], shards, |_| 1, &groups);
+            let samples = samples.finish();
+            let batches = window_deltas.batches(|_| true, &Vec::from_iter(samples.rows()), shards, |_| 1, &groups);
             let batches: BTreeMap<_, _> = batches.into_iter().map(|(shard, only)| (shard, only.concat())).collect();
             let by_shard: BTreeMap<u16, Vec<u8>> =
                 expected.with_aggregates().by_shard(shards).into_iter().map(|(s, part)| (s, part.encode())).collect();

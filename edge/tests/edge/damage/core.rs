@@ -7,10 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use tributary_model::DeltaSet;
+use tributary_model::{BatchDecoder, DeltaSet};
 use tributary_proto::{
     Ack, Digest, ProducerId, ProducerMessage, ProposeError, Seq, ShardId, Shards,
 };
+use xxhash_rust::xxh3::xxh3_128;
 
 pub(crate) const SHARDS: u16 = 4;
 
@@ -30,6 +31,7 @@ pub(crate) type Counted = BTreeMap<(String, i64), u64>;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CoreState {
     producers: BTreeMap<(ProducerId, ShardId), ProducerState>,
+    decoder: BatchDecoder,
     pub(crate) counted: Counted,
 }
 
@@ -123,8 +125,8 @@ impl CoreState {
             }
             ProducerMessage::Batch(batch) => {
                 known.digests.push(batch.digest);
-                let content = DeltaSet::decode(&batch.payload).expect("a batch can be read");
-                assert_eq!(content.digest(), batch.digest.0);
+                let content = self.decoder.decode(&batch.payload).expect("a batch can be read");
+                assert_eq!(xxh3_128(&batch.payload), batch.digest.0);
                 self.count(&content.without_aggregates());
                 Ack::Applied
             }

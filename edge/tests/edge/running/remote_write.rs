@@ -9,12 +9,13 @@ use tokio::time::sleep;
 use tributary_access::{Limits, TenantRegistry, TenantSpec};
 use tributary_edge::Options;
 use tributary_edge::remote_write::RemoteWrite;
-use tributary_model::{Labels, Tenant};
+use tributary_model::{DeltaSet, Labels, Tenant};
 use tributary_otlp::Config;
 use tributary_prometheus::{Version, encode_write_request};
 use tributary_proto::link::{ElectReplicas, ElectedReplicas};
-use tributary_proto::{Clock, ReplicaElector};
+use tributary_proto::{Clock, DAY_MS, ProducerMessage, ReplicaElector, ShardId};
 use tributary_receivers::{WriteConsumer, WriteFormat, WriteRequest};
+use tributary_store::{RetentionCutoffs, SetRetention};
 
 use crate::kit::world::{FLUSHED, World};
 
@@ -84,6 +85,68 @@ async fn each_scrape_of_an_ha_pair_arrives_once_after_an_outage_of_hours() {
     world.core.set_silent(false);
     let expected = ["logs", "prod"].map(|pair| (format!("cluster={pair} region=eu"), 4));
     assert_eq!(stored(&world).await, BTreeMap::from(expected));
+    world.end().await;
+}
+
+/// Writes a sample of the pair `prod`, and waits for its flush.
+async fn scrape(consumer: &RemoteWrite, time_ms: i64) {
+    consumer.write(request(time_ms, &[("prod", "a")])).await.expect("is acked");
+    sleep(Duration::from_secs(3)).await;
+}
+
+/// For each batch that the shards have got, whether it has all labels of its series.
+fn batches_with_labels(world: &World) -> Vec<bool> {
+    let proposed = world.core.proposed().into_iter();
+    let has_labels = proposed.filter_map(|(_, message)| match message {
+        ProducerMessage::Batch(batch) => Some(DeltaSet::decode(&batch.payload).is_ok()),
+        _ => None,
+    });
+    has_labels.collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_labels_of_a_series_are_sent_once_for_each_day() {
+    let (world, consumer) = start().await;
+    let noon_ms = world.clock.now_ms() / DAY_MS * DAY_MS - 3 * DAY_MS / 2;
+    for offset_ms in [0, 1, DAY_MS, DAY_MS + 1, 2] {
+        scrape(&consumer, noon_ms + offset_ms).await;
+    }
+    assert_eq!(batches_with_labels(&world), [true, false, true, false, false]);
+    assert_eq!(stored(&world).await, [("cluster=prod region=eu".into(), 5)].into());
+    world.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn batches_that_queue_up_in_an_outage_have_their_labels() {
+    let (world, consumer) = start().await;
+    let noon_ms = world.clock.now_ms() / DAY_MS * DAY_MS - DAY_MS / 2;
+    for (offset_ms, is_silent) in (0..).zip([false, true, true, true]) {
+        world.core.set_silent(is_silent);
+        scrape(&consumer, noon_ms + offset_ms).await;
+    }
+    world.core.set_silent(false);
+    sleep(FLUSHED).await;
+    scrape(&consumer, noon_ms + 4).await;
+    assert_eq!(batches_with_labels(&world), [true, false, true, true, false]);
+    assert_eq!(stored(&world).await, [("cluster=prod region=eu".into(), 5)].into());
+    world.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn labels_are_sent_again_if_the_shard_has_dropped_the_samples_that_had_them() {
+    let (world, consumer) = start().await;
+    let noon_ms = world.clock.now_ms() / DAY_MS * DAY_MS - DAY_MS / 2;
+    // The edge does not know of this cutoff.
+    let cutoffs = RetentionCutoffs { samples_ms: noon_ms, ..RetentionCutoffs::default() };
+    for shard in (0..world.core.store.shards()).map(ShardId) {
+        let retention = SetRetention { tenant: Tenant::default().as_str().into(), cutoffs };
+        world.core.store.propose(shard, retention).await.expect("is applied");
+    }
+    for offset_ms in [0, 1, 2] {
+        scrape(&consumer, noon_ms + offset_ms).await;
+    }
+    assert_eq!(batches_with_labels(&world), [true, true, false]);
+    assert_eq!(stored(&world).await, [("cluster=prod region=eu".into(), 2)].into());
     world.end().await;
 }
 

@@ -4,13 +4,17 @@
 //! A batch can end between any two windows of a group, and between any two samples of a series. The
 //! next one then repeats the tenant, the layout and the labels. The cuts depend only on the
 //! content, so a replay of the journal finds the same ones.
+//!
+//! A series whose labels the shard has becomes a [reference](crate::batches::references).
 
 use std::collections::BTreeMap;
 
-use crate::batches::section::DELTA_SET_V3;
+use crate::batches::references::{REFERENCE_BYTES, ReferenceCoder};
+use crate::batches::section::{DELTA_SET_V3, WITH_REFERENCES};
 use crate::codec::Writer;
 use crate::{
-    Delta, Layout, Point, RequestSamples, SampleRow, Tenant, WindowEnd, day_of, keep_first_values,
+    Delta, Layout, Point, RequestSamples, SampleRow, SeriesId, Tenant, WindowEnd, day_of,
+    keep_first_values, points_bytes,
 };
 
 /// A batch ends once it has this size, so that it is quickly sent to replicas. A shard indexes
@@ -36,6 +40,9 @@ pub struct BatchWriter<'a> {
     groups: List,
     series: List,
     items: List,
+    tenants_with_references: List,
+    references: List,
+    coder: ReferenceCoder,
 }
 
 #[derive(Default)]
@@ -60,6 +67,9 @@ impl<'a> BatchWriter<'a> {
             groups,
             series,
             items,
+            tenants_with_references: List::default(),
+            references: List::default(),
+            coder: ReferenceCoder::default(),
         }
     }
 
@@ -86,20 +96,23 @@ impl<'a> BatchWriter<'a> {
     }
 
     /// Writes the samples of the current tenant. The rows must be sorted by series, and within a
-    /// series by arrival.
-    pub fn add_series(&mut self, samples: &[SampleRow<'_>]) {
+    /// series by arrival. The labels of a series are left out if all its rows are known.
+    pub fn add_series(&mut self, samples: &[&SampleRow<'_>]) {
         self.begin_layout(None);
         let mut points = Vec::new();
         for rows in samples.chunk_by(|a, b| a.id == b.id) {
-            self.begin_definition(rows[0].labels);
-            points.extend(rows.iter().flat_map(|row| row.points).cloned());
+            points.clear();
+            rows.iter().for_each(|row| points.extend_from_slice(row.points));
             keep_first_values(&mut points);
-            points.drain(..).for_each(|point| self.add_sample(point));
+            if rows.iter().all(|row| row.is_known) {
+                self.add_reference(rows[0].id, &points);
+            } else {
+                self.begin_definition(rows[0].labels);
+                for (time_ms, value) in &points {
+                    self.add_item(*time_ms, |w| value.encode(w));
+                }
+            }
         }
-    }
-
-    fn add_sample(&mut self, (time_ms, value): Point) {
-        self.add_item(time_ms, |w| value.encode(w));
     }
 
     pub fn finish(mut self) -> Vec<Vec<u8>> {
@@ -107,8 +120,28 @@ impl<'a> BatchWriter<'a> {
         self.batches
     }
 
+    fn is_full(&self) -> bool {
+        self.bytes >= BATCH_TARGET_BYTES && self.batches.len() + 1 < self.max_batches
+    }
+
+    fn add_reference(&mut self, id: SeriesId, mut points: &[Point]) {
+        while !points.is_empty() {
+            if self.is_full() {
+                self.end_batch();
+            }
+            self.bytes += REFERENCE_BYTES;
+            let mut count = 0;
+            while count < points.len() && (count == 0 || !self.is_full()) {
+                self.bytes += points_bytes(&points[count..=count]);
+                count += 1;
+            }
+            self.coder.write(id, &points[..count], self.references.push());
+            points = &points[count..];
+        }
+    }
+
     fn add_item(&mut self, time_ms: i64, write: impl FnOnce(&mut Writer)) {
-        if self.bytes >= BATCH_TARGET_BYTES && self.batches.len() + 1 < self.max_batches {
+        if self.is_full() {
             self.end_batch();
         }
         let before = self.items.content.len();
@@ -153,6 +186,14 @@ impl<'a> BatchWriter<'a> {
             self.layouts.move_to(w);
             self.series.move_to(w);
         }
+        if let Some(tenant) = self.tenant
+            && self.references.len > 0
+        {
+            let w = self.tenants_with_references.push();
+            w.str(tenant.as_str());
+            self.references.move_to(w);
+            self.coder = ReferenceCoder::default();
+        }
     }
 
     fn end_batch(&mut self) {
@@ -160,6 +201,12 @@ impl<'a> BatchWriter<'a> {
         let mut w = Writer::new();
         w.u8(DELTA_SET_V3);
         self.tenants.move_to(&mut w);
+        if self.tenants_with_references.len > 0 {
+            let set = std::mem::take(&mut w).into_bytes();
+            w.u8(WITH_REFERENCES);
+            w.bytes(&set);
+            self.tenants_with_references.move_to(&mut w);
+        }
         self.batches.push(w.into_bytes());
         self.bytes = 0;
     }
@@ -186,9 +233,10 @@ impl RequestSamples {
     /// Encodes the samples as batches of about [`BATCH_TARGET_BYTES`], by shard. Shards without
     /// samples are absent.
     pub fn batches(&self, shards: u16) -> BTreeMap<u16, Vec<Vec<u8>>> {
-        let mut rows = Vec::from_iter(self.rows());
+        let rows = Vec::from_iter(self.rows());
+        let mut rows = Vec::from_iter(&rows);
         rows.sort_by_key(|row| (row.id.shard(shards), row.id));
-        let write = |rows: &[SampleRow<'_>]| {
+        let write = |rows: &[&SampleRow<'_>]| {
             let mut writer = BatchWriter::new(usize::MAX);
             writer.begin_tenant(self.tenant());
             writer.add_series(rows);

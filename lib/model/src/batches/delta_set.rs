@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::batches::section::{DELTA_SET_V3, Section, sections};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::labels::Labels;
-use crate::sample::SeriesId;
+use crate::sample::{Point, SeriesId};
 use crate::sample_value::SampleValue;
 use crate::spans::delta::Delta;
 use crate::spans::group::{Group, GroupId};
@@ -120,7 +120,16 @@ impl DeltaSet {
         w.into_bytes()
     }
 
+    /// Fails for a batch with references, which needs a [`BatchDecoder`](crate::BatchDecoder).
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        DeltaSet::decode_with(bytes, |_, _, _| None)
+    }
+
+    /// `resolve` returns the labels of a reference.
+    pub(crate) fn decode_with(
+        bytes: &[u8],
+        resolve: impl Fn(&Tenant, SeriesId, &[Point]) -> Option<Labels>,
+    ) -> Result<Self, DecodeError> {
         let mut content = DeltaSet::default();
         let mut tenant = Tenant::default();
         let mut layout = (LayoutId(0), Layout::default());
@@ -144,7 +153,11 @@ impl DeltaSet {
                     of_layout.groups.insert(id, GroupContent { group, windows });
                 }
                 Section::Series { id, labels, points } => {
-                    let labels = Labels::decode(&mut Reader::new(labels))?;
+                    let labels = match labels {
+                        Some(labels) => Labels::decode(&mut Reader::new(labels))?,
+                        None => resolve(&tenant, id, points)
+                            .ok_or(DecodeError::Bad("reference: its labels are unknown"))?,
+                    };
                     let points = points.iter().cloned().collect();
                     content.tenant(&tenant).samples.insert(id, SeriesContent { labels, points });
                 }

@@ -37,6 +37,9 @@ pub struct SampleRow<'a> {
     pub id: SeriesId,
     pub labels: &'a [u8],
     pub points: &'a [Point],
+    /// Whether the shard has the labels for the days of these points, so that a batch can leave
+    /// them out.
+    pub is_known: bool,
 }
 
 pub struct RequestSamplesBuilder {
@@ -147,12 +150,13 @@ impl RequestSamples {
         Ok(builder.finish())
     }
 
-    pub fn rows(&self) -> impl Iterator<Item = SampleRow<'_>> {
+    pub fn rows(&self) -> impl ExactSizeIterator<Item = SampleRow<'_>> {
         self.series.iter().map(|SeriesEntry { id, labels, points }| SampleRow {
             tenant: &self.tenant,
             id: *id,
             labels: &self.labels[labels.clone()],
             points: &self.points[points.clone()],
+            is_known: false,
         })
     }
 }

@@ -3,7 +3,14 @@
 //!
 //! A shard may receive a million groups in each window. It needs only their ids and the bytes of
 //! their deltas, so building maps would be a waste.
+//!
+//! A batch is either a set, or a set followed by [references](crate::batches::references):
+//!
+//! ```text
+//! 4 · length of the set · the set · number of tenants · for each, its name and its references
+//! ```
 
+use crate::batches::references::ReferenceCoder;
 use crate::batches::request_samples::read_series;
 use crate::codec::{DecodeError, Reader};
 use crate::id_hasher::IdHasher;
@@ -16,9 +23,11 @@ use crate::tenant::Tenant;
 
 /// The first byte of an encoded set: the version of its format.
 pub(crate) const DELTA_SET_V3: u8 = 3;
+/// The first byte of a batch that has references.
+pub(crate) const WITH_REFERENCES: u8 = 4;
 
-/// A section of the canonical encoding. Each section belongs to the tenant and the layout that were
-/// read last.
+/// A section of a batch. Each section belongs to the tenant and the layout that were read last. A
+/// tenant occurs once for its part of the set, and once for its references.
 #[derive(Debug)]
 pub enum Section<'a> {
     Tenant(Tenant),
@@ -28,10 +37,10 @@ pub enum Section<'a> {
         definition: &'a [u8],
         deltas: Deltas<'a>,
     },
-    /// `labels` are encoded, and the times of the points ascend.
+    /// `labels` are encoded, and absent in a reference. The times of the points ascend.
     Series {
         id: SeriesId,
-        labels: &'a [u8],
+        labels: Option<&'a [u8]>,
         points: &'a [Point],
     },
 }
@@ -87,6 +96,23 @@ pub fn sections(
     bytes: &[u8],
     mut take: impl FnMut(Section<'_>) -> Result<(), DecodeError>,
 ) -> Result<(), DecodeError> {
+    let [WITH_REFERENCES, rest @ ..] = bytes else { return set(bytes, &mut take) };
+    let mut r = Reader::new(rest);
+    set(r.bytes()?, &mut take)?;
+    references(&mut r, &mut take)?;
+    r.finish()
+}
+
+/// Whether at least three quarters of a batch are references, so that it is not worth compressing.
+pub fn is_mostly_references(batch: &[u8]) -> bool {
+    let [WITH_REFERENCES, rest @ ..] = batch else { return false };
+    Reader::new(rest).bytes().is_ok_and(|set| set.len() <= batch.len() / 4)
+}
+
+fn set(
+    bytes: &[u8],
+    take: &mut impl FnMut(Section<'_>) -> Result<(), DecodeError>,
+) -> Result<(), DecodeError> {
     let mut r = Reader::new(bytes);
     match r.u8()? {
         DELTA_SET_V3 => {}
@@ -104,9 +130,9 @@ pub fn sections(
             let id = layout.id();
             layouts.next(id)?;
             take(Section::Layout(id, layout.clone()))?;
-            groups(&mut r, bytes, &layout, &mut ids, &mut take)?;
+            groups(&mut r, bytes, &layout, &mut ids, take)?;
         }
-        series(&mut r, &tenant, &mut take)?;
+        series(&mut r, &tenant, take)?;
     }
     r.finish()
 }
@@ -158,7 +184,31 @@ fn series(
         let mut times = Ascending::default();
         series.next(id)?;
         points.iter().try_for_each(|(time_ms, _)| times.next(*time_ms))?;
-        take(Section::Series { id, labels, points: &points })?;
+        take(Section::Series { id, labels: Some(labels), points: &points })?;
+    }
+    Ok(())
+}
+
+fn references(
+    r: &mut Reader<'_>,
+    take: &mut impl FnMut(Section<'_>) -> Result<(), DecodeError>,
+) -> Result<(), DecodeError> {
+    let mut tenants = Ascending::default();
+    let mut points = Vec::new();
+    let mut decoded_bytes = 0;
+    for _ in 0..r.varint()? {
+        let tenant = Tenant::new(r.str()?).map_err(|_| DecodeError::Bad("tenant"))?;
+        tenants.next(tenant.clone())?;
+        take(Section::Tenant(tenant))?;
+        let mut series = Ascending::default();
+        let mut coder = ReferenceCoder::default();
+        for _ in 0..r.varint()? {
+            let id = coder.read(r, &mut points, &mut decoded_bytes)?;
+            let mut times = Ascending::default();
+            series.next(id)?;
+            points.iter().try_for_each(|(time_ms, _)| times.next(*time_ms))?;
+            take(Section::Series { id, labels: None, points: &points })?;
+        }
     }
     Ok(())
 }

@@ -3,7 +3,10 @@
 use prost::Message;
 use prost::encoding::{bytes, double, int64, uint32};
 use tributary_journal::encode_message;
-use tributary_model::{Delta, DeltaSet, Group, GroupContent, Layout, Tenant, WindowEnd};
+use tributary_model::{
+    BatchWriter, Delta, DeltaSet, Group, GroupContent, Layout, RequestSamplesBuilder, Tenant,
+    WindowEnd,
+};
 use tributary_proto::link::{Hello, LinkRequest, Propose, RequestKind, Watermarks};
 use tributary_proto::{
     BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
@@ -88,13 +91,33 @@ pub(super) fn link_frames() -> Vec<Vec<u8>> {
         [lengths.as_flattened(), &message, bulk].concat()
     };
     let propose =
-        |groups| frame(RequestKind::Propose(Propose::default()), &encode_message(&batch(groups)));
+        |payload| frame(RequestKind::Propose(Propose::default()), &encode_message(&batch(payload)));
     let hello = frame(RequestKind::Hello(Hello::default()), &[]);
     // The larger batch is compressed.
-    vec![propose(1), propose(30), hello, frame(RequestKind::Watermarks(Watermarks::default()), &[])]
+    let batches = [deltas(1), deltas(30), samples_with_references()].map(propose);
+    let watermarks = frame(RequestKind::Watermarks(Watermarks::default()), &[]);
+    batches.into_iter().chain([hello, watermarks]).collect()
 }
 
-fn batch(groups: usize) -> ProducerMessage {
+/// A batch with four series, of which three are named by their ids.
+fn samples_with_references() -> Vec<u8> {
+    let tenant = Tenant::default();
+    let mut request = RequestSamplesBuilder::new(&tenant);
+    for job in ["a", "b", "c", "d"] {
+        request
+            .add(&mut vec![("__name__", "up"), ("job", job)], &[(1, 0.1.into()), (2, 1.0.into())]);
+    }
+    let request = request.finish();
+    let mut rows = Vec::from_iter(request.rows());
+    rows.sort_by_key(|row| row.id);
+    rows[1..].iter_mut().for_each(|row| row.is_known = true);
+    let mut writer = BatchWriter::new(1);
+    writer.begin_tenant(&tenant);
+    writer.add_series(&Vec::from_iter(&rows));
+    writer.finish().concat()
+}
+
+fn deltas(groups: usize) -> Vec<u8> {
     let tenant = Tenant::default();
     let layout = Layout::default();
     let mut content = DeltaSet::default();
@@ -110,12 +133,16 @@ fn batch(groups: usize) -> ProducerMessage {
             .groups
             .insert(id, GroupContent { group, windows });
     }
+    content.encode()
+}
+
+fn batch(payload: Vec<u8>) -> ProducerMessage {
     ProducerMessage::Batch(DeltaBatch {
         producer: ProducerId { edge: EdgeId([1; 16]), boot: BootId([1; 8]) },
         shard: ShardId(0),
         seq: Seq(1),
-        digest: Digest(content.digest()),
+        digest: Digest(0),
         watermark_ms: 0,
-        payload: content.encode().into(),
+        payload: payload.into(),
     })
 }

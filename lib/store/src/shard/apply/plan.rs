@@ -121,6 +121,7 @@ impl StateChange {
             Decision::Ack(ack) => return Ok(ack),
             Decision::Apply(next) => next,
         };
+        let dropped_before = self.dropped_samples();
         let read = match message {
             _ if context.is_skipped => Ok(HeadBatch::default()),
             ProducerMessage::Batch(batch) => self.read_batch(context, batch, received_ms),
@@ -134,7 +135,16 @@ impl StateChange {
         batch.set_until(context.applied);
         self.batches.extend((!batch.is_empty()).then_some(batch));
         self.producers.insert(producer, next);
-        Ok(Ack::Applied)
+        let is_skipped = context.is_skipped && matches!(message, ProducerMessage::Batch(_));
+        if is_skipped || self.dropped_samples() > dropped_before {
+            Ok(Ack::AppliedInPart)
+        } else {
+            Ok(Ack::Applied)
+        }
+    }
+
+    fn dropped_samples(&self) -> u64 {
+        self.samples_expired + self.samples_ahead + self.samples_too_large
     }
 
     fn apply_rule_write(
@@ -480,7 +490,7 @@ mod tests {
         let too_long = plan_series(2, 2 << 20, 360);
         assert_eq!(
             (&too_long.answers[..], too_long.samples_too_large),
-            (&[Ok(Ack::Applied)][..], 720)
+            (&[Ok(Ack::AppliedInPart)][..], 720)
         );
         assert!(propose_with(Layout::new(1, vec![]).unwrap(), 20_000, true).is_err());
     }

@@ -35,6 +35,10 @@ impl SamplesByDay {
         *self.0.entry(day).or_default() += samples;
     }
 
+    pub(crate) fn merge(&mut self, other: &SamplesByDay) {
+        other.0.iter().for_each(|(day, samples)| self.add(*day, *samples));
+    }
+
     pub(crate) fn days(&self) -> usize {
         self.0.len()
     }

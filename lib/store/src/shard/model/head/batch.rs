@@ -10,7 +10,7 @@ use thiserror::Error;
 use tributary_model::codec::DecodeError;
 use tributary_model::{
     Delta, Deltas, Exemplars, ExemplarsByGroup, Family, GroupId, Layout, LayoutId, Limit,
-    LimitExceeded, Point, Section, Tenant, WindowEnd, sections,
+    LimitExceeded, Point, REFERENCE_BYTES, Section, Tenant, WindowEnd, points_bytes, sections,
 };
 
 use super::pending_index::PendingIndex;
@@ -78,8 +78,8 @@ const DAY_BYTES: usize = 2 << 10;
 impl HeadBatch {
     /// `is_home`: whether an id belongs to this shard. `active_series`: series whose definitions
     /// and days need not be stored again. `wanted` gets the encoded labels and the samples of each
-    /// series, and returns those that are to be stored. Also returns the size of the batch as
-    /// [`Limit::INDEXED_BYTES`] counts it.
+    /// series, and returns those that are to be stored. The labels of a reference are empty. Also
+    /// returns the size of the batch as [`Limit::INDEXED_BYTES`] counts it.
     pub(crate) fn read(
         payload: &[u8],
         received_ms: i64,
@@ -127,18 +127,23 @@ impl HeadBatch {
                 }
                 Section::Series { id, labels, points } => {
                     has_strays |= !is_home(SeriesRef::Series(id));
-                    let points = wanted(tenant, labels, points);
+                    let points = wanted(tenant, labels.unwrap_or_default(), points);
                     if points.is_empty() {
                         return Ok(());
                     }
-                    let mut days: Vec<_> =
-                        points.iter().map(|(time_ms, _)| Day::of(*time_ms)).collect();
-                    days.iter().for_each(|day| of_tenant.ingested.add(*day, 1));
-                    days.dedup();
+                    of_tenant.samples.push(id, points);
+                    let by_day = || points.chunk_by(|a, b| Day::of(a.0) == Day::of(b.0));
+                    for of_day in by_day() {
+                        of_tenant.ingested.add(Day::of(of_day[0].0), of_day.len() as u64);
+                    }
+                    let Some(labels) = labels else {
+                        indexed_bytes += REFERENCE_BYTES + points_bytes(points);
+                        return Ok(());
+                    };
+                    let days = Vec::from_iter(by_day().map(|of_day| Day::of(of_day[0].0)));
                     indexed_bytes += (days.len() - 1) * labels.len();
                     let series = SeriesRef::Series(id);
                     of_tenant.pending_index.insert(series, days, active_series, labels);
-                    of_tenant.samples.push(id, points);
                 }
             }
             Ok(())
@@ -153,6 +158,16 @@ impl HeadBatch {
         Limit::INDEXED_BYTES.check(indexed_bytes)?;
         batch.tenants.retain(|(_, of_tenant)| !of_tenant.is_empty());
         batch.tenants.iter_mut().for_each(|(_, of_tenant)| of_tenant.shrink());
+        // A tenant's references follow the whole set.
+        batch.tenants.sort_by(|(a, _), (b, _)| a.cmp(b));
+        batch.tenants.dedup_by(|(later, references), (tenant, of_tenant)| {
+            let is_same = later == tenant;
+            if is_same {
+                of_tenant.add(references);
+                of_tenant.ingested.merge(&references.ingested);
+            }
+            is_same
+        });
         batch.measure();
         Ok((batch, indexed_bytes))
     }

@@ -1,0 +1,173 @@
+//! The stored series whose labels each shard has got from this producer, by day. Batches name these
+//! series by their ids (decision 0084).
+//!
+//! Labels are left out only while the shard has confirmed all earlier batches. Forgetting a series
+//! is always safe, since its labels are then sent again.
+
+use std::time::Duration;
+
+use hashbrown::HashTable;
+use tributary_model::{SampleRow, day_of};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::delivery::outbox::Confirmation;
+
+/// How often the series of a shard are forgotten, so that those that have ended take no memory.
+const FORGET_EVERY: Duration = Duration::from_secs(3600);
+/// The maximum number of pairs of a series and a day, over all shards. They take 72 MiB with 64
+/// shards. Further series keep their labels, and do not displace others.
+const MAX_SERIES: usize = 7 << 20;
+
+pub(super) struct KnownSeries {
+    seed: u64,
+    shards: Vec<ShardSeries>,
+}
+
+struct ShardSeries {
+    /// A hash of each tenant, series and day. Its seed is secret, so a client cannot make two of
+    /// them collide.
+    hashes: HashTable<u64>,
+    /// Whether the shard has confirmed all of them.
+    is_confirmed: bool,
+    /// The running time at which they are forgotten next.
+    forget_at: Duration,
+}
+
+impl KnownSeries {
+    pub(super) fn new(seed: u64) -> Self {
+        KnownSeries { seed, shards: Vec::new() }
+    }
+
+    /// Prepares a flush, after the batches of all earlier ones were added to the outbox. `running`
+    /// is the edge's running time, and `confirmations` has an element for each shard.
+    pub(super) fn begin_flush(
+        &mut self,
+        running: Duration,
+        confirmations: impl ExactSizeIterator<Item = Confirmation>,
+    ) {
+        let count = confirmations.len() as u32;
+        if self.shards.is_empty() {
+            // The shards forget at different times, so that they do not get all labels at once.
+            self.shards.extend((0..count).map(|shard| ShardSeries {
+                hashes: HashTable::new(),
+                is_confirmed: false,
+                forget_at: running + FORGET_EVERY + FORGET_EVERY * shard / count,
+            }));
+        }
+        for (shard, confirmation) in self.shards.iter_mut().zip(confirmations) {
+            shard.is_confirmed = confirmation == Confirmation::Complete;
+            if running >= shard.forget_at {
+                shard.forget_at = running + FORGET_EVERY;
+                shard.forget();
+            } else if confirmation == Confirmation::Doubtful {
+                shard.forget();
+            }
+        }
+    }
+
+    /// Returns whether the shard has the labels for these samples. Otherwise the flush must send
+    /// them, also if a later call for the same series returns true.
+    pub(super) fn check_and_add(&mut self, row: &SampleRow<'_>) -> bool {
+        let mut days = row.points.iter().map(|(time_ms, _)| day_of(*time_ms));
+        let Some(day) = days.next() else { return false };
+        if days.any(|other| other != day) {
+            return false;
+        }
+        let seed = xxh3_64_with_seed(row.tenant.as_str().as_bytes(), self.seed);
+        let key = [row.id.0 as u64, (row.id.0 >> 64) as u64, day as u64].map(u64::to_le_bytes);
+        let hash = xxh3_64_with_seed(key.as_flattened(), seed);
+
+        let count = self.shards.len();
+        let shard = &mut self.shards[usize::from(row.id.shard(count as u16))];
+        if shard.hashes.find(hash, |other| *other == hash).is_some() {
+            return shard.is_confirmed;
+        }
+        if shard.hashes.len() < MAX_SERIES / count {
+            shard.hashes.insert_unique(hash, hash, |other| *other);
+        }
+        false
+    }
+
+    /// Has to follow a flush that was prepared and then given up.
+    pub(super) fn forget_all(&mut self) {
+        self.shards.iter_mut().for_each(ShardSeries::forget);
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.shards.iter().map(|shard| shard.hashes.allocation_size()).sum()
+    }
+}
+
+impl ShardSeries {
+    fn forget(&mut self) {
+        self.hashes = HashTable::new();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_model::{Point, SeriesId, Tenant};
+    use tributary_proto::DAY_MS;
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// Checks a series of the first shard.
+    fn check(known: &mut KnownSeries, tenant: &str, id: u128, times: &[i64]) -> bool {
+        let points: Vec<Point> = times.iter().map(|time_ms| (*time_ms, 1.0.into())).collect();
+        let tenant = &Tenant::new(tenant).unwrap();
+        let id = SeriesId(id);
+        known.check_and_add(&SampleRow {
+            tenant,
+            id,
+            labels: &[],
+            points: &points,
+            is_known: false,
+        })
+    }
+
+    #[test]
+    fn a_series_is_known_for_its_tenant_and_its_day() {
+        let mut known = KnownSeries::new(1);
+        known.begin_flush(SECOND, [Confirmation::Complete].into_iter());
+        assert!(!check(&mut known, "a", 1, &[1]));
+        assert!(check(&mut known, "a", 1, &[2, DAY_MS]));
+        assert!(!check(&mut known, "a", 1, &[2, DAY_MS + 1]));
+        assert!(!check(&mut known, "a", 1, &[DAY_MS + 1]));
+        assert!(!check(&mut known, "a", 2, &[1]));
+        assert!(!check(&mut known, "b", 1, &[1]));
+    }
+
+    #[test]
+    fn labels_are_sent_while_batches_wait_after_a_doubt_and_every_hour() {
+        let mut known = KnownSeries::new(1);
+        let script = [
+            (SECOND, Confirmation::Complete, false),
+            (SECOND, Confirmation::Pending, false),
+            (SECOND, Confirmation::Complete, true),
+            (SECOND, Confirmation::Doubtful, false),
+            (FORGET_EVERY, Confirmation::Complete, true),
+            (FORGET_EVERY + SECOND, Confirmation::Complete, false),
+            (FORGET_EVERY + SECOND, Confirmation::Complete, true),
+        ];
+        for (step, (running, confirmation, expected)) in script.into_iter().enumerate() {
+            known.begin_flush(running, [confirmation].into_iter());
+            assert_eq!(check(&mut known, "a", 1, &[1]), expected, "step {step}");
+        }
+        known.forget_all();
+        assert!(!check(&mut known, "a", 1, &[1]));
+    }
+
+    #[test]
+    fn series_beyond_the_limit_keep_their_labels_and_displace_no_others() {
+        let mut known = KnownSeries::new(1);
+        let shards = 1024;
+        let most = MAX_SERIES / shards;
+        for expected in [0, most, most] {
+            known.begin_flush(SECOND, std::iter::repeat_n(Confirmation::Complete, shards));
+            let ids = 0..2 * most as u128;
+            assert_eq!(ids.filter(|id| check(&mut known, "a", *id, &[1])).count(), expected);
+        }
+    }
+}
