@@ -1,13 +1,11 @@
 //! The deltas of all groups in one window and layout: a row for each group.
-//!
-//! A row has a number for each bucket from its lowest to its highest, so that adding a span needs
-//! no search.
 
 use std::ops::Range;
 
 use hashbrown::HashTable;
 use tributary_model::Delta;
 
+use super::buckets::Buckets;
 use crate::group_table::GroupIndex;
 use crate::request_deltas::{BucketCount, Cell};
 
@@ -15,8 +13,8 @@ use crate::request_deltas::{BucketCount, Cell};
 pub(super) struct Cells {
     by_slot: HashTable<u32>,
     rows: Vec<Row>,
-    /// The number of buckets in all rows.
-    buckets: usize,
+    /// The memory that the buckets of all rows have allocated, in bytes.
+    bucket_bytes: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -25,9 +23,7 @@ struct Row {
     count: u64,
     spans: u64,
     sum: u128,
-    /// The bucket to which the first of `units` belongs.
-    first: u16,
-    units: Box<[u64]>,
+    buckets: Buckets,
 }
 
 /// Adds up rows of one layout. Its memory is reused from one sum to the next.
@@ -42,18 +38,13 @@ pub(super) struct RowSum {
     used: Option<Range<usize>>,
 }
 
-/// A row grows by a multiple of this number of buckets.
-const GROWTH: u16 = 8;
-
 impl Cells {
     pub(super) fn len(&self) -> usize {
         self.rows.len()
     }
 
     pub(super) fn bytes(&self) -> usize {
-        self.rows.capacity() * size_of::<Row>()
-            + self.by_slot.allocation_size()
-            + self.buckets * size_of::<u64>()
+        self.rows.capacity() * size_of::<Row>() + self.by_slot.allocation_size() + self.bucket_bytes
     }
 
     pub(super) fn slots(&self) -> impl Iterator<Item = GroupIndex> {
@@ -84,7 +75,7 @@ impl Cells {
     /// Adds all rows of another table. `bucket` says where each of its buckets is added.
     pub(super) fn merge(&mut self, other: &Cells, bucket: impl Fn(u16) -> u16) {
         for row in &other.rows {
-            let buckets = row.buckets().map(|(theirs, units)| (bucket(theirs), units));
+            let buckets = row.buckets.iter().map(|(theirs, units)| (bucket(theirs), units));
             self.add_parts(row.slot, (row.count, row.spans, row.sum), buckets);
         }
     }
@@ -97,10 +88,20 @@ impl Cells {
             delta.count = count;
             delta.spans = spans;
             delta.sum = sum;
-            delta.buckets.extend(row.buckets());
+            delta.buckets.extend(row.buckets.iter());
         } else {
-            delta.merge(&Delta { count, spans, sum, buckets: row.buckets().collect() });
+            delta.merge(&Delta { count, spans, sum, buckets: row.buckets.iter().collect() });
         }
+    }
+
+    /// Replaces `delta` by a row. Rows are numbered in the order of [`Self::slots`].
+    pub(super) fn copy_row(&self, row: usize, delta: &mut Delta) {
+        let Row { count, spans, sum, ref buckets, .. } = self.rows[row];
+        delta.count = count;
+        delta.spans = spans;
+        delta.sum = sum;
+        delta.buckets.clear();
+        buckets.iter().for_each(|bucket| delta.buckets.push(bucket));
     }
 
     /// Removes the groups for which `keep` returns false.
@@ -117,18 +118,14 @@ impl Cells {
         (count, spans, sum): (u64, u64, u128),
         buckets: impl Iterator<Item = (u16, u64)>,
     ) {
-        let empty = || Row { slot, count: 0, spans: 0, sum: 0, first: 0, units: Box::default() };
+        let empty = || Row { slot, count: 0, spans: 0, sum: 0, buckets: Buckets::default() };
         let at = self.find(slot).unwrap_or_else(|| self.push(empty()));
         let row = &mut self.rows[at];
         row.count = row.count.wrapping_add(count);
         row.spans = row.spans.wrapping_add(spans);
         row.sum = row.sum.wrapping_add(sum);
         for (bucket, units) in buckets {
-            if usize::from(bucket.wrapping_sub(row.first)) >= row.units.len() {
-                self.buckets += row.grow(bucket);
-            }
-            let sum = &mut row.units[usize::from(bucket - row.first)];
-            *sum = sum.wrapping_add(units);
+            row.buckets.add(bucket, units, &mut self.bucket_bytes);
         }
     }
 
@@ -142,7 +139,7 @@ impl Cells {
     fn push(&mut self, row: Row) -> usize {
         let at = self.rows.len();
         let slot = row.slot;
-        self.buckets += row.units.len();
+        self.bucket_bytes += row.buckets.heap_bytes();
         self.rows.push(row);
         let rows = &self.rows;
         self.by_slot.insert_unique(hash(slot), at as u32, |row| hash(rows[*row as usize].slot));
@@ -151,26 +148,26 @@ impl Cells {
 }
 
 impl RowSum {
-    /// Adds a group's row.
-    pub(super) fn add(&mut self, cells: &Cells, slot: GroupIndex) {
-        let Some(row) = cells.find(slot).map(|at| &cells.rows[at]) else { return };
+    /// Adds the row with this number.
+    pub(super) fn add(&mut self, cells: &Cells, row: usize) {
+        let row = &cells.rows[row];
         self.count = self.count.wrapping_add(row.count);
         self.spans = self.spans.wrapping_add(row.spans);
         self.sum = self.sum.wrapping_add(row.sum);
-        let start = usize::from(row.first);
-        let end = start + row.units.len();
-        if self.units.len() < end {
-            self.units.resize(end, 0);
-        }
-        for (sum, units) in self.units[start..end].iter_mut().zip(&row.units) {
-            *sum = sum.wrapping_add(*units);
-        }
-        let used = self.used.get_or_insert(start..end);
-        *used = used.start.min(start)..used.end.max(end);
+        row.buckets.iter().for_each(|(bucket, units)| {
+            let at = usize::from(bucket);
+            if self.units.len() <= at {
+                self.units.resize(at + 1, 0);
+            }
+            self.units[at] = self.units[at].wrapping_add(units);
+            let used = self.used.get_or_insert(at..at + 1);
+            *used = used.start.min(at)..used.end.max(at + 1);
+        });
     }
 
-    /// Moves the sum into an empty delta, and begins the next one.
+    /// Replaces `delta` by the sum, and begins the next one.
     pub(super) fn move_to(&mut self, delta: &mut Delta) {
+        delta.buckets.clear();
         delta.count = std::mem::take(&mut self.count);
         delta.spans = std::mem::take(&mut self.spans);
         delta.sum = std::mem::take(&mut self.sum);
@@ -183,32 +180,8 @@ impl RowSum {
     }
 }
 
-impl Row {
-    /// The buckets that are not empty, with their weights.
-    fn buckets(&self) -> impl Iterator<Item = (u16, u64)> {
-        (self.first..).zip(self.units.iter().copied()).filter(|(_, units)| *units > 0)
-    }
-
-    /// Makes room for a bucket, and returns the number of buckets that were added.
-    #[inline(never)]
-    fn grow(&mut self, bucket: u16) -> usize {
-        let wanted = bucket - bucket % GROWTH;
-        if self.units.is_empty() {
-            self.first = wanted;
-        }
-        let first = self.first.min(wanted);
-        let before = self.units.len();
-        let end = (usize::from(self.first) + before).max(usize::from(wanted + GROWTH));
-        let mut units = vec![0; end - usize::from(first)];
-        units[usize::from(self.first - first)..][..before].copy_from_slice(&self.units);
-        self.first = first;
-        self.units = units.into();
-        self.units.len() - before
-    }
-}
-
 #[inline(always)]
-fn hash(slot: GroupIndex) -> u64 {
+pub(super) fn hash(slot: GroupIndex) -> u64 {
     // Indexes are dense: spread them over the high bits, which the hash table uses too.
     u64::from(slot.0).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
@@ -228,11 +201,14 @@ mod tests {
         let mut cells = Cells::default();
         cells.add_parts(
             GroupIndex(9),
-            (4, 4, 1),
-            [(100, 1), (311, 1), (0, 1), (100, 1)].into_iter(),
+            (7, 7, 1),
+            [100, 101, 102, 103, 311, 0, 100].map(|bucket| (bucket, 1)).into_iter(),
         );
-        assert_eq!(of(&cells, 9).buckets, [(0, 1), (100, 2), (311, 1)]);
-        assert_eq!(cells.buckets, 312);
+        assert_eq!(
+            of(&cells, 9).buckets,
+            [(0, 1), (100, 2), (101, 1), (102, 1), (103, 1), (311, 1)]
+        );
+        assert_eq!(cells.bucket_bytes, 312 * 8);
     }
 
     #[test]
@@ -242,7 +218,7 @@ mod tests {
             cells.add_parts(GroupIndex(slot), (1, 1, slot.into()), [(slot as u16, 1)].into_iter());
         }
         cells.retain(|slot| slot.0 % 3 == 0);
-        assert_eq!((cells.len(), cells.buckets), (34, 34 * 8));
+        assert_eq!((cells.len(), cells.bucket_bytes), (34, 0));
         assert!(cells.find(GroupIndex(1)).is_none() && cells.find(GroupIndex(99)).is_some());
         assert_eq!(of(&cells, 99), Delta { count: 1, spans: 1, sum: 99, buckets: vec![(99, 1)] });
         assert_eq!(of(&cells, 98), Delta::default());

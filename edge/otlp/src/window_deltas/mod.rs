@@ -4,24 +4,24 @@
 //! request takes one hash lookup and one addition for each cell. A flush encodes them as batches
 //! for each shard, in `DeltaSet`'s canonical encoding.
 //!
-//! A flush also derives the [aggregates](Group::aggregate) of its rows. They exist only in its
-//! batches, so counting a span costs nothing more, and a replay of the journal derives them again.
+//! A flush also derives the [aggregates](tributary_model::Group::aggregate) of its rows. They exist
+//! only in its batches, so counting a span costs nothing more, and a replay of the journal derives
+//! them again.
 
-use std::cmp::Ordering;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[cfg(test)]
 mod batches_test;
+mod buckets;
 mod cells;
+mod flushed_groups;
 
-use cells::{Cells, RowSum};
-use tributary_model::codec::Writer;
-use tributary_model::{
-    BatchWriter, Delta, Group, GroupId, Layout, LayoutId, SampleRow, Tenant, WindowEnd,
-};
+use cells::Cells;
+use flushed_groups::{FlushedGroup, FlushedGroups};
+use tributary_model::{BatchWriter, Delta, Layout, LayoutId, SampleRow, Tenant, WindowEnd};
 
-use crate::group_table::{Definition, GroupIndex, GroupTable};
+use crate::group_table::{GroupIndex, GroupTable};
 use crate::request_deltas::RequestDeltas;
 
 #[derive(Clone, Debug, Default)]
@@ -123,182 +123,66 @@ impl WindowDeltas {
     /// batches of about [`BATCH_TARGET_BYTES`](tributary_model::BATCH_TARGET_BYTES), by shard.
     /// Shards without data are absent. `max_batches` limits the batches of a shard, of which the
     /// last one may then be larger. The samples must be in the order of their arrival.
-    ///
-    /// The group table is locked for a short time only and then released again: it may have a
-    /// million groups, and requests with new groups wait for it.
     pub fn batches(
         &self,
         passes: impl Fn(WindowEnd) -> bool,
         samples: &[SampleRow<'_>],
         shards: u16,
         max_batches: impl Fn(u16) -> usize,
-        groups: &GroupTable,
+        table: &GroupTable,
     ) -> BTreeMap<u16, Vec<Vec<u8>>> {
-        let tenants = groups.read().tenants().to_vec();
-        let mut rows = self.rows(passes, shards, groups);
-        rows.sort_unstable_by(|a, b| a.compare(b, &tenants));
-        let mut rows: BTreeMap<u16, &[BatchRow<'_>]> =
-            rows.chunk_by(|a, b| a.shard == b.shard).map(|rows| (rows[0].shard, rows)).collect();
+        let windows = Vec::from_iter(self.by_window.iter().filter(|((end, _), _)| passes(*end)));
+        let flushed = FlushedGroups::new(&windows, shards, table);
+        let groups = flushed.groups.chunk_by(|a, b| a.shard == b.shard);
+        let mut groups = BTreeMap::from_iter(groups.map(|groups| (groups[0].shard, groups)));
         let mut by_shard = vec![Vec::new(); shards.into()];
         for row in samples {
             by_shard[usize::from(row.id.shard(shards))].push(row);
         }
         let mut batches = BTreeMap::new();
         for (shard, mut samples) in (0..shards).zip(by_shard) {
-            let rows = rows.remove(&shard).unwrap_or_default();
-            if rows.is_empty() && samples.is_empty() {
+            let groups = groups.remove(&shard).unwrap_or_default();
+            if groups.is_empty() && samples.is_empty() {
                 continue;
             }
             samples.sort_by_key(|row| row.id);
             samples.sort_by_key(|row| row.tenant);
             let mut writer = BatchWriter::new(max_batches(shard));
-            self.write_shard(rows, &samples, &tenants, groups, &mut writer);
+            self.write_shard(&flushed, groups, &samples, table, &mut writer);
             batches.insert(shard, writer.finish());
         }
         batches
     }
 
-    fn rows(
-        &self,
-        passes: impl Fn(WindowEnd) -> bool,
-        shards: u16,
-        groups: &GroupTable,
-    ) -> Vec<BatchRow<'_>> {
-        let windows = self.by_window.iter().filter(|((end, _), _)| passes(*end));
-        let deltas: usize = windows.clone().map(|(_, cells)| cells.len()).sum();
-        // Most deltas are added to an aggregate as well.
-        let mut rows = Vec::with_capacity(2 * deltas);
-        for ((end, layout), cells) in windows {
-            let mut slots = cells.slots();
-            loop {
-                let before = rows.len();
-                let definitions = groups.read();
-                for slot in slots.by_ref().take(GROUPS_PER_LOCK) {
-                    let Definition { id, aggregate, tenant_at, .. } = definitions.get(slot);
-                    let row = |id: GroupId, is_aggregate| BatchRow {
-                        shard: id.shard(shards),
-                        tenant_at,
-                        layout: *layout,
-                        id,
-                        end: *end,
-                        is_aggregate,
-                        slot,
-                        cells,
-                    };
-                    rows.push(row(id, false));
-                    rows.extend(aggregate.map(|id| row(id, true)));
-                }
-                if rows.len() == before {
-                    break;
-                }
-            }
-        }
-        rows
-    }
-
-    /// Writes one shard's data. `rows` and `samples` must be in the order of the canonical
+    /// Writes one shard's data. `groups` and `samples` must be in the order of the canonical
     /// encoding.
     fn write_shard<'a>(
         &'a self,
-        rows: &[BatchRow<'_>],
+        flushed: &'a FlushedGroups,
+        groups: &[FlushedGroup],
         samples: &[&SampleRow<'a>],
-        tenants: &'a [Tenant],
-        groups: &GroupTable,
+        table: &GroupTable,
         writer: &mut BatchWriter<'a>,
     ) {
-        let by_tenant: BTreeMap<&Tenant, &[BatchRow<'_>]> = rows
+        let groups: BTreeMap<&Tenant, &[FlushedGroup]> = groups
             .chunk_by(|a, b| a.tenant_at == b.tenant_at)
-            .map(|rows| (&tenants[rows[0].tenant_at as usize], rows))
+            .map(|groups| (&flushed.tenants[groups[0].tenant_at as usize], groups))
             .collect();
         let samples: BTreeMap<&Tenant, &[&SampleRow<'_>]> = samples
             .chunk_by(|a, b| a.tenant == b.tenant)
             .map(|rows| (rows[0].tenant, rows))
             .collect();
-        let tenants: BTreeSet<&Tenant> = by_tenant.keys().chain(samples.keys()).copied().collect();
+        let tenants: BTreeSet<&Tenant> = groups.keys().chain(samples.keys()).copied().collect();
         for tenant in tenants {
             writer.begin_tenant(tenant);
-            let rows = by_tenant.get(tenant).copied().unwrap_or_default();
-            for rows in rows.chunk_by(|a, b| a.layout == b.layout) {
-                self.write_layout(rows, groups, writer);
-            }
+            let groups = groups.get(tenant).copied().unwrap_or_default();
+            flushed.write(groups, &self.layouts, table, writer);
             writer.add_series(samples.get(tenant).copied().unwrap_or_default());
-        }
-    }
-
-    fn write_layout<'a>(
-        &'a self,
-        rows: &[BatchRow<'_>],
-        of: &GroupTable,
-        writer: &mut BatchWriter<'a>,
-    ) {
-        let layout = &self.layouts[&rows[0].layout];
-        writer.begin_layout(Some(layout));
-        let mut delta = Delta::default();
-        let mut sum = RowSum::default();
-        let mut definitions = None;
-        let mut rows_under_lock = 0;
-        for rows in rows.chunk_by(|a, b| a.id == b.id) {
-            let encoded = definitions.get_or_insert_with(|| of.read()).get(rows[0].slot).encoded;
-            if rows[0].is_aggregate {
-                let mut w = Writer::onto(Vec::with_capacity(encoded.len()));
-                Group::encode_aggregate(encoded, &mut w).expect("the table has derived its id");
-                writer.begin_definition(&w.into_bytes());
-            } else {
-                writer.begin_definition(encoded);
-            }
-            rows_under_lock += rows.len();
-            if rows_under_lock >= GROUPS_PER_LOCK {
-                definitions = None;
-                rows_under_lock = 0;
-            }
-            // An aggregate has a row for each member, and one group may have had several indexes.
-            for rows in rows.chunk_by(|a, b| a.end == b.end) {
-                delta.clear();
-                if let [only] = rows {
-                    only.cells.add_to(only.slot, &mut delta);
-                } else {
-                    rows.iter().for_each(|row| sum.add(row.cells, row.slot));
-                    sum.move_to(&mut delta);
-                }
-                writer.add_window(rows[0].end, &delta);
-            }
         }
     }
 
     fn add_layout(&mut self, id: LayoutId, layout: &Layout) {
         self.layouts.entry(id).or_insert_with(|| layout.clone());
-    }
-}
-
-/// A delta that a batch will contain, with its sort key.
-struct BatchRow<'a> {
-    shard: u16,
-    tenant_at: u32,
-    layout: LayoutId,
-    id: GroupId,
-    end: WindowEnd,
-    /// Whether `id` is not that of the group in `slot`, but that of its aggregate.
-    is_aggregate: bool,
-    slot: GroupIndex,
-    cells: &'a Cells,
-}
-
-/// The number of groups that are read before the lock on the group table is released and taken
-/// again.
-const GROUPS_PER_LOCK: usize = 1024;
-
-impl BatchRow<'_> {
-    /// Orders rows by shard, and then as the canonical encoding does.
-    fn compare(&self, other: &Self, tenants: &[Tenant]) -> Ordering {
-        let by_tenant = || {
-            if self.tenant_at == other.tenant_at {
-                Ordering::Equal
-            } else {
-                tenants[self.tenant_at as usize].cmp(&tenants[other.tenant_at as usize])
-            }
-        };
-        let rest = |row: &Self| (row.layout, row.id, row.end);
-        self.shard.cmp(&other.shard).then_with(by_tenant).then_with(|| rest(self).cmp(&rest(other)))
     }
 }
 
@@ -364,7 +248,8 @@ mod tests {
     use std::sync::Arc;
 
     use proptest::prelude::*;
-    use tributary_model::{DeltaSet, Family, GroupContent, Labels, SpanKind, StatusCode};
+    use tributary_model::codec::Writer;
+    use tributary_model::{DeltaSet, Family, Group, GroupContent, Labels, SpanKind, StatusCode};
 
     use super::*;
     use crate::group_table::Interned;
@@ -456,6 +341,23 @@ mod tests {
             delta.observe(layout, duration_ns);
         }
         window_deltas.merge(layout, &deltas);
+    }
+
+    #[test]
+    fn a_group_with_two_indexes_is_flushed_as_one() {
+        let layout = Layout::default();
+        let groups = GroupTable::new(10);
+        let mut window_deltas = WindowDeltas::default();
+        let mut expected = DeltaSet::default();
+        // The generation keeps the first index from being reused.
+        let _generation = groups.generation();
+        for spans in [[(0, 1, 1, 5000), (0, 1, 2, 7000)], [(0, 1, 2, 900_000), (0, 1, 3, 1)]] {
+            add(&spans, &layout, &groups, &mut window_deltas, &mut expected);
+            assert_eq!(groups.retire(|_| false), 1);
+        }
+        assert_eq!(BTreeSet::from_iter(window_deltas.slots()).len(), 2);
+        let batches = window_deltas.batches(|_| true, &[], 1, |_| 1, &groups);
+        assert_eq!(batches[&0], [expected.with_aggregates().encode()]);
     }
 
     #[test]

@@ -95,6 +95,11 @@ impl<'a> BatchWriter<'a> {
         self.add_item(end.0, |w| delta.encode(w));
     }
 
+    /// The same for the bytes of [`Delta::encode`].
+    pub fn add_encoded_window(&mut self, end: WindowEnd, delta: &[u8]) {
+        self.add_item(end.0, |w| w.raw(delta));
+    }
+
     /// Writes the samples of the current tenant. The rows must be sorted by series, and within a
     /// series by arrival. The labels of a series are left out if all its rows are known.
     pub fn add_series(&mut self, samples: &[&SampleRow<'_>]) {
