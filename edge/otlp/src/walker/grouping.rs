@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use opentelemetry_proto::tonic::common::v1::AnyValue;
+use tributary_model::codec::Writer;
 use tributary_model::{
     AttributeSum, Family, Group, INSTANCE, InvalidWeight, Labels, NESTED, PEER, PEER_KIND,
     PeerKind, SpanKind, StatusCode, Weight,
@@ -12,7 +13,7 @@ use tributary_model::{
 
 use super::attribute_keys::AttributeKeys;
 use super::attributes::{Attribute, KeyList};
-use super::known::Contribution;
+use super::known::{Contribution, InstanceKey};
 use super::padded::PaddedBytes;
 use super::peer::{PeerKeys, has_peer, origin_len};
 use super::processing::{self, CompiledFilter, CompiledProcessing};
@@ -78,8 +79,10 @@ pub(super) struct SpanGroups {
     pub(super) shortened: bool,
     /// The weight of the span, unless it states its own.
     pub(super) weight: Weight,
-    /// The groups of other families.
+    /// The groups of other families, apart from that of its instance.
     pub(super) derived: Vec<(Group, Contribution)>,
+    /// `None` if its resource names no instance.
+    pub(super) instance: Option<InstanceKey>,
 }
 
 /// The fields of a span on which its groups depend, beside its attributes.
@@ -158,6 +161,15 @@ impl Grouping {
 
     pub(super) fn pod_of(&self, resource: &Resource, find: FindPod<'_>) -> Option<Arc<Pod>> {
         Pod::of_resource(self.pod.map(|key| resource.get(key).map(|(text, _)| text)), find)
+    }
+
+    /// Encodes all that [`Self::groups`] takes from a resource, after the number of its tenant.
+    pub(super) fn class_of(&self, tenant_at: u32, resource: &Resource) -> Vec<u8> {
+        let mut w = Writer::new();
+        w.varint(tenant_at);
+        w.u8(self.instance_name(resource).is_some().into());
+        resource.encode(|key| key < self.keys_without_peer || key == self.service, &mut w);
+        w.into_bytes()
     }
 
     /// The weight that the sampling rate of a resource gives its spans. `None` if it has no rate.
@@ -259,13 +271,12 @@ impl Grouping {
         derived.extend(self.call_group(&group, has_parent, values));
         let is_nested = has_parent && !matches!(group.kind, SpanKind::Server | SpanKind::Consumer);
         group.dimensions.set(NESTED, if is_nested { "true" } else { "" });
-        derived.extend(
-            self.instance_group(resource, &group).map(|group| (group, Contribution::Duration)),
-        );
+        let key = InstanceKey { kind: group.kind, status: group.status, is_nested };
+        let instance = self.instance_name(resource).map(|_| key);
         let stated = self.stated_weight(resource).and_then(Result::ok);
         let weight =
             stated.or_else(|| self.service_weights.get(service).copied()).unwrap_or(Weight::ONE);
-        Some(SpanGroups { group, shortened: limit.any_shortened, weight, derived })
+        Some(SpanGroups { group, shortened: limit.any_shortened, weight, derived, instance })
     }
 
     /// The group of a span that is one end of a call.
@@ -297,27 +308,33 @@ impl Grouping {
         Some((group, if is_address { Contribution::OutboundCall } else { Contribution::Duration }))
     }
 
+    fn instance_name<'r>(&self, resource: &'r Resource) -> Option<&'r str> {
+        let texts = self.instance.iter().filter_map(|key| resource.get(*key));
+        texts.map(|(text, _)| text).find(|text| !text.is_empty())
+    }
+
     /// An instance also has the dimensions of its resource, such as the version. They do not
     /// multiply its groups.
-    fn instance_group(&self, resource: &Resource, of_span: &Group) -> Option<Group> {
-        let value =
-            |key: &usize| resource.get(*key).map(|(text, _)| text).filter(|text| !text.is_empty());
-        let name = self.instance.iter().find_map(value)?;
+    pub(super) fn instance_group(&self, resource: &Resource, key: InstanceKey) -> Group {
+        let text = |key: usize| resource.get(key).map_or("", |(text, _)| text);
+        let name = self.instance_name(resource).unwrap_or_default();
         let dimensions = self.attributes[..self.dimensions].iter();
         let dimensions = dimensions
             .filter_map(|attribute| Some((&*attribute.name, of_resource(attribute, resource)?.0)));
-        let host = self.instance.last().and_then(value).map(|host| (HOST, host));
-        let nested = of_span.dimensions.get(NESTED).unwrap_or_default();
-        Some(Group {
+        let host = self.instance.last().map(|key| (HOST, text(*key)));
+        let host = host.filter(|(_, host)| !host.is_empty());
+        let nested = if key.is_nested { "true" } else { "" };
+        Group {
             family: Family::Instances,
-            service: of_span.service.clone(),
+            service: text(self.service).into(),
             span_name: String::new(),
+            kind: key.kind,
+            status: key.status,
             dimensions: Labels::from_pairs(
                 dimensions.chain(host).chain([(INSTANCE, name), (NESTED, nested)]),
             ),
             external: self.external.clone(),
-            ..*of_span
-        })
+        }
     }
 }
 

@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use hashbrown::HashTable;
-use tributary_model::Weight;
+use tributary_model::{SpanKind, StatusCode, Weight};
 
 use super::signature::{self, Block};
 use crate::group_table::{GroupIndex, GroupNumber, Interned};
@@ -30,9 +30,19 @@ pub(super) struct KnownGroup {
     pub(super) weight: Weight,
     /// Whether its spans have numeric attributes that are read. They are not part of the signature.
     pub(super) has_numbers: bool,
+    /// `None` if its spans count in no group of an instance.
+    pub(super) instance: Option<InstanceKey>,
     /// The start and the length of the group's range in [`KnownGroups::derived`].
     derived_at: u32,
     derived_len: u8,
+}
+
+/// The fields of a span that, together with its resource, determine the group of its instance.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct InstanceKey {
+    pub(super) kind: SpanKind,
+    pub(super) status: StatusCode,
+    pub(super) is_nested: bool,
 }
 
 /// A group of another family in which the spans of a group count too.
@@ -52,6 +62,18 @@ pub(super) enum Contribution {
     OutboundCall,
     /// Only the span's count, and its parent's id as an exemplar.
     InboundCall,
+}
+
+impl InstanceKey {
+    const STATUSES: usize = StatusCode::Error as usize + 1;
+    /// The number of different keys.
+    pub(super) const COUNT: usize = 2 * Self::STATUSES * (SpanKind::Consumer as usize + 1);
+
+    #[inline(always)]
+    pub(super) fn index(self) -> usize {
+        2 * (Self::STATUSES * self.kind as usize + self.status as usize)
+            + usize::from(self.is_nested)
+    }
 }
 
 impl KnownGroup {
@@ -159,6 +181,7 @@ impl KnownGroups {
             cell: 0,
             weight: Weight::ONE,
             has_numbers: false,
+            instance: None,
             derived_at: self.derived.len() as u32,
             derived_len: derived.len() as u8,
         });

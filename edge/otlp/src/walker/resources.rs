@@ -2,9 +2,15 @@
 //!
 //! Its key is a 128-bit hash of the encoded resource, with a secret seed. The resource itself can
 //! be as large as its request, so it is not kept.
+//!
+//! Resources whose spans have the same groups, apart from those of their instances, form a
+//! **class**. The pods of one version of a service are one, so its operations are cached only once.
+
+use std::collections::HashMap;
 
 use hashbrown::HashTable;
 use opentelemetry_proto::tonic::common::v1::AnyValue;
+use tributary_model::codec::Writer;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::text_limit::TextLimit;
@@ -52,6 +58,15 @@ impl Resource {
         self
     }
 
+    /// Encodes the attributes whose keys pass `is_wanted`.
+    pub(super) fn encode(&self, is_wanted: impl Fn(usize) -> bool, w: &mut Writer) {
+        for attribute in self.attributes.iter().filter(|attribute| is_wanted(attribute.key)) {
+            w.varint_u64(attribute.key as u64);
+            w.u8(attribute.is_shortened.into());
+            w.str(&attribute.text);
+        }
+    }
+
     /// The memory of its attributes, in bytes.
     fn bytes(&self) -> usize {
         let texts: usize = self.attributes.iter().map(|attribute| attribute.text.capacity()).sum();
@@ -70,24 +85,35 @@ pub(super) struct Resources {
     seed: u64,
     by_bytes: HashTable<u32>,
     cached: Vec<CachedResource>,
+    /// The number of each class, by the hash of its encoding.
+    classes: HashMap<u128, u32>,
     bytes: usize,
 }
 
 #[derive(Debug)]
 struct CachedResource {
     tenant: u32,
+    class: u32,
     hash: u128,
     resource: Resource,
 }
 
 impl Resources {
     pub(super) fn new(seed: u64) -> Self {
-        Resources { seed, by_bytes: HashTable::new(), cached: Vec::new(), bytes: 0 }
+        Resources {
+            seed,
+            by_bytes: HashTable::new(),
+            cached: Vec::new(),
+            classes: HashMap::new(),
+            bytes: 0,
+        }
     }
 
     /// The approximate memory in use, in bytes. The hash table is small beside it.
     pub(super) fn bytes(&self) -> usize {
-        self.bytes + self.cached.capacity() * size_of::<CachedResource>()
+        self.bytes
+            + self.cached.capacity() * size_of::<CachedResource>()
+            + self.classes.capacity() * size_of::<(u128, u32)>()
     }
 
     pub(super) fn clear(&mut self) {
@@ -103,29 +129,50 @@ impl Resources {
         self.by_bytes.find(hash as u64, is_it).copied()
     }
 
-    pub(super) fn add(&mut self, tenant: u32, bytes: &[u8], resource: Resource) -> u32 {
+    /// `class_of` encodes what the resources of a class have in common.
+    pub(super) fn add(
+        &mut self,
+        tenant: u32,
+        bytes: &[u8],
+        resource: Resource,
+        class_of: impl FnOnce(&Resource) -> Vec<u8>,
+    ) -> u32 {
         let at = self.cached.len() as u32;
         let hash = self.hash(bytes);
         self.bytes += resource.bytes();
-        self.cached.push(CachedResource { tenant, hash, resource });
+        let of_class = self.hash(&class_of(&resource));
+        let next_class = self.classes.len() as u32;
+        let class = *self.classes.entry(of_class).or_insert(next_class);
+        self.cached.push(CachedResource { tenant, class, hash, resource });
         let cached = &self.cached;
         self.by_bytes.insert_unique(hash as u64, at, |&at| cached[at as usize].hash as u64);
         at
     }
 
     /// Finds or adds the resource `at` with the attributes of a pod.
-    pub(super) fn with_pod(&mut self, at: u32, pod: &Pod, names: &[String]) -> u32 {
+    pub(super) fn with_pod(
+        &mut self,
+        at: u32,
+        pod: &Pod,
+        names: &[String],
+        class_of: impl FnOnce(&Resource) -> Vec<u8>,
+    ) -> u32 {
         // No tenant has this number, and `at` belongs to one tenant.
         const NO_TENANT: u32 = u32::MAX;
         let key = [&at.to_le_bytes(), pod.uid.as_bytes()].concat();
         self.find(NO_TENANT, &key).unwrap_or_else(|| {
             let resource = self.get(at).clone().with_pod(pod, names);
-            self.add(NO_TENANT, &key, resource)
+            self.add(NO_TENANT, &key, resource, class_of)
         })
     }
 
     pub(super) fn get(&self, at: u32) -> &Resource {
         &self.cached[at as usize].resource
+    }
+
+    #[inline(always)]
+    pub(super) fn class(&self, at: u32) -> u32 {
+        self.cached[at as usize].class
     }
 
     fn hash(&self, bytes: &[u8]) -> u128 {

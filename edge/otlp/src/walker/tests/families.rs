@@ -107,6 +107,17 @@ fn an_instance_has_no_operations() {
 }
 
 #[test]
+fn the_pods_of_a_service_share_their_cached_operations() {
+    let mut walker = TestWalker::new(&Config::default());
+    let mut cached_after = |pod| {
+        assert!(series(&mut walker, &of_pod(pod))[0].contains(&format!("\"shop-{pod}\"")));
+        walker.walker.cache.known.len()
+    };
+    let first = cached_after(1);
+    assert_eq!([2, 3, 1].map(cached_after), [first + 1, first + 2, first + 2]);
+}
+
+#[test]
 fn instances_leave_room_for_the_groups_of_spans() {
     let mut walker = TestWalker::with_limit(&Config::default(), 40);
     let named = (0..1000)

@@ -6,7 +6,7 @@ use super::Walk;
 use crate::group_table::{GroupIndex, GroupNumber};
 use crate::request_deltas::Observation;
 use crate::walker::attributes::{amount, number};
-use crate::walker::known::{Contribution, Derived};
+use crate::walker::known::{Contribution, Derived, InstanceKey};
 use crate::walker::pending::Measured;
 use crate::walker::{Broken, MAX_CELLS, MAX_GROUP_BYTES};
 
@@ -43,11 +43,12 @@ impl Walk<'_> {
         Some(weight?.and_then(|weight| self.grouping.limited(weight)))
     }
 
-    /// Counts a span in a cached group and in those that are derived from it.
+    /// Counts a span in a cached group, in those that are derived from it, and in its instance.
     #[inline(always)]
     pub(super) fn count(
         &mut self,
         known: u32,
+        resource: u32,
         measured: Measured,
         ids: impl Fn() -> Option<SpanIds>,
     ) -> Result<(), Broken> {
@@ -57,10 +58,26 @@ impl Walk<'_> {
             return Ok(());
         }
         let derived = group.derived();
+        let instance = group.instance;
         let counted = self.count_duration(known, measured, group.weight, &ids)?;
         derived.into_iter().try_for_each(|at| {
             self.count_derived(self.cache.known.derived[at], counted, &measured, &ids)
-        })
+        })?;
+        instance.map_or(Ok(()), |key| self.count_instance(resource, key, counted))
+    }
+
+    #[inline(always)]
+    pub(super) fn count_instance(
+        &mut self,
+        resource: u32,
+        key: InstanceKey,
+        (window, duration): (u32, Observation),
+    ) -> Result<(), Broken> {
+        let known = match self.instances[key.index()] {
+            Some((last, known)) if last == resource => known,
+            _ => self.known_instance(resource, key),
+        };
+        self.observe(known, window, duration).map(drop)
     }
 
     /// Counts a span in its own group. Returns its window, and what was counted.

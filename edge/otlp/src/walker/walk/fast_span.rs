@@ -46,10 +46,11 @@ impl Walk<'_> {
         values: &mut FoundValues<'s>,
     ) -> Result<(), Broken> {
         values.clear();
+        let class = self.cache.resources.class(resource);
         if let Some(raw) = read(bytes, &range, self.grouping, values)
             && let signature =
                 &mut self.cache.pending.signatures[self.cache.pending.spans.len() % MAX_PENDING]
-            && sign(signature, &raw, resource, values, self.grouping)
+            && sign(signature, &raw, class, values, self.grouping)
         {
             let hash = self.cache.known.hash(signature.blocks());
             let measured = Measured::new(raw.start_ns, raw.end_ns, raw.parent, raw.trace_state);
@@ -86,7 +87,7 @@ impl Walk<'_> {
             match found[at] {
                 Some(SignatureEntry { known, .. }) if !self.cache.known.get(known).has_numbers => {
                     if self.admit(span.measured.end_ns) {
-                        self.count(known, span.measured, || {
+                        self.count(known, span.resource, span.measured, || {
                             span::ids(&bytes[span.range.clone()], span.ends_with_ids)
                         })?;
                     }
@@ -146,7 +147,7 @@ impl Walk<'_> {
             }
         };
         let measured = self.with_rate(measured);
-        self.count(known, measured, || span::ids(&bytes[range.clone()], ends_with_ids))
+        self.count(known, resource, measured, || span::ids(&bytes[range.clone()], ends_with_ids))
     }
 }
 
@@ -190,19 +191,19 @@ fn add_exception<'s>(
     }
 }
 
-/// Writes the signature of a span. Returns false if the span cannot have one, for example because a
-/// field is too long.
+/// Writes the signature of a span whose resource is of this class. Returns false if the span cannot
+/// have one, for example because a field is too long.
 #[inline(always)]
 fn sign(
     signature: &mut Signature,
     raw: &RawSpan<'_>,
-    resource: u32,
+    class: u32,
     values: &FoundValues<'_>,
     grouping: &Grouping,
 ) -> bool {
     let kind = SpanKind::from_number(raw.kind).unwrap_or_default();
     let status = StatusCode::from_number(raw.status).unwrap_or_default();
-    let number = u64::from(resource) << 24
+    let number = u64::from(class) << 24
         | (values.all().len() as u64) << 16
         | u64::from(raw.parent != [0; 8]) << 15
         | (kind as u64) << 8

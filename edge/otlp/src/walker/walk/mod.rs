@@ -18,6 +18,7 @@ use self::new_groups::NewGroup;
 use super::cache::WalkerCache;
 use super::found_values::FoundValues;
 use super::grouping::Grouping;
+use super::known::InstanceKey;
 use super::outcome::MAX_RESOURCE_BYTES;
 use super::padded::WINDOW_BYTES;
 use super::resources::Resource;
@@ -56,7 +57,9 @@ pub(super) struct Walk<'a> {
     new_groups: Vec<NewGroup>,
     /// The size of the encoded groups of all cells, in bytes.
     group_bytes: usize,
-    /// The signature of a span on the slow path.
+    /// For each [`InstanceKey`], the last resource that had it, and the cached group of both.
+    instances: [Option<(u32, u32)>; InstanceKey::COUNT],
+    /// The signature of a span on the slow path, or of an instance.
     signature: Signature,
     slowest: Slowest,
     /// What was wrong with the first invalid span or resource.
@@ -87,6 +90,7 @@ impl<'a> Walk<'a> {
             values: Vec::new(),
             new_groups: Vec::new(),
             group_bytes: 0,
+            instances: [None; InstanceKey::COUNT],
             signature: Signature::new(),
             slowest: Slowest::new(config.exemplars),
             first_problem: None,
@@ -128,7 +132,8 @@ impl Walk<'_> {
             if let Some(pod) =
                 pods.and_then(|find| self.grouping.pod_of(resources.get(resource), find))
             {
-                resource = resources.with_pod(resource, &pod, &self.grouping.names);
+                let class_of = |of: &Resource| self.grouping.class_of(self.tenant_at, of);
+                resource = resources.with_pod(resource, &pod, &self.grouping.names, class_of);
             }
             let stated = self.grouping.stated_weight(resources.get(resource));
             self.walked.invalid_numbers += u64::from(matches!(stated, Some(Err(_))));
@@ -196,8 +201,8 @@ impl Walk<'_> {
             &self.grouping.resource_keys,
             usize::MAX,
         )?;
-        let resource = Resource::of(&values);
-        Ok(self.cache.resources.add(self.tenant_at, bytes, resource))
+        let class_of = |of: &Resource| self.grouping.class_of(self.tenant_at, of);
+        Ok(self.cache.resources.add(self.tenant_at, bytes, Resource::of(&values), class_of))
     }
 
     /// Whether a span with this end time is accepted. Updates the counters of accepted and dropped

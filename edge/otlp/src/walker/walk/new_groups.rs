@@ -7,11 +7,13 @@ use super::Walk;
 use crate::group_table::{Generation, GroupIndex, GroupTable};
 use crate::walker::Walked;
 use crate::walker::grouping::SpanGroups;
-use crate::walker::known::Derived;
+use crate::walker::known::{Derived, InstanceKey};
 use crate::walker::signature::READ_BEHIND;
 
 /// Marks the number of a signature that is made from an encoded group instead of a span's fields.
 const DECODED: u64 = 1 << 63;
+/// Marks the number of a signature that is made from a resource and an [`InstanceKey`].
+const OF_INSTANCE: u64 = 1 << 62;
 /// The size in bytes of the parts into which an encoded group is split for its signature.
 const ENCODED_PART_BYTES: usize = 32 << 10;
 
@@ -26,7 +28,7 @@ impl Walk<'_> {
     /// Caches the groups of the pending span with this hash and index.
     #[cold]
     pub(super) fn cache_groups(&mut self, groups: Option<SpanGroups>, hash: u64, at: usize) -> u32 {
-        let Some(SpanGroups { group, shortened, weight, derived }) = groups else {
+        let Some(SpanGroups { group, shortened, weight, derived, instance }) = groups else {
             let known = self.cache.known.add(
                 hash,
                 self.cache.pending.signatures[at].blocks(),
@@ -51,6 +53,7 @@ impl Walk<'_> {
             &derived,
         );
         self.cache.known.get_mut(known).weight = weight;
+        self.cache.known.get_mut(known).instance = instance;
         self.new_groups.push(NewGroup { known, hash, id: group.id(self.tenant), encoded });
         known
     }
@@ -75,6 +78,24 @@ impl Walk<'_> {
             self.new_groups.push(NewGroup { known, hash, id: group.id(self.tenant), encoded });
             known
         })
+    }
+
+    /// Finds or adds the cached group of a resource's instance.
+    #[inline(never)]
+    pub(super) fn known_instance(&mut self, resource: u32, key: InstanceKey) -> u32 {
+        self.signature.begin(OF_INSTANCE | u64::from(resource) << 8 | key.index() as u64, 0);
+        self.signature.end();
+        let signature = self.signature.blocks();
+        let hash = self.cache.known.hash(signature);
+        let known = self.cache.known.find(hash, signature).unwrap_or_else(|| {
+            let group = self.grouping.instance_group(self.cache.resources.get(resource), key);
+            let encoded = encode(&group);
+            let known = self.cache.known.add(hash, signature, encoded.len(), false, &[]);
+            self.new_groups.push(NewGroup { known, hash, id: group.id(self.tenant), encoded });
+            known
+        });
+        self.instances[key.index()] = Some((resource, known));
+        known
     }
 
     /// Adds new groups to the group table and sets the groups of all cells.

@@ -49,17 +49,18 @@ impl Walk<'_> {
         }
         let groups =
             self.grouping.groups(self.cache.resources.get(resource), span.fields(), &values);
-        self.count_in(groups, &span, values)
+        self.count_in(groups, resource, &span, values)
     }
 
     /// Counts a span of which all groups and attributes were decoded.
     fn count_in(
         &mut self,
         groups: Option<SpanGroups>,
+        resource: u32,
         span: &SpanView<'_>,
         values: Vec<Option<AnyValue>>,
     ) -> Result<(), Broken> {
-        let Some(SpanGroups { group, shortened, weight, derived }) = groups else {
+        let Some(SpanGroups { group, shortened, weight, derived, instance }) = groups else {
             self.walked.left_out += 1;
             return Ok(());
         };
@@ -81,6 +82,6 @@ impl Walk<'_> {
                 || span.ids,
             )?;
         }
-        Ok(())
+        instance.map_or(Ok(()), |key| self.count_instance(resource, key, (window, duration)))
     }
 }
