@@ -298,6 +298,12 @@ impl JournalState {
         self.producers.get(&producer).map_or(0, |state| state.open.bytes())
     }
 
+    /// The memory of a producer's open windows that end at or before `until_ms`.
+    pub(crate) fn open_bytes_until(&self, producer: ProducerId, until_ms: i64) -> usize {
+        let state = self.producers.get(&producer);
+        state.map_or(0, |state| state.open.deltas().bytes_until(WindowEnd(until_ms)))
+    }
+
     pub(crate) fn totals_bytes(&self) -> usize {
         self.producers.values().map(|state| state.totals.bytes()).sum()
     }
@@ -360,12 +366,18 @@ impl JournalState {
         self.set_last_seqs(record.producer, &record.last_seqs);
         let FlushRecord { producer, scope, watermark_ms, last_seqs, known_series, batches } =
             &record;
-        let max_batches = |shard| batches.get(&ShardId(shard)).map_or(1, |count| *count as usize);
         let open = &self.producers[producer].open;
         let shards = last_seqs.len() as u16;
         let mut series = open.series();
         // If damaged requests are missing, the bits belong to other series. All keep their labels.
-        if known_series.len() == series.len() {
+        let has_grown = !known_series.is_empty() && known_series.len() != series.len();
+        // The labels would push content into later batches, which a shard that has the first batch
+        // would count again.
+        let max_batches = |shard| match batches.get(&ShardId(shard)) {
+            Some(count) if !has_grown => *count as usize,
+            _ => 1,
+        };
+        if !has_grown {
             for (row, is_known) in series.iter_mut().zip(known_series) {
                 row.is_known = *is_known;
             }

@@ -32,8 +32,8 @@ impl Sequencer {
     /// spans are flushed.
     pub(super) async fn flush_ended_windows(&mut self) {
         self.has_more_parts = false;
-        // Each flush takes all samples.
-        let has_urgent_samples = self.samples_due.take().is_some();
+        // Each flush takes all samples and all late windows.
+        let is_urgent = self.early_flush_due.take().is_some();
         let Some(producer) = self.current else { return };
         if self.senders.is_empty() {
             return;
@@ -48,7 +48,7 @@ impl Sequencer {
                 }
             }
             // The next window is about to end.
-            Ordering::Equal if !has_urgent_samples => return,
+            Ordering::Equal if !is_urgent => return,
             Ordering::Equal | Ordering::Less => (FlushScope::Ended { ahead_ms }, self.watermark_ms),
         };
         let span = debug_span!(target: "tributary::batch", "flush", watermark_ms);
@@ -64,8 +64,8 @@ impl Sequencer {
                 self.has_more_parts = scope == FlushScope::FirstPart;
             }
             Err(error) => {
-                self.samples_due =
-                    has_urgent_samples.then(|| tokio::time::Instant::now() + super::SAMPLES_DELAY);
+                self.early_flush_due =
+                    is_urgent.then(|| tokio::time::Instant::now() + super::SAMPLES_DELAY);
                 if !self.reserve.is_disk_full() {
                     warn!(%error, "windows could not be flushed; will retry");
                 }

@@ -49,6 +49,9 @@ pub(crate) const BATCH_REQUESTS: usize = 1024;
 const BATCH_DEFINITION_BYTES: usize = 8 << 20;
 /// How often the size of the open windows is measured, for the metrics.
 const OBSERVE_EVERY: Duration = Duration::from_secs(1);
+/// Late windows are flushed once they take the memory for groups divided by this. A backfill can
+/// send hours of them before the next window ends.
+const LATE_WINDOWS_SHARE: usize = 8;
 /// The interval at which idle groups are removed.
 const RETIRE_EVERY: Duration = Duration::from_secs(60);
 /// The interval at which an edge whose disk is full tries to free space.
@@ -95,8 +98,8 @@ pub(crate) struct Sequencer {
     unstored: BTreeMap<Index, ByShard>,
     /// Whether more windows are to be flushed at once, since many have waited.
     has_more_parts: bool,
-    /// When samples that must not wait for the next window are flushed.
-    samples_due: Option<Instant>,
+    /// When samples or late windows that must not wait for the next window are flushed.
+    early_flush_due: Option<Instant>,
     sync_delay: SyncDelay,
 }
 
@@ -175,7 +178,7 @@ impl Sequencer {
             watermark_ms: i64::MIN,
             unstored,
             has_more_parts: false,
-            samples_due: None,
+            early_flush_due: None,
             sync_delay: SyncDelay::default(),
         }
     }
@@ -266,10 +269,10 @@ impl Sequencer {
         self.sync_delay.ended(waiting.len(), waiting[waiting.len() - 1].queued_at.elapsed());
     }
 
-    /// Moves the next flush forward if samples are due before it, or the disk is full.
+    /// Moves the next flush forward if an early one is due before it, or the disk is full.
     fn bring_forward(&self, flush_due: Pin<&mut Sleep>) {
         let space_due = self.reserve.is_disk_full().then(|| Instant::now() + FREE_SPACE_EVERY);
-        let due = self.samples_due.into_iter().chain(space_due).min();
+        let due = self.early_flush_due.into_iter().chain(space_due).min();
         if let Some(due) = due.filter(|due| *due < flush_due.deadline()) {
             flush_due.reset(due);
         }
@@ -378,7 +381,7 @@ impl Sequencer {
                 }
                 CommandPayload::Samples(content, delivery) => {
                     if delivery == SampleDelivery::Soon {
-                        self.samples_due.get_or_insert_with(|| Instant::now() + SAMPLES_DELAY);
+                        self.early_flush_due.get_or_insert_with(|| Instant::now() + SAMPLES_DELAY);
                     }
                     self.journal_state.merge_samples(at, producer, content);
                 }
@@ -387,7 +390,7 @@ impl Sequencer {
             let _ = command.answer.send(Ok(()));
         }
         self.limit_groups();
-        self.observe_open_at_times();
+        self.observe_open_at_times(producer);
     }
 
     async fn tick(&mut self) {
@@ -436,10 +439,15 @@ impl Sequencer {
     }
 
     /// Measures the open windows at most once per `OBSERVE_EVERY`: there may be a hundred thousand
-    /// of them.
-    fn observe_open_at_times(&mut self) {
-        if Instant::now() >= self.observe_next {
-            self.observe_open();
+    /// of them. Has the late ones flushed at once if they are large.
+    fn observe_open_at_times(&mut self, producer: ProducerId) {
+        if Instant::now() < self.observe_next {
+            return;
+        }
+        self.observe_open();
+        let late_bytes = self.journal_state.open_bytes_until(producer, self.watermark_ms);
+        if late_bytes > self.group_limit_bytes / LATE_WINDOWS_SHARE {
+            self.early_flush_due = Some(Instant::now());
         }
     }
 

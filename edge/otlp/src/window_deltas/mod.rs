@@ -45,7 +45,13 @@ impl WindowDeltas {
     }
 
     pub fn bytes(&self) -> usize {
-        self.by_window.values().map(|cells| cells.bytes() + 200).sum()
+        self.bytes_until(WindowEnd(i64::MAX))
+    }
+
+    /// The memory of the windows that end at or before `until`, in bytes.
+    pub fn bytes_until(&self, until: WindowEnd) -> usize {
+        let windows = self.by_window.iter().take_while(|((end, _), _)| *end <= until);
+        windows.map(|(_, cells)| cells.bytes() + 200).sum()
     }
 
     /// Where to split a flush that would exceed `bytes`. If the windows up to `until` hold more

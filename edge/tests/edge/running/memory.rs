@@ -1,14 +1,19 @@
 //! The memory limits of an edge: what groups may use, and what the process may use before requests
 //! are rejected.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
+use tokio::time::sleep;
 use tributary_edge::Options;
+use tributary_proto::Clock;
 use tributary_receivers::{IngestError, MemoryLimits};
 
-use crate::kit::world::World;
+use crate::kit::requests::request;
+use crate::kit::world::{FLUSHED, World};
 
 #[tokio::test]
 async fn new_groups_count_as_overflow_once_groups_use_all_their_memory() {
@@ -40,5 +45,25 @@ async fn memory_of_others_rejects_requests_and_never_changes_what_is_counted() {
     used.store(101, Relaxed);
     let rejected = world.send("fourth").await.expect_err("there is no room");
     assert!(matches!(rejected, IngestError::Memory { .. }), "{rejected}");
+    world.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backfill_is_flushed_before_its_windows_fill_the_memory() {
+    const HOUR_NS: u64 = 3_600_000_000_000;
+    let world = World::start(Options { group_bytes: 1 << 20, ..Options::default() }).await;
+    // The next regular flush is eight seconds away then.
+    sleep(FLUSHED).await;
+    let backfill = async |hours: Range<u64>| {
+        for hour in hours {
+            let names = (0..100).map(|name| format!("span {name}"));
+            let late = request(world.clock.now_ns() - hour * HOUR_NS, names, &[]);
+            world.edge.ingest(late).await.expect("there is room");
+            sleep(Duration::from_millis(50)).await;
+        }
+        world.metrics().flushes.get()
+    };
+    assert_eq!(backfill(1..2).await, 0);
+    assert!(backfill(2..50).await > 0);
     world.end().await;
 }
