@@ -66,7 +66,7 @@ impl OpenExemplars {
             } else if self.held < MAX_EXEMPLARS {
                 let exemplar = *exemplar;
                 let tenant_at = group.tenant_at;
-                let is_shown = Family::of_encoded(group.encoded) == Some(Family::Spans);
+                let is_shown = group.id.is_of(&Family::Spans);
                 of_minute.insert(
                     owner,
                     OpenExemplar { exemplar, tenant_at, is_proposed: false, is_shown },
@@ -127,7 +127,7 @@ impl OpenExemplars {
 /// The group to which the exemplars of a group's spans belong.
 fn owner_of(group: &Definition<'_>) -> GroupId {
     if let Some(aggregate) = group.aggregate
-        && Family::of_encoded(group.encoded) == Some(Family::Dependencies)
+        && group.id.is_of(&Family::Dependencies)
     {
         aggregate
     } else {

@@ -185,6 +185,11 @@ impl GroupId {
         tag == Family::Services.tag() || tag == Family::Peers.tag()
     }
 
+    /// Whether it is the id of a group of this family. All sums count as one family.
+    pub fn is_of(self, family: &Family) -> bool {
+        self.0 >> BELOW_FAMILY == u128::from(family.tag())
+    }
+
     pub fn shard(self, shards: u16) -> u16 {
         let placement = bits(self.0, BELOW_PLACEMENT, BELOW_SERVICE);
         shard_of(placement << (u128::BITS - BELOW_SERVICE), shards)
@@ -320,6 +325,7 @@ mod tests {
             let is_among = |service| {
                 GroupId::range_of(&tenant, &group.family, service).contains(&group.id(&tenant))
             };
+            assert_eq!(group.id(&tenant).is_of(&Family::Spans), group.family == Family::Spans);
             assert!(is_among(None) && is_among(Some(&group.service)) && !is_among(Some("other")));
         }
     }
