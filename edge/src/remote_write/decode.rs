@@ -15,6 +15,8 @@ use super::series_reader::{BadSeries, Replica, SeriesReader};
 
 /// The memory of a series without its labels and points.
 const SERIES_OVERHEAD_BYTES: usize = 48;
+/// The most memory that is allocated for labels before they are read, in bytes.
+const MAX_RESERVED_LABEL_BYTES: usize = 2 << 20;
 
 /// The rules by which the series of one request are stored.
 pub struct Decoder<'a> {
@@ -74,11 +76,16 @@ impl<'a> Decoder<'a> {
         memory: &mut dyn Reservation,
     ) -> Result<Decoded, IngestError> {
         let mut reader = message.reader();
+        // In version 1.0, the encoded labels are a little smaller than the message.
+        let label_bytes = (message.bytes() - message.bytes() / 8).min(MAX_RESERVED_LABEL_BYTES);
+        memory.raise_to(message.memory_bytes() + label_bytes)?;
+        let mut samples = RequestSamplesBuilder::new(self.checks.tenant());
+        samples.reserve_labels(label_bytes);
         let mut progress = Progress {
-            samples: RequestSamplesBuilder::new(self.checks.tenant()),
+            samples,
             deduplicated: SampleCounts::default(),
             decoded_bytes: 0,
-            memory_bytes: 0,
+            memory_bytes: label_bytes,
         };
         message.each_series(|series| {
             let labelled = reader.read_labels(series);

@@ -127,6 +127,11 @@ impl<'a> WriteMessage<'a> {
         Ok(replicas)
     }
 
+    /// The size of the message in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
     /// The work of reading the message, as a number of bytes.
     pub(super) fn work_bytes(&self) -> usize {
         let mut bytes = self.bytes.len();

@@ -243,7 +243,16 @@ fn read_labelled<'a>(
         name = pair.is_none().then_some(symbol);
         Ok::<_, BadSeries>(pair)
     };
-    let mut fields = Cursor::new(message);
+    let mut rest = message;
+    if symbols.is_none() {
+        let mut text = short_labels(message);
+        let text_bytes = text.len();
+        while let Some(label) = take_short_label(&mut text) {
+            add(Some(label))?;
+        }
+        rest = &message[text_bytes - text.len()..];
+    }
+    let mut fields = Cursor::new(rest);
     while !fields.is_empty() {
         match (fields.key()?, symbols) {
             (LABELS, None) => add(Some(label(fields.bytes()?)?))?,
@@ -261,6 +270,38 @@ fn read_labelled<'a>(
 }
 
 const NOT_UTF_8: BadSeries = BadSeries::Labels("a label is not valid UTF-8");
+
+/// The keys of the fields 1 and 2 with a length, as their only byte.
+const FIRST_FIELD: u8 = 0x0a;
+const SECOND_FIELD: u8 = 0x12;
+
+/// The labels at the start of a message that have fewer than 128 bytes each, with their keys and
+/// lengths. Those are ASCII then, so one check for UTF-8 covers all names and values, which is
+/// several times as fast as a check of each. The result is empty if that check fails.
+#[inline]
+fn short_labels(message: &[u8]) -> &str {
+    let mut rest = message;
+    while let [FIRST_FIELD, len @ ..0x80, content @ ..] = rest
+        && let Some(after) = content.get(usize::from(*len)..)
+    {
+        rest = after;
+    }
+    str::from_utf8(&message[..message.len() - rest.len()]).unwrap_or_default()
+}
+
+/// Takes the first of [`short_labels`], if it consists of a name and then a value.
+#[inline]
+fn take_short_label<'a>(text: &mut &'a str) -> Option<(&'a str, &'a str)> {
+    let field = |text: &'a str, key: u8| match *text.as_bytes() {
+        [first, len @ ..0x80, ..] if first == key => text.get(2..)?.split_at_checked(len.into()),
+        _ => None,
+    };
+    let (label, rest) = field(text, FIRST_FIELD)?;
+    let (name, label) = field(label, FIRST_FIELD)?;
+    let (value, "") = field(label, SECOND_FIELD)? else { return None };
+    *text = rest;
+    Some((name, value))
+}
 
 fn label(message: &[u8]) -> Result<(&str, &str), BadSeries> {
     const NAME: Key = Key::of(1, LENGTH);
@@ -305,4 +346,44 @@ fn read_histogram(message: &[u8]) -> Result<Point, String> {
     let counted = histogram.check_count();
     let point = histogram.into_point().and_then(|point| counted.map(|()| point));
     point.map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// The content of a label's message: mostly a name and a value, whose texts may be long, no
+    /// UTF-8, or the two halves of one character.
+    fn label_message() -> impl Strategy<Value = Vec<u8>> {
+        let text = prop_oneof![
+            4 => "[aü\n]{0,3}".prop_map(String::into_bytes),
+            1 => "a{110,140}".prop_map(String::into_bytes),
+            1 => vec(prop::sample::select(vec![0xc3, 0xbc, b'a']), 1..3),
+        ];
+        let fields = prop_oneof![4 => Just(vec![1u32, 2]), 1 => vec(1..4u32, 0..4)];
+        (fields, vec(text, 3)).prop_map(|(fields, texts)| {
+            let mut message = Vec::new();
+            for (field, text) in fields.into_iter().zip(texts) {
+                prost::encoding::bytes::encode(field, &text, &mut message);
+            }
+            message
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn short_labels_are_read_like_any_others(messages in vec(label_message(), 0..5)) {
+            let mut series = Vec::new();
+            for message in &messages {
+                prost::encoding::bytes::encode(1, message, &mut series);
+            }
+            let expected: Result<Vec<_>, _> = messages.iter().map(|one| label(one)).collect();
+            let mut labels = Vec::new();
+            let read = read_labelled(&series, None, &mut labels, &mut 0, |key, fields| fields.skip(key));
+            prop_assert_eq!(read.ok().map(|()| labels), expected.ok());
+        }
+    }
 }

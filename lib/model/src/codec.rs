@@ -47,6 +47,7 @@ impl Writer {
         self.0.is_empty()
     }
 
+    #[inline]
     pub fn u8(&mut self, value: u8) {
         self.0.push(value);
     }
@@ -86,11 +87,13 @@ impl Writer {
         self.0.extend_from_slice(&bytes);
     }
 
+    #[inline]
     pub fn bytes(&mut self, bytes: &[u8]) {
-        self.varint(bytes.len() as u64);
+        self.varint_u64(bytes.len() as u64);
         self.0.extend_from_slice(bytes);
     }
 
+    #[inline]
     pub fn str(&mut self, text: &str) {
         self.bytes(text.as_bytes());
     }

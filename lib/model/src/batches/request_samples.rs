@@ -58,6 +58,11 @@ impl RequestSamplesBuilder {
         RequestSamplesBuilder { samples, ids: SeriesId::hasher(tenant) }
     }
 
+    /// Makes room for series whose encoded labels have this size. Growing would copy them.
+    pub fn reserve_labels(&mut self, bytes: usize) {
+        self.samples.labels.reserve_exact(bytes);
+    }
+
     /// Adds a series. Its labels become what [`Labels::from_pairs`] would make of them.
     pub fn add(&mut self, labels: &mut Vec<(&str, &str)>, points: &[Point]) {
         let Ok(()) = self.add_if(labels, points, |_, _, _| Ok::<_, Infallible>(()));
@@ -85,7 +90,12 @@ impl RequestSamplesBuilder {
         self.end_series(begin, points, |id, bytes| check(id, labels, bytes))
     }
 
-    pub fn finish(self) -> RequestSamples {
+    pub fn finish(mut self) -> RequestSamples {
+        let labels = &mut self.samples.labels;
+        // Reserved memory must not stay unused while the samples wait for their flush.
+        if labels.len() < labels.capacity() / 2 {
+            labels.shrink_to_fit();
+        }
         self.samples
     }
 
