@@ -27,6 +27,8 @@ metrics! {
         Counter "tributary_store_checkpoints_failed_total" => pub checkpoints_failed;
         /// Data in memory that no checkpoint has written yet.
         Gauge "tributary_store_head_bytes" => pub head_bytes;
+        /// Memory used to remember which label sets and series are in the index of each day.
+        Gauge "tributary_store_active_series_bytes" => pub active_series_bytes;
         /// Memory of the cache for the label index. Its limit is a
         /// [share of `memory`](../guides/memory.md#budgets).
         Gauge "tributary_store_index_cache_bytes" => pub index_cache_bytes;

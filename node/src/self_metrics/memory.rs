@@ -30,7 +30,7 @@ metric_specs! {
 }
 
 /// The consumers of Rust's heap, each with the gauges in which its components report it.
-pub(crate) const OF_COMPONENTS: [(&str, &[&str]); 7] = [
+pub(crate) const OF_COMPONENTS: [(&str, &[&str]); 8] = [
     ("queries", &["tributary_memory_queries_bytes"]),
     (
         "label_sets",
@@ -44,6 +44,10 @@ pub(crate) const OF_COMPONENTS: [(&str, &[&str]); 7] = [
     ("dedup", &["tributary_edge_dedup_bytes"]),
     ("tail_sampling", &["tributary_sampling_memory_bytes"]),
     ("head", &["tributary_store_head_bytes"]),
+    (
+        "active_series",
+        &["tributary_edge_known_series_bytes", "tributary_store_active_series_bytes"],
+    ),
     ("index_cache", &["tributary_store_index_cache_bytes"]),
 ];
 

@@ -66,6 +66,8 @@ pub(crate) struct StateChange {
     /// Number of samples that were dropped because the labels of their series exceed
     /// [`Limit::SERIES_BYTES`].
     pub(crate) samples_too_large: u64,
+    /// When the last of the batches with deltas or samples was received.
+    pub(crate) received_ms: Option<i64>,
     /// The size of the batches so far, as [`Limit::INDEXED_BYTES`] counts it.
     indexed_bytes: usize,
 }
@@ -395,6 +397,7 @@ impl StateChange {
             },
         );
         let (head_batch, indexed_bytes) = head_batch.map_err(|error| error.to_string())?;
+        self.received_ms = Some(received_ms);
         self.indexed_bytes += indexed_bytes;
         self.samples_too_large += too_large;
         self.samples_expired += expired;

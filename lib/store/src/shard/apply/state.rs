@@ -16,7 +16,7 @@ use crate::family::commit::CheckpointRow;
 use crate::log_position::Leader;
 use crate::shard::apply::log_entry::{Answer, EntryContent, LogEntry, decode_commands};
 use crate::shard::apply::plan::{ApplyContext, StateChange, plan_apply};
-use crate::shard::model::active_series::ActiveSeriesCache;
+use crate::shard::model::active_series::{ACTIVE_SERIES_BYTES, ActiveSeriesCache};
 use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::checkpoint::{CheckpointInput, WrittenCheckpoint};
 use crate::shard::model::head::{IndexEntry, TenantBatch};
@@ -26,7 +26,7 @@ use crate::shard::model::view::View;
 
 pub(crate) struct ShardState {
     pub(crate) view: View,
-    active_series: ActiveSeriesCache,
+    pub(crate) active_series: ActiveSeriesCache,
     /// Changes since the last checkpoint began.
     changed: Changed,
     /// Changes of the checkpoint in progress, and of earlier ones that failed.
@@ -115,13 +115,13 @@ impl ShardState {
         };
         let answers = std::mem::take(&mut change.answers);
         let StateChange { samples_expired, samples_ahead, samples_too_large, .. } = change;
-        self.change(change);
+        self.change(options, change);
         self.view.applied += 1;
         self.leader = entry.leader;
         Ok(Applied { answers, samples_expired, samples_ahead, samples_too_large })
     }
 
-    fn change(&mut self, change: StateChange) {
+    fn change(&mut self, options: &ShardOptions, change: StateChange) {
         if change.evaluator_epoch.is_some() {
             Arc::make_mut(&mut self.view.producers).evaluator_epoch = change.evaluator_epoch;
         }
@@ -152,9 +152,9 @@ impl ShardState {
         }
         for tombstone in change.tombstones {
             if tombstone.is_expired_series {
-                let DeleteCommand { groups, series, .. } = &*tombstone.delete;
+                let DeleteCommand { tenant, groups, series, .. } = &*tombstone.delete;
                 let ids = groups.iter().map(|id| id.0).chain(series.iter().map(|id| id.0));
-                ids.for_each(|id| self.active_series.remove(id));
+                self.active_series.remove(tenant, ids);
             }
             affected_tenants.insert(tombstone.delete.tenant.clone());
             Arc::make_mut(&mut self.view.deletes).push(tombstone);
@@ -168,21 +168,26 @@ impl ShardState {
             // Marks the tenant as changed, for the next checkpoint.
             self.changed.cutoffs.insert(tenant);
         }
+        if let Some(received_ms) = change.received_ms {
+            self.active_series.advance_to(received_ms);
+        }
         for batch in change.batches {
             for (tenant, of_tenant) in batch.tenants() {
-                self.register(tenant, of_tenant);
+                self.register(options, tenant, of_tenant);
             }
             self.view.head.push(batch, self.frozen_until, &self.view.deletes);
         }
     }
 
     /// Updates the sample counts, the active series and the layouts from a batch.
-    fn register(&mut self, tenant: &Tenant, of_tenant: &TenantBatch) {
+    fn register(&mut self, options: &ShardOptions, tenant: &Tenant, of_tenant: &TenantBatch) {
         #[cfg(feature = "testing")]
         assert!(tenant.as_str() != crate::PANICKING_TENANT, "a bug for a test");
         of_tenant.ingested.add_to(tenant, Arc::make_mut(&mut self.view.ingested));
+        of_tenant.ingested.days().for_each(|day| self.active_series.touch(tenant, day));
+        let limit_bytes = ACTIVE_SERIES_BYTES / usize::from(options.shards);
         for IndexEntry { series_ref, day, .. } in of_tenant.pending_index.iter() {
-            self.active_series.insert(series_ref.id(), day);
+            self.active_series.insert(tenant, day, series_ref.id(), limit_bytes);
         }
         for of_layout in &of_tenant.layouts {
             let key = (tenant.clone(), of_layout.id);
@@ -251,13 +256,12 @@ impl ShardState {
     /// Ends a checkpoint that is durable now. `snapshot` contains it.
     pub(crate) fn checkpoint_written(
         &mut self,
-        WrittenCheckpoint { row, series_refs, cleared }: WrittenCheckpoint,
+        WrittenCheckpoint { row, cleared }: WrittenCheckpoint,
         snapshot: Arc<dyn Snapshot>,
         catalogue: Arc<Catalogue>,
     ) {
         self.drop_written(row);
         self.frozen = Changed::default();
-        self.active_series.rotate(series_refs);
         if self.view.deletes.iter().any(|tombstone| tombstone.is_done(cleared)) {
             Arc::make_mut(&mut self.view.deletes).remove_cleared(cleared);
         }

@@ -1,150 +1,173 @@
-//! A cache of the groups and series that recently had data, and the days under which each is
-//! indexed.
+//! A cache of the groups and series that are in the index of each day.
 //!
-//! A series that is not in the cache is defined and indexed again, which changes nothing if it was
-//! before. So the cache needs memory for active series only, and applying a command needs no lookup
-//! in the database.
+//! One that is not in the cache is indexed again, which changes nothing if it was before. So
+//! applying a command needs no lookup in the database.
+//!
+//! Entries leave only by age, with their whole day. If the cache is full, further series are not
+//! added, and those in it stay. So no workload can make it forget series that it is about to need.
 
-use std::collections::HashMap;
-use std::hash::{BuildHasherDefault, Hasher};
+use std::collections::{BTreeMap, HashSet};
+
+use tributary_model::Tenant;
 
 use crate::family::Day;
 
+/// The memory of a core's caches from which they stop growing, in bytes. It applies once to the
+/// current day and once to all others, so that a backfill leaves room for current data.
+pub(crate) const ACTIVE_SERIES_BYTES: usize = 64 << 20;
+/// A day other than the current one is dropped when it has had no data for this long.
+const IDLE_MS: u64 = 10 * 60_000;
+/// How often idle days are looked for.
+const SWEEP_EVERY_MS: u64 = 60_000;
+/// The memory of a day without its table, in bytes.
+const DAY_BYTES: usize = 256;
+
 #[derive(Debug, Default)]
 pub(crate) struct ActiveSeriesCache {
-    recent: Days,
-    /// Series that had no data since the cache was last rotated.
-    previous: Days,
-}
-
-type Days = HashMap<[u32; 4], ActiveDays, BuildHasherDefault<IdHasher>>;
-
-/// The last day under which a series is indexed, and which of the 32 days before it. Late data
-/// mostly belongs to these.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ActiveDays {
-    last: Day,
-    /// One bit for each earlier day; the lowest is the day before `last`.
-    before: u32,
-}
-
-/// The cache is rotated once it holds this many times as many series as were recently active, plus
-/// `MIN_SERIES`.
-const SIZE_FACTOR: usize = 4;
-/// Number of series below which the cache is never rotated.
-const MIN_SERIES: usize = 10_000;
-
-impl ActiveSeriesCache {
-    /// Returns `None` if the series is not in the cache.
-    pub(crate) fn days(&self, id: u128) -> Option<ActiveDays> {
-        let id = id_words(id);
-        self.recent.get(&id).or_else(|| self.previous.get(&id)).copied()
-    }
-
-    pub(crate) fn insert(&mut self, id: u128, day: Day) {
-        let days = self.days(id).map_or(ActiveDays { last: day, before: 0 }, |days| days.with(day));
-        self.recent.insert(id_words(id), days);
-    }
-
-    /// Removes a series, so that its next data defines it again.
-    pub(crate) fn remove(&mut self, id: u128) {
-        let id = id_words(id);
-        self.recent.remove(&id);
-        self.previous.remove(&id);
-    }
-
-    /// Drops series without recent data, once the cache is large. `active`: number of series that
-    /// had data since the last checkpoint.
-    pub(crate) fn rotate(&mut self, active: usize) {
-        if self.recent.len() + self.previous.len() > SIZE_FACTOR * active + MIN_SERIES {
-            self.previous = std::mem::take(&mut self.recent);
-        }
-    }
-}
-
-impl ActiveDays {
-    pub(crate) fn has(self, day: Day) -> bool {
-        match self.last.0.checked_sub(day.0) {
-            Some(0) => true,
-            Some(back @ 1..=32) => self.before & 1 << (back - 1) != 0,
-            _ => false,
-        }
-    }
-
-    fn with(self, day: Day) -> Self {
-        match i64::from(day.0) - i64::from(self.last.0) {
-            0 => self,
-            later @ 1..=32 => {
-                // The previous last day becomes one of the earlier days.
-                let before = (u64::from(self.before) << 1 | 1) << (later - 1);
-                ActiveDays { last: day, before: before as u32 }
-            }
-            33.. => ActiveDays { last: day, before: 0 },
-            earlier @ -32..=-1 => ActiveDays { before: self.before | 1 << (-earlier - 1), ..self },
-            _ => self,
-        }
-    }
-}
-
-/// Splits an id into words: as a map key they need 16 bytes and no alignment to 16.
-fn id_words(id: u128) -> [u32; 4] {
-    [id as u32, (id >> 32) as u32, (id >> 64) as u32, (id >> 96) as u32]
+    tenants: BTreeMap<Tenant, BTreeMap<Day, IndexedSeries>>,
+    /// The time of receipt of the last batch, and that of the last search for idle days.
+    now_ms: i64,
+    swept_ms: i64,
+    /// The memory of the current day, and of all others, in bytes.
+    current_bytes: usize,
+    other_bytes: usize,
 }
 
 #[derive(Debug, Default)]
-struct IdHasher(u64);
+struct IndexedSeries {
+    /// The lower half of each id, which is a hash of all labels.
+    ids: HashSet<u64>,
+    /// When a batch last had data of this day.
+    used_ms: i64,
+}
 
-impl Hasher for IdHasher {
-    fn finish(&self) -> u64 {
-        self.0
+impl ActiveSeriesCache {
+    pub(crate) fn has(&self, tenant: &Tenant, day: Day, id: u128) -> bool {
+        let indexed = self.tenants.get(tenant).and_then(|days| days.get(&day));
+        indexed.is_some_and(|indexed| indexed.ids.contains(&(id as u64)))
     }
 
-    fn write(&mut self, bytes: &[u8]) {
-        // Ids are hashes already. The low half is used, since many ids of a shard have the same
-        // first bits.
-        if let Some(low) = bytes.first_chunk() {
-            self.0 = u64::from_le_bytes(*low);
+    /// Sets the time, and drops the days that have become idle.
+    pub(crate) fn advance_to(&mut self, now_ms: i64) {
+        let today = Day::of(now_ms);
+        let is_same_day = today == Day::of(self.now_ms);
+        self.now_ms = now_ms;
+        // The clocks of the cores differ, so the time can also go back.
+        if is_same_day && now_ms.abs_diff(self.swept_ms) < SWEEP_EVERY_MS {
+            return;
         }
+        self.swept_ms = now_ms;
+        self.current_bytes = 0;
+        self.other_bytes = 0;
+        for days in self.tenants.values_mut() {
+            days.retain(|day, indexed| *day == today || now_ms.abs_diff(indexed.used_ms) < IDLE_MS);
+            for (day, indexed) in days {
+                if *day == today {
+                    self.current_bytes += indexed.bytes();
+                } else {
+                    self.other_bytes += indexed.bytes();
+                }
+            }
+        }
+        self.tenants.retain(|_, days| !days.is_empty());
+    }
+
+    /// Notes that a batch has data of a day.
+    pub(crate) fn touch(&mut self, tenant: &Tenant, day: Day) {
+        if let Some(indexed) = self.tenants.get_mut(tenant).and_then(|days| days.get_mut(&day)) {
+            indexed.used_ms = self.now_ms;
+        }
+    }
+
+    /// Adds a series, unless that needs more memory and the cache has reached `limit_bytes`.
+    pub(crate) fn insert(&mut self, tenant: &Tenant, day: Day, id: u128, limit_bytes: usize) {
+        let is_current = day == Day::of(self.now_ms);
+        let bytes = if is_current { &mut self.current_bytes } else { &mut self.other_bytes };
+        let may_grow = *bytes < limit_bytes;
+        let indexed = match self.tenants.get_mut(tenant).and_then(|days| days.get_mut(&day)) {
+            Some(indexed) if may_grow || indexed.ids.len() < indexed.ids.capacity() => indexed,
+            None if may_grow => {
+                *bytes += DAY_BYTES;
+                self.tenants.entry(tenant.clone()).or_default().entry(day).or_default()
+            }
+            _ => return,
+        };
+        *bytes = bytes.saturating_sub(indexed.bytes());
+        indexed.ids.insert(id as u64);
+        indexed.used_ms = self.now_ms;
+        *bytes += indexed.bytes();
+    }
+
+    /// Removes series, so that their next data defines them again.
+    pub(crate) fn remove(&mut self, tenant: &Tenant, ids: impl Iterator<Item = u128> + Clone) {
+        for indexed in self.tenants.get_mut(tenant).into_iter().flat_map(BTreeMap::values_mut) {
+            ids.clone().for_each(|id| _ = indexed.ids.remove(&(id as u64)));
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.current_bytes + self.other_bytes
+    }
+}
+
+impl IndexedSeries {
+    fn bytes(&self) -> usize {
+        // An eighth of the table stays free, and each slot has a control byte.
+        DAY_BYTES + self.ids.capacity() * 8 / 7 * (size_of::<u64>() + 1)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::family::DAY_MS;
 
-    #[test]
-    fn series_without_recent_data_are_dropped() {
-        let mut cache = ActiveSeriesCache::default();
-        (0..60_000).for_each(|id| cache.insert(id, Day(1)));
-        cache.rotate(5_000);
-        let last = |cache: &ActiveSeriesCache, id| cache.days(id).map(|days| days.last);
-        assert_eq!(
-            last(&cache, 59_999),
-            Some(Day(1)),
-            "it had no data lately, but is still cached"
-        );
-        (0..30_000).for_each(|id| cache.insert(id, Day(2)));
-        cache.rotate(5_000);
-        assert_eq!([last(&cache, 7), last(&cache, 59_999)], [Some(Day(2)), None]);
+    const NOON_MS: i64 = 10 * DAY_MS + DAY_MS / 2;
+    const TODAY: Day = Day(10);
+    const LIMIT_BYTES: usize = 10_000;
+
+    /// Has a day of these series arrive, and returns how many of them were in the cache.
+    fn receive(cache: &mut ActiveSeriesCache, now_ms: i64, day: Day, series: u128) -> usize {
+        let tenant = Tenant::default();
+        let (known, new): (Vec<_>, Vec<_>) =
+            (0..series).partition(|id| cache.has(&tenant, day, *id));
+        cache.advance_to(now_ms);
+        cache.touch(&tenant, day);
+        new.into_iter().for_each(|id| cache.insert(&tenant, day, id, LIMIT_BYTES));
+        known.len()
     }
 
     #[test]
-    fn days_of_the_last_month_are_remembered() {
+    fn more_series_than_fit_displace_none() {
         let mut cache = ActiveSeriesCache::default();
-        let mut inserted = Vec::new();
-        let days = |cache: &ActiveSeriesCache| -> Vec<i32> {
-            (-50..100).filter(|day| cache.days(7).is_some_and(|days| days.has(Day(*day)))).collect()
-        };
-        for day in [3, 1, 2, -29, 35, -30, 36, 4, 68, 69, 36, 37] {
-            cache.insert(7, Day(day));
-            inserted.push(day);
-            let latest = inserted.iter().max().copied().unwrap_or_default();
-            let mut expected: Vec<_> =
-                inserted.iter().copied().filter(|day| latest - day <= 32).collect();
-            expected.sort_unstable();
-            expected.dedup();
-            assert_eq!(days(&cache), expected, "{inserted:?}");
-            inserted = expected;
+        let known =
+            [0, 1, 2, 3].map(|hour| receive(&mut cache, NOON_MS + hour * 3_600_000, TODAY, 9000));
+        assert!(known[1] > LIMIT_BYTES / 11 && known[1..] == [known[1]; 3], "{known:?}");
+        assert!((LIMIT_BYTES..2 * LIMIT_BYTES).contains(&cache.bytes()), "{}", cache.bytes());
+    }
+
+    #[test]
+    fn a_backfill_leaves_room_for_the_current_day() {
+        let mut cache = ActiveSeriesCache::default();
+        for day in -1000..10 {
+            receive(&mut cache, NOON_MS, Day(day), 100);
         }
+        assert!(cache.bytes() < 2 * LIMIT_BYTES);
+        assert_eq!([(); 2].map(|()| receive(&mut cache, NOON_MS, TODAY, 500)), [0, 500]);
+    }
+
+    #[test]
+    fn another_day_stays_only_while_it_gets_data() {
+        let mut cache = ActiveSeriesCache::default();
+        let tenant = Tenant::default();
+        receive(&mut cache, NOON_MS, TODAY, 5);
+        let known =
+            [0, 9, 18].map(|minute| receive(&mut cache, NOON_MS + minute * 60_000, Day(3), 5));
+        assert_eq!(known, [0, 5, 5]);
+        cache.advance_to(NOON_MS + 28 * 60_000);
+        assert!(cache.has(&tenant, TODAY, 1) && !cache.has(&tenant, Day(3), 1));
+        assert!(!cache.has(&Tenant::new("other").unwrap(), TODAY, 1));
+        cache.advance_to(NOON_MS + DAY_MS);
+        assert_eq!(cache.bytes(), 0);
     }
 }

@@ -36,8 +36,6 @@ pub(crate) struct CheckpointInput {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WrittenCheckpoint {
     pub(crate) row: CheckpointRow,
-    /// Number of groups and series that it wrote.
-    pub(crate) series_refs: usize,
     /// The log entry of the last purged tombstone. Rows contain no data any more that it or an
     /// earlier one hides.
     pub(crate) cleared: u64,

@@ -39,8 +39,8 @@ impl SamplesByDay {
         other.0.iter().for_each(|(day, samples)| self.add(*day, *samples));
     }
 
-    pub(crate) fn days(&self) -> usize {
-        self.0.len()
+    pub(crate) fn days(&self) -> impl ExactSizeIterator<Item = Day> {
+        self.0.keys().copied()
     }
 
     pub(crate) fn add_to(&self, tenant: &Tenant, ingested: &mut IngestedSamples) {

@@ -72,6 +72,8 @@ pub(crate) struct ShardService {
     pub(crate) scrub: Option<(ScrubCursor, ScrubReply)>,
     /// The size of this head as it is included in the store's metrics.
     counted_bytes: u64,
+    /// The same for its cache of active series.
+    counted_series_bytes: u64,
     /// The same for the runs of this catalogue.
     counted_runs: Arc<Catalogue>,
     requests: mpsc::Receiver<ShardRequest>,
@@ -105,6 +107,7 @@ impl ShardService {
             next_waiting: Vec::new(),
             scrub: None,
             counted_bytes: 0,
+            counted_series_bytes: 0,
             counted_runs: Arc::default(),
             requests,
             published,
@@ -181,6 +184,7 @@ impl ShardService {
             let _ = waiter.send(Err(unavailable));
         }
         self.metrics.head_bytes.sub(self.counted_bytes);
+        self.metrics.active_series_bytes.sub(self.counted_series_bytes);
         self.count_runs(Arc::default());
         let dir = self.state.view.dir.clone();
         let ShardService {
@@ -336,6 +340,10 @@ impl ShardService {
         self.metrics.head_bytes.add(bytes);
         self.metrics.head_bytes.sub(self.counted_bytes);
         self.counted_bytes = bytes;
+        let series_bytes = self.state.active_series.bytes() as u64;
+        self.metrics.active_series_bytes.add(series_bytes);
+        self.metrics.active_series_bytes.sub(self.counted_series_bytes);
+        self.counted_series_bytes = series_bytes;
         self.count_runs(self.state.view.catalogue.clone());
         self.publish_view();
     }

@@ -63,13 +63,12 @@ impl Writer {
         self.deletes = input.deletes;
         Arc::make_mut(&mut self.layouts).extend(output.layouts);
         let runs = output.runs.iter().map(|(_, run)| run);
-        self.debt_bytes = DEBT_FACTOR * runs.clone().map(Run::bytes).sum::<u64>();
-        let series_refs = runs.map(|run| run.entries as usize).sum();
+        self.debt_bytes = DEBT_FACTOR * runs.map(Run::bytes).sum::<u64>();
         let catalogue = Arc::make_mut(&mut self.catalogue);
         output.runs.into_iter().for_each(|(tenant, run)| catalogue.insert(&tenant, run));
         let cleared = self.cleared;
         self.plan();
-        Ok(WrittenCheckpoint { row, series_refs, cleared })
+        Ok(WrittenCheckpoint { row, cleared })
     }
 
     fn add_tenant(

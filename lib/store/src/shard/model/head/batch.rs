@@ -122,7 +122,8 @@ impl HeadBatch {
                     largest_group = largest_group.max(definition.len());
                     indexed_bytes += days.len().saturating_sub(1) * definition.len();
                     let group = SeriesRef::Group(id);
-                    of_tenant.pending_index.insert(group, days, active_series, definition);
+                    let is_indexed = |day| active_series.has(tenant, day, id.0);
+                    of_tenant.pending_index.insert(group, days, is_indexed, definition);
                     of_layout.push(id, deltas.bytes());
                 }
                 Section::Series { id, labels, points } => {
@@ -143,7 +144,8 @@ impl HeadBatch {
                     let days = Vec::from_iter(by_day().map(|of_day| Day::of(of_day[0].0)));
                     indexed_bytes += (days.len() - 1) * labels.len();
                     let series = SeriesRef::Series(id);
-                    of_tenant.pending_index.insert(series, days, active_series, labels);
+                    let is_indexed = |day| active_series.has(tenant, day, id.0);
+                    of_tenant.pending_index.insert(series, days, is_indexed, labels);
                 }
             }
             Ok(())
@@ -152,7 +154,7 @@ impl HeadBatch {
             Err(DecodeError::Bad("batch: it contains groups or series of another shard"))?;
         }
         for (_, of_tenant) in &batch.tenants {
-            indexed_bytes += of_tenant.decoded_bytes + of_tenant.ingested.days() * DAY_BYTES;
+            indexed_bytes += of_tenant.decoded_bytes + of_tenant.ingested.days().len() * DAY_BYTES;
         }
         Limit::SERIES_BYTES.check(largest_group)?;
         Limit::INDEXED_BYTES.check(indexed_bytes)?;

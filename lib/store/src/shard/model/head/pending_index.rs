@@ -10,7 +10,6 @@ use tributary_model::{Field, Group, GroupId, Labels, METRIC_NAME};
 use crate::definition::{Definition, SeriesRef};
 use crate::family::Day;
 use crate::matcher::Matcher;
-use crate::shard::model::active_series::ActiveSeriesCache;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PendingIndex {
@@ -35,8 +34,6 @@ struct PackedEntry {
     key: u16,
     series_ref: SeriesRef,
     day: Day,
-    /// Whether the series was not in the cache, so that its definition has to be written as well.
-    is_new: bool,
     /// Where its definition begins and ends in `definitions`.
     begin: u32,
     end: u32,
@@ -47,7 +44,6 @@ struct PackedEntry {
 pub(crate) struct IndexEntry<'a> {
     pub(crate) series_ref: SeriesRef,
     pub(crate) day: Day,
-    pub(crate) is_new: bool,
     pub(crate) definition: &'a [u8],
 }
 
@@ -99,14 +95,15 @@ impl PendingIndex {
         &mut self,
         series_ref: SeriesRef,
         mut days: Vec<Day>,
-        active_series: &ActiveSeriesCache,
+        is_indexed: impl Fn(Day) -> bool,
         definition: &[u8],
     ) {
-        let known = active_series.days(series_ref.id());
         days.sort_unstable();
         days.dedup();
-        days.retain(|day| known.is_none_or(|known| !known.has(*day)));
-        let Some(first) = days.first().copied() else { return };
+        days.retain(|day| !is_indexed(*day));
+        if days.is_empty() {
+            return;
+        }
         let (begin, end) = self.push_definitions(definition);
         self.indexed_bytes += days.len() * definition.len();
         let key = match series_ref {
@@ -121,7 +118,6 @@ impl PendingIndex {
             key,
             series_ref,
             day,
-            is_new: known.is_none() && day == first,
             begin,
             end,
         }));
@@ -189,9 +185,9 @@ impl PendingIndex {
     }
 
     fn unpack(&self, entry: &PackedEntry) -> IndexEntry<'_> {
-        let PackedEntry { series_ref, day, is_new, begin, end, .. } = *entry;
+        let PackedEntry { series_ref, day, begin, end, .. } = *entry;
         let definition = &self.definitions[begin as usize..end as usize];
-        IndexEntry { series_ref, day, is_new, definition }
+        IndexEntry { series_ref, day, definition }
     }
 
     /// The memory that the entries take when a checkpoint writes them.
