@@ -21,7 +21,9 @@ use crate::family::commit::{DIGESTS_KEPT, ExpiredProducers, ProducerState};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Producers {
     /// Copied for each published view.
-    known: BTreeMap<ProducerId, Arc<ProducerState>>,
+    live: BTreeMap<ProducerId, Arc<ProducerState>>,
+    /// Each restart of an edge adds one, so they are copied only when one of them changes.
+    closed: Arc<BTreeMap<ProducerId, Arc<ProducerState>>>,
     pub(crate) expired: ExpiredProducers,
     /// The epoch of the newest evaluator of rules. The writes of earlier ones are rejected.
     pub(crate) evaluator_epoch: Option<u64>,
@@ -56,32 +58,33 @@ impl Completeness {
 
 impl Producers {
     pub(crate) fn insert(&mut self, producer: ProducerId, state: ProducerState) {
-        self.known.insert(producer, Arc::new(state));
+        self.remove(producer);
+        let all = if state.closed { Arc::make_mut(&mut self.closed) } else { &mut self.live };
+        all.insert(producer, Arc::new(state));
     }
 
     pub(crate) fn remove(&mut self, producer: ProducerId) {
-        self.known.remove(&producer);
+        if self.live.remove(&producer).is_none() && self.closed.contains_key(&producer) {
+            Arc::make_mut(&mut self.closed).remove(&producer);
+        }
     }
 
+    /// The live producers in ascending order, and then the closed ones.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&ProducerId, &ProducerState)> {
-        self.known.iter().map(|(producer, state)| (producer, &**state))
+        self.live.iter().chain(&*self.closed).map(|(producer, state)| (producer, &**state))
     }
 
     pub(crate) fn get(&self, producer: ProducerId) -> Option<&ProducerState> {
-        self.known.get(&producer).map(|state| &**state)
+        self.live.get(&producer).or_else(|| self.closed.get(&producer)).map(|state| &**state)
     }
 
     pub(crate) fn completeness(&self) -> Completeness {
-        let live: Arc<[_]> = self
-            .known
-            .iter()
-            .filter(|(_, state)| !state.closed)
-            .map(|(producer, state)| (*producer, state.watermark_ms))
-            .collect();
+        let live: Arc<[_]> =
+            self.live.iter().map(|(producer, state)| (*producer, state.watermark_ms)).collect();
         let lowest_live = live.iter().map(|(_, watermark_ms)| *watermark_ms).min();
         // A producer that was closed without a watermark does not count.
         let has_watermark = |watermark_ms: &i64| *watermark_ms > i64::MIN;
-        let closed = self.known.values().map(|state| state.watermark_ms);
+        let closed = self.closed.values().map(|state| state.watermark_ms);
         let closed = closed.chain([self.expired.max_watermark_ms]);
         let highest_closed = || closed.filter(has_watermark).max();
         Completeness { complete_to_ms: lowest_live.or_else(highest_closed), live }
@@ -238,6 +241,20 @@ mod tests {
         }
         assert_eq!(propose(&mut state, &batch(2, 2, 0)), Ack::Duplicate);
         assert_eq!(propose(&mut state, &batch(1, 1, 0)), Ack::DigestMismatch);
+    }
+
+    #[test]
+    fn a_change_of_a_live_producer_does_not_copy_the_closed_ones() {
+        let closed = ProducerState { closed: true, ..ProducerState::default() };
+        let mut producers = Producers::default();
+        producers.insert(producer(1), closed);
+        let published = producers.clone();
+        producers.insert(producer(2), ProducerState::default());
+        assert!(Arc::ptr_eq(&published.closed, &producers.closed));
+        // A suspended producer becomes live again.
+        producers.insert(producer(1), ProducerState::default());
+        assert_eq!([&published, &producers].map(|all| all.completeness().live.len()), [0, 2]);
+        assert_eq!(producers.iter().count(), 2);
     }
 
     #[test]
