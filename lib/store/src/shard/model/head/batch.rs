@@ -3,6 +3,7 @@
 //! A group takes the bytes of its deltas, 16 for its id and 4 for the end of its deltas. Queries
 //! find a group by binary search; a checkpoint reads all of them in order.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -165,8 +166,7 @@ impl HeadBatch {
         batch.tenants.dedup_by(|(later, references), (tenant, of_tenant)| {
             let is_same = later == tenant;
             if is_same {
-                of_tenant.add(references);
-                of_tenant.ingested.merge(&references.ingested);
+                *of_tenant = of_tenant.merged(references);
             }
             is_same
         });
@@ -188,11 +188,15 @@ impl HeadBatch {
 
     /// Merges two batches. `later` was applied after this one.
     pub(crate) fn merged(&self, later: &HeadBatch) -> Self {
-        let mut tenants: BTreeMap<_, _> = self.tenants.iter().cloned().collect();
-        for (tenant, theirs) in &later.tenants {
-            tenants.entry(tenant.clone()).or_default().add(theirs);
+        let mut tenants = Vec::new();
+        for (tenant, mine) in &self.tenants {
+            let theirs = later.tenant(tenant);
+            let merged = theirs.map_or_else(|| mine.clone(), |theirs| mine.merged(theirs));
+            tenants.push((tenant.clone(), merged));
         }
-        let tenants = tenants.into_iter().collect();
+        let only_later = later.tenants.iter().filter(|(tenant, _)| self.tenant(tenant).is_none());
+        tenants.extend(only_later.cloned());
+        tenants.sort_by(|(a, _), (b, _)| a.cmp(b));
         let mut merged = HeadBatch { until: later.until, tenants, bytes: 0 };
         merged.measure();
         merged
@@ -268,20 +272,32 @@ impl TenantBatch {
         }
     }
 
-    fn add(&mut self, later: &TenantBatch) {
+    fn merged(&self, later: &TenantBatch) -> Self {
+        let mut layouts = Vec::from_iter(self.layouts.iter().map(Cow::Borrowed));
         for theirs in &later.layouts {
-            match self.layouts.binary_search_by_key(&theirs.id, |mine| mine.id) {
-                Ok(at) => self.layouts[at] = self.layouts[at].merged(theirs),
-                Err(at) => self.layouts.insert(at, theirs.clone()),
+            match layouts.binary_search_by_key(&theirs.id, |mine| mine.id) {
+                Ok(at) => layouts[at] = Cow::Owned(layouts[at].merged(theirs)),
+                Err(at) => layouts.insert(at, Cow::Borrowed(theirs)),
             }
         }
-        self.conflicts += self.samples.add(&later.samples);
-        for (id, exemplars) in &later.exemplars {
-            self.exemplars.entry(*id).or_default().merge(exemplars);
+        let (samples, conflicts) = self.samples.merged(&later.samples);
+        let mut exemplars = self.exemplars.clone();
+        for (id, theirs) in &later.exemplars {
+            exemplars.entry(*id).or_default().merge(theirs);
         }
-        self.conflicts += later.conflicts;
-        self.decoded_bytes += later.decoded_bytes;
-        self.pending_index.add(&later.pending_index);
+        let mut pending_index = self.pending_index.clone();
+        pending_index.add(&later.pending_index);
+        let mut ingested = self.ingested.clone();
+        ingested.merge(&later.ingested);
+        TenantBatch {
+            layouts: layouts.into_iter().map(Cow::into_owned).collect(),
+            samples,
+            exemplars,
+            conflicts: self.conflicts + later.conflicts + conflicts,
+            pending_index,
+            ingested,
+            decoded_bytes: self.decoded_bytes + later.decoded_bytes,
+        }
     }
 
     fn shrink(&mut self) {

@@ -34,59 +34,44 @@ const COMPOSITE: u8 = u8::MAX;
 impl SampleBatch {
     /// Adds a series with a greater id than all others.
     pub(super) fn push(&mut self, id: SeriesId, points: &[Point]) {
-        let mut w = Writer::onto(std::mem::take(&mut self.points));
-        let mut previous = ORIGIN;
-        for (time_ms, value) in points {
-            w.varint_u64(time_ms.wrapping_sub(std::mem::replace(&mut previous.0, *time_ms)) as u64);
-            match value {
-                SampleValue::Float(bits) => {
-                    let changed = bits ^ std::mem::replace(&mut previous.1, *bits);
-                    w.u8(changed.trailing_zeros() as u8);
-                    if changed != 0 {
-                        w.varint_u64(changed >> changed.trailing_zeros());
-                    }
-                }
-                SampleValue::Composite(bytes) => {
-                    w.u8(COMPOSITE);
-                    w.bytes(bytes);
-                }
-            }
-        }
-        self.points = w.into_bytes();
+        self.write_points(ORIGIN, points);
         self.push_encoded(id, &[]);
     }
 
-    /// Adds a batch that was applied later. Returns how many of its samples were dropped, since
-    /// their time had another value.
-    pub(super) fn add(&mut self, later: &SampleBatch) -> u64 {
-        let earlier = std::mem::take(self);
-        self.points.reserve_exact(earlier.points.len() + later.points.len());
+    /// Merges it with a batch that was applied later. Also returns how many samples of that one
+    /// were dropped, since their time had another value.
+    pub(super) fn merged(&self, later: &SampleBatch) -> (SampleBatch, u64) {
+        let series = self.series.len().max(later.series.len());
+        let mut merged = SampleBatch {
+            series: Vec::with_capacity(series),
+            ends: Vec::with_capacity(series),
+            points: Vec::with_capacity(self.points.len() + later.points.len()),
+        };
         let mut mine = 0;
         let mut theirs = 0;
-        let mut points = Vec::new();
         let mut conflicts = 0;
         loop {
-            let order = match (earlier.series.get(mine), later.series.get(theirs)) {
+            let order = match (self.series.get(mine), later.series.get(theirs)) {
                 (Some(mine), Some(theirs)) => mine.cmp(theirs),
                 (Some(_), None) => Ordering::Less,
                 (None, Some(_)) => Ordering::Greater,
                 (None, None) => break,
             };
             match order {
-                Ordering::Less => self.push_encoded(earlier.series[mine], earlier.encoded(mine)),
-                Ordering::Greater => self.push_encoded(later.series[theirs], later.encoded(theirs)),
+                Ordering::Less => merged.push_encoded(self.series[mine], self.encoded(mine)),
+                Ordering::Greater => {
+                    merged.push_encoded(later.series[theirs], later.encoded(theirs));
+                }
                 Ordering::Equal => {
-                    points.clear();
-                    points.extend(earlier.points(mine).chain(later.points(theirs)));
-                    conflicts += keep_first_values(&mut points);
-                    self.push(earlier.series[mine], &points);
+                    let id = self.series[mine];
+                    conflicts += merged.push_joined(id, self.encoded(mine), later.encoded(theirs));
                 }
             }
             mine += usize::from(order.is_le());
             theirs += usize::from(order.is_ge());
         }
-        self.shrink();
-        conflicts
+        merged.shrink();
+        (merged, conflicts)
     }
 
     pub(crate) fn get(&self, id: SeriesId) -> Option<HeadPoints<'_>> {
@@ -111,6 +96,48 @@ impl SampleBatch {
         size_of_val(&self.series[..]) + size_of_val(&self.ends[..]) + self.points.len()
     }
 
+    /// Adds a series from two lists of encoded samples, and returns the number of conflicts. Mostly
+    /// the second list just continues the first. Then only its first sample is encoded anew.
+    fn push_joined(&mut self, id: SeriesId, earlier: &[u8], later: &[u8]) -> u64 {
+        let mut after = HeadPoints::new(later);
+        if let Some(first @ (_, SampleValue::Float(_))) = after.next() {
+            let mut before = HeadPoints::new(earlier);
+            before.by_ref().for_each(drop);
+            if first.0 > before.previous.0 {
+                self.points.extend_from_slice(earlier);
+                self.write_points(before.previous, &[first]);
+                self.push_encoded(id, &later[later.len() - after.rest.left()..]);
+                return 0;
+            }
+        }
+        let mut points = Vec::from_iter(HeadPoints::new(earlier).chain(HeadPoints::new(later)));
+        let conflicts = keep_first_values(&mut points);
+        self.push(id, &points);
+        conflicts
+    }
+
+    /// `previous` is the time of the sample before them, and the bits of the last float.
+    fn write_points(&mut self, mut previous: (i64, u64), points: &[Point]) {
+        let mut w = Writer::onto(std::mem::take(&mut self.points));
+        for (time_ms, value) in points {
+            w.varint_u64(time_ms.wrapping_sub(std::mem::replace(&mut previous.0, *time_ms)) as u64);
+            match value {
+                SampleValue::Float(bits) => {
+                    let changed = bits ^ std::mem::replace(&mut previous.1, *bits);
+                    w.u8(changed.trailing_zeros() as u8);
+                    if changed != 0 {
+                        w.varint_u64(changed >> changed.trailing_zeros());
+                    }
+                }
+                SampleValue::Composite(bytes) => {
+                    w.u8(COMPOSITE);
+                    w.bytes(bytes);
+                }
+            }
+        }
+        self.points = w.into_bytes();
+    }
+
     fn push_encoded(&mut self, id: SeriesId, encoded: &[u8]) {
         self.series.push(id);
         self.points.extend_from_slice(encoded);
@@ -124,7 +151,13 @@ impl SampleBatch {
     }
 
     fn points(&self, at: usize) -> HeadPoints<'_> {
-        HeadPoints { rest: Reader::new(self.encoded(at)), previous: ORIGIN }
+        HeadPoints::new(self.encoded(at))
+    }
+}
+
+impl<'a> HeadPoints<'a> {
+    fn new(encoded: &'a [u8]) -> Self {
+        HeadPoints { rest: Reader::new(encoded), previous: ORIGIN }
     }
 }
 
@@ -181,8 +214,7 @@ mod tests {
     proptest! {
         #[test]
         fn merged_batches_have_the_first_value_of_each_time(mut first in samples(), second in samples()) {
-            let mut merged = batch(&first);
-            let conflicts = merged.add(&batch(&second));
+            let (merged, conflicts) = batch(&first).merged(&batch(&second));
             let mut expected_conflicts = 0;
             for (id, points) in second {
                 for (time_ms, bits) in points {
