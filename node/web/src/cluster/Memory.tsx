@@ -17,6 +17,7 @@ const CONSUMERS: Record<string, string> = {
   dedup: "Hashes of requests",
   tail_sampling: "Tail sampling",
   head: "Head (recent data)",
+  active_series: "Active series",
   index_cache: "Index cache",
   block_cache: "RocksDB's block cache",
   write_buffers: "RocksDB's write buffers",
