@@ -34,6 +34,7 @@ impl RunBuilder {
         chunk.push(id, entry);
         self.run.first_id = self.run.first_id.min(id);
         self.run.last_id = self.run.last_id.max(id);
+        self.run.largest_entry = self.run.largest_entry.max(entry.len() as u64);
         self.run.entries += u64::from(slice.0 == Stream::Values);
     }
 

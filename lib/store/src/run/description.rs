@@ -28,6 +28,8 @@ pub(crate) struct Run {
     pub(crate) last_id: u128,
     /// The number of entries in the stream of values. For an index, the number of series.
     pub(crate) entries: u64,
+    /// The size of the largest entry in any stream, in bytes.
+    pub(crate) largest_entry: u64,
     /// The size of each stream, before RocksDB compresses it.
     pub(crate) stream_bytes: [u64; Stream::ALL.len()],
     /// Whether an index may have groups of OTLP delta metrics. Every selector searches for them,
@@ -64,6 +66,7 @@ impl Run {
             first_id: u128::MAX,
             last_id: 0,
             entries: 0,
+            largest_entry: 0,
             stream_bytes: Default::default(),
             has_otlp_counters: false,
         }
@@ -143,6 +146,7 @@ impl Run {
         w.fixed(self.first_id.to_le_bytes());
         w.fixed(self.last_id.to_le_bytes());
         w.varint_u64(self.entries);
+        w.varint_u64(self.largest_entry);
         self.stream_bytes.iter().for_each(|bytes| w.varint_u64(*bytes));
         w.u8(self.has_otlp_counters.into());
     }
@@ -160,6 +164,7 @@ impl Run {
             first_id: u128::from_le_bytes(r.fixed()?),
             last_id: u128::from_le_bytes(r.fixed()?),
             entries: r.varint()?,
+            largest_entry: r.varint()?,
             stream_bytes: [r.varint()?, r.varint()?, r.varint()?, r.varint()?, r.varint()?],
             has_otlp_counters: r.u8()? > 0,
         })

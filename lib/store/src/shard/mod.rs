@@ -16,7 +16,7 @@
 //! configuration. A command is acknowledged once its entry is committed and applied. An edge keeps
 //! what is not acknowledged, and proposes it again. A checkpoint is one write batch that contains
 //! the checkpoint row, so a crash keeps all of it or nothing. Later log entries are applied again
-//! at the next start (`docs/decisions/0012` and `0014`).
+//! at the next start (`docs/decisions/0012` and `0080`).
 //!
 //! After a failed flush or write the database is closed and opened again, as after a crash: see
 //! `database`.

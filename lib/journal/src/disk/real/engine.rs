@@ -92,15 +92,20 @@ impl Engine {
     }
 
     pub(super) fn family(&self, name: &str) -> DbOptions {
-        let mut family = self.on(DbOptions::default());
-        if name == ARCHIVE_FAMILY {
-            // No two of its files overlap, so RocksDB moves each to the last level without
-            // rewriting it. That requires the same compression in both levels.
-            family.set_num_levels(2);
-            family.set_compression_type(DBCompressionType::Zstd);
-            family.set_level_zero_file_num_compaction_trigger(2);
-            family.set_write_buffer_size(4 * self.options.memtable_bytes);
+        if name != ARCHIVE_FAMILY {
+            return self.on(DbOptions::default());
         }
+        // RocksDB would write each file of the last level once more, only to clear its sequence
+        // numbers. The delay is 30 years, in seconds.
+        let delayed = "bottommost_file_compaction_delay=946080000";
+        let options = DbOptions::default().get_options_from_string(delayed);
+        let mut family = self.on(options.expect("RocksDB has this option"));
+        // No two of its files overlap, so RocksDB moves each to the last level without rewriting
+        // it. That requires the same compression in both levels.
+        family.set_num_levels(2);
+        family.set_compression_type(DBCompressionType::Zstd);
+        family.set_level_zero_file_num_compaction_trigger(2);
+        family.set_write_buffer_size(4 * self.options.memtable_bytes);
         family
     }
 

@@ -32,7 +32,7 @@ impl Default for Options {
             cache_bytes: 64 << 20,
             write_buffer_bytes: 32 << 20,
             memtable_bytes: 4 << 20,
-            open_files: 128,
+            open_files: 512,
             flush_threads: 1,
             compaction_threads: 1,
             wrap_read: |read| read,

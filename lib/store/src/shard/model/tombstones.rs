@@ -181,20 +181,22 @@ impl Tombstone {
         self.applies_to(version) && !self.delete.range.intersection(range).is_empty()
     }
 
-    /// The ids for which a run of its tenant may still have data that it hides.
-    pub(crate) fn ids_in(&self, run: &Run) -> Vec<u128> {
+    /// Whether a run of its tenant may still have data that it hides.
+    pub(crate) fn may_affect(&self, run: &Run) -> bool {
         let DeleteCommand { groups, series, .. } = &*self.delete;
-        if !self.affects(WriteVersion::Run(run.version), run.period()) {
-            return Vec::new();
-        }
+        let may_have_ids = match run.content {
+            Content::Samples => run.may_have(series, |id| id.0),
+            Content::Deltas { .. } | Content::Exemplars => run.may_have(groups, |id| id.0),
+            Content::Index(_) | Content::MonthIndex => false,
+        };
+        may_have_ids && self.affects(WriteVersion::Run(run.version), run.period())
+    }
+
+    /// The ids whose data it hides in such a run.
+    pub(crate) fn ids_in(&self, run: &Run) -> Vec<u128> {
         match run.content {
-            Content::Samples if run.may_have(series, |id| id.0) => {
-                series.iter().map(|id| id.0).collect()
-            }
-            Content::Deltas { .. } | Content::Exemplars if run.may_have(groups, |id| id.0) => {
-                groups.iter().map(|id| id.0).collect()
-            }
-            _ => Vec::new(),
+            Content::Samples => self.delete.series.iter().map(|id| id.0).collect(),
+            _ => self.delete.groups.iter().map(|id| id.0).collect(),
         }
     }
 

@@ -236,8 +236,7 @@ impl ShardService {
             return Err(DiskError::new(ErrorKind::Corrupt, &*dir, "read again", reason).into());
         }
         if let WriterSlot::Idle(writer) = std::mem::replace(&mut self.writer, WriterSlot::Gone) {
-            let writer = Writer::new(writer.database, &loaded, self.options.phase);
-            self.writer = WriterSlot::Idle(Box::new(writer));
+            self.writer = WriterSlot::Idle(Box::new(writer.reloaded(&loaded)));
         }
         // The checkpoint may be durable although it seemed to fail. The new snapshot is published
         // only after the head has dropped what it contains, so that no query counts data twice.

@@ -28,6 +28,8 @@ struct CheckpointBatch {
     batch: Batch,
     runs: Vec<(Tenant, Run)>,
     layouts: Layouts,
+    /// When the last of its windows were received.
+    received_ms: Option<i64>,
     /// Number of samples that are dropped because there is another value for the same time.
     conflicts: u64,
 }
@@ -57,6 +59,7 @@ impl Writer {
         self.done.conflicts += output.conflicts;
         self.cutoffs = input.all_cutoffs;
         self.ingested = input.ingested;
+        self.received_ms = output.received_ms.unwrap_or(self.received_ms);
         let deletes = Arc::make_mut(&mut input.deletes);
         deletes.written(row);
         deletes.remove_cleared(self.cleared);
@@ -105,6 +108,7 @@ impl Writer {
             let row = StateRow::Layout(tenant.clone(), (*layout).clone(), received_ms);
             put_state(&mut output.batch, &row);
             output.layouts.insert((tenant.clone(), id), layout);
+            output.received_ms = output.received_ms.max(Some(received_ms));
         }
         Ok(())
     }

@@ -12,8 +12,8 @@ use crate::run::{Content, Run, Slice, Stream};
 use crate::shard::model::tombstones::{SeriesTombstones, TombstoneSet, WriteVersion};
 use crate::shard::model::view::Layouts;
 
-/// The samples of a series are encoded in several parts if their histograms take more memory than
-/// this, in bytes. That takes several large ones a second.
+/// The samples of a series are encoded in several parts if they take more memory than this, in
+/// bytes. That takes several large histograms or about twenty floats a second.
 const MAX_PART_BYTES: u64 = 16 << 20;
 
 /// An entry of an input, with its slice.
@@ -150,8 +150,8 @@ impl<'a> Combiner<'a> {
         for (slice, entry) in inputs {
             for part in samples::parts(entry) {
                 let part = part?;
-                if composite_bytes > 0 && composite_bytes + part.composite_bytes() > MAX_PART_BYTES
-                {
+                let held_bytes = composite_bytes + size_of_val(&self.points[..]) as u64;
+                if held_bytes > 0 && held_bytes + part.composite_bytes() > MAX_PART_BYTES {
                     self.write_points(w);
                     composite_bytes = 0;
                 }

@@ -13,16 +13,24 @@ use tributary_journal::disk::{Batch, DeletedRange, KeyRange};
 
 use crate::family;
 use crate::family::commit::StateRow;
-use crate::run::RunRows;
+use crate::run::{Run, RunRows};
+use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::error::ShardError;
 use crate::shard::storage::database::Database;
 
 /// How often to try again to free the disk space of rows that a reader's snapshot still contained.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Garbage goes before other jobs from this size in bytes, or from this number of runs. Until then
+/// it collects, since neighbouring runs are deleted together.
+const URGENT_BYTES: u64 = 1 << 20;
+const URGENT_RUNS: usize = 1024;
+
 pub(super) struct Garbage {
     /// Rows that have not been deleted yet.
     undeleted: Vec<RunRows>,
+    /// Their size, or the largest number if that is unknown.
+    undeleted_bytes: u64,
     /// Deleted ranges of the archive that still take disk space, each with the time for the next
     /// attempt. The earliest is last.
     unreclaimed: Vec<(Instant, KeyRange)>,
@@ -32,7 +40,8 @@ pub(super) struct Garbage {
 
 impl Garbage {
     pub(super) fn new(undeleted: Vec<RunRows>) -> Self {
-        Garbage { undeleted, unreclaimed: Vec::new(), of_recent: None }
+        let undeleted_bytes = if undeleted.is_empty() { 0 } else { u64::MAX };
+        Garbage { undeleted, undeleted_bytes, unreclaimed: Vec::new(), of_recent: None }
     }
 
     /// Adds what removes a run from the catalogue to a batch.
@@ -54,9 +63,11 @@ impl Garbage {
 
     /// Notes a run that a batch has [retired](Self::retire). In the family `recent`, RocksDB frees
     /// the space by itself when more rows follow, unless `is_reclaimed` asks for it now.
-    pub(super) fn add_retired(&mut self, rows: RunRows, is_reclaimed: bool) {
+    pub(super) fn add_retired(&mut self, run: &Run, is_reclaimed: bool) {
+        let rows = run.rows();
         if rows.is_archived {
             self.undeleted.push(rows);
+            self.undeleted_bytes = self.undeleted_bytes.saturating_add(run.bytes());
         } else if is_reclaimed {
             let (from, to) = rows.all();
             let (first, last) = self.of_recent.take().unwrap_or_else(|| rows.all());
@@ -67,6 +78,7 @@ impl Garbage {
     /// Notes a run that will not be finished.
     pub(super) fn add_unfinished(&mut self, rows: RunRows) {
         self.undeleted.push(rows);
+        self.undeleted_bytes = u64::MAX;
     }
 
     /// When there is something to do. `None` if there is no garbage.
@@ -79,33 +91,63 @@ impl Garbage {
 
     /// Whether it goes before other jobs, which would leave more garbage.
     pub(super) fn is_urgent(&self) -> bool {
-        !self.undeleted.is_empty() || self.is_reclaim_due()
+        let is_large = self.undeleted_bytes >= URGENT_BYTES || self.undeleted.len() >= URGENT_RUNS;
+        is_large || self.is_reclaim_due()
     }
 
     /// Does one step. Returns whether it has deleted rows. Their space is freed in a later step,
     /// when new views no longer contain them.
-    pub(super) async fn collect(&mut self, database: &mut Database) -> Result<bool, ShardError> {
+    pub(super) async fn collect(
+        &mut self,
+        database: &mut Database,
+        catalogue: &Catalogue,
+    ) -> Result<bool, ShardError> {
         if self.is_reclaim_due()
             && let Some((_, range)) = self.unreclaimed.pop()
         {
             if !reclaim(database, range.clone(), true).await {
                 self.unreclaimed.insert(0, (Instant::now() + RETRY_INTERVAL, range));
             }
-        } else if let Some(&rows) = self.undeleted.last() {
-            let mut batch = Batch::default();
-            Garbage::delete(rows, &mut batch);
-            database.flush().await?;
-            database.write(batch).await?;
-            database.flush().await?;
-            self.undeleted.pop();
-            if rows.is_archived {
-                self.unreclaimed.push((Instant::now(), rows.all()));
-            }
+        } else if !self.undeleted.is_empty() {
+            self.delete_neighbours(database, catalogue).await?;
             return Ok(true);
         } else if let Some(range) = self.of_recent.take() {
             reclaim(database, range, false).await;
         }
         Ok(false)
+    }
+
+    /// Deletes the runs with the highest numbers as one range, as far as no living run lies between.
+    async fn delete_neighbours(
+        &mut self,
+        database: &mut Database,
+        catalogue: &Catalogue,
+    ) -> Result<(), ShardError> {
+        self.undeleted.sort_unstable_by_key(|rows| (rows.is_archived, rows.number));
+        let Some(&last) = self.undeleted.last() else { return Ok(()) };
+        let is_below = |rows: &RunRows| rows.family() == last.family() && rows.number < last.number;
+        let living = catalogue.all().flat_map(|(_, runs)| runs).map(Run::rows);
+        let barrier = living.filter(is_below).map(|rows| rows.number).max();
+        let is_apart =
+            |rows: &RunRows| rows.family() != last.family() || Some(rows.number) < barrier;
+        let first = self.undeleted.partition_point(is_apart);
+        let range = (self.undeleted[first].all().0, last.all().1);
+        let mut batch = Batch::default();
+        batch.delete_range(last.family(), range.0.clone(), range.1.clone());
+        for rows in &self.undeleted[first..] {
+            batch.delete(family::COMMIT, StateRow::key_of_run(rows.number));
+        }
+        database.flush().await?;
+        database.write(batch).await?;
+        database.flush().await?;
+        self.undeleted.truncate(first);
+        if self.undeleted.is_empty() {
+            self.undeleted_bytes = 0;
+        }
+        if last.is_archived {
+            self.unreclaimed.push((Instant::now(), range));
+        }
+        Ok(())
     }
 
     fn is_reclaim_due(&self) -> bool {

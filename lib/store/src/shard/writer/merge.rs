@@ -48,7 +48,8 @@ impl Writer {
     /// Writes a run again if it has data that was deleted. Otherwise only its version changes.
     pub(super) async fn purge(&mut self, tenant: Tenant, run: Run) -> Result<(), ShardError> {
         let of_tenant = self.deletes.iter().filter(|tombstone| tombstone.delete.tenant == tenant);
-        let mut ids = Vec::from_iter(of_tenant.flat_map(|tombstone| tombstone.ids_in(&run)));
+        let affecting = of_tenant.filter(|tombstone| tombstone.may_affect(&run));
+        let mut ids = Vec::from_iter(affecting.flat_map(|tombstone| tombstone.ids_in(&run)));
         ids.sort_unstable();
         ids.dedup();
         let snapshot = self.database.snapshot();

@@ -22,7 +22,7 @@ mod merge;
 mod schedule;
 mod scrub;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use tokio::time::Instant;
@@ -56,6 +56,8 @@ pub(crate) struct Writer {
     layouts: Arc<Layouts>,
     deletes: Arc<TombstoneSet>,
     ingested: Arc<IngestedSamples>,
+    /// When the last windows that it has written were received.
+    received_ms: i64,
     /// See [`ShardOptions::phase`](crate::shard::ShardOptions::phase).
     phase: f64,
     /// The number of the next run.
@@ -69,8 +71,8 @@ pub(crate) struct Writer {
     pub(crate) done: WriterCounts,
     /// The merge that is in progress.
     merge: Option<Merge>,
-    /// The job that follows it.
-    next_job: Option<Job>,
+    /// The jobs that follow it.
+    jobs: VecDeque<Job>,
     garbage: Garbage,
     /// The bytes that compaction has to read before the next checkpoint, while it has work.
     debt_bytes: u64,
@@ -93,6 +95,10 @@ const POSTPONED_CHECKPOINTS: u64 = 32;
 /// nothing left to do. That is more than it needs in the long run, so a backfill cannot outrun it.
 const DEBT_FACTOR: u64 = 6;
 
+/// Each step pays at least this much of that debt, so that many tiny runs cannot hold up a
+/// checkpoint for long.
+const MIN_PAYMENT_BYTES: u64 = 64 << 10;
+
 /// A run of the archive with at least this many bytes gets files of its own, so that dropping it
 /// rewrites nothing. Smaller ones share a file.
 const OWN_FILES_BYTES: u64 = 1 << 20;
@@ -111,16 +117,26 @@ impl Writer {
             layouts,
             deletes: loaded.deletes.clone(),
             ingested,
+            received_ms: loaded.view.layouts_used_ms.values().copied().max().unwrap_or(i64::MIN),
             phase,
             unconfirmed: Vec::new(),
             cleared: 0,
             done: WriterCounts::default(),
             merge: None,
-            next_job: None,
+            jobs: VecDeque::new(),
             garbage: Garbage::new(loaded.garbage.clone()),
             debt_bytes: 0,
             postponed: BTreeMap::new(),
         };
+        writer.plan();
+        writer
+    }
+
+    /// The writer for the same database after it was opened again. Failed jobs stay postponed, or a
+    /// merge would fill the disk again and again.
+    pub(crate) fn reloaded(self, loaded: &LoadedShard) -> Self {
+        let mut writer = Writer::new(self.database, loaded, self.phase);
+        writer.postponed = self.postponed;
         writer.plan();
         writer
     }
@@ -146,22 +162,23 @@ impl Writer {
     /// Whether the next step only frees disk space. The database does that in a thread of its own,
     /// and may take long.
     pub(crate) fn is_collecting(&self) -> bool {
-        self.merge.is_none() && (self.next_job.is_none() || self.garbage.is_urgent())
+        self.merge.is_none() && (self.jobs.is_empty() || self.garbage.is_urgent())
     }
 
     /// Does one step of compaction. Returns whether it wrote anything.
     pub(crate) async fn compact(&mut self) -> Result<bool, ShardError> {
+        self.debt_bytes = self.debt_bytes.saturating_sub(MIN_PAYMENT_BYTES);
         if self.is_collecting() {
-            return self.garbage.collect(&mut self.database).await;
+            return self.garbage.collect(&mut self.database, &self.catalogue).await;
         }
         let first_run = self.merge.as_ref().map(Merge::first_run);
-        let first_run = first_run.or(self.next_job.as_ref().map(Job::first_run));
+        let first_run = first_run.or(self.jobs.front().map(Job::first_run));
         let stepped = self.step().await;
         if stepped.is_err() {
             // A disk that cannot read some rows may still read others.
             self.postponed.extend(first_run.zip(Some(self.written.id + POSTPONED_CHECKPOINTS)));
         }
-        if self.merge.is_none() {
+        if !self.has_job() {
             self.plan();
         }
         match stepped {
@@ -174,14 +191,14 @@ impl Writer {
     }
 
     fn has_job(&self) -> bool {
-        self.merge.is_some() || self.next_job.is_some()
+        self.merge.is_some() || !self.jobs.is_empty()
     }
 
     async fn step(&mut self) -> Result<(), ShardError> {
         if let Some(merge) = self.merge.take() {
             return self.continue_merge(merge).await;
         }
-        match self.next_job.take() {
+        match self.jobs.pop_front() {
             Some(Job::Merge(job)) if job.content.is_index() => self.merge_index(job).await,
             Some(Job::Merge(job)) => self.begin_merge(job).await,
             Some(Job::Purge(tenant, run)) => self.purge(tenant, run).await,
@@ -192,13 +209,19 @@ impl Writer {
         }
     }
 
-    /// Chooses the next job. That is needed whenever the runs, the cutoffs or the deletes change.
+    /// Chooses the next jobs. That is needed after the last one, and after each checkpoint.
     fn plan(&mut self) {
         self.postponed.retain(|_, until| self.written.id < *until);
-        let schedule = Schedule::new(&self.catalogue, &self.cutoffs, self.written.id, self.phase);
+        let Writer { catalogue, cutoffs, written, received_ms, phase, .. } = &*self;
+        let schedule = Schedule::new(catalogue, cutoffs, written.id, *received_ms, *phase);
         let (cleared, purges) = schedule.purges(&self.deletes, self.cleared);
         let is_allowed = |job: &Job| !self.postponed.contains_key(&job.first_run());
-        self.next_job = schedule.jobs().chain(purges).find(is_allowed);
+        let mut jobs = schedule.jobs(is_allowed);
+        if jobs.is_empty() {
+            jobs.extend(purges.into_iter().filter(is_allowed));
+        }
+        // A merge in progress will replace runs that these jobs name, and is followed by a new plan.
+        self.jobs = if self.merge.is_some() { VecDeque::new() } else { jobs.into() };
         self.cleared = cleared;
     }
 
@@ -225,7 +248,7 @@ impl Writer {
         let catalogue = Arc::make_mut(&mut self.catalogue);
         for run in replaced {
             catalogue.remove(tenant, run);
-            self.garbage.add_retired(run.rows(), !is_merged_again);
+            self.garbage.add_retired(run, !is_merged_again);
         }
         if let Some(run) = run {
             catalogue.insert(tenant, run);

@@ -4,7 +4,8 @@
 //! Some time after its end, they become one final run. Late data adds small runs beside that, which
 //! is written again only once they have a quarter of its size.
 //!
-//! No clock is involved. A period has ended when the shard has later data.
+//! No clock is involved. A period has ended when the shard has later data, which it received after
+//! the period.
 
 use tributary_model::{Tenant, WindowEnd};
 
@@ -23,6 +24,13 @@ const LATER_FAN_IN: usize = 16;
 
 /// The most runs in one job.
 const MAX_INPUTS: usize = 32;
+
+/// The most jobs that are planned together.
+const MAX_JOBS: usize = 64;
+
+/// A merge takes no further run once it holds so many bytes of its inputs in memory at a time. A
+/// run that needs as much by itself is *full*, and is no longer merged with its neighbours.
+const MAX_HELD_BYTES: u64 = 16 << 20;
 
 /// A period becomes final this long after its end at the earliest, when all but late data is there.
 const MIN_FINAL_DELAY_MS: i64 = 10 * 60_000;
@@ -50,32 +58,42 @@ pub(super) struct Schedule<'a> {
 }
 
 impl<'a> Schedule<'a> {
+    /// `received_ms`: when the shard last received windows. An edge with a wrong clock may have sent
+    /// some for much later times.
     pub(super) fn new(
         catalogue: &'a Catalogue,
         cutoffs: &'a CutoffsByTenant,
         checkpoint: u64,
+        received_ms: i64,
         phase: f64,
     ) -> Self {
         let with_data = catalogue.all().filter(|(_, runs)| !runs[0].content.is_index());
         let last_periods = with_data.filter_map(|(_, runs)| periods(runs).next_back());
-        let newest_ms = last_periods.flatten().map(|run| run.last_ms).max().unwrap_or(i64::MIN);
+        let last_ms = |run: &Run| match run.content {
+            // Samples from the future are never stored.
+            Content::Samples => run.last_ms,
+            _ => run.last_ms.min(received_ms),
+        };
+        let newest_ms = last_periods.flatten().map(last_ms).max().unwrap_or(i64::MIN);
         let delay_ms = MIN_FINAL_DELAY_MS + (phase * FINAL_SPREAD_MS) as i64;
         Schedule { catalogue, cutoffs, checkpoint, ended_ms: newest_ms.saturating_sub(delay_ms) }
     }
 
-    /// All jobs that are due but the purges, the most urgent first.
-    pub(super) fn jobs(self) -> impl Iterator<Item = Job> {
-        let by_period = move || {
-            let all = self.catalogue.all();
-            all.flat_map(|(tenant, runs)| periods(runs).map(move |runs| (tenant, runs)))
-        };
-        let drops = self.catalogue.all().filter_map(move |(tenant, runs)| self.drop(tenant, runs));
-        let levels = by_period().filter_map(|(tenant, runs)| merge_level(tenant, runs));
-        let downsamples =
-            self.catalogue.all().flat_map(move |(of, runs)| self.downsample(of, runs));
-        let finals = by_period().filter_map(move |(tenant, runs)| self.finish(tenant, runs));
-        let months = self.catalogue.tenants().flat_map(move |tenant| self.index_months(tenant));
-        drops.chain(levels.chain(downsamples).chain(finals).chain(months).map(Job::Merge))
+    /// The jobs of the most urgent kind that has any, without the purges. They share no run.
+    pub(super) fn jobs(self, is_allowed: impl Fn(&Job) -> bool) -> Vec<Job> {
+        let lists = || self.catalogue.all();
+        let groups =
+            || lists().flat_map(|(tenant, runs)| mergeable(runs).map(move |runs| (tenant, runs)));
+        let tenants = self.catalogue.tenants();
+        let kinds: [&mut dyn Iterator<Item = Job>; 5] = [
+            &mut lists().filter_map(|(tenant, runs)| self.drop(tenant, runs)),
+            &mut groups().filter_map(|(tenant, runs)| merge_level(tenant, runs)),
+            &mut lists().flat_map(|(tenant, runs)| self.downsample(tenant, runs)),
+            &mut groups().filter_map(|(tenant, runs)| self.finish(tenant, runs)),
+            &mut tenants.flat_map(|tenant| self.index_months(tenant)),
+        ];
+        let allowed = |jobs| Vec::from_iter(Iterator::filter(jobs, &is_allowed).take(MAX_JOBS));
+        kinds.into_iter().map(allowed).find(|jobs| !jobs.is_empty()).unwrap_or_default()
     }
 
     /// Returns the log entry up to which all deletes are purged, and the purges for the next one.
@@ -86,7 +104,7 @@ impl<'a> Schedule<'a> {
             let tenant = &tombstone.delete.tenant;
             let all = self.catalogue.of_tenant(tenant);
             let runs = all.flat_map(|runs| overlapping(runs, tombstone.delete.range));
-            let stale = runs.filter(|run| !tombstone.ids_in(run).is_empty()).take(MAX_INPUTS);
+            let stale = runs.filter(|run| tombstone.may_affect(run)).take(MAX_JOBS);
             let purges = Vec::from_iter(stale.map(|run| Job::Purge(tenant.clone(), run.clone())));
             if !purges.is_empty() {
                 return (cleared, purges);
@@ -114,7 +132,7 @@ impl<'a> Schedule<'a> {
     }
 
     /// Moves expired deltas to the tier that retains them, one day at a time.
-    fn downsample(self, tenant: &'a Tenant, runs: &'a [Run]) -> impl Iterator<Item = MergeJob> {
+    fn downsample(self, tenant: &'a Tenant, runs: &'a [Run]) -> impl Iterator<Item = Job> {
         let cutoffs = self.cutoffs_of(tenant);
         let days = self.expired(tenant, runs).chunk_by(|one, next| one.day() == next.day());
         days.filter_map(move |runs| {
@@ -127,7 +145,7 @@ impl<'a> Schedule<'a> {
     }
 
     /// Merges the runs of a period that has ended.
-    fn finish(self, tenant: &Tenant, runs: &[Run]) -> Option<MergeJob> {
+    fn finish(self, tenant: &Tenant, runs: &[Run]) -> Option<Job> {
         let last = runs.last()?;
         let ended_ms = match last.content {
             Content::Deltas { tier: Some(Tier::Hours), .. } => self.cutoffs_of(tenant).minutes_ms,
@@ -149,7 +167,7 @@ impl<'a> Schedule<'a> {
     }
 
     /// Copies the index of the aggregates of each month that has ended.
-    fn index_months(self, tenant: &'a Tenant) -> impl Iterator<Item = MergeJob> {
+    fn index_months(self, tenant: &'a Tenant) -> impl Iterator<Item = Job> {
         let month_of = |run: &Run| TimePartition::Month.start(run.start_ms.saturating_add(1));
         let days = self.catalogue.runs(tenant, Content::Index(SeriesKind::Aggregates));
         let months = days.chunk_by(move |one, next| month_of(one) == month_of(next));
@@ -159,21 +177,25 @@ impl<'a> Schedule<'a> {
             let known = overlapping(self.catalogue.runs(tenant, Content::MonthIndex), month);
             let is_new =
                 |day: &&Run| known.iter().all(|of| day.last_checkpoint > of.last_checkpoint);
+            let inputs = days.iter().filter(is_new).chain(known);
             let is_due = month.to_ms <= self.ended_ms
                 && month.from_ms >= self.cutoffs_of(tenant).hours_ms
-                && days.iter().filter(is_new).count() >= MIN_PARTS_FOR_MONTH;
-            is_due.then(|| MergeJob {
-                tenant: tenant.clone(),
-                inputs: days.iter().filter(is_new).chain(known).cloned().collect(),
-                content: Content::MonthIndex,
-                level: FINAL_LEVEL,
+                && days.iter().filter(is_new).count() >= MIN_PARTS_FOR_MONTH
+                && inputs.clone().map(held_bytes).sum::<u64>() <= 2 * MAX_HELD_BYTES;
+            is_due.then(|| {
+                Job::Merge(MergeJob {
+                    tenant: tenant.clone(),
+                    inputs: inputs.cloned().collect(),
+                    content: Content::MonthIndex,
+                    level: FINAL_LEVEL,
+                })
             })
         })
     }
 }
 
 /// Merges consecutive runs of one level, once there are enough.
-fn merge_level(tenant: &Tenant, runs: &[Run]) -> Option<MergeJob> {
+fn merge_level(tenant: &Tenant, runs: &[Run]) -> Option<Job> {
     let is_due = |runs: &&[Run]| match runs[0].level {
         0 => runs.len() >= FIRST_FAN_IN,
         level => level < FINAL_LEVEL - 1 && runs.len() >= LATER_FAN_IN,
@@ -182,9 +204,30 @@ fn merge_level(tenant: &Tenant, runs: &[Run]) -> Option<MergeJob> {
     Some(merge(tenant, runs, runs[0].content, runs[0].level + 1))
 }
 
-fn merge(tenant: &Tenant, runs: &[Run], content: Content, level: u8) -> MergeJob {
-    let inputs = runs[..runs.len().min(MAX_INPUTS)].to_vec();
-    MergeJob { tenant: tenant.clone(), inputs, content, level }
+/// Merges as many of these runs as one job can, beginning with the first.
+fn merge(tenant: &Tenant, runs: &[Run], content: Content, level: u8) -> Job {
+    let mut inputs = Vec::new();
+    let mut bytes = 0;
+    for run in runs.iter().take(MAX_INPUTS) {
+        inputs.push(run.clone());
+        bytes += held_bytes(run);
+        if bytes >= MAX_HELD_BYTES {
+            break;
+        }
+    }
+    Job::Merge(MergeJob { tenant: tenant.clone(), inputs, content, level })
+}
+
+/// The memory that a merge needs for a run. It reads a whole index, or else decodes one entry at a
+/// time.
+fn held_bytes(run: &Run) -> u64 {
+    if run.content.is_index() { run.bytes() } else { 4 * run.largest_entry }
+}
+
+/// Divides the runs of one content into those that may be merged with each other.
+fn mergeable(runs: &[Run]) -> impl Iterator<Item = &[Run]> {
+    let is_full = |run: &Run| held_bytes(run) >= MAX_HELD_BYTES;
+    runs.chunk_by(move |one, next| one.start_ms == next.start_ms && !is_full(one) && !is_full(next))
 }
 
 /// Divides the runs of one content by period.

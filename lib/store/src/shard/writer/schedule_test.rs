@@ -18,6 +18,8 @@ struct Model {
     checkpoint: u64,
     numbers: u64,
     phase: f64,
+    /// Without it, all data is received after its time.
+    received_ms: Option<i64>,
     added_bytes: u64,
     written_bytes: u64,
 }
@@ -49,11 +51,15 @@ impl Model {
     }
 
     fn next_job(&self) -> Option<Job> {
-        Schedule::new(&self.catalogue, &self.cutoffs, self.checkpoint, self.phase).jobs().next()
+        let Model { catalogue, cutoffs, checkpoint, phase, .. } = self;
+        let received_ms = self.received_ms.unwrap_or(i64::MAX);
+        let schedule = Schedule::new(catalogue, cutoffs, *checkpoint, received_ms, *phase);
+        schedule.jobs(|_| true).into_iter().next()
     }
 
     fn insert(&mut self, mut run: Run, bytes: u64) {
         run.stream_bytes[0] = bytes;
+        run.largest_entry = bytes;
         self.written_bytes += bytes;
         self.catalogue.insert(&Tenant::default(), run);
     }
@@ -68,7 +74,7 @@ fn a_value_is_written_at_most_four_times() {
     for (every_ms, most_writes) in [(2 * HOUR_MS, 2), (300_000, 3), (30_000, 4)] {
         let mut model = Model::default();
         for time_ms in (1..=2 * DAY_MS / every_ms).map(|at| at * every_ms) {
-            model.add(RAW, &[(time_ms, 1000)]);
+            model.add(RAW, &[(time_ms, 100)]);
             assert!(model.runs(RAW).len() < 40, "{} runs", model.runs(RAW).len());
         }
         assert!(model.written_bytes <= most_writes * model.added_bytes, "every {every_ms} ms");
@@ -101,6 +107,29 @@ fn replicas_finish_a_period_at_different_times() {
         })
     };
     assert_eq!([0.0, 0.5].map(finished_ms), [490, 550].map(|minute| Some(minute * 60_000)));
+}
+
+#[test]
+fn a_window_from_the_future_ends_no_period() {
+    let mut model = Model { received_ms: Some(HOUR_MS), ..Model::default() };
+    model.add(RAW, &[(HOUR_MS, 1000), (400 * DAY_MS, 1000)]);
+    assert_eq!(model.runs(RAW)[0].level, 0);
+    model.received_ms = Some(9 * HOUR_MS);
+    model.add(RAW, &[]);
+    assert_eq!(model.runs(RAW)[0].level, FINAL_LEVEL);
+}
+
+#[test]
+fn no_merge_holds_much_more_memory_than_its_limit() {
+    for content in [Content::Samples, Content::Index(SeriesKind::Series)] {
+        let mut model = Model::default();
+        (0..100).for_each(|_| model.add(content, &[(HOUR_MS, 1 << 20)]));
+        model.add(RAW, &[(2 * DAY_MS, 1)]);
+        let runs = model.runs(content);
+        assert!(runs.len() <= 26, "{} runs", runs.len());
+        assert!(runs.iter().all(|run| run.level == FINAL_LEVEL));
+        assert!(runs.iter().all(|run| held_bytes(run) < 2 * MAX_HELD_BYTES));
+    }
 }
 
 #[test]

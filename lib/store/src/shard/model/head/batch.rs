@@ -397,10 +397,6 @@ impl LayoutBatch {
         self.groups.iter().enumerate().map(|(at, id)| (*id, self.deltas(at)))
     }
 
-    pub(crate) fn len(&self) -> usize {
-        self.groups.len()
-    }
-
     fn deltas(&self, at: usize) -> Deltas<'_> {
         let begin = at.checked_sub(1).map_or(0, |before| self.ends[before] as usize);
         Deltas::new(&self.deltas[begin..self.ends[at] as usize])

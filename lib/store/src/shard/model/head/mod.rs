@@ -17,7 +17,7 @@ mod batch;
 mod pending_index;
 mod samples;
 
-pub(crate) use batch::{BatchCursor, HeadBatch, LayoutBatch, TenantBatch};
+pub(crate) use batch::{BatchCursor, HeadBatch, TenantBatch};
 pub(crate) use pending_index::IndexEntry;
 pub(crate) use samples::HeadPoints;
 
