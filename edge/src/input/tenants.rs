@@ -56,8 +56,8 @@ pub(crate) struct EdgeTenant {
     pub(crate) account: Arc<Account>,
     pub(crate) walkers: Arc<WalkerPool>,
     pub(crate) limits: Limits,
-    /// How long the tenant's data is kept at full resolution.
-    pub(crate) retention: Duration,
+    pub(crate) sample_retention: Duration,
+    pub(crate) delta_retention: Duration,
     pub(crate) ha_labels: HaLabels,
     memory_limits: MemoryLimits,
     otlp_rules: Option<OtlpMetrics>,
@@ -134,7 +134,8 @@ impl Tenants {
                 Arc::new(WalkerPool::new(Arc::new(config), self.groups.clone(), self.seed))
             }),
             limits: tenant_registry.limits(tenant),
-            retention: tenant_registry.retention(tenant),
+            sample_retention: tenant_registry.sample_retention(tenant),
+delta_retention: tenant_registry.delta_retention(tenant),
             ha_labels: tenant_registry
                 .tenants
                 .get(tenant)

@@ -103,8 +103,8 @@ impl SeriesSink for Collector<'_> {
         self.tenant.memory_limits.allows(held, more)
     }
 
-    fn accepts_time(&mut self, time_ns: u64, series: usize) -> bool {
-        self.checks.is_storable(milliseconds(time_ns), series as u64)
+    fn accepts_time(&mut self, time_ns: u64, temporality: Temporality, series: usize) -> bool {
+        self.checks.is_storable(milliseconds(time_ns), temporality, series as u64)
     }
 
     fn add(

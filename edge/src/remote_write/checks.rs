@@ -10,6 +10,7 @@ use tributary_model::{
     Limit, LimitExceeded, MAX_AHEAD_MS, METRIC_NAME, Point, RequestSamplesBuilder, SampleExemplar,
     SeriesId, Tenant,
 };
+use tributary_otlp::metrics::Temporality;
 
 /// The number of characters of a metric's name that an error quotes.
 pub(crate) const MAX_NAME_CHARS: usize = 200;
@@ -18,8 +19,10 @@ pub(crate) const MAX_NAME_CHARS: usize = 200;
 pub struct SeriesChecks<'a> {
     account: &'a Account,
     limits: SeriesLimits,
-    oldest_ms: i64,
-    latest_ms: i64,
+    now_ms: i64,
+    /// The earliest times for a sample and for a delta.
+    oldest_sample_ms: i64,
+    oldest_delta_ms: i64,
     pub(crate) rejected: Rejected,
     /// The series that this request has made active. They are forgotten unless it is read to its
     /// end.
@@ -35,15 +38,20 @@ impl<'a> SeriesChecks<'a> {
     pub fn new(account: &'a Account, limits: &Limits, now_ms: i64, retention: Duration) -> Self {
         // Idle series are forgotten by this call, which makes room for those of the request.
         account.count_active_series();
-        let retention_ms = i64::try_from(retention.as_millis()).unwrap_or(i64::MAX);
         SeriesChecks {
             account,
             limits: limits.of_series(&account.tenant),
-            oldest_ms: now_ms.saturating_sub(retention_ms).max(0),
-            latest_ms: now_ms + MAX_AHEAD_MS,
+            now_ms,
+            oldest_sample_ms: oldest_ms(now_ms, retention),
+            oldest_delta_ms: oldest_ms(now_ms, retention),
             rejected: Rejected::default(),
             new_series: Vec::new(),
         }
+    }
+
+    /// Sets how long the tenant's deltas are kept.
+    pub(crate) fn with_deltas(self, retention: Duration) -> Self {
+        SeriesChecks { oldest_delta_ms: oldest_ms(self.now_ms, retention), ..self }
     }
 
     pub(crate) fn tenant(&self) -> &Tenant {
@@ -52,15 +60,20 @@ impl<'a> SeriesChecks<'a> {
 
     /// Removes the points whose time the store would not keep.
     pub(crate) fn keep_storable(&mut self, points: &mut Vec<Point>) {
-        points.retain(|(time_ms, _)| self.is_storable(*time_ms, 1));
+        points.retain(|(time_ms, _)| self.is_storable(*time_ms, Temporality::Cumulative, 1));
     }
 
     /// Checks the time of this many samples.
     #[inline]
-    pub(crate) fn is_storable(&mut self, time_ms: i64, samples: u64) -> bool {
+    pub(crate) fn is_storable(&mut self, time_ms: i64, temporality: Temporality, samples: u64) -> bool {
+        let oldest_ms = match temporality {
+            Temporality::Cumulative => self.oldest_sample_ms,
+            Temporality::Delta => self.oldest_delta_ms,
+        };
+        let latest_ms = self.now_ms + MAX_AHEAD_MS;
         let (reason, problem) = match time_ms {
-            old if old < self.oldest_ms => ("too_old", "is older than the tenant's retention"),
-            new if new > self.latest_ms => ("too_far_ahead", "is more than 10 minutes ahead"),
+            old if old < oldest_ms => ("too_old", "is older than the tenant's retention"),
+            new if new > latest_ms => ("too_far_ahead", "is more than 10 minutes ahead"),
             _ => return true,
         };
         self.rejected.add(reason, samples, || {
@@ -139,6 +152,11 @@ impl Drop for SeriesChecks<'_> {
     fn drop(&mut self) {
         self.account.forget_series(self.new_series.drain(..));
     }
+}
+
+fn oldest_ms(now_ms: i64, retention: Duration) -> i64 {
+    let retention_ms = i64::try_from(retention.as_millis()).unwrap_or(i64::MAX);
+    now_ms.saturating_sub(retention_ms).max(0)
 }
 
 impl Rejected {

@@ -8,7 +8,7 @@ use tributary_model::{TailSampling, Tenant};
 
 use crate::key::{Key, Role, Scope};
 use crate::secret::Fingerprint;
-use crate::tenant::{Limits, TenantSpec};
+use crate::tenant::{Limits, Retention, TenantSpec};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TenantRegistry {
@@ -19,8 +19,8 @@ pub struct TenantRegistry {
     pub keys: BTreeMap<Fingerprint, Key>,
     /// The tenants that have reached their limit of groups today.
     pub full_tenants: BTreeSet<Tenant>,
-    /// A copy of the cluster's setting `store.retention.samples`. Edges get no other settings.
-    pub default_retention_ms: Option<u64>,
+    /// A copy of the cluster's settings `store.retention`. Edges get no other settings.
+    pub default_retention: Option<Retention>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,11 +80,23 @@ impl TenantRegistry {
         self.tenants.get(tenant).map(|spec| spec.limits).unwrap_or_default()
     }
 
-    /// How long the tenant's samples are kept. It is unlimited for a node that has not received
-    /// its cluster's tenant registry yet.
-    pub fn retention(&self, tenant: &Tenant) -> Duration {
-        let own_ms = self.tenants.get(tenant).and_then(|spec| spec.retention.samples_ms);
-        own_ms.or(self.default_retention_ms).map_or(Duration::MAX, Duration::from_millis)
+    /// How long the tenant's samples are kept.
+    pub fn sample_retention(&self, tenant: &Tenant) -> Duration {
+        self.retention(tenant, |of| of.samples_ms)
+    }
+
+    /// How long the tenant's deltas are kept in any resolution.
+    pub fn delta_retention(&self, tenant: &Tenant) -> Duration {
+        let raw = self.retention(tenant, |of| of.raw_ms);
+        let minutes = self.retention(tenant, |of| of.minutes_ms);
+        raw.max(minutes).max(self.retention(tenant, |of| of.hours_ms))
+    }
+
+    /// It is unlimited for a node that has not received its cluster's tenant registry yet.
+    fn retention(&self, tenant: &Tenant, field: fn(Retention) -> Option<u64>) -> Duration {
+        let own_ms = self.tenants.get(tenant).and_then(|spec| field(spec.retention));
+        let default_ms = self.default_retention.and_then(field);
+        own_ms.or(default_ms).map_or(Duration::MAX, Duration::from_millis)
     }
 
     pub fn sampling(&self, tenant: &Tenant) -> Option<&TailSampling> {
@@ -120,9 +132,9 @@ impl TenantRegistry {
     }
 
     /// Follows a change of the cluster's settings.
-    pub fn set_default_retention(&mut self, samples_ms: u64) {
-        let earlier_ms = self.default_retention_ms.replace(samples_ms);
-        self.version += u64::from(earlier_ms != Some(samples_ms));
+    pub fn set_default_retention(&mut self, retention: Retention) {
+        let earlier = self.default_retention.replace(retention);
+        self.version += u64::from(earlier != Some(retention));
     }
 
     fn put_tenant(&mut self, name: Tenant, spec: TenantSpec) -> Result<bool, RegistryRejection> {

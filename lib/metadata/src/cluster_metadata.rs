@@ -92,8 +92,8 @@ impl ClusterMetadata {
                 },
             )
         };
-        let default_retention_ms = Some(membership.settings.retention.samples.as_ms());
-        let tenant_registry = TenantRegistry { default_retention_ms, ..TenantRegistry::first() };
+        let default_retention = Some(membership.settings.retention.into());
+        let tenant_registry = TenantRegistry { default_retention, ..TenantRegistry::first() };
         let mut state = ClusterMetadata {
             membership,
             tenant_registry: Arc::new(tenant_registry),

@@ -184,7 +184,7 @@ impl ClusterMetadata {
                 }
                 self.membership.settings = to;
                 Arc::make_mut(&mut self.tenant_registry)
-                    .set_default_retention(to.retention.samples.as_ms());
+                    .set_default_retention(to.retention.into());
             }
             MetadataCommand::FinishUpgrade => self.finish_upgrade()?,
             MetadataCommand::ChangeRegistry(change) => {

@@ -43,7 +43,7 @@ fn edges_learn_the_retention_of_each_tenant_with_the_tenant_registry() {
     spec.retention.samples_ms = Some(Duration::days(2).as_ms());
     state.apply(ChangeRegistry(RegistryChange::PutTenant { name: shop.clone(), spec })).unwrap();
     let before = state.tenant_registry.for_edges();
-    assert_eq!(before.retention(&Tenant::default()), Duration::days(400).get());
+    assert_eq!(before.sample_retention(&Tenant::default()), Duration::days(400).get());
 
     let from = Settings::default();
     let mut to = from;
@@ -53,8 +53,9 @@ fn edges_learn_the_retention_of_each_tenant_with_the_tenant_registry() {
     }
     let after = state.tenant_registry.for_edges();
     assert_eq!(after.version, before.version + 1);
-    assert_eq!(after.retention(&Tenant::default()), Duration::days(7).get());
-    assert_eq!(after.retention(&shop), Duration::days(2).get());
+    assert_eq!(after.sample_retention(&Tenant::default()), Duration::days(7).get());
+    assert_eq!(after.delta_retention(&shop), Duration::days(400).get());
+    assert_eq!(after.sample_retention(&shop), Duration::days(2).get());
 }
 
 #[test]

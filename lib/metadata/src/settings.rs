@@ -96,6 +96,18 @@ impl Settings {
     }
 }
 
+impl From<RetentionPolicy> for Retention {
+    fn from(policy: RetentionPolicy) -> Self {
+        Retention {
+            raw_ms: Some(policy.raw.as_ms()),
+            minutes_ms: Some(policy.minutes.as_ms()),
+            hours_ms: Some(policy.hours.as_ms()),
+            exemplars_ms: Some(policy.exemplars.as_ms()),
+            samples_ms: Some(policy.samples.as_ms()),
+        }
+    }
+}
+
 impl RetentionPolicy {
     /// The policy that applies to a tenant with its `own` values. In it, no resolution expires
     /// before a finer one.

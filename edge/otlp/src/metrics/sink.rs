@@ -12,7 +12,7 @@ pub trait SeriesSink {
     fn has_memory(&self, held: usize, more: usize) -> bool;
 
     /// Checks the time of a data point with this many series, before their labels are built.
-    fn accepts_time(&mut self, time_ns: u64, series: usize) -> bool;
+    fn accepts_time(&mut self, time_ns: u64, temporality: Temporality, series: usize) -> bool;
 
     /// Takes the series of one data point, which need at most `bytes` of memory. Returns whether
     /// all of them are stored.

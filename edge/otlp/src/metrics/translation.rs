@@ -186,7 +186,7 @@ impl<S: SeriesSink> Translation<'_, S> {
             self.sink.reject(problem.reason(), 1, &problem, name);
             return Ok(false);
         }
-        if !self.sink.accepts_time(point.time_ns, point.values.len()) {
+        if !self.sink.accepts_time(point.time_ns, point.temporality, point.values.len()) {
             return Ok(false);
         }
         let mut labels = promoted.clone();

@@ -17,7 +17,7 @@ use opentelemetry_proto::tonic::metrics::v1::{
 use opentelemetry_proto::tonic::resource::v1::Resource;
 use prost::Message;
 use tokio::time::sleep;
-use tributary_access::{Access, Limits, TenantRegistry, TenantSpec};
+use tributary_access::{Access, Limits, Retention, TenantRegistry, TenantSpec};
 use tributary_edge::Options;
 use tributary_model::{DeltaSet, METRIC_NAME, OtlpMetrics, Signal, Tenant};
 use tributary_receivers::{Consumer, ExportRequest, IngestError, MemoryLimits, PartialSuccess};
@@ -213,7 +213,7 @@ fn options(limits: Limits) -> Options {
     let options = Options::default();
     options.access.offer(&Arc::new(TenantRegistry {
         tenants: [(Tenant::default(), spec)].into(),
-        default_retention_ms: Some(2 * DAY_MS),
+        default_retention: Some(Retention { raw_ms: Some(DAY_MS), minutes_ms: Some(0), hours_ms: Some(2 * DAY_MS), exemplars_ms: None, samples_ms: Some(2 * DAY_MS) }),
         ..TenantRegistry::first()
     }));
     options

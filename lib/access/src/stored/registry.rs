@@ -11,7 +11,7 @@ use crate::tenant::{Limits, MetricRules, Retention, TenantSpec};
 use crate::tenant_registry::{RegistryChange, TenantRegistry};
 use crate::{stored_enum, stored_field, stored_struct};
 
-stored_struct!(TenantRegistry { version, tenants, keys, full_tenants, default_retention_ms });
+stored_struct!(TenantRegistry { version, tenants, keys, full_tenants, default_retention });
 stored_struct!(TenantSpec {
     revision,
     retention,
