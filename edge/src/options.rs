@@ -54,6 +54,9 @@ pub struct Options {
     /// Memory for the fingerprints of earlier requests, in bytes. Beyond it the oldest are removed
     /// early.
     pub dedup_bytes: usize,
+    /// Memory for the hashes of the series whose labels the shards have, in bytes. Further series
+    /// keep their labels.
+    pub known_series_bytes: usize,
     pub memory_limits: MemoryLimits,
     /// The pods whose attributes are added to their spans, if the edge runs in Kubernetes.
     pub pods: Option<Arc<Pods>>,
@@ -78,6 +81,7 @@ impl Default for Options {
             group_idle: Duration::from_secs(3600),
             dedup_window: Duration::from_secs(600),
             dedup_bytes: 64 << 20,
+            known_series_bytes: 64 << 20,
             memory_limits: MemoryLimits::default(),
             pods: None,
         }

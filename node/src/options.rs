@@ -43,6 +43,7 @@ pub(crate) fn edge(
         group_idle: edge.groups.idle.get(),
         dedup_window: edge.dedup.window.get(),
         dedup_bytes: budgets.dedup_bytes,
+        known_series_bytes: budgets.known_series_bytes,
         memory_limits: MemoryLimits {
             soft_bytes: budgets.soft_limit_bytes,
             hard_bytes: budgets.hard_limit_bytes,
@@ -165,6 +166,7 @@ pub(crate) fn store(store: &Store, budgets: &Budgets) -> tributary_store::Option
     tributary_store::Options {
         head_bytes: budgets.head_bytes,
         index_cache_bytes: budgets.index_cache_bytes,
+        active_series_bytes: budgets.active_series_bytes,
         writers: budgets.shard_writers,
         log: streams::Options { segment_bytes, max_bytes, ..usual.log },
         ..usual

@@ -135,7 +135,7 @@ impl Tenants {
             }),
             limits: tenant_registry.limits(tenant),
             sample_retention: tenant_registry.sample_retention(tenant),
-delta_retention: tenant_registry.delta_retention(tenant),
+            delta_retention: tenant_registry.delta_retention(tenant),
             ha_labels: tenant_registry
                 .tenants
                 .get(tenant)

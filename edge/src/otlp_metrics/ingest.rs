@@ -90,7 +90,9 @@ impl EdgeHandle {
         let body = &request.body;
         let config = &sender.walkers.config;
         let now_ms = self.clock.now_ms();
-        let checks = SeriesChecks::new(&sender.account, &sender.limits, now_ms, sender.sample_retention).with_deltas(sender.delta_retention);
+        let checks =
+            SeriesChecks::new(&sender.account, &sender.limits, now_ms, sender.sample_retention)
+                .with_deltas(sender.delta_retention);
         RequestSeries::read(
             body,
             sender.otlp_metrics(),

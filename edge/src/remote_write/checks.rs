@@ -50,8 +50,9 @@ impl<'a> SeriesChecks<'a> {
     }
 
     /// Sets how long the tenant's deltas are kept.
-    pub(crate) fn with_deltas(self, retention: Duration) -> Self {
-        SeriesChecks { oldest_delta_ms: oldest_ms(self.now_ms, retention), ..self }
+    pub(crate) fn with_deltas(mut self, retention: Duration) -> Self {
+        self.oldest_delta_ms = oldest_ms(self.now_ms, retention);
+        self
     }
 
     pub(crate) fn tenant(&self) -> &Tenant {
@@ -65,7 +66,12 @@ impl<'a> SeriesChecks<'a> {
 
     /// Checks the time of this many samples.
     #[inline]
-    pub(crate) fn is_storable(&mut self, time_ms: i64, temporality: Temporality, samples: u64) -> bool {
+    pub(crate) fn is_storable(
+        &mut self,
+        time_ms: i64,
+        temporality: Temporality,
+        samples: u64,
+    ) -> bool {
         let oldest_ms = match temporality {
             Temporality::Cumulative => self.oldest_sample_ms,
             Temporality::Delta => self.oldest_delta_ms,

@@ -114,7 +114,12 @@ impl RemoteWrite {
         let external = ExternalLabels::new(external);
         let now_ms = self.edge.clock.now_ms();
         let decoder = Decoder {
-            checks: SeriesChecks::new(&sender.account, &sender.limits, now_ms, sender.sample_retention),
+            checks: SeriesChecks::new(
+                &sender.account,
+                &sender.limits,
+                now_ms,
+                sender.sample_retention,
+            ),
             ha_labels: &sender.ha_labels,
             verdicts: &verdicts,
             external: &external,

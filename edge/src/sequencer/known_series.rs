@@ -14,12 +14,14 @@ use crate::delivery::outbox::Confirmation;
 
 /// How often the series of a shard are forgotten, so that those that have ended take no memory.
 const FORGET_EVERY: Duration = Duration::from_secs(3600);
-/// The maximum number of pairs of a series and a day, over all shards. They take 72 MiB with 64
-/// shards. Further series keep their labels, and do not displace others.
-const MAX_SERIES: usize = 7 << 20;
+/// The memory of a hash in a table that has just doubled, in bytes.
+const HASH_BYTES: usize = 21;
 
 pub(super) struct KnownSeries {
     seed: u64,
+    /// The maximum number of pairs of a series and a day, over all shards. Further series keep
+    /// their labels, and do not displace others.
+    max_series: usize,
     shards: Vec<ShardSeries>,
 }
 
@@ -34,8 +36,8 @@ struct ShardSeries {
 }
 
 impl KnownSeries {
-    pub(super) fn new(seed: u64) -> Self {
-        KnownSeries { seed, shards: Vec::new() }
+    pub(super) fn new(seed: u64, limit_bytes: usize) -> Self {
+        KnownSeries { seed, max_series: limit_bytes / HASH_BYTES, shards: Vec::new() }
     }
 
     /// Prepares a flush, after the batches of all earlier ones were added to the outbox. `running`
@@ -82,7 +84,7 @@ impl KnownSeries {
         if shard.hashes.find(hash, |other| *other == hash).is_some() {
             return shard.is_confirmed;
         }
-        if shard.hashes.len() < MAX_SERIES / count {
+        if shard.hashes.len() < self.max_series / count {
             shard.hashes.insert_unique(hash, hash, |other| *other);
         }
         false
@@ -112,6 +114,7 @@ mod tests {
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
+    const LIMIT_BYTES: usize = 1 << 20;
 
     /// Checks a series of the first shard.
     fn check(known: &mut KnownSeries, tenant: &str, id: u128, times: &[i64]) -> bool {
@@ -129,7 +132,7 @@ mod tests {
 
     #[test]
     fn a_series_is_known_for_its_tenant_and_its_day() {
-        let mut known = KnownSeries::new(1);
+        let mut known = KnownSeries::new(1, LIMIT_BYTES);
         known.begin_flush(SECOND, [Confirmation::Complete].into_iter());
         assert!(!check(&mut known, "a", 1, &[1]));
         assert!(check(&mut known, "a", 1, &[2, DAY_MS]));
@@ -141,7 +144,7 @@ mod tests {
 
     #[test]
     fn labels_are_sent_while_batches_wait_after_a_doubt_and_every_hour() {
-        let mut known = KnownSeries::new(1);
+        let mut known = KnownSeries::new(1, LIMIT_BYTES);
         let script = [
             (SECOND, Confirmation::Complete, false),
             (SECOND, Confirmation::Pending, false),
@@ -161,13 +164,14 @@ mod tests {
 
     #[test]
     fn series_beyond_the_limit_keep_their_labels_and_displace_no_others() {
-        let mut known = KnownSeries::new(1);
-        let shards = 1024;
-        let most = MAX_SERIES / shards;
+        let mut known = KnownSeries::new(1, LIMIT_BYTES);
+        let shards = 64;
+        let most = LIMIT_BYTES / HASH_BYTES / shards;
         for expected in [0, most, most] {
             known.begin_flush(SECOND, std::iter::repeat_n(Confirmation::Complete, shards));
             let ids = 0..2 * most as u128;
             assert_eq!(ids.filter(|id| check(&mut known, "a", *id, &[1])).count(), expected);
+            assert!(known.bytes() <= LIMIT_BYTES / shards);
         }
     }
 }

@@ -166,7 +166,7 @@ impl Sequencer {
             retire_next: now,
             observe_next: now,
             definitions,
-            known_series: KnownSeries::new(seed),
+            known_series: KnownSeries::new(seed, options.known_series_bytes),
             exemplars: OpenExemplars::default(),
             keep_traces: Arc::default(),
             dedup,

@@ -39,9 +39,11 @@ pub enum QueryBudget {
 /// Why a query has to stop.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum QueryMemoryError {
-    #[error("it needs more than {limit_bytes} bytes of memory, which depend on query.memory")]
+    #[error("it needs more than {limit_bytes} bytes of memory, which depend on the setting memory")]
     TooLarge { limit_bytes: usize },
-    #[error("running queries use all memory that they may have; try again, or raise query.memory")]
+    #[error(
+        "running queries use all memory that they may have; try again, or raise the setting memory"
+    )]
     Short,
 }
 

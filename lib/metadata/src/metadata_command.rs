@@ -183,8 +183,7 @@ impl ClusterMetadata {
                     return Err(Rejection::SettingsChanged);
                 }
                 self.membership.settings = to;
-                Arc::make_mut(&mut self.tenant_registry)
-                    .set_default_retention(to.retention.into());
+                Arc::make_mut(&mut self.tenant_registry).set_default_retention(to.retention.into());
             }
             MetadataCommand::FinishUpgrade => self.finish_upgrade()?,
             MetadataCommand::ChangeRegistry(change) => {

@@ -29,6 +29,8 @@ pub struct Options {
     pub head_bytes: usize,
     /// Limits the memory for index rows and labels that queries have read, over all shards.
     pub index_cache_bytes: usize,
+    /// Limits the memory for the hashes of indexed series, over all shards.
+    pub active_series_bytes: usize,
     /// Number of shards that may write rows at the same time.
     pub writers: usize,
     pub log: streams::Options,
@@ -38,7 +40,14 @@ impl Default for Options {
     fn default() -> Self {
         // So that the largest batches, of a million groups, fit into a segment many times.
         let log = streams::Options { segment_bytes: 64 << 20, ..Default::default() };
-        Options { shards: 16, head_bytes: 128 << 20, index_cache_bytes: 64 << 20, writers: 2, log }
+        Options {
+            shards: 16,
+            head_bytes: 128 << 20,
+            index_cache_bytes: 64 << 20,
+            active_series_bytes: 128 << 20,
+            writers: 2,
+            log,
+        }
     }
 }
 
@@ -99,6 +108,7 @@ impl Store {
                     shards: options.shards,
                     head_bytes: options.head_bytes / usize::from(options.shards),
                     index_cache_bytes: options.index_cache_bytes / usize::from(options.shards),
+                    active_series_bytes: options.active_series_bytes / usize::from(options.shards),
                     log_bytes: usize::try_from(part).unwrap_or(usize::MAX).min(LOG_BYTES),
                     phase: phase(consensus.node_number(), shard),
                 };

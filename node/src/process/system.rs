@@ -8,6 +8,9 @@ use sd_notify::NotifyState;
 use tracing::warn;
 use tributary_config::{Budgets, Config, Machine, Role};
 
+/// The least memory with which all budgets of a core fit below its soft limit.
+const MIN_CORE_MIB: u64 = 512;
+
 /// Divides the configured memory on this machine.
 pub fn budgets(config: &Config, role: Role) -> Budgets {
     let system = rustix::system::sysinfo();
@@ -25,6 +28,12 @@ pub fn budgets(config: &Config, role: Role) -> Budgets {
             memory_mib,
             available_mib,
             "the setting memory exceeds what the machine or container has, so the kernel may end this process"
+        );
+    }
+    if role == Role::Core && memory_mib < MIN_CORE_MIB {
+        warn!(
+            memory_mib,
+            "a core with 64 shards needs {MIN_CORE_MIB} MiB, and may reject all requests with less: raise the setting memory"
         );
     }
     budgets

@@ -76,6 +76,7 @@ pub(crate) fn collect(components: &[Metric], budgets: &Budgets, disk: &RealDisk)
         ("dedup", budgets.dedup_bytes),
         ("tail_sampling", budgets.sampling_bytes),
         ("head", budgets.head_bytes),
+        ("active_series", budgets.known_series_bytes + budgets.active_series_bytes),
         ("index_cache", budgets.index_cache_bytes),
         ("block_cache", budgets.block_cache_bytes),
         ("write_buffers", budgets.write_buffer_bytes),

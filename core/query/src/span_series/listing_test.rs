@@ -259,12 +259,12 @@ async fn listings_read_no_samples_and_no_windows() {
         all_rows += rows;
     }
     assert!(all_rows > 0);
-    // The rows of the index and the dictionary are in the cache now.
+    // The rows of the index are in the cache now.
     assert_eq!(reads(&world, "", ListingSubject::Series, usize::MAX).await.rows, 0);
 }
 
 #[tokio::test]
-async fn names_and_values_need_no_dictionary_and_a_limit_ends_a_listing_of_series() {
+async fn names_and_values_need_no_labels_and_a_limit_ends_a_listing_of_series() {
     const PODS: u64 = 3000;
     let pods = Vec::from_iter((0..PODS).map(|pod| pod.to_string()));
     let groups = pods.iter().map(|pod| Group { dimensions: pairs(&[("pod", pod)]), ..group("a") });

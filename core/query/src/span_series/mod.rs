@@ -361,7 +361,7 @@ impl Options {
             let all = loaded.fetch_add(bytes, Ordering::Relaxed) + bytes;
             if all > limit {
                 return Err(format!(
-                    "it needs {all} bytes of labels and samples or more, and one query may have {limit}, which depend on query.memory"
+                    "it needs {all} bytes of labels and samples or more, and one query may have {limit}, which depend on the setting memory"
                 ));
             }
             memory.check().map_err(|denied| denied.0)
@@ -373,7 +373,7 @@ impl Options {
         let limit = self.max_points;
         if all > limit {
             return Err(SourceError::TooMuch(format!(
-                "it needs {all} points or more, and one query may have {limit}, which depend on query.memory"
+                "it needs {all} points or more, and one query may have {limit}, which depend on the setting memory"
             )));
         }
         Ok(self.memory.check()?)

@@ -213,7 +213,13 @@ fn options(limits: Limits) -> Options {
     let options = Options::default();
     options.access.offer(&Arc::new(TenantRegistry {
         tenants: [(Tenant::default(), spec)].into(),
-        default_retention: Some(Retention { raw_ms: Some(DAY_MS), minutes_ms: Some(0), hours_ms: Some(2 * DAY_MS), exemplars_ms: None, samples_ms: Some(2 * DAY_MS) }),
+        default_retention: Some(Retention {
+            raw_ms: Some(DAY_MS),
+            minutes_ms: Some(0),
+            hours_ms: Some(2 * DAY_MS),
+            exemplars_ms: None,
+            samples_ms: Some(2 * DAY_MS),
+        }),
         ..TenantRegistry::first()
     }));
     options

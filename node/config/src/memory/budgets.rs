@@ -47,6 +47,8 @@ pub struct Budgets {
     pub groups: usize,
     /// The fingerprints by which the edge recognises retries.
     pub dedup_bytes: usize,
+    /// The edge's hashes of the series whose labels the shards have.
+    pub known_series_bytes: usize,
     /// The decisions of tail sampling, and the index of the spans that wait.
     pub sampling_bytes: usize,
     /// The bodies of requests. They come and go within milliseconds, so they have no share of the
@@ -57,6 +59,8 @@ pub struct Budgets {
     /// The heads of all shards.
     pub head_bytes: usize,
     pub index_cache_bytes: usize,
+    /// The shards' hashes of the series that are in their indexes.
+    pub active_series_bytes: usize,
     /// RocksDB's block cache.
     pub block_cache_bytes: usize,
     /// RocksDB's memtables.
@@ -89,6 +93,7 @@ impl Budgets {
         let max_connections = config.receivers.max_connections as usize;
         // A restart applies the log of the head again, so a larger head would delay it.
         let head = overridden(config.store.head_size, (pool / 12).clamp(8 * MIB, GIB));
+        let head = head.min((pool / 4).max(8 * MIB));
         let store_cpus = of_role(machine.cpus, 0);
         let threads = |cpus_for_each: usize, bytes_for_each: usize| {
             (store_cpus / cpus_for_each).min(pool / bytes_for_each)
@@ -101,6 +106,7 @@ impl Budgets {
             groups_bytes,
             groups,
             dedup_bytes: of_role(pool / 32, pool / 16).clamp(8 * MIB, GIB),
+            known_series_bytes: of_role(pool / 48, pool / 16),
             sampling_bytes: of_role(pool / 16, pool / 8).max(8 * MIB),
             bodies_bytes: (pool / 32)
                 .clamp(128 * MIB, 512 * MIB)
@@ -108,9 +114,10 @@ impl Budgets {
             flow_control_bytes: (max_connections * MIN_FLOW_CONTROL_BYTES).max(64 * MIB),
             head_bytes: of_role(head, 0),
             index_cache_bytes: of_role((pool / 16).clamp(4 * MIB, GIB), 0),
+            active_series_bytes: of_role(pool / 16, 0),
             // Beyond this size, the kernel's page cache holds the same blocks compressed.
             block_cache_bytes: of_role((pool / 8).clamp(8 * MIB, 4 * GIB), 0),
-            write_buffer_bytes: of_role((pool / 32).clamp(16 * MIB, 256 * MIB), 0),
+            write_buffer_bytes: of_role((pool / 32).clamp(8 * MIB, 256 * MIB), 0),
             shard_writers: threads(2, 512 * MIB).clamp(2, 8),
             flush_threads: threads(4, GIB).clamp(1, 4),
             compaction_threads: threads(2, GIB).clamp(1, 8),

@@ -18,7 +18,8 @@ fn a_node_with_all_caches_full_stays_below_its_soft_limit() {
             let in_small_allocations = of.head_bytes + of.index_cache_bytes;
             let of_edge = of.groups_bytes + of.dedup_bytes + of.sampling_bytes;
             let of_rocksdb = of.block_cache_bytes + of.write_buffer_bytes;
-            let full = base_bytes + 2 * in_small_allocations + of_edge + of_rocksdb;
+            let of_series = of.known_series_bytes + of.active_series_bytes;
+            let full = base_bytes + 2 * in_small_allocations + of_edge + of_rocksdb + of_series;
             assert!(full <= of.soft_limit_bytes, "{role:?} needs {full} bytes: {of:?}");
             assert!(of.soft_limit_bytes < of.hard_limit_bytes);
             assert_eq!(of.hard_limit_bytes + of.queries_bytes, mib * MIB);
@@ -56,6 +57,8 @@ receivers: { max_request: 1GiB, max_connections: 4096 }
     let of = budgets(text, Role::Core, 2);
     assert_eq!((of.groups, of.head_bytes), (5, 16 << 10));
     assert_eq!((of.bodies_bytes, of.flow_control_bytes), (2 * GIB, 256 * MIB));
+    let large = budgets("{ memory: 2GiB, store: { head_size: 2GiB } }", Role::Core, 2);
+    assert_eq!(large.head_bytes, 272 * MIB, "the head must fit below the soft limit");
 }
 
 /// The last columns of the guide's table are examples, which this test computes.
@@ -80,7 +83,7 @@ fn the_guide_has_the_budgets_of_its_examples() {
             expected += &format!("{line}\n");
         }
     }
-    assert_eq!(rows, 15);
+    assert_eq!(rows, 17);
     expect_test::expect_file!["../../../../docs/guides/memory.md"].assert_eq(&expected);
 }
 
@@ -96,6 +99,8 @@ fn cell(name: &str, of: &Budgets) -> Option<String> {
         "Label sets" => size(of.groups_bytes),
         "Number of label sets" => format!("{:.1} million", of.groups as f64 / 1e6),
         "Hashes of requests" => size(of.dedup_bytes),
+        "Series that the edge knows" => size(of.known_series_bytes),
+        "Series that the shards know" => size(of.active_series_bytes),
         "Tail sampling" => size(of.sampling_bytes),
         "Request bodies" => size(of.bodies_bytes),
         "Head" => size(of.head_bytes),

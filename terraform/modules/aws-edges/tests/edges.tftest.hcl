@@ -26,8 +26,8 @@ run "edges" {
     error_message = "Clients use the DNS name."
   }
   assert {
-    condition     = output.release == substr(filesha256(var.archive), 0, 16)
-    error_message = "Without a configuration, the release is named after the archive alone."
+    condition     = output.release == "${substr(filesha256(var.archive), 0, 16)}+${substr(sha256(jsondecode(module.settings.json).config), 0, 8)}"
+    error_message = "The release is named after the archive and the configuration that the machines install."
   }
   assert {
     condition     = yamldecode(jsondecode(module.settings.json).config).memory == "90%"

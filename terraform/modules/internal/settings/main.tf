@@ -13,7 +13,7 @@ locals {
   merged = merge(local.own, { for section, fields in local.added : section => merge(try(local.own[section], {}), fields) })
   config = length(local.added) == 0 ? var.release.config : yamlencode(local.merged)
   # These machines run nothing else. By default, an edge would leave most of their memory to applications.
-  edge_config = yamlencode(merge({ memory = "90%" }, local.merged))
+  installed_config = var.release.role == "edge" ? yamlencode(merge({ memory = "90%" }, local.merged)) : local.config
 
   unreachable = flatten([for name, region in var.regions : [
     for cidr in distinct(var.cluster.private_cidrs) : "from ${name} to ${cidr}"
@@ -26,7 +26,7 @@ output "json" {
     role           = var.release.role
     archive_url    = var.release.url
     sha256         = var.release.sha256
-    config         = var.release.role == "edge" ? local.edge_config : local.config
+    config         = local.installed_config
     tls_secret     = var.release.tls_secret
     ssh_public_key = var.release.ssh_public_key
     machines       = merge(values(var.regions)[*].machines...)
@@ -41,5 +41,5 @@ output "json" {
 }
 
 output "release" {
-  value = join("+", compact([substr(var.release.sha256, 0, 16), local.config == "" ? "" : substr(sha256(local.config), 0, 8)]))
+  value = join("+", compact([substr(var.release.sha256, 0, 16), local.installed_config == "" ? "" : substr(sha256(local.installed_config), 0, 8)]))
 }

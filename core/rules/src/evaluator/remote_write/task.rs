@@ -201,7 +201,7 @@ impl TargetTask {
             points += found.series.iter().map(Series::written_size).sum::<usize>();
             if points > limit {
                 return Err(SourceError::TooMuch(format!(
-                    "it has {points} points, and may have {limit}, which depend on query.memory"
+                    "it has {points} points, and may have {limit}, which depend on the setting memory"
                 )));
             }
             // As in queries, a span metric hides stored samples with the same labels.

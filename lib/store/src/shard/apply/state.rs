@@ -16,7 +16,7 @@ use crate::family::commit::CheckpointRow;
 use crate::log_position::Leader;
 use crate::shard::apply::log_entry::{Answer, EntryContent, LogEntry, decode_commands};
 use crate::shard::apply::plan::{ApplyContext, StateChange, plan_apply};
-use crate::shard::model::active_series::{ACTIVE_SERIES_BYTES, ActiveSeriesCache};
+use crate::shard::model::active_series::ActiveSeriesCache;
 use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::checkpoint::{CheckpointInput, WrittenCheckpoint};
 use crate::shard::model::head::{IndexEntry, TenantBatch};
@@ -185,9 +185,8 @@ impl ShardState {
         assert!(tenant.as_str() != crate::PANICKING_TENANT, "a bug for a test");
         of_tenant.ingested.add_to(tenant, Arc::make_mut(&mut self.view.ingested));
         of_tenant.ingested.days().for_each(|day| self.active_series.touch(tenant, day));
-        let limit_bytes = ACTIVE_SERIES_BYTES / usize::from(options.shards);
         for IndexEntry { series_ref, day, .. } in of_tenant.pending_index.iter() {
-            self.active_series.insert(tenant, day, series_ref.id(), limit_bytes);
+            self.active_series.insert(tenant, day, series_ref.id(), options.active_series_bytes);
         }
         for of_layout in &of_tenant.layouts {
             let key = (tenant.clone(), of_layout.id);

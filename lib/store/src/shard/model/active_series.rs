@@ -12,9 +12,9 @@ use tributary_model::Tenant;
 
 use crate::family::Day;
 
-/// The memory of a core's caches from which they stop growing, in bytes. It applies once to the
-/// current day and once to all others, so that a backfill leaves room for current data.
-pub(crate) const ACTIVE_SERIES_BYTES: usize = 64 << 20;
+/// A tenant's table for the current day can always grow to this part of the limit, so that one
+/// tenant cannot take the cache from all others.
+const TENANT_SHARES: usize = 64;
 /// A day other than the current one is dropped when it has had no data for this long.
 const IDLE_MS: u64 = 10 * 60_000;
 /// How often idle days are looked for.
@@ -79,12 +79,18 @@ impl ActiveSeriesCache {
         }
     }
 
-    /// Adds a series, unless that needs more memory and the cache has reached `limit_bytes`.
-    pub(crate) fn insert(&mut self, tenant: &Tenant, day: Day, id: u128, limit_bytes: usize) {
+    /// Adds a series, unless that needs more memory and the cache is full.
+    pub(crate) fn insert(&mut self, tenant: &Tenant, day: Day, id: u128, budget_bytes: usize) {
+        // The current day has half of the budget, so that a backfill leaves room for it. A table
+        // may double once more at the limit.
+        let limit_bytes = budget_bytes / 4;
         let is_current = day == Day::of(self.now_ms);
         let bytes = if is_current { &mut self.current_bytes } else { &mut self.other_bytes };
-        let may_grow = *bytes < limit_bytes;
-        let indexed = match self.tenants.get_mut(tenant).and_then(|days| days.get_mut(&day)) {
+        let known = self.tenants.get_mut(tenant).and_then(|days| days.get_mut(&day));
+        let own_bytes = known.as_deref().map_or(0, IndexedSeries::bytes);
+        let may_grow =
+            *bytes < limit_bytes || (is_current && own_bytes < limit_bytes / TENANT_SHARES);
+        let indexed = match known {
             Some(indexed) if may_grow || indexed.ids.len() < indexed.ids.capacity() => indexed,
             None if may_grow => {
                 *bytes += DAY_BYTES;
@@ -133,7 +139,7 @@ mod tests {
             (0..series).partition(|id| cache.has(&tenant, day, *id));
         cache.advance_to(now_ms);
         cache.touch(&tenant, day);
-        new.into_iter().for_each(|id| cache.insert(&tenant, day, id, LIMIT_BYTES));
+        new.into_iter().for_each(|id| cache.insert(&tenant, day, id, 4 * LIMIT_BYTES));
         known.len()
     }
 
@@ -144,6 +150,18 @@ mod tests {
             [0, 1, 2, 3].map(|hour| receive(&mut cache, NOON_MS + hour * 3_600_000, TODAY, 9000));
         assert!(known[1] > LIMIT_BYTES / 11 && known[1..] == [known[1]; 3], "{known:?}");
         assert!((LIMIT_BYTES..2 * LIMIT_BYTES).contains(&cache.bytes()), "{}", cache.bytes());
+    }
+
+    #[test]
+    fn a_tenant_finds_room_beside_one_that_has_filled_the_cache() {
+        let mut cache = ActiveSeriesCache::default();
+        cache.advance_to(NOON_MS);
+        let small = Tenant::new("small").unwrap();
+        for (tenant, series) in [(&Tenant::default(), 100_000), (&small, 200)] {
+            (0..series).for_each(|id| cache.insert(tenant, TODAY, id, 1 << 20));
+        }
+        assert!(!cache.has(&Tenant::default(), TODAY, 99_999));
+        assert!(cache.has(&small, TODAY, 199));
     }
 
     #[test]

@@ -11,6 +11,8 @@ pub(crate) struct ShardOptions {
     pub head_bytes: usize,
     /// The memory for index rows and definitions that queries have read, in bytes.
     pub index_cache_bytes: usize,
+    /// The memory for the cache of active series, in bytes.
+    pub active_series_bytes: usize,
     /// Size of the shard's part of the log, in bytes, above which a checkpoint is due, however
     /// small the head is.
     pub log_bytes: usize,

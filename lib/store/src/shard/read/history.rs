@@ -83,7 +83,7 @@ impl View {
         match projection.max_values {
             Some(max) if builder.is_too_large => {
                 let reason = format!(
-                    "a label set has more than {max} points in this range, which depend on query.memory"
+                    "a label set has more than {max} points in this range, which depend on the setting memory"
                 );
                 Err(DiskError::new(ErrorKind::OverBudget, &*self.dir, "reading", reason))
             }

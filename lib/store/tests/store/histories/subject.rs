@@ -46,8 +46,13 @@ impl Subject {
         };
         // The cache is so small that it evicts entries all the time.
         let index_cache_bytes = SHARDS * (8 << 10);
-        let options =
-            Options { shards: SHARDS as u16, head_bytes, index_cache_bytes, writers: 2, log };
+        let options = Options {
+            shards: SHARDS as u16,
+            head_bytes,
+            index_cache_bytes,
+            log,
+            ..Options::default()
+        };
         let mut subject = Subject { ground, options, life: None, counted: Counted::default() };
         subject.begin().await?;
         Ok(subject)
