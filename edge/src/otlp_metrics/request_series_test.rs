@@ -28,7 +28,7 @@ fn read(rules: Value, metrics: Value) -> Result<RequestSeries, IngestError> {
     );
     let account = Access::default().account(&Tenant::default());
     let checks = SeriesChecks::new(&account, &Limits::default(), NOW_MS, Duration::from_secs(3600))
-        .with_deltas(Duration::from_secs(3 * 3600));
+        .with_deltas(Duration::from_secs(2 * 3600));
     let groups = GroupTable::new(16);
     let mut charge = RateCharge::new(account.clone());
     RequestSeries::read(&request, &tenant, checks, &groups, &Layout::default(), NOW_MS, &mut charge)
@@ -44,14 +44,14 @@ fn sum(name: &str, temporality: u8, points: Value) -> Value {
 
 #[test]
 fn deltas_and_samples_each_have_their_retention() {
-    let stored = |temporality, hours: i64| {
-        let time_ns = (NOW_MS - hours * 3_600_000) * 1_000_000;
+    let stored = |temporality, minutes: i64| {
+        let time_ns = (NOW_MS - minutes * 60_000) * 1_000_000;
         let points = json!([{"timeUnixNano": time_ns.to_string(), "asInt": 1}]);
         let series = read(json!({}), json!([sum("orders", temporality, points)])).unwrap();
         series.stored() > 0
     };
-    assert_eq!([0, 2, 4].map(|hours| stored(1, hours)), [true, true, false]);
-    assert_eq!([0, 2, 4].map(|hours| stored(2, hours)), [true, false, false]);
+    assert_eq!([0, 90, 150].map(|minutes| stored(1, minutes)), [true, true, false]);
+    assert_eq!([0, 90, 150].map(|minutes| stored(2, minutes)), [true, false, false]);
 }
 
 #[test]

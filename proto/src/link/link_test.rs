@@ -76,7 +76,7 @@ fn exchanges() -> Vec<Exchange> {
     let exported = ExportResponse { name: "e".into(), content: BYTES, vote, members: BYTES };
     let file = ReadFile { shard: 3, export: "e".into(), file: "f".into() };
     let closed = ShardList { shards: vec![3] };
-    let watermarks = Watermarks { shards: (0..7).collect(), ..Default::default() };
+    let watermarks = Watermarks { shards: (0..8).collect(), ..Default::default() };
     let heartbeat = Heartbeat { leaderships: vec![LedGroup::default()], ..Default::default() };
     let followed =
         HeartbeatResponse { followers: vec![FollowerState::Current.into()], ..Default::default() };

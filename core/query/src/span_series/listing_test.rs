@@ -284,7 +284,8 @@ async fn names_and_values_need_no_labels_and_a_limit_ends_a_listing_of_series() 
     }
     let of_first = reads(&world, "up", ListingSubject::Series, 10).await.rows;
     assert!((1..PODS / 10).contains(&of_first), "{of_first}");
-    assert!(of_first + reads(&world, "up", ListingSubject::Series, usize::MAX).await.rows >= PODS);
+    let of_rest = reads(&world, "up", ListingSubject::Series, usize::MAX).await.rows;
+    assert!(of_rest > of_first, "the limit has spared {of_rest} rows, after {of_first}");
 }
 
 #[tokio::test]

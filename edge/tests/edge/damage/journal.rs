@@ -63,7 +63,7 @@ fn read(path: &str, index: u64, payload: Bytes, at: usize, end: usize) -> Stored
         6 => Kind::Definitions,
         7 => Kind::Samples,
         8 => Kind::Checkpoint,
-        9 => Kind::Flush,
+        11 => Kind::Flush,
         other => panic!("record kind {other}"),
     };
     let arrival_ns = (kind == Kind::Request).then(|| {

@@ -137,7 +137,8 @@ async fn labels_are_sent_again_if_the_shard_has_dropped_the_samples_that_had_the
     let (world, consumer) = start().await;
     let noon_ms = world.clock.now_ms() / DAY_MS * DAY_MS - DAY_MS / 2;
     // The edge does not know of this cutoff.
-    let cutoffs = RetentionCutoffs { samples_ms: noon_ms, ..RetentionCutoffs::default() };
+    let cutoffs =
+        RetentionCutoffs { samples_ms: noon_ms + DAY_MS / 2, ..RetentionCutoffs::default() };
     for shard in (0..world.core.store.shards()).map(ShardId) {
         let retention = SetRetention { tenant: Tenant::default().as_str().into(), cutoffs };
         world.core.store.propose(shard, retention).await.expect("is applied");
@@ -145,8 +146,8 @@ async fn labels_are_sent_again_if_the_shard_has_dropped_the_samples_that_had_the
     for offset_ms in [0, 1, 2] {
         scrape(&consumer, noon_ms + offset_ms).await;
     }
-    assert_eq!(batches_with_labels(&world), [true, true, false]);
-    assert_eq!(stored(&world).await, [("cluster=prod region=eu".into(), 2)].into());
+    assert_eq!(batches_with_labels(&world), [true; 3]);
+    assert_eq!(stored(&world).await, BTreeMap::new());
     world.end().await;
 }
 

@@ -348,7 +348,7 @@ mod tests {
         ],
         [
             "72756e2f0000000000000007",
-            "010473686f7001030280b6b63aab0d83e1ffefb252ac02ac0200feffffffffffffffff01ffffffffffffffffff01ffffffffffffffffffffffffffffffff00000000000000000000000000000000090000000000000ff9885f",
+            "010473686f7001030280b6b63aab0d83e1ffefb252ac02ac0200feffffffffffffffff01ffffffffffffffffff01ffffffffffffffffffffffffffffffff000000000000000000000000000000000900000000000000e57ae242",
         ],
         ["72756e2f0000000000000008", "0201eb40e804"],
         ["6576616c7561746f72", "01071db6a6c6"],

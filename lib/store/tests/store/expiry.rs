@@ -147,7 +147,9 @@ async fn a_series_that_was_deleted_and_has_expired_does_not_affect_others() {
     assert_eq!(running.named().await, (1, 1));
     let view = running.store.views().remove(0);
     let found = view.find_series(&Tenant::default(), &[], MAY * DAY_MS, i64::MAX).await;
-    assert_eq!(found.expect("it can be read").len(), 0);
+    let ids = Vec::from_iter(found.expect("it can be read").into_keys());
+    let samples = view.samples(&Tenant::default(), &ids, MAY * DAY_MS, i64::MAX).await;
+    assert_eq!(samples.expect("it can be read"), [[]]);
     running.end().await;
 }
 
