@@ -1,7 +1,11 @@
 //! Lists label names, label values and series from the index of the shards (decision 0076). Other
 //! nodes send only what is distinct among their shards.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use futures::future::try_join;
+use parking_lot::Mutex;
 use tributary_model::{Family, Labels, METRIC_NAME, Metadata, NativeHistogram, SampleExemplar};
 use tributary_store::{
     ListedData, Listing, ListingRequest, ListingSubject, MatchOp, Matcher, TimeRange, View,
@@ -63,9 +67,14 @@ pub(super) async fn listing_in(
     let requested = RequestedSeries::of(&selection.matchers, &reading.naming);
     let mut listing = Listing::new(subject.clone(), limit);
 
+    // Each shard asks for the same families.
+    let known = Mutex::new(BTreeMap::<Family, Arc<[Labels]>>::new());
     let derived_labels = |family: &Family| {
-        let series = requested.series(family, reading);
-        Vec::from_iter(series.iter().map(|series| series.labels(&Labels::default())))
+        let derive = || {
+            let series = requested.series(family, reading);
+            series.iter().map(|series| series.labels(&Labels::default())).collect()
+        };
+        known.lock().entry(family.clone()).or_insert_with(derive).clone()
     };
     let span_metrics =
         ListedData::SpanMetrics { naming: &reading.naming, derived_labels: &derived_labels };

@@ -121,17 +121,27 @@ impl Group {
         Ok((family, texts, kind, status))
     }
 
-    /// Passes the field of each dimension and external label of an encoded group to `take`, without
-    /// allocating.
-    pub fn read_label_fields<'a>(
+    /// Passes the [fields](Self::fields) of an encoded group that have a value to `take`, without
+    /// allocating. The family is returned instead.
+    pub fn read_fields<'a>(
         encoded: &'a [u8],
-        mut take: impl FnMut(Field<'a>),
-    ) -> Result<(), DecodeError> {
+        mut take: impl FnMut(Field<'a>, &'a str),
+    ) -> Result<Family, DecodeError> {
         let r = &mut Reader::new(encoded);
-        let (family, ..) = Self::read_head(r)?;
+        let (family, [service, span_name], kind, status) = Self::read_head(r)?;
+        for (field, value) in [(Field::Service, service), (Field::SpanName, span_name)] {
+            if !value.is_empty() {
+                take(field, value);
+            }
+        }
+        if family.has_histogram() {
+            take(Field::Kind, kind.name());
+            take(Field::Status, status.name());
+        }
         let of_dimension = if family == Family::Otlp { Field::Label } else { Field::Dimension };
-        Labels::read(r, |name, _| take(of_dimension(name)))?;
-        Labels::read(r, |name, _| take(Field::External(name)))
+        Labels::read(r, |name, value| take(of_dimension(name), value))?;
+        Labels::read(r, |name, value| take(Field::External(name), value))?;
+        Ok(family)
     }
 
     /// Skips an encoded group, with the checks of `decode`.

@@ -210,3 +210,24 @@ proptest! {
         runtime.block_on(check(&commits, from_ms))?;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn many_new_series_are_indexed_within_five_minutes() {
+    for (count, checkpoints) in [(200, 0), (300, 1)] {
+        let options = Options { shards: 1, ..Options::default() };
+        let handle = RunningStore::start(&MemoryDisk::new(), options).await.expect("opens");
+        let tenant = Tenant::default();
+        let mut content = DeltaSet::default();
+        for number in 0..count {
+            let labels = Labels::from_pairs([("__name__", format!("m{number}"))]);
+            content.tenant(&tenant).sample(&tenant, labels, 1000, 1.0);
+        }
+        // Each scrape lets the shard check whether a checkpoint is due.
+        for seq in 1..=22 {
+            assert_eq!(handle.propose(SHARD, batch(seq, &content)).await, Ok(Ack::Applied));
+            tokio::time::sleep(std::time::Duration::from_secs(15)).await;
+        }
+        assert_eq!(handle.metrics().checkpoints.get(), checkpoints, "{count} series");
+        handle.stop().await;
+    }
+}

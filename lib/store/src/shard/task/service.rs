@@ -58,6 +58,8 @@ pub(crate) struct ShardService {
     pub(crate) checkpoint: LogPosition,
     /// Number of groups of entries that were applied since the last checkpoint began.
     pub(crate) commits: u32,
+    /// When the last checkpoint began, or else when the shard was opened.
+    pub(crate) head_began: Instant,
     /// When to try a checkpoint again after an error. Until then the writer gets no work.
     pub(crate) retry: Option<Instant>,
     /// The backoff after the next failed checkpoint.
@@ -100,6 +102,7 @@ impl ShardService {
             writer: WriterSlot::Idle(writer),
             checkpoint,
             commits: 0,
+            head_began: Instant::now(),
             retry: None,
             backoff: Backoff::new(RETRY_BACKOFF, MAX_BACKOFF),
             has_begun_checkpoint: false,

@@ -6,6 +6,7 @@
 //! after a backoff.
 
 use std::panic::AssertUnwindSafe;
+use std::time::Duration;
 
 use futures::FutureExt;
 use tokio::time::Instant;
@@ -27,6 +28,12 @@ use crate::shard::writer::Writer;
 /// windows. Fewer and larger runs take less space and less compaction.
 const MAX_HEAD_COMMITS: u32 = 1440;
 
+/// Queries look at each entry of the head that is not in the index yet. After a restart and after
+/// midnight, all active series are such entries. So with this many, a checkpoint is due once
+/// or twice this time after the last one, depending on the shard's phase.
+const MAX_PENDING_ENTRIES: usize = 256;
+const PENDING_TIME: Duration = Duration::from_secs(150);
+
 impl ShardService {
     fn is_checkpoint_due(&self) -> bool {
         // All heads grow alike. An early first checkpoint keeps the later ones apart too.
@@ -34,7 +41,10 @@ impl ShardService {
         let is_large = self.state.unwritten_bytes() as f64 > share * self.options.head_bytes as f64;
         let is_old = f64::from(self.commits) >= share * f64::from(MAX_HEAD_COMMITS);
         let is_long = self.log_bytes as f64 > share * self.options.log_bytes as f64;
-        let is_due = is_large || is_old || is_long || self.state.has_expired_runs();
+        let is_unindexed = self.head_began.elapsed()
+            >= PENDING_TIME.mul_f64(1.0 + self.options.phase)
+            && self.state.view.head.pending_entries() >= MAX_PENDING_ENTRIES;
+        let is_due = is_large || is_old || is_long || is_unindexed || self.state.has_expired_runs();
         self.is_log_full || (is_due && !self.writer.is_behind())
     }
 
@@ -97,6 +107,7 @@ impl ShardService {
         }
         self.has_begun_checkpoint = true;
         self.commits = 0;
+        self.head_began = Instant::now();
         self.log_bytes = 0;
         let input = self.state.freeze();
         let shard = self.options.shard.0;

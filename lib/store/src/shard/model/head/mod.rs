@@ -70,6 +70,12 @@ impl Head {
         behind.map(|batch| batch.bytes()).sum()
     }
 
+    /// The number of entries that are not in the index yet.
+    pub(crate) fn pending_entries(&self) -> usize {
+        let of_tenants = self.batches.iter().flat_map(|batch| batch.tenants());
+        of_tenants.map(|(_, of_tenant)| of_tenant.pending_index.len()).sum()
+    }
+
     pub(crate) fn has(&self, tenant: &Tenant, series_ref: SeriesRef) -> bool {
         self.of_tenant(tenant).any(|of_tenant| of_tenant.has(series_ref))
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use tributary_model::codec::Reader;
-use tributary_model::{Field, Group, GroupId, Labels, METRIC_NAME};
+use tributary_model::{Family, Field, Group, GroupId, Labels, METRIC_NAME};
 
 use crate::definition::{Definition, SeriesRef};
 use crate::family::Day;
@@ -47,7 +47,14 @@ pub(crate) struct IndexEntry<'a> {
     pub(crate) definition: &'a [u8],
 }
 
-impl IndexEntry<'_> {
+impl<'a> IndexEntry<'a> {
+    /// Passes a group's fields to `take` without decoding it, and returns its family. For a stored
+    /// series it returns `None`.
+    pub(crate) fn read_fields(&self, take: impl FnMut(Field<'a>, &'a str)) -> Option<Family> {
+        let is_group = matches!(self.series_ref, SeriesRef::Group(_));
+        is_group.then(|| Group::read_fields(self.definition, take).expect(CHECKED))
+    }
+
     pub(crate) fn definition(&self) -> Definition {
         let read = Definition::read(self.series_ref, &mut Reader::new(self.definition));
         read.expect(CHECKED)
@@ -146,6 +153,10 @@ impl PendingIndex {
         self.entries.iter().map(|entry| self.unpack(entry))
     }
 
+    pub(crate) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
     pub(crate) fn has_groups_on(&self, days: &RangeInclusive<Day>) -> bool {
         self.days_of_groups.range(days.clone()).next().is_some()
     }
@@ -196,7 +207,7 @@ impl PendingIndex {
     }
 
     fn add_fields(&mut self, group: &[u8]) {
-        let read = Group::read_label_fields(group, |field| {
+        let read = Group::read_fields(group, |field, _| {
             let (names, name) = match field {
                 Field::Dimension(name) => (&mut self.dimensions, name),
                 Field::External(name) => (&mut self.external_labels, name),

@@ -59,7 +59,7 @@ impl<'a> Collector<'a> {
         let derived =
             self.derived.entry(family).or_insert_with_key(|family| match (data, family) {
                 (ListedData::SpanMetrics { derived_labels, .. }, Some(family)) => {
-                    derived_labels(family).into()
+                    derived_labels(family)
                 }
                 _ => Arc::from([Labels::default()]),
             });
@@ -91,6 +91,12 @@ impl<'a> Collector<'a> {
         yield_now().await;
         // Names and values count only as memory.
         self.view.charge(0)
+    }
+
+    /// Adds a definition that no delete touches, and returns whether it matches.
+    pub(super) fn add_definition(&mut self, definition: Definition) -> disk::Result<bool> {
+        let Some(member) = self.member(definition) else { return Ok(false) };
+        self.add(&member).map(|()| true)
     }
 
     fn member(&mut self, definition: Definition) -> Option<Member> {

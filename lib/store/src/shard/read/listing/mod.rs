@@ -19,12 +19,12 @@ mod part_labels;
 mod part_rows;
 pub(crate) mod request;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use tokio::task::yield_now;
 use tributary_journal::disk;
-use tributary_model::{Family, GroupId, METRIC_NAME};
+use tributary_model::{Family, Field, GroupId, METRIC_NAME};
 
 use self::collector::Collector;
 use self::part::PartListing;
@@ -33,7 +33,7 @@ use self::request::{ListedData, ListingRequest};
 use super::find::metric_name;
 use crate::family::Day;
 use crate::index::Member;
-use crate::listing::Listing;
+use crate::listing::{Listing, ListingSubject};
 use crate::matcher::{MatchOp, Matcher};
 use crate::run::Run;
 use crate::shard::model::head::IndexEntry;
@@ -48,6 +48,15 @@ const DEFINITIONS_PER_STEP: usize = 128;
 /// The groups or series whose definitions were looked at, each with whether a delete may have
 /// hidden its data on all its days so far.
 type SeenIds = BTreeMap<u128, bool>;
+
+/// All that a listing of names or values can learn from a group of the head that has no new value.
+/// Of the groups with the same outline, only one needs to be decoded.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Outline<'a> {
+    family: Family,
+    /// Only for a listing of names.
+    fields: Vec<Field<'a>>,
+}
 
 impl View {
     /// Adds what the matching groups or series of the request's days have to a listing.
@@ -86,6 +95,8 @@ impl View {
 impl<'a> Collector<'a> {
     async fn add_head(&mut self, days: &RangeInclusive<Day>) -> disk::Result<()> {
         let pending = self.pending_entries(days);
+        let mut listed = BTreeSet::new();
+        let mut outline = Outline::default();
         for entries in pending.chunks(DEFINITIONS_PER_STEP) {
             if self.listing.is_complete() {
                 break;
@@ -93,14 +104,39 @@ impl<'a> Collector<'a> {
             let mut definitions = Vec::new();
             let mut counts = ReadCounts::default();
             for entry in entries {
-                let may_be_deleted = self.deletes.may_hide(entry.series_ref.id(), entry.day);
-                definitions.push((entry.definition(), may_be_deleted));
                 counts.head_bytes += entry.definition.len() as u64;
+                let has_outline = self.read_outline(entry, &mut outline);
+                if has_outline && listed.contains(&outline) {
+                    continue;
+                }
+                let may_be_deleted = self.deletes.may_hide(entry.series_ref.id(), entry.day);
+                if may_be_deleted || !has_outline {
+                    definitions.push((entry.definition(), may_be_deleted));
+                } else if self.add_definition(entry.definition())? {
+                    listed.insert(outline.clone());
+                }
             }
             self.view.count(counts);
             self.add_definitions(definitions).await?;
         }
         Ok(())
+    }
+
+    /// Returns false if the entry has no outline, as it may add something that no other does.
+    fn read_outline(&self, entry: &IndexEntry<'a>, outline: &mut Outline<'a>) -> bool {
+        let mut has_new_value = false;
+        outline.fields.clear();
+        let family = match self.listing.subject() {
+            ListingSubject::Series => None,
+            ListingSubject::Names => entry.read_fields(|field, _| outline.fields.push(field)),
+            ListingSubject::Values(label) => entry.read_fields(|field, value| {
+                has_new_value |=
+                    self.request.data.may_hold(label, field) && self.listing.wants_text(value);
+            }),
+        };
+        let Some(family) = family else { return false };
+        outline.family = family;
+        !has_new_value
     }
 
     fn pending_entries(&mut self, days: &RangeInclusive<Day>) -> Vec<IndexEntry<'a>> {

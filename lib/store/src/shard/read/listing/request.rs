@@ -1,6 +1,7 @@
 //! What a listing searches in a shard, and how that gets its labels.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use tributary_model::{Family, Field, Labels, Naming, NativeHistogram, Tenant};
 
@@ -36,7 +37,7 @@ pub enum ListedData<'a> {
 
 /// Returns the selected series of a family's groups, each as the labels that it adds to those of
 /// its group: `__name__` and `le`. A family without any is not selected.
-pub type DerivedLabels<'a> = &'a (dyn Fn(&Family) -> Vec<Labels> + Sync);
+pub type DerivedLabels<'a> = &'a (dyn Fn(&Family) -> Arc<[Labels]> + Sync);
 
 impl ListedData<'_> {
     pub(super) fn kind(self) -> SeriesKind {
@@ -58,6 +59,14 @@ impl ListedData<'_> {
                 _ => None,
             },
             ListedData::StoredSeries => Some(field.into()),
+        }
+    }
+
+    /// Whether a label may have the value of this field of a group.
+    pub(super) fn may_hold(self, label: &str, field: Field<'_>) -> bool {
+        match self {
+            ListedData::SpanMetrics { naming, .. } => naming.carries(label, field),
+            ListedData::OtlpCounters | ListedData::StoredSeries => field == Field::Label(label),
         }
     }
 
