@@ -137,10 +137,12 @@ async fn connections_beyond_the_maximum_wait_until_one_ends() {
 async fn idle_connections_are_evicted_for_new_ones_and_busy_ones_are_not() {
     let limits = Limits { connections: 3, ..Limits::default() };
     let rig = Rig::start(Options { limits, ..Options::default() }).await;
-    let mut busy = Http2Client::connect(rig.grpc).await;
     let silent = Http2Client::connect(rig.grpc).await;
     let mut slow = Http2Client::connect(rig.grpc).await;
     let _dripping = slow.call(TRACES, &[]).await;
+    until(|| rig.metrics().connections.get() == 2).await;
+    // It comes last, so that it is never the only one that is old enough to be evicted.
+    let mut busy = Http2Client::connect(rig.grpc).await;
     until(|| rig.metrics().connections.get() == 3).await;
     let mut newcomers =
         [FrameClient::connect(rig.grpc).await, FrameClient::connect(rig.http).await];
