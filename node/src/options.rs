@@ -57,6 +57,7 @@ pub(crate) fn disk(budgets: &Budgets) -> real::Options {
     real::Options {
         cache_bytes: budgets.block_cache_bytes,
         write_buffer_bytes: budgets.write_buffer_bytes,
+        open_files: budgets.open_files_per_shard as i32,
         flush_threads: budgets.flush_threads as i32,
         compaction_threads: budgets.compaction_threads as i32,
         wrap_read: memory::count_read,

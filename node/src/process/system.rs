@@ -4,6 +4,7 @@ use std::fs::read_to_string;
 use std::path::Path;
 use std::thread::available_parallelism;
 
+use rustix::process::{Resource, getrlimit};
 use sd_notify::NotifyState;
 use tracing::warn;
 use tributary_config::{Budgets, Config, Machine, Role};
@@ -19,6 +20,7 @@ pub fn budgets(config: &Config, role: Role) -> Budgets {
         memory_bytes,
         cgroup_limit_bytes: cgroup_limit_bytes().filter(|limit| *limit < memory_bytes),
         cpus: available_parallelism().map_or(1, usize::from),
+        open_files: getrlimit(Resource::Nofile).maximum.map_or(usize::MAX, |files| files as usize),
     };
     let budgets = Budgets::new(config, role, machine);
     let memory_mib = budgets.total_bytes as u64 >> 20;

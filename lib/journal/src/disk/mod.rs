@@ -185,6 +185,11 @@ pub trait ColumnFamilies: Send + Sync + 'static {
     async fn reclaim(&self, _deleted: DeletedRange) -> Result<bool> {
         Ok(true)
     }
+    /// Closes the files that reads have left open, each of which takes some memory. Later reads open
+    /// them again.
+    async fn close_idle_files(&self) -> Result<()> {
+        Ok(())
+    }
     /// Flushes, and writes a copy of all rows to the new folder `dir`, in files that never change.
     /// [`Disk::families`] can open a copy of that folder. The folder above `dir` has to exist. The
     /// files are durable; the name `dir` is not.
@@ -213,7 +218,8 @@ pub trait Snapshot: Send + Sync {
         family: ColumnFamilyId,
         ranges: Vec<KeyRange>,
     ) -> Result<Vec<Vec<KeyValue>>>;
-    /// The first `limit` rows of a range. To continue, start after the last key.
+    /// The first `limit` rows of a range. To continue, start after the last key. It is for rows
+    /// that are read once, so they take no room in a cache.
     async fn page(
         &self,
         family: ColumnFamilyId,

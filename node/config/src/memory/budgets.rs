@@ -26,6 +26,12 @@ const CORE_BASE_BYTES: usize = 192 * MIB;
 const EDGE_BASE_BYTES: usize = 48 * MIB;
 /// The memory that an edge needs for each of its groups, in bytes.
 const GROUP_BYTES: usize = 512;
+/// The memory of a table file that RocksDB has open, in bytes.
+const OPEN_TABLE_BYTES: usize = 6 << 10;
+/// The files that each shard may have open in any case. They are a part of the base.
+const MIN_OPEN_FILES: usize = 32;
+/// The number of shards of a cluster, unless it is configured.
+const USUAL_SHARDS: usize = 64;
 /// The greatest value of `edge.groups.limit`.
 const MAX_GROUPS: usize = 1_000_000_000;
 /// The greatest number of points that one query may have, as in Prometheus.
@@ -65,6 +71,8 @@ pub struct Budgets {
     pub block_cache_bytes: usize,
     /// RocksDB's memtables.
     pub write_buffer_bytes: usize,
+    /// The number of files that the database of each shard keeps open.
+    pub open_files_per_shard: usize,
     /// The number of shards that encode rows at the same time.
     pub shard_writers: usize,
     /// RocksDB's threads for flushes.
@@ -98,6 +106,9 @@ impl Budgets {
         let threads = |cpus_for_each: usize, bytes_for_each: usize| {
             (store_cpus / cpus_for_each).min(pool / bytes_for_each)
         };
+        // The other half of the files is for connections and logs.
+        let open_tables = (pool / 16 / OPEN_TABLE_BYTES).min(machine.open_files / 2);
+        let shards = USUAL_SHARDS.max(config.store.shards as usize);
         Budgets {
             total_bytes,
             hard_limit_bytes,
@@ -118,6 +129,7 @@ impl Budgets {
             // Beyond this size, the kernel's page cache holds the same blocks compressed.
             block_cache_bytes: of_role((pool / 8).clamp(8 * MIB, 4 * GIB), 0),
             write_buffer_bytes: of_role((pool / 32).clamp(8 * MIB, 256 * MIB), 0),
+            open_files_per_shard: (open_tables / shards).clamp(MIN_OPEN_FILES, 512),
             shard_writers: threads(2, 512 * MIB).clamp(2, 8),
             flush_threads: threads(4, GIB).clamp(1, 4),
             compaction_threads: threads(2, GIB).clamp(1, 8),
@@ -134,7 +146,12 @@ impl Budgets {
 impl Default for Budgets {
     fn default() -> Self {
         let config = Config { memory: Memory::Size(Size::gib(4)), ..Config::default() };
-        let machine = Machine { memory_bytes: 4 << 30, cgroup_limit_bytes: None, cpus: 2 };
+        let machine = Machine {
+            memory_bytes: 4 << 30,
+            cgroup_limit_bytes: None,
+            cpus: 2,
+            open_files: usize::MAX,
+        };
         Budgets::new(&config, Role::Core, machine)
     }
 }

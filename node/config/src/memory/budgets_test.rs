@@ -6,7 +6,8 @@ const GUIDE: &str = include_str!("../../../../docs/guides/memory.md");
 
 fn budgets(text: &str, role: Role, cpus: usize) -> Budgets {
     let config = Config::parse("test.yaml".as_ref(), text).expect(text);
-    let machine = Machine { memory_bytes: 24 << 30, cgroup_limit_bytes: None, cpus };
+    let machine =
+        Machine { memory_bytes: 24 << 30, cgroup_limit_bytes: None, cpus, open_files: 1 << 19 };
     Budgets::new(&config, role, machine)
 }
 
@@ -17,7 +18,10 @@ fn a_node_with_all_caches_full_stays_below_its_soft_limit() {
             let of = budgets(&format!("memory: {mib}MiB"), role, 64);
             let in_small_allocations = of.head_bytes + of.index_cache_bytes;
             let of_edge = of.groups_bytes + of.dedup_bytes + of.sampling_bytes;
-            let of_rocksdb = of.block_cache_bytes + of.write_buffer_bytes;
+            let of_files =
+                USUAL_SHARDS * (of.open_files_per_shard - MIN_OPEN_FILES) * OPEN_TABLE_BYTES;
+            let of_files = if role == Role::Core { of_files } else { 0 };
+            let of_rocksdb = of.block_cache_bytes + of.write_buffer_bytes + of_files;
             let of_series = of.known_series_bytes + of.active_series_bytes;
             let full = base_bytes + 2 * in_small_allocations + of_edge + of_rocksdb + of_series;
             assert!(full <= of.soft_limit_bytes, "{role:?} needs {full} bytes: {of:?}");
@@ -35,6 +39,13 @@ fn two_gib_have_room_for_the_label_sets_of_a_large_company_during_a_rollout() {
 #[test]
 fn the_default_on_24_gib_holds_ten_scrapes_of_three_million_series() {
     assert!(budgets("", Role::Core, 2).head_bytes >= 3_000_000 * 130);
+}
+
+#[test]
+fn the_shards_leave_half_of_the_open_files_to_others() {
+    let machine =
+        Machine { memory_bytes: 24 << 30, cgroup_limit_bytes: None, cpus: 2, open_files: 8192 };
+    assert_eq!(Budgets::new(&Config::default(), Role::Core, machine).open_files_per_shard, 64);
 }
 
 #[test]
@@ -83,7 +94,7 @@ fn the_guide_has_the_budgets_of_its_examples() {
             expected += &format!("{line}\n");
         }
     }
-    assert_eq!(rows, 17);
+    assert_eq!(rows, 18);
     expect_test::expect_file!["../../../../docs/guides/memory.md"].assert_eq(&expected);
 }
 
@@ -107,6 +118,7 @@ fn cell(name: &str, of: &Budgets) -> Option<String> {
         "Index cache" => size(of.index_cache_bytes),
         "RocksDB's block cache" => size(of.block_cache_bytes),
         "RocksDB's write buffers" => size(of.write_buffer_bytes),
+        "Open files of each shard" => threads(of.open_files_per_shard),
         "Shards that write at once" => threads(of.shard_writers),
         "RocksDB's flush threads" => threads(of.flush_threads),
         "RocksDB's compaction threads" => threads(of.compaction_threads),

@@ -39,6 +39,8 @@ pub struct Machine {
     pub cgroup_limit_bytes: Option<u64>,
     /// The number of CPUs that the process may use.
     pub cpus: usize,
+    /// The number of files and sockets that the process may have open.
+    pub open_files: usize,
 }
 
 /// What a node needs its memory for. `tributary dev` is a core.
@@ -146,6 +148,7 @@ mod tests {
                 memory_bytes: machine_mib << 20,
                 cgroup_limit_bytes: cgroup_mib.map(|mib: u64| mib << 20),
                 cpus: 2,
+                open_files: usize::MAX,
             };
             let found = [Role::Core, Role::Edge].map(|role| memory.bytes(role, machine) >> 20);
             assert_eq!(found, [core_mib, edge_mib], "{text} {machine:?}");

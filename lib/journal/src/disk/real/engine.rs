@@ -15,7 +15,7 @@ use super::{Options, Reads};
 use crate::disk::ARCHIVE_FAMILY;
 
 pub(super) struct Engine {
-    options: Options,
+    pub(super) options: Options,
     pub(super) reads: Reads,
     env: Env,
     pub(super) cache: Cache,
@@ -78,6 +78,8 @@ impl Engine {
         db.set_atomic_flush(true);
         db.set_max_background_jobs(self.options.flush_threads + self.options.compaction_threads);
         db.set_max_open_files(self.options.open_files);
+        // By default the limit is divided into 64 parts, and a full part closes files early.
+        db.set_table_cache_num_shard_bits(0);
         db.set_max_file_opening_threads(1);
         db.set_bytes_per_sync(1 << 20);
         db.set_max_manifest_file_size(1 << 20);

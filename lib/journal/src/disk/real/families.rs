@@ -11,6 +11,7 @@ use tracing::warn;
 use super::engine::Engine;
 use super::open_snapshots::{OpenSnapshots, key_before};
 use super::snapshot::{DatabaseInfo, RealSnapshot};
+use super::sys::set_max_open_files;
 use super::{manifest, resolve, run_blocking};
 use crate::disk::{
     Batch, ColumnFamilies, DeletedRange, DiskError, ErrorKind, Op, Result, Snapshot,
@@ -21,7 +22,11 @@ pub(super) struct RealColumnFamilies {
     info: Arc<DatabaseInfo>,
     /// The root folder of the disk.
     root: Arc<Path>,
+    open_files: i32,
 }
+
+/// The least number of open files that RocksDB can be given.
+const FEWEST_OPEN_FILES: i32 = 20;
 
 pub(super) fn open(
     engine: &Engine,
@@ -67,7 +72,8 @@ pub(super) fn open(
         Err(error) => return Err(error),
     };
     engine.opened(&db);
-    Ok(RealColumnFamilies { db, info: Arc::new(info), root: Arc::clone(root) })
+    let open_files = engine.options.open_files;
+    Ok(RealColumnFamilies { db, info: Arc::new(info), root: Arc::clone(root), open_files })
 }
 
 /// Removes the file with RocksDB's options when the database is closed. It takes 50 KB for each
@@ -135,6 +141,16 @@ impl ColumnFamilies for RealColumnFamilies {
             Ok(true)
         })
         .await
+    }
+
+    async fn close_idle_files(&self) -> Result<()> {
+        let db = Arc::clone(&self.db);
+        let open_files = self.open_files;
+        let closed = run_blocking(move || {
+            Ok(set_max_open_files(&db, FEWEST_OPEN_FILES).and(set_max_open_files(&db, open_files)))
+        });
+        let error = |reason| DiskError::new(ErrorKind::Io, &self.info.dir, "close files", reason);
+        closed.await?.map_err(error)
     }
 
     fn snapshot(&self) -> Arc<dyn Snapshot> {

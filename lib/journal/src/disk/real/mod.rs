@@ -144,7 +144,7 @@ mod tests {
     use bytes::Bytes;
 
     use super::*;
-    use crate::disk::{Batch, Files};
+    use crate::disk::{ARCHIVE_FAMILY, Batch, Files};
 
     const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
@@ -217,6 +217,40 @@ mod tests {
             let expected: Vec<Vec<(Bytes, Bytes)>> = ranges.iter().map(rows_of).collect();
             assert!(snapshot.scan(0, ranges).await.unwrap() == expected);
         }
+    }
+
+    #[tokio::test]
+    async fn reading_all_rows_once_leaves_no_blocks_in_the_cache_and_few_files_open() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = RealDisk::open(dir.path().to_owned(), Options::default()).unwrap();
+        let families = disk.families("db", &[ARCHIVE_FAMILY]).await.unwrap();
+        for table in 0..100_u8 {
+            let mut batch = Batch::default();
+            batch.put(0, [table], vec![table; 100_000]);
+            families.write(batch).await.unwrap();
+            families.flush().await.unwrap();
+        }
+        // RocksDB keeps the first files that it writes open for good.
+        drop(families);
+        let families = disk.families("db", &[ARCHIVE_FAMILY]).await.unwrap();
+        let open_tables = || {
+            let links = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
+            let files = links.filter_map(|link| link.path().read_link().ok());
+            files
+                .filter(|file| {
+                    file.starts_with(dir.path()) && file.extension() == Some("sst".as_ref())
+                })
+                .count()
+        };
+        let read_all =
+            async || families.snapshot().page(0, (vec![], vec![255]), 999).await.unwrap();
+        for _ in 0..2 {
+            assert_eq!(read_all().await.len(), 100);
+            assert_eq!(open_tables(), 100);
+            families.close_idle_files().await.unwrap();
+            assert!(open_tables() < 20, "{}", open_tables());
+        }
+        assert!(disk.block_cache_bytes() < 1 << 20, "{}", disk.block_cache_bytes());
     }
 
     #[tokio::test]

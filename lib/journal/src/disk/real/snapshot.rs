@@ -21,6 +21,8 @@ pub(super) struct RealSnapshot {
 
 /// Which rows of each range a read returns.
 enum Rows {
+    All,
+    /// They are read once, so their blocks are not added to the cache.
     First(usize),
     Covering(Arc<[u128]>),
 }
@@ -75,7 +77,7 @@ impl Snapshot for RealSnapshot {
         family: ColumnFamilyId,
         ranges: Vec<KeyRange>,
     ) -> Result<Vec<Vec<KeyValue>>> {
-        self.read(family, ranges, Rows::First(usize::MAX)).await
+        self.read(family, ranges, Rows::All).await
     }
 
     async fn page(
@@ -120,11 +122,14 @@ impl Version {
         reach: Reach,
     ) -> Result<Vec<Vec<KeyValue>>> {
         let family = self.info.family(self.snapshot.db(), family)?;
-        let iterator = self.snapshot.get().raw_iterator_cf_opt(family, reach.options(ranges));
+        let mut options = reach.options(ranges);
+        options.fill_cache(!matches!(wanted, Rows::First(_)));
+        let iterator = self.snapshot.get().raw_iterator_cf_opt(family, options);
         let mut reader = RangeReader::new(iterator, reach, self.info.reads.check);
         let mut found = Vec::with_capacity(ranges.len());
         for range in ranges {
             let rows = match wanted {
+                Rows::All => reader.rows(range, usize::MAX),
                 Rows::First(limit) => reader.rows(range, *limit),
                 Rows::Covering(numbers) => reader.covering(range, numbers),
             };

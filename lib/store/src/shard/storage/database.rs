@@ -72,6 +72,10 @@ impl Database {
         self.families()?.reclaim(deleted).await
     }
 
+    pub(crate) async fn close_idle_files(&self) -> disk::Result<()> {
+        self.families()?.close_idle_files().await
+    }
+
     /// Writes the database into the new folder `dir`. It is flushed first, so this can fail as a
     /// flush does.
     pub(crate) async fn export(&mut self, dir: &str) -> disk::Result<()> {
