@@ -47,9 +47,10 @@ pub(crate) struct RunRows {
 /// The level of a run that was written after its period had ended.
 pub(crate) const FINAL_LEVEL: u8 = u8::MAX;
 
-/// Label sets get sums by five minutes if their entries have this size on average, in bytes. That
-/// takes spans in most windows. For rare spans the sums would be almost as large as the windows.
-const DENSE_ENTRY_BYTES: u64 = 16 << 10;
+/// Label sets get sums if they have this many windows for each sum, on average. For rare spans the
+/// sums would be almost as large as the windows.
+const WINDOWS_PER_SUM: u64 = 16;
+const HOUR_MS: u64 = 3_600_000;
 
 impl Run {
     /// A run without data.
@@ -116,21 +117,27 @@ impl Run {
         Stream::ALL.into_iter().filter(|stream| self.stream_bytes[*stream as usize] > 0)
     }
 
-    /// Whether a run that is being written gets a stream. The finer ones are written first.
-    pub(crate) fn needs(&self, stream: Stream) -> bool {
+    /// Whether a run that is being written gets a stream. The finer ones are written first, and
+    /// `windows` is the number of those in its values.
+    pub(crate) fn needs(&self, stream: Stream, windows: u64) -> bool {
         let Content::Deltas { kind, tier, .. } = self.content else {
             return stream == Stream::Values;
         };
-        let is_dense = self.stream_bytes[0] >= DENSE_ENTRY_BYTES * self.entries;
+        let is_dense = |sums_per_hour: u64| {
+            let hours = self.period().to_ms.abs_diff(self.start_ms) / HOUR_MS;
+            let sums = self.entries * hours * sums_per_hour;
+            self.rows().is_archived && windows >= WINDOWS_PER_SUM * sums
+        };
         // Most queries read aggregates, so these have sums from the start.
         let is_aggregated = kind == SeriesKind::Aggregates;
-        let has_sums = is_aggregated || self.rows().is_archived;
         match (tier, stream) {
             (None, _) => stream == Stream::Months,
-            (Some(_), Stream::Values) => true,
-            (Some(Tier::Hours), _) => stream >= Stream::Days,
-            (Some(_), Stream::FiveMinutes) => has_sums && (is_aggregated || is_dense),
-            (Some(_), _) => has_sums && stream != Stream::Months,
+            (Some(_), Stream::Values) | (Some(Tier::Hours), Stream::Days) => true,
+            // Many label sets live for a day, and would have the same sum twice.
+            (Some(Tier::Hours), Stream::Months) => is_aggregated,
+            (Some(Tier::Hours), _) | (_, Stream::Months) => false,
+            (_, Stream::FiveMinutes) => is_aggregated || is_dense(12),
+            (_, Stream::Hours | Stream::Days) => is_aggregated || is_dense(1),
         }
     }
 

@@ -19,7 +19,7 @@ mod reader;
 mod sums;
 mod windows;
 
-use tributary_model::codec::Writer;
+use tributary_model::codec::{Reader, Writer};
 use tributary_model::{Delta, Layout};
 
 pub(crate) use self::block::{Block, EncodedBlock};
@@ -39,6 +39,12 @@ pub(crate) fn encode(visible: &[Window], hidden: &[Window], layout: &Layout, w: 
     write(hidden, layout, &mut of_hidden);
     w.bytes(&of_hidden.into_bytes());
     write(visible, layout, w);
+}
+
+/// The number of visible windows in a block. It is 0 for one that cannot be read.
+pub(crate) fn count_windows(block: &[u8]) -> u64 {
+    let count = EncodedBlock::of(block).and_then(|block| Reader::new(block.visible).varint());
+    count.unwrap_or(0)
 }
 
 fn write(windows: &[Window], layout: &Layout, w: &mut Writer) {

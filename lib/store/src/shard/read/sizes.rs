@@ -57,7 +57,7 @@ impl View {
                 let day = days.entry(start_ms.div_euclid(DAY_MS)).or_default();
                 for stream in run.streams() {
                     let bytes = run.stream_bytes[stream as usize] as f64 * share;
-                    *day.of(run.content, stream) += bytes as u64;
+                    *day.of(run, stream) += bytes as u64;
                 }
             }
         }
@@ -78,12 +78,14 @@ impl View {
 const MIN_MEASURED_BYTES: u64 = 1 << 20;
 
 impl DayBytes {
-    /// The field for a stream. Sums by the hour stand for the hours that will be made of a run.
-    fn of(&mut self, content: Content, stream: Stream) -> &mut u64 {
-        match content {
+    /// The field for a stream. Sums by the hour stand for the hours that will be made of a run. A
+    /// final run without them has so few windows that its hours will take about as much.
+    fn of(&mut self, run: &Run, stream: Stream) -> &mut u64 {
+        let is_sparse = run.rows().is_archived && run.streams().count() == 1;
+        match run.content {
             Content::Samples | Content::Index(SeriesKind::Series) => &mut self.samples,
             Content::Exemplars => &mut self.exemplars,
-            _ if stream >= Stream::Hours => &mut self.hours,
+            _ if is_sparse || stream >= Stream::Hours => &mut self.hours,
             Content::Deltas { tier: Some(Tier::Raw), .. } => &mut self.raw,
             Content::Deltas { tier: Some(Tier::Minutes), .. } => &mut self.minutes,
             _ => &mut self.hours,

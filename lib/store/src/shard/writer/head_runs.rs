@@ -63,7 +63,7 @@ impl HeadRuns<'_> {
             let content = Content::Deltas { kind, layout: id, tier: Some(Tier::Raw) };
             self.add_block(content, Stream::Values, group, &block, layout);
             let empty = Run::new(0, content, 0, 0);
-            for stream in Stream::ALL.into_iter().filter(|stream| empty.needs(*stream)) {
+            for stream in Stream::ALL.into_iter().filter(|stream| empty.needs(*stream, 0)) {
                 let Some(interval) = stream.interval() else { continue };
                 // No sum reaches beyond the period of its run.
                 block.add_up(if stream == Stream::Days { content.period() } else { interval });

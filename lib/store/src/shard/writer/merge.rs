@@ -14,9 +14,9 @@ use super::combiner::Combiner;
 use super::job::MergeJob;
 use super::{Writer, put_state};
 use crate::delete::TimeRange;
-use crate::family;
 use crate::family::commit::StateRow;
-use crate::run::{Run, RunBuilder, Slice, Stream};
+use crate::family::{self, blocks};
+use crate::run::{Content, Run, RunBuilder, Slice, Stream};
 use crate::shard::model::entries::EntryReader;
 use crate::shard::model::error::ShardError;
 
@@ -35,14 +35,23 @@ pub(super) struct Merge {
     slice: Option<(Stream, i64)>,
     /// The id with which that slice continues.
     next_id: u128,
+    /// The number of windows in the values of the output.
+    windows: u64,
 }
 
 impl Writer {
     pub(super) async fn begin_merge(&mut self, job: MergeJob) -> Result<(), ShardError> {
         let run = job.output(self.take_number(), self.written.id);
         self.end_file(&run, job.input_bytes()).await?;
-        let slice = first_slice(&run, &Stream::ALL);
-        self.continue_merge(Merge { job, output: RunBuilder::new(run), slice, next_id: 0 }).await
+        let slice = first_slice(&run, &Stream::ALL, 0);
+        self.continue_merge(Merge {
+            job,
+            output: RunBuilder::new(run),
+            slice,
+            next_id: 0,
+            windows: 0,
+        })
+        .await
     }
 
     /// Writes a run again if it has data that was deleted. Otherwise only its version changes.
@@ -103,6 +112,9 @@ impl Writer {
                         reader.damaged_entry(sources[entries[0].1], id, damage.into())
                     })?;
                 if !entry.is_empty() {
+                    if stream == Stream::Values && matches!(job.content, Content::Deltas { .. }) {
+                        merge.windows += blocks::count_windows(entry);
+                    }
                     output.push(&mut batch, (stream, start_ms), id, entry);
                 }
             }
@@ -111,7 +123,8 @@ impl Writer {
             merge.next_id = page.next_id.unwrap_or(0);
             if page.next_id.is_none() {
                 output.end_slices(&mut batch);
-                merge.slice = next_slice(Slice { run: &output.run, stream, start_ms });
+                merge.slice =
+                    next_slice(Slice { run: &output.run, stream, start_ms }, merge.windows);
             }
             yield_now().await;
         }
@@ -146,14 +159,14 @@ fn sources<'a>(inputs: &'a [Run], output: Slice<'_>) -> Vec<Slice<'a>> {
 }
 
 /// The first slice of the first of these streams that a run needs.
-fn first_slice(run: &Run, streams: &[Stream]) -> Option<(Stream, i64)> {
-    let stream = *streams.iter().find(|stream| run.needs(**stream))?;
+fn first_slice(run: &Run, streams: &[Stream], windows: u64) -> Option<(Stream, i64)> {
+    let stream = *streams.iter().find(|stream| run.needs(**stream, windows))?;
     Some((stream, run.content.slices(stream).start(run.first_ms)))
 }
 
-fn next_slice(slice: Slice<'_>) -> Option<(Stream, i64)> {
+fn next_slice(slice: Slice<'_>, windows: u64) -> Option<(Stream, i64)> {
     let Slice { run, stream, .. } = slice;
     let rest = TimeRange { from_ms: slice.range().to_ms, to_ms: run.last_ms };
     let next = Slice::within(run, stream, rest).next().map(|next| (stream, next.start_ms));
-    next.or_else(|| first_slice(run, &Stream::ALL[stream as usize + 1..]))
+    next.or_else(|| first_slice(run, &Stream::ALL[stream as usize + 1..], windows))
 }
