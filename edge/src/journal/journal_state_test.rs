@@ -229,10 +229,10 @@ const SCRIPT: &str = "\
 2 request 1: cart@10 pay@10 mail@20
 3 request 1: cart@10 pay@20
 - crash, replay from 1
-4 flush 1 to 10: 0#1 2#1 3#1
+4 flush 1 to 10: 0#1 1#1 3#1
 - crash, replay from 1
 5 request 1: cart@10 search@20
-6 flush 1 to 20: 0#2 1#1 2#2 3#2
+6 flush 1 to 20: 0#2 1#2 2#1 3#2
 - flush 1 to 30: nothing to take
 - crash, replay from 1
 7 stored 4, needed from 2
@@ -240,18 +240,18 @@ const SCRIPT: &str = "\
 8 stored 6, needed from 8
 - crash, replay from 8
 9 request 1: cart@30 pay@30 mail@30 search@40
-10 flush 1 to 30: 0#3 1#2 2#3 3#3
+10 flush 1 to 30: 0#3 1#3 2#2 3#3
 - crash, replay from 8
 11 boot 2
 12 request 2: cart@40
-13 flush 1 whole: 1#3 2#4
+13 flush 1 whole: 2#3
 - crash, replay from 8
 14 stored 13, needed from 9
 - crash, replay from 9
 15 stored 10, needed from 12
 16 closed 1
 - crash, replay from 12
-17 flush 2 to 40: 0#1 2#1
+17 flush 2 to 40: 1#1 3#1
 - crash, replay from 12
 ";
 

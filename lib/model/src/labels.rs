@@ -135,7 +135,7 @@ impl Labels {
     }
 
     /// Passes each label to `take`, with the checks of `decode` but without allocating.
-    pub(crate) fn read<'a>(
+    pub fn read<'a>(
         r: &mut Reader<'a>,
         mut take: impl FnMut(&'a str, &'a str),
     ) -> Result<(), DecodeError> {

@@ -47,7 +47,7 @@ pub use shard::{
     GroupHistory, LayoutHistory, LogEntry, Members, Projection, ReadBudget, ReadCounters,
     ReadCounts, Replica, ReplicaState, ShardFailure, View, WindowRequest, WindowVisitor,
 };
-pub use shard::{DayBytes, DerivedLabels, ListedData, ListingRequest};
+pub use shard::{DayBytes, DerivedLabels, ListedData, ListingRequest, list};
 pub use store::{Options, Store};
 pub use store_handle::StoreHandle;
 

@@ -139,6 +139,15 @@ impl Matcher {
         }
     }
 
+    /// All values that pass, if the matcher names them, as `="cart"` and `=~"cart|pay"` do.
+    pub(crate) fn named_values(&self) -> Option<&[String]> {
+        match (self.op, &self.pattern) {
+            (MatchOp::Equal, _) => Some(std::slice::from_ref(&self.value)),
+            (MatchOp::Regex, Some(Pattern::Values(values))) => Some(values),
+            _ => None,
+        }
+    }
+
     pub(crate) fn candidates(&self) -> &CandidateValues {
         &self.candidates
     }

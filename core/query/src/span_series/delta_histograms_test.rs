@@ -126,6 +126,7 @@ async fn pods_that_ended_on_earlier_days_are_not_read() {
     let alive = [labels("alive")];
     let parts = source.histogram_parts_in(&shards.views, &request, &alive).await.expect("answers");
     assert_eq!(parts.len(), 4);
-    // A search of the index would read at least one row for each of the 22 days in many shards.
-    assert!(counters.get().rows < 30, "{:?}", counters.get());
+    // A part may read a chunk of each of the 22 days for its counter. A search of the index would
+    // read three rows for each day in many shards.
+    assert!(counters.get().rows < 2 * 22, "{:?}", counters.get());
 }

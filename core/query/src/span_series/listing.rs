@@ -1,14 +1,10 @@
 //! Lists label names, label values and series from the index of the shards (decision 0076). Other
 //! nodes send only what is distinct among their shards.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use futures::future::try_join;
-use parking_lot::Mutex;
 use tributary_model::{Family, Labels, METRIC_NAME, Metadata, NativeHistogram, SampleExemplar};
 use tributary_store::{
-    ListedData, Listing, ListingRequest, ListingSubject, MatchOp, Matcher, TimeRange, View,
+    ListedData, Listing, ListingRequest, ListingSubject, MatchOp, Matcher, TimeRange, View, list,
 };
 
 use super::lag::Lag;
@@ -54,8 +50,7 @@ impl SpanSeries {
     }
 }
 
-/// Lists the shards of this node. They are read one after the other, so that each skips what the
-/// earlier ones have found.
+/// Lists the shards of this node.
 pub(super) async fn listing_in(
     views: &[View],
     ReadRequest { selection, reading }: &ReadRequest,
@@ -67,14 +62,9 @@ pub(super) async fn listing_in(
     let requested = RequestedSeries::of(&selection.matchers, &reading.naming);
     let mut listing = Listing::new(subject.clone(), limit);
 
-    // Each shard asks for the same families.
-    let known = Mutex::new(BTreeMap::<Family, Arc<[Labels]>>::new());
     let derived_labels = |family: &Family| {
-        let derive = || {
-            let series = requested.series(family, reading);
-            series.iter().map(|series| series.labels(&Labels::default())).collect()
-        };
-        known.lock().entry(family.clone()).or_insert_with(derive).clone()
+        let series = requested.series(family, reading);
+        series.iter().map(|series| series.labels(&Labels::default())).collect()
     };
     let span_metrics =
         ListedData::SpanMetrics { naming: &reading.naming, derived_labels: &derived_labels };
@@ -88,13 +78,14 @@ pub(super) async fn listing_in(
     if requested.any_span_metric() {
         of_deltas.push((span_metrics, requested.group_matchers()));
     }
-    for view in views {
+    let with_delta_range = |view| {
         let (from_ms, to_ms) = delta_range(view, selection, reading);
-        let data_range = TimeRange { from_ms, to_ms };
-        for &(data, matchers) in &of_deltas {
-            let request = ListingRequest { tenant, data, matchers, range, data_range };
-            view.list(request, &mut listing).await.map_err(store_error)?;
-        }
+        (view, TimeRange { from_ms, to_ms })
+    };
+    let shards = Vec::from_iter(views.iter().map(with_delta_range));
+    for (data, matchers) in of_deltas {
+        let request = ListingRequest { tenant, data, matchers, range };
+        list(&shards, request, &mut listing).await.map_err(store_error)?;
     }
     let has_span_metrics = !listing.is_empty();
 
@@ -102,11 +93,9 @@ pub(super) async fn listing_in(
     let mut of_stored = requested.series_matchers();
     of_stored.extend(&not_hidden);
     let data = ListedData::StoredSeries;
-    for view in views {
-        let request =
-            ListingRequest { tenant, data, matchers: &of_stored, range, data_range: range };
-        view.list(request, &mut listing).await.map_err(store_error)?;
-    }
+    let request = ListingRequest { tenant, data, matchers: &of_stored, range };
+    let shards = Vec::from_iter(views.iter().map(|view| (view, range)));
+    list(&shards, request, &mut listing).await.map_err(store_error)?;
     Ok(PartOfListing { listing, has_span_metrics })
 }
 

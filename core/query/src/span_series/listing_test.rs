@@ -184,7 +184,7 @@ async fn assert_listings_follow_the_series(world: &World, has_conflicts: bool) {
         "{__name__=~'.*_total', region!='eu'}",
         "{le=~'2|s1|4.0'}",
         "{service_name='s1', le=''}",
-        "{service_name='edge', http_route=''}",
+        "{exported_service_name='edge', http_route=''}",
         "{exported_region!='', span_name=~'s1.*'}",
         "{http_route='/pay', exported_region=''}",
         "traces_service_graph_request_total{client='s2'}",

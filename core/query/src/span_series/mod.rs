@@ -199,8 +199,7 @@ impl SpanSeries {
     /// Reads the selected series of stored samples.
     async fn read_stored(&self, selection: &Selection) -> Result<SeriesSet, SourceError> {
         let shards = self.open_shards(selection).await?;
-        let reading =
-            Reading { only_stored: true, ..self.reading(&shards, &selection.tenant, None) };
+        let reading = Reading::of_stored(&self.options.naming);
         let request = ReadRequest { selection: selection.clone(), reading };
         let (own, others) = try_join(
             self.read_views(&shards.views, &request),

@@ -31,6 +31,18 @@ pub(super) struct ReadRequest {
 }
 
 impl Reading {
+    /// For a request that leaves out the series that are made from deltas.
+    pub(super) fn of_stored(naming: &Naming) -> Self {
+        let naming = naming.clone();
+        Reading {
+            naming,
+            idle_ms: 0,
+            complete_to: None,
+            bounds_ns: Arc::default(),
+            only_stored: true,
+        }
+    }
+
     /// The number of series that a group has of a metric.
     pub(super) fn rows_of(&self, metric: Metric) -> usize {
         if metric == Metric::Buckets { self.bounds_ns.len() + 1 } else { 1 }

@@ -47,7 +47,7 @@ impl ShardReader<'_> {
     pub(super) async fn run(&self) -> Result<Vec<Series>, SourceError> {
         let mut answer = Vec::new();
         if !self.reading.only_stored {
-            self.read_deltas(&mut answer).await?;
+            Box::pin(self.read_deltas(&mut answer)).await?;
         }
         self.read_stored(&mut answer).await?;
         Ok(answer)

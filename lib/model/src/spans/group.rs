@@ -10,8 +10,8 @@
 //! ```
 //!
 //! Keys are sorted by id, so in each shard the groups of a family lie side by side, and among them
-//! those of a service. The placement chooses the shard. It is a hash of the whole group, but for an
-//! aggregate one of its service (decision 0079).
+//! those of a service. The placement chooses the shard. A service's label sets have one of four
+//! placements, and its aggregates the first of these (decision 0079).
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -65,11 +65,14 @@ pub enum StatusCode {
 }
 
 /// The version of the group encoding: the first byte that is hashed.
-const GROUP_V3: u8 = 3;
+const GROUP_V4: u8 = 4;
 /// The number of bits of an id below its family, below its service, and below its placement.
 const BELOW_FAMILY: u32 = 120;
 const BELOW_SERVICE: u32 = 96;
 const BELOW_PLACEMENT: u32 = 80;
+/// The number of bits below the two highest of the placement. Only these two differ between the
+/// label sets of a service.
+const BELOW_SPREAD: u32 = 94;
 
 impl Group {
     pub fn id(&self, tenant: &Tenant) -> GroupId {
@@ -154,7 +157,7 @@ impl Group {
 
 impl GroupId {
     pub(crate) fn hasher(tenant: &Tenant) -> IdHasher {
-        IdHasher::new(GROUP_V3, tenant)
+        IdHasher::new(GROUP_V4, tenant)
     }
 
     /// The id of an encoded group, which must be valid.
@@ -164,7 +167,12 @@ impl GroupId {
         let family = Family::decode(&mut r).unwrap_or_default();
         let of_service = hasher.hash(r.bytes().unwrap_or_default());
         let of_group = hasher.hash(group);
-        let placed_by = if family.is_aggregate() { of_service } else { of_group };
+        let placed_by = match family {
+            Family::Services | Family::Peers => of_service,
+            // These have no service.
+            Family::Otlp => of_group,
+            _ => of_service ^ bits(of_group, BELOW_SPREAD, BELOW_SERVICE),
+        };
         GroupId(
             u128::from(family.tag()) << BELOW_FAMILY
                 | bits(of_service, BELOW_SERVICE, BELOW_FAMILY)
@@ -188,6 +196,12 @@ impl GroupId {
             free_bits = BELOW_SERVICE;
         }
         GroupId(first)..=GroupId(first | bits(u128::MAX, 0, free_bits))
+    }
+
+    /// The shards in which a service may have groups of spans. Some may be the same.
+    pub fn shards_of(tenant: &Tenant, service: &str, shards: u16) -> [u16; 4] {
+        let of_service = GroupId::hasher(tenant).hash(service.as_bytes());
+        [0, 1, 2, 3].map(|spread| GroupId(of_service ^ spread << BELOW_SPREAD).shard(shards))
     }
 
     pub fn is_aggregate(self) -> bool {
@@ -341,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_has_its_aggregates_in_one_shard_and_its_label_sets_in_many() {
+    fn a_service_has_its_aggregates_in_one_shard_and_its_label_sets_in_four() {
         let tenant = Tenant::default();
         let groups = company();
         let shards = |is_wanted: &dyn Fn(&Group) -> bool| {
@@ -349,8 +363,23 @@ mod tests {
             BTreeSet::from_iter(wanted.map(|group| group.id(&tenant).shard(16))).len()
         };
         assert_eq!(shards(&|group| group.service == "7" && group.family.is_aggregate()), 1);
-        assert_eq!(shards(&|group| group.service == "7" && !group.family.is_aggregate()), 16);
+        assert_eq!(shards(&|group| group.service == "7" && !group.family.is_aggregate()), 4);
         assert_eq!(shards(&|group| group.family.is_aggregate()), 16);
+        for (group, count) in groups.iter().zip((1..100).cycle()) {
+            let possible = GroupId::shards_of(&tenant, &group.service, count);
+            assert!(possible.contains(&group.id(&tenant).shard(count)), "{group:?}");
+        }
+    }
+
+    #[test]
+    fn counters_of_otlp_metrics_lie_in_all_shards() {
+        let counter = |number: u32| Group {
+            family: Family::Otlp,
+            dimensions: Labels::from_pairs([("number", number.to_string())]),
+            ..Group::default()
+        };
+        let shards = (0..1000).map(|number| counter(number).id(&Tenant::default()).shard(16));
+        assert_eq!(BTreeSet::from_iter(shards).len(), 16);
     }
 
     #[test]
@@ -380,10 +409,10 @@ mod tests {
     }
 
     const PINNED: [&str; 4] = [
-        "00a7e30e51ef3466c03acc2057d103b6",
-        "0066c39ee84674fef92ba71b457fd5a4",
-        "0066c39ea929914ce60b260ac9e9bde9",
-        "0066c39eb3e46ad2f15e5bdf8dcaf62e",
+        "0017e26985dda83485731d23fd33e4d3",
+        "00df9f86682cbf972a50bbeaeb62d2ec",
+        "00df9f86a82c8eb3d77ed983c058021e",
+        "00df9f86a82caa1f0d2ea0a2ffc652c1",
     ];
-    const PINNED_SHARDS: [u16; 4] = [5, 14, 10, 11];
+    const PINNED_SHARDS: [u16; 4] = [8, 6, 10, 10];
 }

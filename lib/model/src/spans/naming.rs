@@ -3,7 +3,8 @@
 //! with `traces_span_metrics_`.
 //!
 //! If a span's label has the name of an external label, the external label keeps it and the span's
-//! becomes `exported_<name>`.
+//! becomes `exported_<name>`. Only the service always keeps its label, so a matcher on that label
+//! tells in which shards the groups are.
 
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::labels::{Labels, METRIC_NAME};
@@ -166,7 +167,10 @@ impl Naming {
             Field::SpanName => self.span_name.clone(),
             Field::Kind => self.kind.clone(),
             Field::Status => self.status.clone(),
-            Field::Dimension(name) | Field::External(name) => label_name(name),
+            Field::Dimension(name) | Field::External(name) => {
+                let name = label_name(name);
+                if name == self.service { format!("{EXPORTED_PREFIX}{name}") } else { name }
+            }
             Field::Label(name) => name.into(),
         }
     }
@@ -186,7 +190,7 @@ impl Naming {
             Field::Dimension(name) | Field::External(name) => {
                 let mut ends = name.chars().rev().zip(label.chars().rev());
                 let may_fit = ends.all(|(of_name, of_label)| label_char(of_name) == of_label);
-                if may_fit { label.strip_suffix(&label_name(name)) } else { None }
+                if may_fit { label.strip_suffix(&self.label(field)) } else { None }
             }
         };
         prefix.is_some_and(|prefix| prefix.split(EXPORTED_PREFIX).all(str::is_empty))
@@ -323,15 +327,15 @@ mod tests {
     }
 
     #[test]
-    fn external_label_wins_and_the_spans_own_is_exported() {
+    fn external_label_wins_over_all_labels_of_a_span_but_its_service() {
         let mut group = group();
         group.dimensions = Labels::from_pairs([("region", "span's"), ("http.route", "/")]);
         group.external = Labels::from_pairs([("region", "eu"), ("service_name", "edge")]);
         let labels = Naming::default().labels(&group);
         assert_eq!(labels.get("region"), Some("eu"));
         assert_eq!(labels.get("exported_region"), Some("span's"));
-        assert_eq!(labels.get("service_name"), Some("edge"));
-        assert_eq!(labels.get("exported_service_name"), Some("cart"));
+        assert_eq!(labels.get("service_name"), Some("cart"));
+        assert_eq!(labels.get("exported_service_name"), Some("edge"));
         assert_eq!(labels.get("http_route"), Some("/"));
     }
 

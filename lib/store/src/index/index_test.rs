@@ -32,8 +32,9 @@ fn search(part: &[Vec<u8>], matchers: &[Matcher]) -> Result<Vec<u128>, Damaged> 
         .map(|(matcher, carries)| Condition { matcher, carries })
         .collect();
     let Some(search) = Search::new(&directory, &conditions) else { return Ok(Vec::new()) };
-    let read = |rows: &[u32]| rows.iter().map(|row| &part[*row as usize]).collect::<Vec<_>>();
-    let found = search.series_refs(&read(search.rows()))?;
+    let decode = |row: &u32| TermRow::decode(*row, &part[*row as usize]).map(Into::into);
+    let rows: Vec<_> = search.rows().iter().map(decode).collect::<Result<_, _>>()?;
+    let found = search.series_refs(&rows)?;
     let mut ids = Vec::new();
     for number in found.rows() {
         let row = MemberRow::decode(SeriesKind::Series, *number, &part[*number as usize])?.into();
@@ -227,7 +228,7 @@ fn missing_and_swapped_rows_are_errors() {
     let matcher = matcher("service", MatchOp::Equal, "cart");
     let condition = Condition { matcher: &matcher, carries: &|field| field == "service" };
     let search = Search::new(&directory, &[condition]).expect("may be there");
-    assert!(search.series_refs::<Vec<u8>>(&[]).is_err());
+    assert!(search.series_refs(&[]).is_err());
 }
 
 #[test]

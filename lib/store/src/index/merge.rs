@@ -80,7 +80,7 @@ fn add(found: Ordinals, ordinals: &[u32], to: &mut Vec<u32>) -> Result<(), Decod
 }
 
 struct DecodedPart<'a> {
-    rows: Vec<TermRow<'a>>,
+    rows: Vec<TermRow>,
     members: Vec<(u128, &'a [u8])>,
 }
 
@@ -90,7 +90,7 @@ impl<'a> DecodedPart<'a> {
         let terms = directory.term_rows();
         let end = directory.member_rows().end;
         let mut part = DecodedPart { rows: Vec::new(), members: Vec::new() };
-        for (number, row) in row::numbered(0..end, rows)?.skip(1) {
+        for (number, row) in row::numbered::<[u8]>(0..end, rows)?.skip(1) {
             if terms.contains(&number) {
                 part.rows.push(TermRow::decode(number, row)?);
             } else {

@@ -42,6 +42,7 @@ pub(crate) use members::{Member, MemberRow};
 pub(crate) use merge::merge;
 pub(crate) use row::MISSING;
 pub(crate) use search::{Condition, MatchedOrdinals, Search};
+pub(crate) use term_rows::TermRow;
 pub(crate) use term_scan::TermScan;
 
 #[cfg(test)]

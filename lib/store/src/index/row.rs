@@ -30,10 +30,10 @@ pub(super) fn open<'a, T>(
 }
 
 /// Pairs each row with its number. Fails if their numbers differ.
-pub(super) fn numbered<R: AsRef<[u8]>>(
+pub(super) fn numbered<'a, T: ?Sized + 'a>(
     numbers: impl ExactSizeIterator<Item = u32>,
-    rows: &[R],
-) -> Result<impl Iterator<Item = (u32, &[u8])>, Damaged> {
+    rows: &'a [impl AsRef<T>],
+) -> Result<impl Iterator<Item = (u32, &'a T)>, Damaged> {
     if numbers.len() == rows.len() {
         Ok(numbers.zip(rows.iter().map(AsRef::as_ref)))
     } else {

@@ -73,13 +73,8 @@ impl<'a> Search<'a> {
         &self.rows
     }
 
-    pub(crate) fn series_refs<R: AsRef<[u8]>>(
-        &self,
-        rows: &[R],
-    ) -> Result<MatchedOrdinals, Damaged> {
-        let rows = row::numbered(self.rows.iter().copied(), rows)?
-            .map(|(number, row)| Ok((number, TermRow::decode(number, row)?)))
-            .collect::<Result<Vec<_>, Damaged>>()?;
+    pub(crate) fn series_refs(&self, rows: &[Arc<TermRow>]) -> Result<MatchedOrdinals, Damaged> {
+        let rows = Vec::from_iter(row::numbered(self.rows.iter().copied(), rows)?);
         let mut matching = RoaringBitmap::new();
         matching.insert_range(0..self.series);
         for test in &self.tests {
@@ -135,7 +130,7 @@ impl<'a> Test<'a> {
     fn passing(
         &self,
         among: &RoaringBitmap,
-        rows: &[(u32, TermRow<'_>)],
+        rows: &[(u32, &TermRow)],
     ) -> Result<RoaringBitmap, Damaged> {
         let others_pass = self.matcher.candidates().others_pass;
         let mut passing = RoaringBitmap::new();

@@ -123,9 +123,10 @@ impl OpenRow {
     }
 }
 
-pub(super) struct TermRow<'a> {
-    pub(super) map: Map<&'a [u8]>,
-    bitmaps: &'a [u8],
+/// A row that has been checked.
+pub(crate) struct TermRow {
+    pub(super) map: Map<Vec<u8>>,
+    bitmaps: Vec<u8>,
 }
 
 pub(super) enum Ordinals {
@@ -133,11 +134,12 @@ pub(super) enum Ordinals {
     Many(RoaringBitmap),
 }
 
-impl<'a> TermRow<'a> {
-    pub(super) fn decode(number: u32, row: &'a [u8]) -> Result<Self, Damaged> {
+impl TermRow {
+    pub(crate) fn decode(number: u32, row: &[u8]) -> Result<Self, Damaged> {
         row::open(number, row, |r| {
-            let map = Map::new(r.bytes()?).map_err(|_| DecodeError::Bad("index: terms"))?;
-            Ok(TermRow { map, bitmaps: r.raw(r.left())? })
+            let map =
+                Map::new(r.bytes()?.to_vec()).map_err(|_| DecodeError::Bad("index: terms"))?;
+            Ok(TermRow { map, bitmaps: r.raw(r.left())?.to_vec() })
         })
     }
 

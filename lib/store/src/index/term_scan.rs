@@ -1,6 +1,7 @@
 //! Reads the terms of one field with their series, for listings of label names and values.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use roaring::RoaringBitmap;
 
@@ -51,13 +52,12 @@ impl TermScan {
     /// Returns the wanted values that some series of `among` have, each with those series.
     pub(crate) fn postings(
         &self,
-        rows: &[&[u8]],
+        rows: &[Arc<TermRow>],
         among: &RoaringBitmap,
         is_wanted: impl Fn(&str) -> bool,
     ) -> Result<Vec<(String, RoaringBitmap)>, Damaged> {
         let mut postings = Vec::new();
-        for (number, row) in row::numbered(self.rows(), rows)? {
-            let row = TermRow::decode(number, row)?;
+        for (_, row) in row::numbered::<TermRow>(self.rows(), rows)? {
             row.each(&self.terms, |value, number| {
                 if is_wanted(value) {
                     let series = row.ordinals(number)?.among(among);

@@ -55,6 +55,7 @@ pub use model::view::{ReadBudget, View};
 pub use read::cardinality::{Cardinality, FieldValues, Members};
 pub use read::delta_columns::DeltaColumns;
 pub use read::history::{GroupHistory, LayoutHistory, Projection};
+pub use read::listing::list;
 pub use read::listing::request::{DerivedLabels, ListedData, ListingRequest};
 pub use read::sizes::DayBytes;
 pub use read::windows::{WindowRequest, WindowVisitor};

@@ -18,15 +18,15 @@ use tributary_store::{TimeRange, View, WindowRequest};
 
 use super::adder::{Adder, Findings};
 use super::deleted::Periods;
-use super::members::{Member, Members};
+use super::members::{Member, Members, SHARDS_AT_ONCE};
 use super::needed_windows::NeededWindows;
 use super::output_sums::OutputSums;
-use super::request::{Origin, SumsRequest};
+use super::request::{Origin, SumsRequest, Target};
 use super::table::Table;
 use super::units::{Unit, Workload};
 use crate::memory::POINT_BYTES;
 use crate::report::TARGET;
-use crate::source::{SourceError, TimeMs};
+use crate::source::{AggregateRequest, SourceError, TimeMs};
 use crate::span_series::boundaries::HOUR_MS;
 use crate::span_series::{Options, store_error, task};
 
@@ -53,6 +53,7 @@ pub(super) struct Sums<T> {
 pub(super) struct Job {
     table: Table,
     options: Options,
+    /// The shards that may have groups which match.
     views: Vec<View>,
     needed: NeededWindows,
     /// The number of points in the result of one output.
@@ -65,8 +66,14 @@ impl Job {
     pub(super) fn new(
         request: SumsRequest,
         options: &Options,
-        views: Vec<View>,
+        views: &[View],
     ) -> Result<Arc<Self>, SourceError> {
+        let AggregateRequest { tenant, matchers, .. } = &request.aggregate;
+        let may_match = |view: &&View| {
+            request.target == Target::OtlpDeltas
+                || view.may_have_services(tenant, matchers, &request.reading.naming)
+        };
+        let views = Vec::from_iter(views.iter().filter(may_match).cloned());
         let mut table = Table::new(Arc::new(request));
         options.check_points(table.steps)?;
         let request = Arc::clone(&table.request);
@@ -143,6 +150,7 @@ impl Job {
         tasks: usize,
     ) -> Result<(Vec<Labels>, Vec<Member>), SourceError> {
         let shards = self.views.len();
+        let tasks = tasks.min(shards.div_ceil(SHARDS_AT_ONCE));
         let shares = (0..tasks).map(|task| shards * task / tasks..shards * (task + 1) / tasks);
         let job = Arc::clone(self);
         let find = move |searched| job.clone().find_in(searched);

@@ -17,7 +17,7 @@ use crate::span_series::store_error;
 
 /// The number of shards that one task searches at the same time. Their groups are in memory
 /// together.
-const SHARDS_AT_ONCE: usize = 4;
+pub(super) const SHARDS_AT_ONCE: usize = 4;
 /// With more services than this, the label sets of all services are found, and then filtered.
 const MAX_SERVICES_IN_PATTERN: usize = 100;
 

@@ -80,8 +80,7 @@ impl<'a> SumsReader<'a> {
             Ok(_) => {
                 let within = DeletedServices::relevant(&self.selection, self.reading.idle_ms);
                 request.origin = Origin::Aggregates(self.shards.deletes(&self.selection, within));
-                let job =
-                    Job::new(request.clone(), &self.source.options, self.shards.views.clone())?;
+                let job = Job::new(request.clone(), &self.source.options, &self.shards.views)?;
                 if job.has_deletes()
                     && let Some(reason) = reason_of_deletes(&job)
                 {
@@ -100,7 +99,7 @@ impl<'a> SumsReader<'a> {
             reason.report();
         }
         request.origin = Origin::LabelSets;
-        let job = Job::new(request, &self.source.options, self.shards.views.clone())?;
+        let job = Job::new(request, &self.source.options, &self.shards.views)?;
         let outputs = self.run(&job, &finish).await?;
         let outputs =
             outputs.map_err(|_| SourceError::Store("a core refused to read label sets".into()))?;
@@ -170,7 +169,7 @@ pub(in crate::span_series) async fn sums_for_other(
     options: &Options,
     views: Vec<View>,
 ) -> Result<NodeSums, SourceError> {
-    let job = Job::new(request, options, views)?;
+    let job = Job::new(request, options, &views)?;
     Ok(match lacking_label_of(&job).await? {
         Some(label) => NodeSums::LackingLabel(label),
         None => NodeSums::Sums(job.read::<()>(None).await?.partial),
@@ -178,9 +177,6 @@ pub(in crate::span_series) async fn sums_for_other(
 }
 
 /// Names the services that deletes have touched, as far as the request's matchers select them.
-///
-/// The job still gets the other deletes. An external label may have the name of the service label,
-/// and then the matchers select the groups of other services than those that they name.
 fn reason_of_deletes(job: &Job) -> Option<NeedsLabelSets> {
     let SumsRequest { aggregate, reading, origin, .. } = job.request();
     let Origin::Aggregates(deletes) = origin else { return None };

@@ -19,7 +19,7 @@ const UNITS_PER_TASK: usize = 2;
 /// A unit is not divided further if it has so few groups, or so few hours of them together. Asking
 /// the shards would then take longer than adding up the windows.
 const MIN_UNIT_MEMBERS: usize = 16;
-const MIN_UNIT_HOURS: usize = 768;
+const MIN_UNIT_HOURS: usize = 64;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Workload {

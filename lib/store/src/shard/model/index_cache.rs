@@ -5,12 +5,11 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
 
-use crate::index::{Directory, MemberRow};
+use crate::index::{Directory, MemberRow, TermRow};
 use crate::metrics::StoreMetrics;
 
 /// The memory of an entry besides its content, such as its slot in the cache.
@@ -41,7 +40,7 @@ pub(crate) struct Entry {
 #[derive(Clone)]
 pub(crate) enum CachedRow {
     Directory(Arc<Directory>),
-    Terms(Bytes),
+    Terms(Arc<TermRow>),
     Members(Arc<MemberRow>),
 }
 

@@ -46,6 +46,8 @@ pub struct View {
     /// Number of log entries applied so far.
     pub(crate) applied: u64,
     pub(crate) shard: ShardId,
+    /// The number of all shards.
+    pub(crate) shards: u16,
     /// The folder of the shard's database.
     pub(crate) dir: Arc<str>,
     pub(crate) damage: Damage,

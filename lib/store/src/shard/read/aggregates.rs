@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tributary_journal::disk;
 use tributary_model::{Family, Field, Group, GroupId, METRIC_NAME, Naming, Tenant};
 
-use super::find::{PARTS_PER_READ, Wanted, groups_of};
+use super::find::{PARTS_PER_READ, Wanted, groups_of, required_value};
 use crate::delete::TimeRange;
 use crate::matcher::{MatchOp, Matcher};
 use crate::metric_selector::MetricSelector;
@@ -33,7 +33,7 @@ impl View {
         let wanted = Wanted {
             kind: SeriesKind::Aggregates,
             families: std::slice::from_ref(family),
-            service: self.service_in_head(tenant, &matchers, naming),
+            service: required_value(&matchers, &naming.service),
             text: "",
         };
         Ok(groups_of(self.find_by_fields(tenant, wanted, &matchers, naming, range).await?))
@@ -57,11 +57,7 @@ impl View {
         };
         let pending = self.head.of_tenant(tenant).map(|batch| &batch.pending_index);
         for index in pending.filter(|index| index.has_groups_on(&days)) {
-            for field in index.label_fields() {
-                if let Field::Dimension(name) = field {
-                    add(name);
-                }
-            }
+            index.dimensions().for_each(&mut add);
         }
         let parts = Vec::from_iter(self.catalogue.parts_of(tenant, SeriesKind::Groups, &days));
         for parts in parts.chunks(PARTS_PER_READ) {

@@ -31,6 +31,8 @@ pub(super) const PARTS_PER_READ: usize = 32;
 /// If a service or a metric has at most so many series in a part, the other matchers are not looked
 /// up there. Testing the labels of these series takes less time.
 const MAX_UNFILTERED: u64 = 16;
+/// More services than this have groups in nearly all shards.
+const MAX_PLACED_SERVICES: usize = 32;
 
 /// What a search looks for. The head's entries of anything else are not decoded.
 #[derive(Clone, Copy)]
@@ -38,7 +40,7 @@ pub(super) struct Wanted<'a> {
     pub(super) kind: SeriesKind,
     /// The families of the groups. There are none in a search for stored series.
     pub(super) families: &'a [Family],
-    /// The service of all wanted groups in the head, if they have the same one.
+    /// The service of all wanted groups, if they have the same one.
     pub(super) service: Option<&'a str>,
     /// A text that the definitions of all wanted groups contain.
     pub(super) text: &'a str,
@@ -54,6 +56,23 @@ pub(crate) struct DeleteCandidates {
 }
 
 impl View {
+    /// Whether this shard may have groups of spans that match. A service has its groups in only a
+    /// few shards.
+    pub fn may_have_services<'a>(
+        &self,
+        tenant: &Tenant,
+        matchers: impl IntoIterator<Item = &'a Matcher>,
+        naming: &Naming,
+    ) -> bool {
+        let is_here = |service: &String| {
+            GroupId::shards_of(tenant, service, self.shards).contains(&self.shard.0)
+        };
+        let of_service = matchers.into_iter().filter(|matcher| matcher.name() == naming.service);
+        of_service
+            .filter_map(Matcher::named_values)
+            .all(|services| services.len() > MAX_PLACED_SERVICES || services.iter().any(is_here))
+    }
+
     /// Returns the groups that may match and may have windows that end in the range. Aggregates are
     /// never returned.
     pub async fn find_groups(
@@ -65,7 +84,7 @@ impl View {
         let Some(matchers) = selector.index_matchers() else { return Ok(BTreeMap::new()) };
         let GroupSelector { naming, metrics, families, sum, .. } = selector;
         let text = sum.as_ref().map_or("", Family::key);
-        let service = self.service_in_head(tenant, &matchers, naming);
+        let service = required_value(&matchers, &naming.service);
         let wanted = Wanted { kind: SeriesKind::Groups, families, service, text };
         let mut groups =
             groups_of(self.find_by_fields(tenant, wanted, &matchers, naming, range).await?);
@@ -83,6 +102,9 @@ impl View {
         naming: &Naming,
         range: (i64, i64),
     ) -> disk::Result<Vec<Definition>> {
+        if !self.may_have_services(tenant, matchers.iter().copied(), naming) {
+            return Ok(Vec::new());
+        }
         // Whether a group has an `exported_…` label depends on its other labels. So a matcher on
         // such a label that also accepts a missing one excludes no group here.
         let is_usable =
@@ -304,20 +326,6 @@ impl View {
         Ok(few)
     }
 
-    /// The service that all matching groups of the head have, if the matchers name one. An external
-    /// label that is called like the label of the service takes its place, and then any may match.
-    pub(super) fn service_in_head<'a>(
-        &self,
-        tenant: &Tenant,
-        matchers: &[&'a Matcher],
-        naming: &Naming,
-    ) -> Option<&'a str> {
-        let service = required_value(matchers, &naming.service)?;
-        let mut fields =
-            self.head.of_tenant(tenant).flat_map(|batch| batch.pending_index.label_fields());
-        (!fields.any(|field| naming.carries(&naming.service, field))).then_some(service)
-    }
-
     fn find_in_head(
         &self,
         tenant: &Tenant,
@@ -332,26 +340,25 @@ impl View {
         let metric = metric_name(matchers);
         let ids = |family| GroupId::range_of(tenant, family, wanted.service);
         let id_ranges = Vec::from_iter(wanted.families.iter().map(ids));
-        for head_batch in self.head.of_tenant(tenant) {
-            let index = &head_batch.pending_index;
-            let groups = id_ranges.iter().flat_map(|ids| index.groups_among(ids));
-            let series = (wanted.kind == SeriesKind::Series).then(|| index.series(metric));
-            for entry in groups.chain(series.into_iter().flatten()) {
-                // The entries for several days of a series follow each other.
-                if !days.contains(&entry.day)
-                    || previous.replace(entry.series_ref) == Some(entry.series_ref)
-                {
-                    continue;
-                }
-                found.push(match entry.series_ref {
-                    SeriesRef::Group(_) if entry.contains(wanted.text) => entry.definition(),
-                    SeriesRef::Series(id) if entry.matches(matchers, &mut labels) => {
-                        Definition::Series(id, labels.clone())
-                    }
-                    SeriesRef::Group(_) | SeriesRef::Series(_) => continue,
-                });
-                bytes += entry.definition.len();
+        let series =
+            (wanted.kind == SeriesKind::Series).then(|| self.head.pending_series(tenant, metric));
+        for entry in
+            self.head.pending_groups(tenant, &id_ranges).chain(series.into_iter().flatten())
+        {
+            // The entries for several days of a series follow each other.
+            if !days.contains(&entry.day)
+                || previous.replace(entry.series_ref) == Some(entry.series_ref)
+            {
+                continue;
             }
+            found.push(match entry.series_ref {
+                SeriesRef::Group(_) if entry.contains(wanted.text) => entry.definition(),
+                SeriesRef::Series(id) if entry.matches(matchers, &mut labels) => {
+                    Definition::Series(id, labels.clone())
+                }
+                SeriesRef::Group(_) | SeriesRef::Series(_) => continue,
+            });
+            bytes += entry.definition.len();
         }
         self.charge(bytes)?;
         self.count(ReadCounts { head_bytes: bytes as u64, ..ReadCounts::default() });
@@ -423,7 +430,7 @@ pub(super) fn metric_name<'a>(matchers: &[&'a Matcher]) -> Option<&'a str> {
     required_value(matchers, METRIC_NAME)
 }
 
-fn required_value<'a>(matchers: &[&'a Matcher], label: &str) -> Option<&'a str> {
+pub(super) fn required_value<'a>(matchers: &[&'a Matcher], label: &str) -> Option<&'a str> {
     equal_matcher(matchers, label).map(Matcher::value)
 }
 

@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use tributary_journal::disk::{self, DiskError};
 
 use crate::definition::Definition;
 use crate::family::{self, Damaged, one};
-use crate::index::{self, Directory, MatchedOrdinals, Member, MemberRow};
+use crate::index::{self, Directory, MatchedOrdinals, Member, MemberRow, TermRow};
 use crate::run::{Content, Run, SeriesKind};
 use crate::shard::model::index_cache::{CacheKey, CachedRow, Entry};
 use crate::shard::model::view::View;
@@ -28,12 +27,9 @@ impl View {
     }
 
     /// Returns term rows of parts by their numbers.
-    pub(super) async fn term_rows(&self, rows: &[(&Run, u32)]) -> disk::Result<Vec<Bytes>> {
-        let decode: Decode = |_, _, row| {
-            family::check_envelope(row)?;
-            // The row shares its buffer with others, which the cache must not keep.
-            Ok(CachedRow::Terms(Bytes::copy_from_slice(row)))
-        };
+    pub(super) async fn term_rows(&self, rows: &[(&Run, u32)]) -> disk::Result<Vec<Arc<TermRow>>> {
+        let decode: Decode =
+            |_, number, row| Ok(CachedRow::Terms(TermRow::decode(number, row)?.into()));
         let terms = |row| if let CachedRow::Terms(it) = row { Some(it) } else { None };
         self.cached_rows(rows, decode, terms).await
     }

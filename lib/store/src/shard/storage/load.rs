@@ -98,6 +98,7 @@ pub(crate) async fn load(
         ingested: Arc::new(ingested),
         applied: written.applied,
         shard: options.shard,
+        shards: options.shards,
         dir,
         damage: database.damage.clone(),
         budget: None,

@@ -14,7 +14,7 @@ use tributary_model::{
     LimitExceeded, Point, REFERENCE_BYTES, Section, Tenant, WindowEnd, points_bytes, sections,
 };
 
-use super::pending_index::PendingIndex;
+use super::pending_index::{MetricFilter, PendingIndex};
 use super::samples::SampleBatch;
 use crate::definition::SeriesRef;
 use crate::family::Day;
@@ -28,6 +28,7 @@ pub(crate) struct HeadBatch {
     /// Sorted by tenant.
     tenants: Vec<(Tenant, TenantBatch)>,
     bytes: usize,
+    pending_metrics: MetricFilter,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -197,12 +198,19 @@ impl HeadBatch {
         let only_later = later.tenants.iter().filter(|(tenant, _)| self.tenant(tenant).is_none());
         tenants.extend(only_later.cloned());
         tenants.sort_by(|(a, _), (b, _)| a.cmp(b));
-        let mut merged = HeadBatch { until: later.until, tenants, bytes: 0 };
+        let mut merged = HeadBatch { until: later.until, tenants, ..Default::default() };
         merged.measure();
         merged
     }
 
+    pub(super) fn pending_metrics(&self) -> &MetricFilter {
+        &self.pending_metrics
+    }
+
     fn measure(&mut self) {
+        for (_, of_tenant) in &self.tenants {
+            self.pending_metrics.add(of_tenant.pending_index.metrics());
+        }
         self.bytes = self.tenants.iter().map(|(_, of_tenant)| of_tenant.bytes()).sum();
     }
 

@@ -6,6 +6,7 @@
 //! number of batches, and how often data is copied, both grow with the logarithm of the head's
 //! size.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use tributary_model::{Deltas, GroupId, LayoutId, SeriesId, Tenant};
@@ -18,13 +19,16 @@ mod pending_index;
 mod samples;
 
 pub(crate) use batch::{BatchCursor, HeadBatch, TenantBatch};
-pub(crate) use pending_index::IndexEntry;
+use pending_index::MetricFilter;
+pub(crate) use pending_index::{IndexEntry, Outline};
 pub(crate) use samples::HeadPoints;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Head {
     batches: Arc<Vec<Arc<HeadBatch>>>,
     bytes: usize,
+    /// The metrics of the stored series that are not in the index yet, of all tenants.
+    pending_metrics: MetricFilter,
 }
 
 /// Number of batches above which neighbours are merged.
@@ -58,6 +62,31 @@ impl Head {
 
     fn measure(&mut self) {
         self.bytes = self.batches.iter().map(|batch| batch.bytes()).sum();
+        self.pending_metrics = MetricFilter::default();
+        self.batches.iter().for_each(|batch| self.pending_metrics.add(batch.pending_metrics()));
+    }
+
+    /// The pending entries of a tenant's stored series. With the name of a metric, most series of
+    /// other metrics are left out.
+    pub(crate) fn pending_series<'a>(
+        &'a self,
+        tenant: &'a Tenant,
+        metric: Option<&'a str>,
+    ) -> impl Iterator<Item = IndexEntry<'a>> {
+        let may_have = metric.is_none_or(|name| self.pending_metrics.may_contain(name));
+        let batches = may_have.then(|| self.of_tenant(tenant)).into_iter().flatten();
+        batches.flat_map(move |batch| batch.pending_index.series(metric))
+    }
+
+    /// The pending entries of a tenant's groups in some ranges of ids.
+    pub(crate) fn pending_groups<'a>(
+        &'a self,
+        tenant: &'a Tenant,
+        id_ranges: &'a [RangeInclusive<GroupId>],
+    ) -> impl Iterator<Item = IndexEntry<'a>> {
+        id_ranges.iter().flat_map(move |ids| {
+            self.of_tenant(tenant).flat_map(move |batch| batch.pending_index.groups_among(ids))
+        })
     }
 
     pub(crate) fn bytes(&self) -> usize {

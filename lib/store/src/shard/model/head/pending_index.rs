@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use tributary_model::codec::Reader;
-use tributary_model::{Family, Field, Group, GroupId, Labels, METRIC_NAME};
+use tributary_model::{Field, Group, GroupId, Labels, METRIC_NAME};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::definition::{Definition, SeriesRef};
 use crate::family::Day;
@@ -20,11 +21,37 @@ pub(crate) struct PendingIndex {
     /// The size of the definitions of all entries, which the checkpoint writes into the index of
     /// each day.
     indexed_bytes: usize,
-    /// The names of the dimensions, and of the external labels, that any of its groups has.
+    /// The names of the dimensions that any of its groups has.
     dimensions: BTreeSet<String>,
-    external_labels: BTreeSet<String>,
     /// The days on which it has groups.
     days_of_groups: BTreeSet<Day>,
+    metrics: MetricFilter,
+}
+
+/// A Bloom filter of the metric names of stored series. Each query of span metrics also looks for
+/// stored series with that name, in all batches of all shards, and mostly there are none.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct MetricFilter([u64; 8]);
+
+impl MetricFilter {
+    pub(crate) fn may_contain(&self, metric: &str) -> bool {
+        let (word, bits) = Self::position(metric.as_bytes());
+        self.0[word] & bits == bits
+    }
+
+    pub(super) fn add(&mut self, other: &MetricFilter) {
+        self.0.iter_mut().zip(other.0).for_each(|(word, more)| *word |= more);
+    }
+
+    fn insert(&mut self, metric: &[u8]) {
+        let (word, bits) = Self::position(metric);
+        self.0[word] |= bits;
+    }
+
+    fn position(metric: &[u8]) -> (usize, u64) {
+        let [word, first, second, ..] = xxh3_64(metric).to_le_bytes();
+        (usize::from(word % 8), 1 << (first % 64) | 1 << (second % 64))
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -34,6 +61,8 @@ struct PackedEntry {
     key: u16,
     series_ref: SeriesRef,
     day: Day,
+    outline: Outline,
+    service: u64,
     /// Where its definition begins and ends in `definitions`.
     begin: u32,
     end: u32,
@@ -44,15 +73,35 @@ struct PackedEntry {
 pub(crate) struct IndexEntry<'a> {
     pub(crate) series_ref: SeriesRef,
     pub(crate) day: Day,
+    pub(crate) outline: Outline,
+    /// A hash of a group's service.
+    pub(crate) service: u64,
     pub(crate) definition: &'a [u8],
 }
 
+/// A hash of the metric names and the label names of a group or series. It lets a listing skip
+/// entries without reading their definitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Outline(u64);
+
+impl Outline {
+    fn with(self, text: &[u8]) -> Self {
+        Outline(xxh3_64_with_seed(text, self.0))
+    }
+}
+
 impl<'a> IndexEntry<'a> {
-    /// Passes a group's fields to `take` without decoding it, and returns its family. For a stored
-    /// series it returns `None`.
-    pub(crate) fn read_fields(&self, take: impl FnMut(Field<'a>, &'a str)) -> Option<Family> {
-        let is_group = matches!(self.series_ref, SeriesRef::Group(_));
-        is_group.then(|| Group::read_fields(self.definition, take).expect(CHECKED))
+    /// Passes the fields to `take` without decoding the entry. Those of a stored series are its
+    /// labels.
+    pub(crate) fn read_fields(&self, mut take: impl FnMut(Field<'a>, &'a str)) {
+        let read = match self.series_ref {
+            SeriesRef::Group(_) => Group::read_fields(self.definition, take).map(drop),
+            SeriesRef::Series(_) => {
+                let take_label = |name, value| take(Field::Label(name), value);
+                Labels::read(&mut Reader::new(self.definition), take_label)
+            }
+        };
+        read.expect(CHECKED);
     }
 
     pub(crate) fn definition(&self) -> Definition {
@@ -74,15 +123,21 @@ impl<'a> IndexEntry<'a> {
 
 const CHECKED: &str = "the definition was checked when the batch was read";
 
-/// The name in the encoded labels of a series. It is empty if there is none.
-fn metric_name(labels: &[u8]) -> &[u8] {
+/// The metric name and the outline of a series with these encoded labels. The name is empty if
+/// there is none.
+fn read_series(labels: &[u8]) -> (&[u8], Outline) {
     let mut r = Reader::new(labels);
-    let pairs = (0..r.varint().expect(CHECKED))
-        .map(|_| (r.bytes().expect(CHECKED), r.bytes().expect(CHECKED)));
-    pairs
-        .into_iter()
-        .find(|(name, _)| *name == METRIC_NAME.as_bytes())
-        .map_or(&[], |(_, value)| value)
+    let mut metric = &[][..];
+    let mut outline = Outline(0);
+    for _ in 0..r.varint().expect(CHECKED) {
+        let name = r.bytes().expect(CHECKED);
+        let value = r.bytes().expect(CHECKED);
+        outline = outline.with(name);
+        if name == METRIC_NAME.as_bytes() {
+            metric = value;
+        }
+    }
+    (metric, outline.with(metric))
 }
 
 const GROUP_KEY: u16 = 0;
@@ -113,18 +168,23 @@ impl PendingIndex {
         }
         let (begin, end) = self.push_definitions(definition);
         self.indexed_bytes += days.len() * definition.len();
-        let key = match series_ref {
+        let (key, (outline, service)) = match series_ref {
             SeriesRef::Group(_) => {
-                self.add_fields(definition);
                 self.days_of_groups.extend(&days);
-                GROUP_KEY
+                (GROUP_KEY, self.add_fields(definition))
             }
-            SeriesRef::Series(_) => key_of(metric_name(definition)),
+            SeriesRef::Series(_) => {
+                let (metric, outline) = read_series(definition);
+                self.metrics.insert(metric);
+                (key_of(metric), (outline, 0))
+            }
         };
         self.entries.extend(days.into_iter().map(|day| PackedEntry {
             key,
             series_ref,
             day,
+            outline,
+            service,
             begin,
             end,
         }));
@@ -134,8 +194,8 @@ impl PendingIndex {
         let (offset, _) = self.push_definitions(&later.definitions);
         self.indexed_bytes += later.indexed_bytes;
         self.days_of_groups.extend(&later.days_of_groups);
+        self.metrics.add(&later.metrics);
         self.dimensions.extend(later.dimensions.iter().cloned());
-        self.external_labels.extend(later.external_labels.iter().cloned());
         self.entries.extend(later.entries.iter().map(|entry| PackedEntry {
             begin: offset + entry.begin,
             end: offset + entry.end,
@@ -157,14 +217,17 @@ impl PendingIndex {
         self.entries.len()
     }
 
+    pub(super) fn metrics(&self) -> &MetricFilter {
+        &self.metrics
+    }
+
     pub(crate) fn has_groups_on(&self, days: &RangeInclusive<Day>) -> bool {
         self.days_of_groups.range(days.clone()).next().is_some()
     }
 
-    /// The fields of the dimensions and external labels of all its groups of spans.
-    pub(crate) fn label_fields(&self) -> impl Iterator<Item = Field<'_>> {
-        let dimensions = self.dimensions.iter().map(|name| Field::Dimension(name));
-        dimensions.chain(self.external_labels.iter().map(|name| Field::External(name)))
+    /// The attribute names of the dimensions of all its groups of spans.
+    pub(crate) fn dimensions(&self) -> impl Iterator<Item = &str> {
+        self.dimensions.iter().map(String::as_str)
     }
 
     /// The entries of the groups in a [range of ids](GroupId::range_of).
@@ -196,9 +259,9 @@ impl PendingIndex {
     }
 
     fn unpack(&self, entry: &PackedEntry) -> IndexEntry<'_> {
-        let PackedEntry { series_ref, day, begin, end, .. } = *entry;
+        let PackedEntry { series_ref, day, outline, service, begin, end, .. } = *entry;
         let definition = &self.definitions[begin as usize..end as usize];
-        IndexEntry { series_ref, day, definition }
+        IndexEntry { series_ref, day, outline, service, definition }
     }
 
     /// The memory that the entries take when a checkpoint writes them.
@@ -206,18 +269,30 @@ impl PendingIndex {
         self.entries.len() * size_of::<PackedEntry>() + self.indexed_bytes
     }
 
-    fn add_fields(&mut self, group: &[u8]) {
-        let read = Group::read_fields(group, |field, _| {
-            let (names, name) = match field {
-                Field::Dimension(name) => (&mut self.dimensions, name),
-                Field::External(name) => (&mut self.external_labels, name),
-                _ => return,
+    /// Notes the dimensions of an encoded group, and returns its outline and the hash of its
+    /// service.
+    fn add_fields(&mut self, group: &[u8]) -> (Outline, u64) {
+        let mut service = 0;
+        let mut outline = Outline(0);
+        let read = Group::read_fields(group, |field, value| {
+            outline = match field {
+                Field::Dimension(name) => outline.with(b"dimension").with(name.as_bytes()),
+                Field::External(name) => outline.with(b"external").with(name.as_bytes()),
+                Field::Label(METRIC_NAME) => outline.with(b"metric").with(value.as_bytes()),
+                Field::Label(name) => outline.with(b"label").with(name.as_bytes()),
+                field => outline.with(field.name().as_bytes()),
             };
-            if !names.contains(name) {
-                names.insert(name.to_owned());
+            if field == Field::Service {
+                service = xxh3_64(value.as_bytes());
+            }
+            if let Field::Dimension(name) = field
+                && !self.dimensions.contains(name)
+            {
+                self.dimensions.insert(name.to_owned());
             }
         });
-        read.expect(CHECKED);
+        let family = read.expect(CHECKED);
+        (outline.with(family.key().as_bytes()), service)
     }
 
     /// Returns where the bytes begin and end.

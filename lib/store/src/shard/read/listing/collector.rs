@@ -1,14 +1,14 @@
 //! Adds groups and series to a listing by their definitions, which come from the head or from the
 //! index.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tokio::task::yield_now;
+use tokio::task::consume_budget;
 use tributary_journal::disk;
 use tributary_model::{Family, Labels, NativeHistogram};
 
 use super::deletes::ListedDeletes;
+use super::known::Known;
 use super::request::{ListedData, ListingRequest};
 use crate::definition::Definition;
 use crate::listing::{Listing, ListingSubject};
@@ -21,51 +21,19 @@ pub(super) struct Collector<'a> {
     pub(super) request: ListingRequest<'a>,
     pub(super) deletes: ListedDeletes<'a>,
     pub(super) listing: &'a mut Listing,
-    /// The derived labels of each family so far. Data other than span metrics has no family here.
-    derived: BTreeMap<Option<Family>, Arc<[Labels]>>,
-    /// The derived labels whose names or values were added last. Most groups have the same ones.
-    last_derived: Arc<[Labels]>,
+    pub(super) known: &'a mut Known,
 }
 
 /// A group or a stored series that matches.
 struct Member {
     id: u128,
+    family: Option<Family>,
     labels: Labels,
     /// For each of its series, the labels that are added to `labels`.
     derived: Arc<[Labels]>,
 }
 
-impl<'a> Collector<'a> {
-    pub(super) fn new(
-        view: &'a View,
-        request: ListingRequest<'a>,
-        listing: &'a mut Listing,
-    ) -> Self {
-        let deletes = ListedDeletes::new(view, request);
-        Collector {
-            view,
-            request,
-            deletes,
-            listing,
-            derived: BTreeMap::new(),
-            last_derived: Arc::default(),
-        }
-    }
-
-    /// The derived labels of each selected series of a family's groups. Without a family there is
-    /// one series, and nothing is derived.
-    pub(super) fn derived_labels(&mut self, family: Option<Family>) -> Arc<[Labels]> {
-        let data = self.request.data;
-        let derived =
-            self.derived.entry(family).or_insert_with_key(|family| match (data, family) {
-                (ListedData::SpanMetrics { derived_labels, .. }, Some(family)) => {
-                    derived_labels(family)
-                }
-                _ => Arc::from([Labels::default()]),
-            });
-        derived.clone()
-    }
-
+impl Collector<'_> {
     /// Adds those definitions that match. Each comes with whether a delete may have hidden all its
     /// data.
     pub(super) async fn add_definitions(
@@ -88,7 +56,7 @@ impl<'a> Collector<'a> {
                 self.add(&member)?;
             }
         }
-        yield_now().await;
+        consume_budget().await;
         // Names and values count only as memory.
         self.view.charge(0)
     }
@@ -109,7 +77,7 @@ impl<'a> Collector<'a> {
             (_, Definition::Group(_, group)) => (None, group.dimensions.clone()),
             (_, Definition::Series(_, labels)) => (None, labels),
         };
-        let derived = self.derived_labels(family);
+        let derived = self.known.derived(self.request.data, family.clone());
         if derived.is_empty() || !Matcher::all_match(self.request.matchers.iter().copied(), &labels)
         {
             return None;
@@ -117,7 +85,7 @@ impl<'a> Collector<'a> {
         if self.request.data.hides(NativeHistogram::PART_LABEL) {
             labels.remove(NativeHistogram::PART_LABEL);
         }
-        Some(Member { id, labels, derived })
+        Some(Member { id, family, labels, derived })
     }
 
     fn wants(&self, member: &Member) -> bool {
@@ -127,9 +95,8 @@ impl<'a> Collector<'a> {
     fn add(&mut self, member: &Member) -> disk::Result<()> {
         if *self.listing.subject() != ListingSubject::Series {
             self.listing.add(&member.labels);
-            if !Arc::ptr_eq(&member.derived, &self.last_derived) {
-                member.derived.iter().for_each(|derived| self.listing.add(derived));
-                self.last_derived = member.derived.clone();
+            for text in self.known.unlisted(member.family.clone(), &member.derived, self.listing) {
+                self.listing.add_text(text);
             }
             return Ok(());
         }

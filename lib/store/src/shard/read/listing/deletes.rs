@@ -24,12 +24,14 @@ const SLICE_GROWTH: i64 = 16;
 pub(super) struct ListedDeletes<'a> {
     view: &'a View,
     request: ListingRequest<'a>,
+    /// The range whose days are listed.
+    data_range: TimeRange,
     deletes: Vec<&'a DeleteCommand>,
     is_of_series: bool,
 }
 
 impl<'a> ListedDeletes<'a> {
-    pub(super) fn new(view: &'a View, request: ListingRequest<'a>) -> Self {
+    pub(super) fn new(view: &'a View, request: ListingRequest<'a>, data_range: TimeRange) -> Self {
         let is_of_series = matches!(request.data, ListedData::StoredSeries);
         let is_listed = |delete: &&DeleteCommand| {
             let ids = if is_of_series { delete.series.len() } else { delete.groups.len() };
@@ -37,7 +39,7 @@ impl<'a> ListedDeletes<'a> {
         };
         let tombstones = view.deletes.iter().filter(|tombstone| !tombstone.is_expired_series);
         let deletes = tombstones.map(|tombstone| &*tombstone.delete).filter(is_listed).collect();
-        ListedDeletes { view, request, deletes, is_of_series }
+        ListedDeletes { view, request, data_range, deletes, is_of_series }
     }
 
     /// Whether anything in the index of this day may be deleted.
@@ -60,7 +62,7 @@ impl<'a> ListedDeletes<'a> {
     /// Returns those groups or series that have data which no delete hides. The range is read
     /// backwards in growing slices, so a series that goes on costs only its latest samples.
     pub(super) async fn with_data(&self, mut ids: Vec<u128>) -> disk::Result<BTreeSet<u128>> {
-        let TimeRange { from_ms: first_ms, mut to_ms } = self.request.data_range;
+        let TimeRange { from_ms: first_ms, mut to_ms } = self.data_range;
         let mut length_ms = FIRST_SLICE_MS;
         let mut found = BTreeSet::new();
         ids.sort_unstable();

@@ -14,23 +14,27 @@
 
 mod collector;
 mod deletes;
+mod known;
 mod part;
 mod part_labels;
 mod part_rows;
 pub(crate) mod request;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use tokio::task::yield_now;
+use tokio::task::consume_budget;
 use tributary_journal::disk;
-use tributary_model::{Family, Field, GroupId, METRIC_NAME};
+use tributary_model::METRIC_NAME;
 
 use self::collector::Collector;
+use self::deletes::ListedDeletes;
+use self::known::{Depth, Known};
 use self::part::PartListing;
 use self::part_rows::PartRows;
 use self::request::{ListedData, ListingRequest};
 use super::find::metric_name;
+use crate::delete::TimeRange;
 use crate::family::Day;
 use crate::index::Member;
 use crate::listing::{Listing, ListingSubject};
@@ -49,127 +53,108 @@ const DEFINITIONS_PER_STEP: usize = 128;
 /// hidden its data on all its days so far.
 type SeenIds = BTreeMap<u128, bool>;
 
-/// All that a listing of names or values can learn from a group of the head that has no new value.
-/// Of the groups with the same outline, only one needs to be decoded.
-#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Outline<'a> {
-    family: Family,
-    /// Only for a listing of names.
-    fields: Vec<Field<'a>>,
+/// Adds what the matching groups or series of some shards have to a listing. Each shard comes with
+/// the range of the windows or stored samples that give a series samples in the request's range.
+/// Its days are searched.
+///
+/// The shards are read one after the other, so that each skips what the earlier ones have found.
+pub async fn list(
+    shards: &[(&View, TimeRange)],
+    request: ListingRequest<'_>,
+    listing: &mut Listing,
+) -> disk::Result<()> {
+    let has_name = Matcher::new(METRIC_NAME, MatchOp::NotEqual, "").expect("it is no pattern");
+    let mut matchers = request.matchers.to_vec();
+    if matches!(request.data, ListedData::OtlpCounters) {
+        // No other group has this label.
+        matchers.push(&has_name);
+    }
+    let request = ListingRequest { matchers: &matchers, ..request };
+    let mut known = Known::default();
+    let id_ranges = known.id_ranges(request);
+    for &(view, data_range) in shards {
+        if let ListedData::SpanMetrics { naming, .. } = request.data
+            && !view.may_have_services(request.tenant, matchers.iter().copied(), naming)
+        {
+            continue;
+        }
+        let range = (data_range.from_ms, data_range.to_ms);
+        let Some(days) = view.retained_days(request.tenant, request.data.kind(), range) else {
+            continue;
+        };
+        let deletes = ListedDeletes::new(view, request, data_range);
+        let mut collector = Collector { view, request, deletes, listing, known: &mut known };
+        if matches!(request.data, ListedData::StoredSeries) {
+            let entries = view.head.pending_series(request.tenant, metric_name(&matchers));
+            collector.add_head(entries, &days).await?;
+        } else {
+            collector.add_head(view.head.pending_groups(request.tenant, &id_ranges), &days).await?;
+        }
+        collector.add_index(&days).await?;
+    }
+    Ok(())
 }
 
-impl View {
-    /// Adds what the matching groups or series of the request's days have to a listing.
-    pub async fn list(
-        &self,
-        request: ListingRequest<'_>,
-        listing: &mut Listing,
+impl<'a> Collector<'a> {
+    async fn add_head(
+        &mut self,
+        entries: impl Iterator<Item = IndexEntry<'a>>,
+        days: &RangeInclusive<Day>,
     ) -> disk::Result<()> {
-        let kind = request.data.kind();
-        let range = (request.data_range.from_ms, request.data_range.to_ms);
-        let Some(days) = self.retained_days(request.tenant, kind, range) else { return Ok(()) };
-        let has_name = Matcher::new(METRIC_NAME, MatchOp::NotEqual, "").expect("it is no pattern");
-        let mut matchers = request.matchers.to_vec();
-        if matches!(request.data, ListedData::OtlpCounters) {
-            // No other group has this label.
-            matchers.push(&has_name);
+        let depth = Depth::of(self.listing.subject(), self.request.data);
+        let mut doubtful = Vec::new();
+        let mut counts = ReadCounts::default();
+        let mut steps = 0;
+        for entry in entries.filter(|entry| days.contains(&entry.day)) {
+            if self.known.has_listed(&entry, depth) {
+                continue;
+            }
+            counts.head_bytes += entry.definition.len() as u64;
+            if self.deletes.may_hide(entry.series_ref.id(), entry.day) {
+                doubtful.push((entry.definition(), true));
+            } else if !self.may_add(&entry) || self.add_definition(entry.definition())? {
+                self.known.note_listed(&entry);
+            }
+            steps += 1;
+            if steps % DEFINITIONS_PER_STEP == 0 {
+                self.add_definitions(std::mem::take(&mut doubtful)).await?;
+            }
+            if self.listing.is_complete() {
+                break;
+            }
         }
-        let request = ListingRequest { matchers: &matchers, ..request };
-        let mut collector = Collector::new(self, request, listing);
-        collector.add_head(&days).await?;
-        let mut parts = Vec::from_iter(self.catalogue.parts_of(request.tenant, kind, &days));
-        if matches!(request.data, ListedData::OtlpCounters) {
+        if steps == 0 {
+            return Ok(());
+        }
+        self.view.count(counts);
+        self.add_definitions(doubtful).await
+    }
+
+    /// Whether an entry is worth decoding. For values, that can be told from its fields once
+    /// another entry with its outline has been listed.
+    fn may_add(&self, entry: &IndexEntry<'a>) -> bool {
+        let ListingSubject::Values(label) = self.listing.subject() else { return true };
+        let mut may_add = !self.known.has_listed(entry, Depth::Outline);
+        entry.read_fields(|field, value| {
+            may_add |= self.request.data.may_hold(label, field) && self.listing.wants_text(value);
+        });
+        may_add
+    }
+
+    async fn add_index(&mut self, days: &RangeInclusive<Day>) -> disk::Result<()> {
+        let ListingRequest { tenant, data, .. } = self.request;
+        let mut parts = Vec::from_iter(self.view.catalogue.parts_of(tenant, data.kind(), days));
+        if matches!(data, ListedData::OtlpCounters) {
             parts.retain(|part| part.has_otlp_counters);
         }
         let mut seen = SeenIds::new();
         for parts in parts.chunks(PARTS_PER_STEP) {
-            if collector.listing.is_complete() {
-                break;
-            }
-            collector.add_parts(parts, &mut seen).await?;
-        }
-        Ok(())
-    }
-}
-
-impl<'a> Collector<'a> {
-    async fn add_head(&mut self, days: &RangeInclusive<Day>) -> disk::Result<()> {
-        let pending = self.pending_entries(days);
-        let mut listed = BTreeSet::new();
-        let mut outline = Outline::default();
-        for entries in pending.chunks(DEFINITIONS_PER_STEP) {
             if self.listing.is_complete() {
                 break;
             }
-            let mut definitions = Vec::new();
-            let mut counts = ReadCounts::default();
-            for entry in entries {
-                counts.head_bytes += entry.definition.len() as u64;
-                let has_outline = self.read_outline(entry, &mut outline);
-                if has_outline && listed.contains(&outline) {
-                    continue;
-                }
-                let may_be_deleted = self.deletes.may_hide(entry.series_ref.id(), entry.day);
-                if may_be_deleted || !has_outline {
-                    definitions.push((entry.definition(), may_be_deleted));
-                } else if self.add_definition(entry.definition())? {
-                    listed.insert(outline.clone());
-                }
-            }
-            self.view.count(counts);
-            self.add_definitions(definitions).await?;
+            self.add_parts(parts, &mut seen).await?;
         }
         Ok(())
-    }
-
-    /// Returns false if the entry has no outline, as it may add something that no other does.
-    fn read_outline(&self, entry: &IndexEntry<'a>, outline: &mut Outline<'a>) -> bool {
-        let mut has_new_value = false;
-        outline.fields.clear();
-        let family = match self.listing.subject() {
-            ListingSubject::Series => None,
-            ListingSubject::Names => entry.read_fields(|field, _| outline.fields.push(field)),
-            ListingSubject::Values(label) => entry.read_fields(|field, value| {
-                has_new_value |=
-                    self.request.data.may_hold(label, field) && self.listing.wants_text(value);
-            }),
-        };
-        let Some(family) = family else { return false };
-        outline.family = family;
-        !has_new_value
-    }
-
-    fn pending_entries(&mut self, days: &RangeInclusive<Day>) -> Vec<IndexEntry<'a>> {
-        let mut service = None;
-        let families = match self.request.data {
-            ListedData::SpanMetrics { naming, .. } => {
-                service =
-                    self.view.service_in_head(self.request.tenant, self.request.matchers, naming);
-                let mut families = Vec::from(Family::BUILT_IN);
-                families.retain(|family| !self.derived_labels(Some(family.clone())).is_empty());
-                // One sum stands for all of them.
-                families.push(Family::Sum(String::new()));
-                families
-            }
-            ListedData::OtlpCounters => vec![Family::Otlp],
-            ListedData::StoredSeries => Vec::new(),
-        };
-        let view = self.view;
-        let is_in_range = |entry: &IndexEntry<'_>| days.contains(&entry.day);
-        let ids = |family| GroupId::range_of(self.request.tenant, family, service);
-        let id_ranges = Vec::from_iter(families.iter().map(ids));
-        let mut entries = Vec::new();
-        for head_batch in view.head.of_tenant(self.request.tenant) {
-            let index = &head_batch.pending_index;
-            for ids in &id_ranges {
-                entries.extend(index.groups_among(ids).filter(is_in_range));
-            }
-            if matches!(self.request.data, ListedData::StoredSeries) {
-                let metric = metric_name(self.request.matchers);
-                entries.extend(index.series(metric).filter(is_in_range));
-            }
-        }
-        entries
     }
 
     /// Each step reads the rows of all these parts in one scan.
@@ -192,7 +177,7 @@ impl<'a> Collector<'a> {
         for (part, rows) in parts.iter_mut().zip(term_rows) {
             part.add_terms(&rows, self).map_err(|damage| view.damaged_part(part.run, damage))?;
             view.charge(0)?;
-            yield_now().await;
+            consume_budget().await;
         }
 
         for part in parts {

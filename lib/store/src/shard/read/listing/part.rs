@@ -99,17 +99,14 @@ impl<'a> PartListing<'a> {
             vec![(is_of_spans.then_some(Family::Spans), matching)]
         };
         for (family, series) in by_family {
-            let derived = collector.derived_labels(family);
+            let derived = collector.known.derived(data, family.clone());
             if derived.is_empty() {
                 continue;
             }
             self.selected |= &series;
             if self.has_exact_terms {
-                let listing = &*collector.listing;
-                let texts = derived.iter().flat_map(|labels| listing.texts_of(labels));
-                let wanted = BTreeSet::from_iter(texts.filter(|text| listing.wants_text(text)));
-                self.candidates
-                    .extend(wanted.into_iter().map(|text| (text.to_owned(), series.clone())));
+                let texts = collector.known.unlisted(family, &derived, collector.listing);
+                self.candidates.extend(texts.iter().map(|text| (text.clone(), series.clone())));
             }
         }
         if self.has_exact_terms && !self.selected.is_empty() {

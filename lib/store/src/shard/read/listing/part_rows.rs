@@ -1,15 +1,17 @@
 //! Term rows of index parts, which are read for several parts in one scan.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use bytes::Bytes;
+use tokio::task::consume_budget;
 use tributary_journal::disk;
 
+use crate::index::TermRow;
 use crate::run::Run;
 use crate::shard::model::view::View;
 
 /// Some term rows of one index part, by their numbers.
-pub(super) struct PartRows(BTreeMap<u32, Bytes>);
+pub(super) struct PartRows(BTreeMap<u32, Arc<TermRow>>);
 
 impl PartRows {
     /// Reads the given rows of each part.
@@ -21,6 +23,10 @@ impl PartRows {
         for (part, numbers) in &wanted {
             rows.extend(numbers.iter().map(|number| (*part, *number)));
         }
+        for _ in &rows {
+            // Rows from the cache never wait, so let other tasks run now and then.
+            consume_budget().await;
+        }
         let mut found = view.term_rows(&rows).await?.into_iter();
         let of_part = |(_, numbers): (&Run, BTreeSet<u32>)| {
             PartRows(numbers.into_iter().zip(found.by_ref()).collect())
@@ -28,12 +34,8 @@ impl PartRows {
         Ok(wanted.into_iter().map(of_part).collect())
     }
 
-    /// A row that was not read has an empty value, which then fails its checksum.
-    fn row(&self, number: u32) -> &[u8] {
-        self.0.get(&number).map_or(&[][..], |value| &value[..])
-    }
-
-    pub(super) fn rows(&self, numbers: impl Iterator<Item = u32>) -> Vec<&[u8]> {
-        numbers.map(|number| self.row(number)).collect()
+    /// Rows that were not read are left out, which their reader reports as damage.
+    pub(super) fn rows(&self, numbers: impl Iterator<Item = u32>) -> Vec<Arc<TermRow>> {
+        numbers.filter_map(|number| self.0.get(&number).cloned()).collect()
     }
 }

@@ -18,9 +18,6 @@ pub struct ListingRequest<'a> {
     pub matchers: &'a [&'a Matcher],
     /// The range that the client has asked for.
     pub range: TimeRange,
-    /// The range of the windows or stored samples that give a series samples in `range`. Its days
-    /// are searched.
-    pub data_range: TimeRange,
 }
 
 #[derive(Clone, Copy)]

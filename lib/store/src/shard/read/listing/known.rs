@@ -1,0 +1,114 @@
+//! What a listing has learned in one shard, and does not work out again in the next.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use tributary_model::{Family, GroupId, Labels, METRIC_NAME};
+
+use super::request::{ListedData, ListingRequest};
+use crate::listing::{Listing, ListingSubject};
+use crate::shard::model::head::{IndexEntry, Outline};
+use crate::shard::read::find::required_value;
+
+#[derive(Default)]
+pub(super) struct Known {
+    /// The outlines of the head's entries that have been listed.
+    outlines: BTreeSet<Outline>,
+    /// The service of the last of these. The entries of a service are neighbours.
+    last_service: u64,
+    /// The derived labels of each family so far. Data other than span metrics has no family here.
+    derived: BTreeMap<Option<Family>, Arc<[Labels]>>,
+    /// The names or values in these labels that the listing lacked when they were last asked for.
+    unlisted: BTreeMap<Option<Family>, BTreeSet<String>>,
+}
+
+/// How much of an entry of the head has to equal one that was listed, so that it adds nothing.
+#[derive(Clone, Copy)]
+pub(super) enum Depth {
+    Outline,
+    OutlineAndService,
+    Definition,
+}
+
+impl Depth {
+    pub(super) fn of(subject: &ListingSubject, data: ListedData<'_>) -> Self {
+        match (subject, data) {
+            (ListingSubject::Names, _) => Depth::Outline,
+            (ListingSubject::Values(label), _) if label == METRIC_NAME => Depth::Outline,
+            (ListingSubject::Values(label), ListedData::SpanMetrics { naming, .. })
+                if *label == naming.service =>
+            {
+                Depth::OutlineAndService
+            }
+            _ => Depth::Definition,
+        }
+    }
+}
+
+impl Known {
+    #[inline]
+    pub(super) fn has_listed(&self, entry: &IndexEntry<'_>, depth: Depth) -> bool {
+        let has_outline = || self.outlines.contains(&entry.outline);
+        match depth {
+            Depth::Outline => has_outline(),
+            Depth::OutlineAndService => entry.service == self.last_service && has_outline(),
+            Depth::Definition => false,
+        }
+    }
+
+    /// Notes an entry all of whose names or values the listing has.
+    pub(super) fn note_listed(&mut self, entry: &IndexEntry<'_>) {
+        self.outlines.insert(entry.outline);
+        self.last_service = entry.service;
+    }
+
+    /// The ranges of ids in which the groups of a request lie.
+    pub(super) fn id_ranges(
+        &mut self,
+        request: ListingRequest<'_>,
+    ) -> Vec<RangeInclusive<GroupId>> {
+        let ListingRequest { tenant, data, matchers, .. } = request;
+        match data {
+            ListedData::SpanMetrics { naming, .. } => {
+                let mut families = Vec::from(Family::BUILT_IN);
+                families.retain(|family| !self.derived(data, Some(family.clone())).is_empty());
+                // One sum stands for all of them.
+                families.push(Family::Sum(String::new()));
+                let service = required_value(matchers, &naming.service);
+                families.iter().map(|family| GroupId::range_of(tenant, family, service)).collect()
+            }
+            ListedData::OtlpCounters => vec![GroupId::range_of(tenant, &Family::Otlp, None)],
+            ListedData::StoredSeries => Vec::new(),
+        }
+    }
+
+    /// The derived labels of each selected series of a family's groups. Without a family there is
+    /// one series, and nothing is derived.
+    pub(super) fn derived(
+        &mut self,
+        data: ListedData<'_>,
+        family: Option<Family>,
+    ) -> Arc<[Labels]> {
+        let derive = |family: &Option<Family>| match (data, family) {
+            (ListedData::SpanMetrics { derived_labels, .. }, Some(family)) => {
+                derived_labels(family)
+            }
+            _ => Arc::from([Labels::default()]),
+        };
+        self.derived.entry(family).or_insert_with_key(derive).clone()
+    }
+
+    /// The names or values that a family's derived labels would add to the listing.
+    pub(super) fn unlisted(
+        &mut self,
+        family: Option<Family>,
+        derived: &[Labels],
+        listing: &Listing,
+    ) -> &BTreeSet<String> {
+        let all = || derived.iter().flat_map(|of| listing.texts_of(of)).map(Into::into).collect();
+        let texts = self.unlisted.entry(family).or_insert_with(all);
+        texts.retain(|text| listing.wants_text(text));
+        texts
+    }
+}
