@@ -7,24 +7,27 @@ use std::thread::available_parallelism;
 /// A soft limit below this counts as low: freed memory is then returned sooner, at the cost of
 /// page faults.
 const LOW_LIMIT_BYTES: usize = 384 << 20;
-/// How long freed memory is kept before it is returned to the kernel. Requests reuse it within
-/// milliseconds, while memory that is freed at the end of a window is not needed for seconds.
-const PURGE_DELAY_MS: libc::c_long = 100;
-/// The same with a low memory limit.
+/// How long freed memory is kept before it is returned to the kernel, for each GiB of the soft
+/// limit. Requests reuse it. If it is returned between two of them, page faults take up to a
+/// quarter of the CPU time.
+const PURGE_DELAY_MS_PER_GIB: usize = 500;
+const MAX_PURGE_DELAY_MS: usize = 5000;
+/// The delay with a low memory limit.
 const LOW_PURGE_DELAY_MS: libc::c_long = 10;
 
 /// Number of heaps of the C library's allocator with a low memory limit.
 const LOW_C_HEAPS: usize = 2;
 
-/// Configures both allocators to return freed memory to the kernel soon. By default mimalloc keeps
-/// it for a second, and the C library's allocator, which RocksDB uses, keeps it in up to eight
-/// heaps for each processor.
+/// Configures both allocators to return freed memory to the kernel, the sooner the less memory there
+/// is. By default the C library's allocator, which RocksDB uses, keeps it in up to eight heaps for
+/// each processor.
 pub(crate) fn tune(soft_limit_bytes: usize) {
     if soft_limit_bytes < LOW_LIMIT_BYTES {
         set_purge_delay(LOW_PURGE_DELAY_MS);
         limit_c_heaps(LOW_C_HEAPS);
     } else {
-        set_purge_delay(PURGE_DELAY_MS);
+        let delay_ms = (soft_limit_bytes >> 20) * PURGE_DELAY_MS_PER_GIB / 1024;
+        set_purge_delay(delay_ms.min(MAX_PURGE_DELAY_MS) as libc::c_long);
         limit_c_heaps(available_parallelism().map_or(LOW_C_HEAPS, NonZero::get));
     }
 }
