@@ -7,8 +7,8 @@ use foldhash::fast::FixedState;
 use tributary_bench::company::{Company, DAY_S, Peer, Span, Traffic};
 use tributary_model::codec::Writer;
 use tributary_model::{
-    BatchWriter, Exemplar, Exemplars, ExemplarsByGroup, Group, GroupId, Layout, SpanIds, Tenant,
-    WindowEnd, encode_exemplars,
+    BatchWriter, Exemplar, Exemplars, ExemplarsByGroup, Group, Layout, SpanIds, Tenant, WindowEnd,
+    encode_exemplars,
 };
 
 use crate::label_set::LabelSet;
@@ -21,18 +21,23 @@ pub(crate) struct Period {
     company: Company,
     tenant: Tenant,
     layout: Layout,
-    groups: Vec<CountedGroup>,
-    /// The index of each aggregate in `groups`.
-    aggregates: HashMap<GroupId, usize, FixedState>,
-    /// The indexes of a label set's group and of its aggregate.
-    by_label_set: HashMap<LabelSet, (usize, Option<usize>), FixedState>,
-    /// The spans that are not in the windows yet, each with the index of its group.
-    pending: Vec<(usize, Observation)>,
+    services: Vec<ServiceCounts>,
 }
 
-/// So many spans are sorted by group before they are counted. One by one, each would wait for the
-/// memory of its group.
-const MAX_PENDING: usize = 1 << 23;
+#[derive(Default)]
+struct ServiceCounts {
+    groups: Vec<CountedGroup>,
+    /// The index of each aggregate in `groups`.
+    aggregates: BTreeMap<Group, usize>,
+    /// The indexes of a label set's group and of its aggregate.
+    by_label_set: HashMap<LabelSet, (usize, Option<usize>), FixedState>,
+    /// The spans that are not counted yet, each with the second in which it ends.
+    pending: Vec<(u32, Span)>,
+}
+
+/// So many spans are sorted by service before they are counted. One by one, each would wait for the
+/// memory of its groups.
+const MAX_PENDING: u32 = 1 << 22;
 
 /// What [`Period::batches`] writes. The default is the whole period, at its own time.
 #[derive(Clone, Copy, Default)]
@@ -60,32 +65,36 @@ impl Period {
         step_s: u32,
         exemplars_from: u32,
     ) -> Self {
-        let mut period = Period {
-            company: traffic.company,
-            tenant: Tenant::default(),
-            layout: Layout::default(),
-            groups: Vec::new(),
-            aggregates: HashMap::default(),
-            by_label_set: HashMap::default(),
-            pending: Vec::new(),
-        };
-        for second in seconds {
-            let window_end_s = (second + 1).next_multiple_of(step_s);
-            for span in traffic.spans(second) {
-                period.add(&span, window_end_s, second >= exemplars_from);
+        let company = traffic.company;
+        let layout = Layout::default();
+        let mut services = Vec::from_iter((0..company.services).map(|_| ServiceCounts::default()));
+        let batch_s = MAX_PENDING / company.spans_per_second;
+        for start in seconds.clone().step_by(batch_s as usize) {
+            for second in start..seconds.end.min(start + batch_s) {
+                for span in traffic.spans(second) {
+                    services[span.instance.service as usize].pending.push((second, span));
+                }
             }
-            if period.pending.len() >= MAX_PENDING {
-                period.count_pending();
+            for service in &mut services {
+                let mut pending = std::mem::take(&mut service.pending);
+                for (second, span) in pending.drain(..) {
+                    let observation = Observation {
+                        window_end_s: (second + 1).next_multiple_of(step_s),
+                        bucket: layout.bucket(span.duration_ns),
+                        duration_us: (span.duration_ns + 500) / 1000,
+                    };
+                    service.add(&company, &span, observation, second >= exemplars_from);
+                }
+                service.pending = pending;
             }
         }
-        period.count_pending();
-        period
+        Period { company, tenant: Tenant::default(), layout, services }
     }
 
     pub(crate) fn batches(&self, shards: u16, selection: Selection) -> Batches {
         let shift_s = selection.days_earlier * DAY_S;
         let mut selected = Vec::new();
-        for counted in &self.groups {
+        for counted in self.groups() {
             let is_dropped = counted.is_aggregate && selection.without_aggregates;
             if !is_dropped && counted.windows.last_end_s() - shift_s > selection.after_s {
                 let group = counted.group(&self.company, selection.days_earlier);
@@ -119,7 +128,7 @@ impl Period {
     /// The encoded exemplars of each shard that has any.
     pub(crate) fn exemplars(&self, shards: u16) -> BTreeMap<u16, Vec<u8>> {
         let mut by_shard = BTreeMap::<u16, ExemplarsByGroup>::new();
-        for counted in self.groups.iter().filter(|counted| !counted.exemplars.is_empty()) {
+        for counted in self.groups().filter(|counted| !counted.exemplars.is_empty()) {
             let id = counted.group(&self.company, 0).id(&self.tenant);
             let of_shard = by_shard.entry(id.shard(shards)).or_default();
             of_shard.entry(self.tenant.clone()).or_default().insert(id, counted.exemplars.clone());
@@ -127,17 +136,19 @@ impl Period {
         by_shard.into_iter().map(|(shard, all)| (shard, encode_exemplars(&all))).collect()
     }
 
-    fn add(&mut self, span: &Span, window_end_s: u32, with_exemplars: bool) {
-        let observation = Observation {
-            window_end_s,
-            bucket: self.layout.bucket(span.duration_ns),
-            duration_us: (span.duration_ns + 500) / 1000,
-        };
-        let company = self.company;
-        for label_set in LabelSet::all_of(&company, span) {
-            let (own, aggregate) = self.indexes(label_set);
-            self.pending.push((own, observation));
-            self.pending.extend(aggregate.map(|aggregate| (aggregate, observation)));
+    fn groups(&self) -> impl Iterator<Item = &CountedGroup> {
+        self.services.iter().flat_map(|service| &service.groups)
+    }
+}
+
+impl ServiceCounts {
+    fn add(&mut self, company: &Company, span: &Span, seen: Observation, with_exemplars: bool) {
+        for label_set in LabelSet::all_of(company, span) {
+            let (own, aggregate) = self.indexes(company, label_set);
+            self.groups[own].windows.add(seen);
+            if let Some(aggregate) = aggregate {
+                self.groups[aggregate].windows.add(seen);
+            }
             if with_exemplars && let Some(exemplar) = exemplar(span, label_set) {
                 // An edge sends the exemplars of client spans for their aggregate.
                 let is_call = matches!(label_set, LabelSet::Dependencies { .. });
@@ -147,14 +158,7 @@ impl Period {
         }
     }
 
-    fn count_pending(&mut self) {
-        self.pending.sort_by_key(|(group, _)| *group);
-        for (group, observation) in self.pending.drain(..) {
-            self.groups[group].windows.add(observation);
-        }
-    }
-
-    fn indexes(&mut self, label_set: LabelSet) -> (usize, Option<usize>) {
+    fn indexes(&mut self, company: &Company, label_set: LabelSet) -> (usize, Option<usize>) {
         if let Some(known) = self.by_label_set.get(&label_set) {
             return *known;
         }
@@ -168,9 +172,9 @@ impl Period {
             self.groups.len() - 1
         };
         let own = push(false);
-        let aggregate = label_set.group(&self.company).aggregate().map(|aggregate| {
-            *self.aggregates.entry(aggregate.id(&self.tenant)).or_insert_with(|| push(true))
-        });
+        let aggregate = label_set.group(company).aggregate();
+        let aggregate =
+            aggregate.map(|group| *self.aggregates.entry(group).or_insert_with(|| push(true)));
         self.by_label_set.insert(label_set, (own, aggregate));
         (own, aggregate)
     }
