@@ -95,7 +95,11 @@ impl Engine {
 
     pub(super) fn family(&self, name: &str) -> DbOptions {
         if name != ARCHIVE_FAMILY {
-            return self.on(DbOptions::default());
+            let mut family = self.on(DbOptions::default());
+            // New rows have the highest keys. With small files, a compaction leaves most of the
+            // older ones alone.
+            family.set_target_file_size_base(2 << 20);
+            return family;
         }
         // RocksDB would write each file of the last level once more, only to clear its sequence
         // numbers. The delay is 30 years, in seconds.
