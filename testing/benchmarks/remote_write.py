@@ -53,7 +53,7 @@ class Load:
 
 
 LOADS = {
-    "100k": Load(100_000, interval=5, seconds=180),
+    "100k": Load(100_000, interval=5, seconds=600),
     "1m": Load(1_000_000, interval=30, seconds=600),
     "3m": Load(3_000_000, interval=30, seconds=1800, has_peer=False),
 }

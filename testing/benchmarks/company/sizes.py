@@ -1,10 +1,12 @@
 """Whether the core has every span, and the space that they take."""
 
 import re
+import time
 
 from testing.benchmarks.common import MIB, disk_mib, print_head, print_row
 from testing.benchmarks.company.browser import Browser, Refused
 from testing.benchmarks.company.data_set import floor_to
+from testing.benchmarks.company.queries import ONE_SERVICE
 from testing.harness.client import CALLS, total
 from testing.harness.traffic import DAY, HOUR
 
@@ -13,21 +15,32 @@ MAX_TOTAL_SECONDS = 365 * DAY
 
 
 def check_total(run):
-    core, seconds = run.core, min(run.data_set.seconds, MAX_TOTAL_SECONDS)
+    """Label sets are added up for the last day, and for one service over the whole data set."""
+    core, data_set = run.core, run.data_set
     end = core.complete_until()
-    if run.data_set.detailed_seconds:  # The range has to begin with a whole hour.
-        seconds = end - floor_to(end - seconds + HOUR, HOUR)
-    expected = seconds * run.data_set.spans_per_second
-    increase = f"increase({CALLS}[{seconds}s])"
-    # No aggregate has the version.
-    queries = {"": f"sum({increase})", ", from label sets": f"sum(sum by (service_version) ({increase}))"}
-    for source, query in queries.items():
-        requirement = f"`sum(increase(…))` over {seconds // HOUR} h{source}"
+
+    def whole_hours(seconds):
+        """Where hours have only one window, the range has to begin with a whole hour."""
+        return end - floor_to(end - seconds + HOUR, HOUR) if data_set.detailed_seconds else seconds
+
+    def spans(seconds, selector="", by=""):
+        query = f"sum(sum by ({by}) (increase({CALLS}{selector}[{seconds}s])))"
+        return sum(float(one["value"][1]) for one in Browser(core).get("query", query=query, time=end)["result"])
+
+    def check(what, expected, seconds, *arguments):
+        requirement, began = f"`sum(increase(…))` over {seconds // HOUR} h{what}", time.monotonic()
         try:
-            spans = sum(float(one["value"][1]) for one in Browser(core).get("query", query=query, time=end)["result"])
-            run.verdicts.add(requirement, f"{spans:,.15g}", f"{expected:,}", spans == expected)
+            found = spans(seconds, *arguments)
+            measured = f"{found:,.15g} in {time.monotonic() - began:.1f} s"
+            run.verdicts.add(requirement, measured, f"{expected:,.15g}", found == expected)
         except Refused as refusal:
-            run.verdicts.add(requirement, refusal, f"{expected:,}", False)
+            run.verdicts.add(requirement, refusal, f"{expected:,.15g}", False)
+
+    whole, day = (whole_hours(min(data_set.seconds, most)) for most in (MAX_TOTAL_SECONDS, DAY))
+    check("", whole * data_set.spans_per_second, whole)
+    # No aggregate has the version.
+    check(", from label sets", day * data_set.spans_per_second, day, "", "service_version")
+    check(", from one service's label sets", spans(whole, ONE_SERVICE), whole, ONE_SERVICE, "service_version")
 
 
 def measure(run):
