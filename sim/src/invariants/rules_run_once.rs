@@ -123,8 +123,10 @@ pub(crate) async fn rules_run_once(
     let mut resolved = BTreeMap::new();
     for ReceivedAlert { starts_ms, ends_ms, is_resolved } in delivered.0.lock().iter() {
         let was_resolved = resolved.insert(*starts_ms, *is_resolved).unwrap_or(false);
-        let has_its_times = starts_ms % PERIOD_MS == FIRING_MS.start
-            && (!is_resolved || ends_ms - starts_ms == FIRING_MS.end - FIRING_MS.start);
+        // A slow rule group leaves out timestamps. The samples rule that out only up to `to_ms`.
+        let due_end_ms = starts_ms + FIRING_MS.end - FIRING_MS.start;
+        let has_its_times = (starts_ms % PERIOD_MS == FIRING_MS.start || *starts_ms > to_ms)
+            && (!is_resolved || *ends_ms == due_end_ms || due_end_ms > to_ms);
         if *starts_ms > from_ms && (!has_its_times || was_resolved && !is_resolved) {
             return violated(
                 NAME,
