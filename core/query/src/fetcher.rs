@@ -168,7 +168,10 @@ impl Fetcher<'_> {
             return Ok((Selected::Statistic(self.computed(selector, found, &mut notes)?), notes));
         }
         let found = if samples.is_empty() {
-            self.source.aggregate(request).await?
+            match selector.leading {
+                Some(leading) => self.source.aggregate_leading(request, leading).await?,
+                None => self.source.aggregate(request).await?,
+            }
         } else {
             let stored = Vec::from_iter(samples.iter().map(|series| &series.labels));
             self.source.aggregate_beside_stored(request, &stored).await?

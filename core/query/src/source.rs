@@ -27,6 +27,7 @@ pub use crate::error::SourceError;
 use crate::fine::{FineHistograms, Statistic};
 use crate::memory::{MemoryCheck, MemoryDenied};
 use crate::native_column::NativeColumn;
+use crate::plan::KeptFirst;
 pub use crate::samples_request::SamplesRequest;
 use crate::shared_histogram::SharedHistogram;
 use crate::steps::Steps;
@@ -70,6 +71,13 @@ impl AggregateRequest {
             end: self.steps.last() - self.offset,
         }
     }
+}
+
+/// The series that `topk` or `bottomk` keeps at each evaluation time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Leading {
+    pub(crate) count: usize,
+    pub(crate) kept_first: KeptFirst,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -327,9 +335,18 @@ pub trait SeriesSource: Send + Sync {
         Ok(AggregatedSeries::default())
     }
 
-    /// The same if the selector also matches stored series with these labels. The caller applies
-    /// the request's aggregation to both, so the result has each series, or else partial sums of
-    /// series that all differ from the stored ones.
+    /// The same, but series that are never among the leading ones may be left out.
+    async fn aggregate_leading(
+        &self,
+        request: &AggregateRequest,
+        _leading: Leading,
+    ) -> Result<AggregatedSeries, SourceError> {
+        self.aggregate(request).await
+    }
+
+    /// Computes a request if the selector also matches stored series with these labels. The caller
+    /// applies the request's aggregation to both, so the result has each series, or else partial
+    /// sums of series that all differ from the stored ones.
     async fn aggregate_beside_stored(
         &self,
         request: &AggregateRequest,

@@ -20,8 +20,11 @@ use super::{
 };
 use crate::error::Error;
 use crate::parse::matchers;
-use crate::source::{Aggregation, TimeMs};
+use crate::source::{Aggregation, Grouping, Leading, TimeMs};
 use crate::steps::Steps;
+
+/// With a greater parameter of `topk`, the source returns all series.
+const MAX_LEADING: f64 = 1000.0;
 
 /// The maximum duration in milliseconds, about 3000 years. Adding it to or subtracting it from an
 /// evaluation time cannot overflow.
@@ -66,7 +69,25 @@ impl Compiler {
                 Task::Visit(expr) => self.visit(expr, &mut tasks)?,
             }
         }
+        self.note_leading(&program);
         Ok(program)
+    }
+
+    /// Marks each selector that only occurs in an expression such as `topk(10, selector)`.
+    fn note_leading(&mut self, program: &[Op]) {
+        for ops in program.windows(3) {
+            let [Op::Number(count), Op::Select(id), Op::Top { kept_first, grouping }] = ops else {
+                continue;
+            };
+            let is_use = |op: &&Op| matches!(op, Op::Select(other) if other.0 == id.0);
+            if matches!(grouping, Grouping::By(labels) if labels.is_empty())
+                && (1.0..=MAX_LEADING).contains(count)
+                && program.iter().filter(is_use).count() == 1
+            {
+                let leading = Leading { count: *count as usize, kept_first: *kept_first };
+                self.selectors[id.0].leading = Some(leading);
+            }
+        }
     }
 
     fn visit<'a>(&mut self, expr: &'a Expr, tasks: &mut Vec<Task<'a>>) -> Result<(), Error> {
@@ -200,6 +221,7 @@ impl Compiler {
                     function,
                     aggregation,
                     statistic: None,
+                    leading: None,
                 });
                 Ok(SelectorId(self.selectors.len() - 1))
             }
@@ -350,6 +372,7 @@ impl Compiler {
             function,
             aggregation,
             statistic,
+            leading: None,
         })
     }
 

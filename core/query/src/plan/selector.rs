@@ -7,7 +7,8 @@ use super::RangeFunction;
 use super::op::{KeptFirst, Op, SelectorId};
 use crate::fine::Statistic;
 use crate::source::{
-    AggregateRequest, Aggregation, Grouping, SampleFunction, SamplesRequest, Selection, TimeMs,
+    AggregateRequest, Aggregation, Grouping, Leading, SampleFunction, SamplesRequest, Selection,
+    TimeMs,
 };
 use crate::steps::Steps;
 
@@ -28,6 +29,8 @@ pub(crate) struct Selector {
     /// What the next operation computes from the selector's histograms, if it may be computed from
     /// their fine buckets instead.
     pub(crate) statistic: Option<Statistic>,
+    /// The series that are needed, if the result is only the operand of `topk` or `bottomk`.
+    pub(crate) leading: Option<Leading>,
 }
 
 /// A query that is evaluated at regular times, whose results are the samples of a selector.
@@ -196,6 +199,7 @@ impl Plan {
             function,
             aggregation: None,
             statistic: None,
+            leading: None,
         };
         let root = Root::Program(vec![Op::Select(SelectorId(0))]);
         Plan { root, selectors: vec![selector], ..Plan::default() }

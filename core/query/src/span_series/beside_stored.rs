@@ -34,7 +34,7 @@ impl SpanSeries {
         if let Some(by_job) = self.sum_by_job(request) {
             let jobs: Option<BTreeSet<_>> = stored.iter().map(|labels| labels.get(JOB)).collect();
             if let Some(jobs) = jobs {
-                let sums = Box::pin(self.read_aggregate(&by_job)).await?;
+                let sums = Box::pin(self.read_aggregate(&by_job, None)).await?;
                 let mut of_sums = sums.labels.iter().filter_map(|labels| labels.get(JOB));
                 if !of_sums.any(|job| jobs.contains(job)) {
                     return Ok(sums);
@@ -43,7 +43,7 @@ impl SpanSeries {
             debug!(target: TARGET, overriding_reason = REASON, "reading each series");
         }
         let of_series = AggregateRequest { aggregation: None, ..request.clone() };
-        Box::pin(self.read_aggregate(&of_series)).await
+        Box::pin(self.read_aggregate(&of_series, None)).await
     }
 
     /// The request that also groups by `job`, if it is a `sum by` of the `rate` or `increase` of a

@@ -73,8 +73,8 @@ use crate::fine::{FineHistograms, Statistic, StepSums};
 use crate::memory::{MemoryCheck, POINT_BYTES};
 use crate::report::{TARGET, current_counters};
 use crate::source::{
-    AggregateRequest, AggregatedSeries, ExemplarSet, LabelsRequest, ListedLabels, SamplesRequest,
-    Selection, Series, SeriesSet, SeriesSource, SourceError,
+    AggregateRequest, AggregatedSeries, ExemplarSet, LabelsRequest, Leading, ListedLabels,
+    SamplesRequest, Selection, Series, SeriesSet, SeriesSource, SourceError,
 };
 
 #[derive(Clone)]
@@ -269,7 +269,17 @@ impl SeriesSource for SpanSeries {
 
     async fn aggregate(&self, request: &AggregateRequest) -> Result<AggregatedSeries, SourceError> {
         let span = select_span::of_request("", request);
-        with_retries(|| Box::pin(self.read_aggregate(request))).instrument(span).await
+        with_retries(|| Box::pin(self.read_aggregate(request, None))).instrument(span).await
+    }
+
+    async fn aggregate_leading(
+        &self,
+        request: &AggregateRequest,
+        leading: Leading,
+    ) -> Result<AggregatedSeries, SourceError> {
+        let span = select_span::of_request("", request);
+        let read = || Box::pin(self.read_aggregate(request, Some(leading))) as _;
+        with_retries(read).instrument(span).await
     }
 
     async fn aggregate_beside_stored(

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tributary_memory::{CountedQuery, CountingAllocator, queries_bytes};
 use tributary_model::{Labels, METRIC_NAME, Tenant};
 
-use super::{HOUR_S, World, group, merged, spans, steps, time_ms, values};
-use crate::MemoryCheck;
+use super::{HOUR_S, World, ask_engine, group, merged, spans, steps, time_ms, values};
 use crate::span_series::Options;
+use crate::{Engine, MemoryCheck};
 
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
@@ -54,6 +54,29 @@ async fn memory_of_a_p99_by_service_does_not_grow_with_the_number_of_tasks() {
         assert!(one > SERVICES * STEPS, "{one} bytes: the memory is not counted");
         assert!(one < dense_bytes / 5, "{query}: {one} bytes, and all buckets take {dense_bytes}");
         assert!(many < one + (4 << 20), "{query}: {one} bytes, and {many} with 32 tasks");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn topk_keeps_only_the_series_that_lead_and_gives_the_same_answer() {
+    // Many operations have equal rates, and each has most spans at another time.
+    let of_operation = |number: i64| {
+        let ends_s = (1..=60).map(|minute| minute * 60).chain([number * 60; 3]);
+        spans(&group(&format!("s{}", number % 7), &number.to_string()), ends_s.map(|end| (end, 3)))
+    };
+    let world = World::with(merged((1..=200).map(of_operation)), 4 * HOUR_S).await;
+    let steps = steps(HOUR_S - 600, HOUR_S + 600, 60);
+    // All operations have 4,200 points.
+    let small = world.source_with(Options { max_points: 3000, ..Options::default() });
+    let whole = world.source();
+    for operator in ["topk", "bottomk"] {
+        for operand in ["sum by (span_name) (rate($calls_total[2m]))", "rate($calls_total[2m])"] {
+            let all = format!("{operator}(3, {operand} + 0)");
+            let expected = ask_engine(&Engine::default(), &whole, &all, steps).await;
+            let leading = format!("{operator}(3, {operand})");
+            let found = ask_engine(&Engine::default(), &small, &leading, steps).await;
+            assert_eq!(found.value, expected.value, "{leading}");
+        }
     }
 }
 

@@ -2,21 +2,24 @@
 
 use std::sync::Arc;
 
-use tributary_model::{Labels, Metric};
+use parking_lot::Mutex;
+use tributary_model::{Labels, METRIC_NAME, Metric};
 
+use super::job::Finish;
+use super::leaders::Leaders;
 use super::output_sums::OutputSums;
 use super::reader::SumsReader;
 use super::request::{Content, Target};
 use super::table::Table;
 use crate::eval::KeyOf;
 use crate::fine::Statistic;
-use crate::source::{AggregateOp, AggregateRequest, AggregatedSeries, SourceError};
+use crate::source::{AggregateOp, AggregateRequest, AggregatedSeries, Leading, SourceError};
 use crate::span_series::requested_series::RequestedSeries;
 
 /// The series of one output: one, or the buckets of a classic histogram.
-struct Rows {
-    values: Vec<f64>,
-    present: Vec<bool>,
+pub(super) struct Rows {
+    pub(super) values: Vec<f64>,
+    pub(super) present: Vec<bool>,
 }
 
 /// The columns of the table that become series.
@@ -52,9 +55,33 @@ impl SumsReader<'_> {
         if wanted.columns.is_empty() {
             return Ok(AggregatedSeries::default());
         }
-        let finish = Arc::new(move |sums: &OutputSums, table: &mut Table| wanted.rows(sums, table));
+        if let Some(leading) = self.leading {
+            return self.leading_floats(request, target, wanted, leading).await;
+        }
+        let finish: Finish<_> = Arc::new(move |_, sums, table| wanted.rows(sums, table));
         let outputs = self.add_up(request, (target, Content::Values), finish).await?;
         Ok(AggregatedSeries { bounds, ..series(outputs) })
+    }
+
+    async fn leading_floats(
+        &mut self,
+        request: AggregateRequest,
+        target: Target,
+        wanted: Wanted,
+        leading: Leading,
+    ) -> Result<AggregatedSeries, SourceError> {
+        let leaders = Arc::new(Mutex::new(Leaders::new(leading)));
+        let shared = Arc::clone(&leaders);
+        let drops_name = !request.function.is_latest();
+        let finish: Finish<()> = Arc::new(move |labels, sums, table| {
+            // Labels decide between equal values, so they have to be those that the engine sees.
+            let mut labels = labels.clone();
+            labels.retain(|name| !drops_name || name != METRIC_NAME);
+            let rows = wanted.rows(sums, table);
+            shared.lock().add(labels, rows);
+        });
+        self.add_up(request, (target, Content::Values), finish).await?;
+        Ok(series(leaders.lock().take()))
     }
 
     /// Computes a statistic of the fine buckets of each output.
@@ -64,7 +91,7 @@ impl SumsReader<'_> {
         statistic: Statistic,
     ) -> Result<AggregatedSeries, SourceError> {
         let bounds = self.fine_bounds();
-        let finish = Arc::new(move |sums: &OutputSums, table: &mut Table| Rows {
+        let finish: Finish<_> = Arc::new(move |_, sums, table| Rows {
             values: sums.fine.map_steps(&bounds, table.steps, |of| of.statistic(statistic)),
             present: sums.present(),
         });

@@ -35,15 +35,16 @@ impl SumsReader<'_> {
         pack: Pack,
     ) -> Result<Vec<HistogramSeries>, SourceError> {
         let bounds = self.fine_bounds();
-        let finish = Arc::new(move |sums: &OutputSums, table: &mut Table| HistogramSeries {
-            labels: Labels::default(),
-            present: sums.present(),
-            calls: table.column(sums, 0),
-            seen: table.column(sums, 1),
-            sums: table.column(sums, 2),
-            bounds: Arc::clone(&bounds),
-            buckets: pack(&sums.fine, table.steps),
-        });
+        let finish =
+            Arc::new(move |_: &Labels, sums: &OutputSums, table: &mut Table| HistogramSeries {
+                labels: Labels::default(),
+                present: sums.present(),
+                calls: table.column(sums, 0),
+                seen: table.column(sums, 1),
+                sums: table.column(sums, 2),
+                bounds: Arc::clone(&bounds),
+                buckets: pack(&sums.fine, table.steps),
+            });
         let outputs = self.add_up(request, (target, Content::Histograms), finish).await?;
         let with_labels = |(labels, series)| HistogramSeries { labels, ..series };
         Ok(outputs.into_iter().map(with_labels).collect())

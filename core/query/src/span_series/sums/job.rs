@@ -34,7 +34,7 @@ use crate::span_series::{Options, store_error, task};
 const STEP_BYTES: usize = 4 * size_of::<TimeMs>();
 
 /// Makes the result of an output that has values.
-pub(super) type Finish<T> = Arc<dyn Fn(&OutputSums, &mut Table) -> T + Send + Sync>;
+pub(super) type Finish<T> = Arc<dyn Fn(&Labels, &OutputSums, &mut Table) -> T + Send + Sync>;
 
 /// What some shards add to the outputs of a request.
 #[derive(Debug, Default, PartialEq)]
@@ -63,10 +63,12 @@ pub(super) struct Job {
 }
 
 impl Job {
+    /// Without `keeps_outputs`, the points of finished outputs count against no limit.
     pub(super) fn new(
         request: SumsRequest,
         options: &Options,
         views: &[View],
+        keeps_outputs: bool,
     ) -> Result<Arc<Self>, SourceError> {
         let AggregateRequest { tenant, matchers, .. } = &request.aggregate;
         let may_match = |view: &&View| {
@@ -82,7 +84,7 @@ impl Job {
         options.memory.check_more(widths.len() * table.steps * STEP_BYTES)?;
         let ranges = widths.into_iter().map(|width_ms| Arc::clone(table.ranges(width_ms.into())));
         let needed = NeededWindows::of(&request, &Vec::from_iter(ranges));
-        let output_points = table.steps * table.result_rows();
+        let output_points = if keeps_outputs { table.steps * table.result_rows() } else { 0 };
         let points = AtomicUsize::new(0);
         Ok(Arc::new(Job { table, options: options.clone(), views, needed, output_points, points }))
     }
@@ -185,7 +187,7 @@ impl Job {
                 counted = self.count_output(labels, sums);
             }
             if counted.is_ok() {
-                finished.push((labels.clone(), finish(sums, table)));
+                finished.push((labels.clone(), finish(labels, sums, table)));
             }
         };
         let groups = members.chunk_by(|a, b| a.output == b.output).map(<[_]>::len).collect();
@@ -246,7 +248,7 @@ impl Job {
             consume_budget().await;
         }
         self.count_output(&labels, &sums)?;
-        let finished = finish(&sums, &mut table);
+        let finished = finish(&labels, &sums, &mut table);
         Ok((labels, finished))
     }
 

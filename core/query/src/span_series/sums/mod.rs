@@ -17,6 +17,7 @@ mod deleted;
 mod floats;
 mod histograms;
 mod job;
+mod leaders;
 mod members;
 mod needed_windows;
 mod output_index;
@@ -43,7 +44,7 @@ use super::SpanSeries;
 use super::requested_series::RequestedSeries;
 use crate::fine::{FineHistograms, Pack, Statistic};
 use crate::source::{
-    AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, Grouping, SourceError,
+    AggregateOp, AggregateRequest, AggregatedSeries, Aggregation, Grouping, Leading, SourceError,
 };
 
 /// Some of the series that a selector matches, which one request adds up. Most selectors have only
@@ -60,9 +61,17 @@ impl SpanSeries {
     pub(super) async fn read_aggregate(
         &self,
         request: &AggregateRequest,
+        leading: Option<Leading>,
     ) -> Result<AggregatedSeries, SourceError> {
         let mut reader = SumsReader::open(self, request).await?;
         let parts = self.parts(&request.matchers);
+        // Only then is each output one series of the result.
+        if let [Part::Metric(_, metric)] = parts[..]
+            && !matches!(metric, Metric::Buckets | Metric::Native)
+            && exact_name(&request.matchers).is_some()
+        {
+            reader.leading = leading;
+        }
         let mut answer = match reader.aggregated(request, &parts).await? {
             Some(answer) => answer,
             None => {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tributary_store::TimeRange;
 
-use super::request::SumsRequest;
+use super::request::{Origin, SumsRequest};
 use super::step_ranges::StepRanges;
 use crate::source::TimeMs;
 use crate::span_series::boundaries::HOUR_MS;
@@ -43,8 +43,9 @@ impl NeededWindows {
         // The stable sort merges the ascending runs in linear time.
         cuts_ms.sort();
         cuts_ms.dedup();
-        if idle_ms > 0 {
+        if idle_ms > 0 && matches!(request.origin, Origin::Aggregates(_)) {
             // Only the existence of these windows matters, which the sums of whole hours tell.
+            // Recent label sets have no sums.
             from_ms = from_ms.saturating_sub(from_ms.rem_euclid(HOUR_MS));
         }
         let from_ms = from_ms.max(request.cutoffs.hours_ms);

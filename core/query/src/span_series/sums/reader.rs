@@ -14,7 +14,7 @@ use super::planner::{doubtful_labels, lacking_label};
 use super::reason::NeedsLabelSets;
 use super::request::{Content, Origin, SumsRequest, Target};
 use crate::report::TARGET;
-use crate::source::{AggregateRequest, Selection, SourceError, TimeMs};
+use crate::source::{AggregateRequest, Leading, Selection, SourceError, TimeMs};
 use crate::span_series::lag::Lag;
 use crate::span_series::nodes::OpenShards;
 use crate::span_series::reading::Reading;
@@ -24,6 +24,8 @@ pub(in crate::span_series) struct SumsReader<'a> {
     pub(super) source: &'a SpanSeries,
     pub(super) reading: Reading,
     pub(super) findings: Findings,
+    /// If only these outputs are needed.
+    pub(super) leading: Option<Leading>,
     selection: Selection,
     range_ms: TimeMs,
     shards: OpenShards,
@@ -52,6 +54,7 @@ impl<'a> SumsReader<'a> {
             source,
             reading: source.reading(&shards, &request.tenant, lag.complete_to),
             findings: Findings::default(),
+            leading: None,
             range_ms: request.function.range_ms(),
             cutoffs: shards.cutoffs(&selection),
             selection,
@@ -80,7 +83,7 @@ impl<'a> SumsReader<'a> {
             Ok(_) => {
                 let within = DeletedServices::relevant(&self.selection, self.reading.idle_ms);
                 request.origin = Origin::Aggregates(self.shards.deletes(&self.selection, within));
-                let job = Job::new(request.clone(), &self.source.options, &self.shards.views)?;
+                let job = self.job(request.clone())?;
                 if job.has_deletes()
                     && let Some(reason) = reason_of_deletes(&job)
                 {
@@ -99,7 +102,7 @@ impl<'a> SumsReader<'a> {
             reason.report();
         }
         request.origin = Origin::LabelSets;
-        let job = Job::new(request, &self.source.options, &self.shards.views)?;
+        let job = self.job(request)?;
         let outputs = self.run(&job, &finish).await?;
         let outputs =
             outputs.map_err(|_| SourceError::Store("a core refused to read label sets".into()))?;
@@ -129,6 +132,10 @@ impl<'a> SumsReader<'a> {
             ));
         }
         (warnings, infos)
+    }
+
+    fn job(&self, request: SumsRequest) -> Result<Arc<Job>, SourceError> {
+        Job::new(request, &self.source.options, &self.shards.views, self.leading.is_none())
     }
 
     /// The inner error is a label that the request needs and the aggregates lack.
@@ -169,7 +176,7 @@ pub(in crate::span_series) async fn sums_for_other(
     options: &Options,
     views: Vec<View>,
 ) -> Result<NodeSums, SourceError> {
-    let job = Job::new(request, options, &views)?;
+    let job = Job::new(request, options, &views, true)?;
     Ok(match lacking_label_of(&job).await? {
         Some(label) => NodeSums::LackingLabel(label),
         None => NodeSums::Sums(job.read::<()>(None).await?.partial),
