@@ -122,7 +122,7 @@ impl StoreMetrics {
             Content::Samples => return &self.samples_bytes,
             Content::Exemplars => return &self.exemplars_bytes,
             Content::Index(_) | Content::MonthIndex => return &self.index_bytes,
-            Content::Deltas { kind: SeriesKind::Aggregates, .. } => {
+            Content::Deltas { kind: SeriesKind::Aggregates, .. } | Content::DaySums(_) => {
                 [&self.aggregate_windows, &self.aggregate_sums, &self.aggregate_rollups]
             }
             Content::Deltas { .. } => {

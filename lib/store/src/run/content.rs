@@ -20,6 +20,9 @@ pub(crate) enum Content {
     Index(SeriesKind),
     /// A copy of the aggregates' index for all days of a month, which serves long ranges.
     MonthIndex,
+    /// The sum of each aggregate over a day at full resolution, which also serves long ranges. It
+    /// is a copy of what the day's runs have, and holds until a later checkpoint adds to that day.
+    DaySums(LayoutId),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,6 +55,7 @@ const SAMPLES: u8 = 2;
 const EXEMPLARS: u8 = 3;
 const INDEX: u8 = 4;
 const MONTH_INDEX: u8 = 5;
+const DAY_SUMS: u8 = 6;
 /// Takes the place of a tier's tag.
 const EXPIRED: u8 = u8::MAX;
 
@@ -62,7 +66,9 @@ impl Content {
             Content::Deltas { tier: Some(Tier::Raw), .. }
             | Content::Samples
             | Content::Exemplars => EIGHT_HOURS,
-            Content::Deltas { tier: Some(Tier::Minutes), .. } | Content::Index(_) => DAY,
+            Content::Deltas { tier: Some(Tier::Minutes), .. }
+            | Content::Index(_)
+            | Content::DaySums(_) => DAY,
             Content::Deltas { .. } | Content::MonthIndex => TimePartition::Month,
         }
     }
@@ -89,6 +95,7 @@ impl Content {
     pub(crate) fn cutoff_ms(self, cutoffs: RetentionCutoffs) -> i64 {
         match self {
             Content::Deltas { tier, .. } => tier.map_or(i64::MIN, |tier| cutoffs.gone_ms(tier)),
+            Content::DaySums(_) => cutoffs.gone_ms(Tier::Raw),
             Content::Samples => cutoffs.samples_ms,
             Content::Exemplars => cutoffs.exemplars_ms,
             Content::Index(kind) => kind.expired_ms(cutoffs),
@@ -98,6 +105,28 @@ impl Content {
 
     pub(crate) fn is_index(self) -> bool {
         matches!(self, Content::Index(_) | Content::MonthIndex)
+    }
+
+    /// Whether its runs stand beside those that they were made of.
+    pub(crate) fn is_copy(self) -> bool {
+        matches!(self, Content::MonthIndex | Content::DaySums(_))
+    }
+
+    /// The layout of its deltas, if it has any.
+    pub(crate) fn layout(self) -> Option<LayoutId> {
+        match self {
+            Content::Deltas { layout, .. } | Content::DaySums(layout) => Some(layout),
+            _ => None,
+        }
+    }
+
+    /// The content of the sums by day that are made of this one, if there are any.
+    pub(crate) fn day_sums(self) -> Option<Content> {
+        let Content::Deltas { kind: SeriesKind::Aggregates, layout, tier: Some(Tier::Raw) } = self
+        else {
+            return None;
+        };
+        Some(Content::DaySums(layout))
     }
 
     /// Whether these are deltas in wider windows than edges sent.
@@ -115,6 +144,10 @@ impl Content {
             Content::Exemplars => w.u8(EXEMPLARS),
             Content::Index(kind) => w.raw(&[INDEX, kind as u8]),
             Content::MonthIndex => w.u8(MONTH_INDEX),
+            Content::DaySums(layout) => {
+                w.u8(DAY_SUMS);
+                w.fixed(layout.0.to_le_bytes());
+            }
         }
     }
 
@@ -132,6 +165,7 @@ impl Content {
             EXEMPLARS => Content::Exemplars,
             INDEX => Content::Index(SeriesKind::decode(r)?),
             MONTH_INDEX => Content::MonthIndex,
+            DAY_SUMS => Content::DaySums(LayoutId(u64::from_le_bytes(r.fixed()?))),
             _ => return Err(DecodeError::Bad("run: content")),
         })
     }

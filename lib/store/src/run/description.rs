@@ -104,6 +104,12 @@ impl Run {
         first.is_some_and(|id| id_of(id) <= self.last_id)
     }
 
+    /// Whether these sums of a day still equal the runs that the day has now.
+    pub(crate) fn is_sum_of(&self, runs: &[Run], cutoffs: RetentionCutoffs) -> bool {
+        self.start_ms >= self.content.cutoff_ms(cutoffs)
+            && runs.iter().all(|run| run.last_checkpoint <= self.last_checkpoint)
+    }
+
     pub(crate) fn is_expired(&self, cutoffs: RetentionCutoffs) -> bool {
         self.period().to_ms <= self.content.cutoff_ms(cutoffs)
     }
@@ -121,7 +127,8 @@ impl Run {
     /// `windows` is the number of those in its values.
     pub(crate) fn needs(&self, stream: Stream, windows: u64) -> bool {
         let Content::Deltas { kind, tier, .. } = self.content else {
-            return stream == Stream::Values;
+            let is_of_days = matches!(self.content, Content::DaySums(_));
+            return stream == if is_of_days { Stream::Days } else { Stream::Values };
         };
         let is_dense = |sums_per_hour: u64| {
             let hours = self.period().to_ms.abs_diff(self.start_ms) / HOUR_MS;
@@ -136,6 +143,10 @@ impl Run {
             // Many label sets live for a day, and would have the same sum twice.
             (Some(Tier::Hours), Stream::Months) => is_aggregated,
             (Some(Tier::Hours), _) | (_, Stream::Months) => false,
+            // An entry of aggregates has an hour.
+            (Some(Tier::Raw), Stream::FiveMinutes) if is_aggregated => {
+                !self.rows().is_archived || windows >= 2 * 12 * self.entries
+            }
             (_, Stream::FiveMinutes) => is_aggregated || is_dense(12),
             (_, Stream::Hours | Stream::Days) => is_aggregated || is_dense(1),
         }

@@ -264,6 +264,30 @@ async fn a_long_range_reads_fine_sums_only_at_its_ends() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_whole_day_of_aggregates_is_one_sum_that_follows_late_data() {
+    let mut shard = compacted_day().await;
+    let day = everything_in(START_MS, START_MS + DAY_MS);
+    let request = WindowRequest { cuts_ms: Some(&[]), ..day };
+    let read = async |shard: &Shard| {
+        let (passed, counts) = checked_read(shard.view(), request).await;
+        (spans(&passed), counts.rows)
+    };
+    assert_eq!(read(&shard).await, (8640, 1));
+
+    let late = Burst { group: 1, width_ms: 10_000, from_ms: START_MS, windows: 1, distance: 1 };
+    shard.take(&Step::Add(late)).await;
+    assert_eq!(read(&shard).await, (8641, 1));
+    shard.take(&Step::Checkpoint).await;
+    assert_eq!(read(&shard).await, (8641, 4));
+    // Late data becomes final after two more checkpoints.
+    for hour in [4, 5] {
+        shard.take(&later(10_000, START_MS + DAY_MS + hour * HOUR_MS)).await;
+        shard.take(&Step::Compact).await;
+    }
+    assert_eq!(read(&shard).await, (8641, 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_cut_before_each_hour_reads_the_windows_of_five_minutes() {
     let shard = compacted_day().await;
     let hours = (1..=24).map(|hour| START_MS + hour * HOUR_MS);

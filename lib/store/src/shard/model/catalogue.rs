@@ -67,6 +67,11 @@ impl Catalogue {
             .collect()
     }
 
+    /// The sums of the day in which a run lies, if there are any for its content.
+    pub(crate) fn day_sums(&self, tenant: &Tenant, run: &Run) -> Option<&Run> {
+        overlapping(self.runs(tenant, run.content.day_sums()?), run.period()).first()
+    }
+
     /// The parts of the index for a range of days.
     pub(crate) fn parts_of(
         &self,

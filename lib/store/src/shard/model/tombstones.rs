@@ -187,7 +187,8 @@ impl Tombstone {
         let may_have_ids = match run.content {
             Content::Samples => run.may_have(series, |id| id.0),
             Content::Deltas { .. } | Content::Exemplars => run.may_have(groups, |id| id.0),
-            Content::Index(_) | Content::MonthIndex => false,
+            // A group with deletes is never read from the sums of a day.
+            Content::Index(_) | Content::MonthIndex | Content::DaySums(_) => false,
         };
         may_have_ids && self.affects(WriteVersion::Run(run.version), run.period())
     }

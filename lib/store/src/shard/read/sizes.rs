@@ -85,6 +85,7 @@ impl DayBytes {
         match run.content {
             Content::Samples | Content::Index(SeriesKind::Series) => &mut self.samples,
             Content::Exemplars => &mut self.exemplars,
+            Content::DaySums(_) => &mut self.raw,
             _ if is_sparse || stream >= Stream::Hours => &mut self.hours,
             Content::Deltas { tier: Some(Tier::Raw), .. } => &mut self.raw,
             Content::Deltas { tier: Some(Tier::Minutes), .. } => &mut self.minutes,

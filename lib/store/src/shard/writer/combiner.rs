@@ -5,7 +5,6 @@ use tributary_model::{Exemplars, GroupId, Layout, Point, SeriesId, Tenant, keep_
 
 use crate::definition::SeriesRef;
 use crate::delete::TimeRange;
-use crate::family::Tier;
 use crate::family::blocks::{self, Block, BlockReader};
 use crate::family::samples;
 use crate::run::{Content, Run, Slice, Stream};
@@ -42,10 +41,7 @@ impl<'a> Combiner<'a> {
         layouts: &'a Layouts,
         deletes: &'a TombstoneSet,
     ) -> Self {
-        let layout = match content {
-            Content::Deltas { layout, .. } => layouts.get(&(tenant.clone(), layout)),
-            _ => None,
-        };
+        let layout = content.layout().and_then(|id| layouts.get(&(tenant.clone(), id)));
         Combiner {
             tenant,
             content,
@@ -90,10 +86,10 @@ impl<'a> Combiner<'a> {
         self.entry.clear();
         let mut w = Writer::onto(std::mem::take(&mut self.entry));
         match self.content {
-            Content::Deltas { tier, .. } => {
+            Content::Deltas { .. } | Content::DaySums(_) => {
                 let layout = self.layout.ok_or(DecodeError::Bad("unknown layout"))?;
                 self.read_blocks(inputs, &tombstones, layout)?;
-                self.write_block(stream, tier.unwrap_or(Tier::Hours), layout, output, &mut w);
+                self.write_block(stream, layout, output, &mut w);
             }
             Content::Samples => self.combine_samples(inputs, &tombstones, &mut w)?,
             _ => combine_exemplars(inputs, &tombstones, &mut w)?,
@@ -121,17 +117,11 @@ impl<'a> Combiner<'a> {
         Ok(())
     }
 
-    fn write_block(
-        &mut self,
-        stream: Stream,
-        tier: Tier,
-        layout: &Layout,
-        output: &mut Run,
-        w: &mut Writer,
-    ) {
-        match stream.interval() {
-            Some(interval) => self.block.add_up(interval),
-            None => self.block.merge(|end| tier.window_end(end)),
+    fn write_block(&mut self, stream: Stream, layout: &Layout, output: &mut Run, w: &mut Writer) {
+        if let Some(interval) = stream.interval() {
+            self.block.add_up(interval);
+        } else if let Content::Deltas { tier: Some(tier), .. } = self.content {
+            self.block.merge(|end| tier.window_end(end));
         }
         if let Some((first_ms, last_ms)) = self.block.extent() {
             output.include_times(first_ms, last_ms);

@@ -39,7 +39,7 @@ impl MergeJob {
         let start_ms = self.content.period().start(self.inputs[0].start_ms.saturating_add(1));
         let mut run =
             Run { level: self.level, ..Run::new(number, self.content, start_ms, checkpoint) };
-        let is_downsampled = !self.content.is_index() && self.inputs[0].content != self.content;
+        let is_downsampled = !self.content.is_copy() && self.inputs[0].content != self.content;
         if !is_downsampled {
             run.last_checkpoint =
                 self.inputs.iter().map(|run| run.last_checkpoint).fold(0, u64::max);
@@ -48,10 +48,9 @@ impl MergeJob {
         run
     }
 
-    /// The inputs that the new run replaces. The index of a month is only a copy of its days'.
+    /// The inputs that the new run replaces.
     pub(super) fn replaced(&self) -> Vec<Run> {
-        let is_kept =
-            |run: &Run| self.content == Content::MonthIndex && run.content != self.content;
+        let is_kept = |run: &Run| self.content.is_copy() && run.content != self.content;
         self.inputs.iter().filter(|run| !is_kept(run)).cloned().collect()
     }
 

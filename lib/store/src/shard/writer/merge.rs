@@ -139,7 +139,7 @@ impl Writer {
             batch = Batch::default();
             batch.delete(family::COMMIT, StateRow::key_of_run(output.run.number));
         }
-        self.replace(&job.tenant, batch, &job.inputs, run).await
+        self.replace(&job.tenant, batch, &job.replaced(), run).await
     }
 }
 

@@ -11,7 +11,7 @@ use tributary_model::{Tenant, WindowEnd};
 
 use super::job::{Job, MergeJob};
 use crate::delete::TimeRange;
-use crate::family::{CutoffsByTenant, RetentionCutoffs, Tier, TimePartition};
+use crate::family::{CutoffsByTenant, DAY_MS, RetentionCutoffs, Tier, TimePartition};
 use crate::run::{Content, FINAL_LEVEL, Run, SeriesKind};
 use crate::shard::model::catalogue::{Catalogue, overlapping};
 use crate::shard::model::tombstones::TombstoneSet;
@@ -85,11 +85,12 @@ impl<'a> Schedule<'a> {
         let groups =
             || lists().flat_map(|(tenant, runs)| mergeable(runs).map(move |runs| (tenant, runs)));
         let tenants = self.catalogue.tenants();
-        let kinds: [&mut dyn Iterator<Item = Job>; 5] = [
+        let kinds: [&mut dyn Iterator<Item = Job>; 6] = [
             &mut lists().filter_map(|(tenant, runs)| self.drop(tenant, runs)),
             &mut groups().filter_map(|(tenant, runs)| merge_level(tenant, runs)),
             &mut lists().flat_map(|(tenant, runs)| self.downsample(tenant, runs)),
             &mut groups().filter_map(|(tenant, runs)| self.finish(tenant, runs)),
+            &mut lists().flat_map(|(tenant, runs)| self.sum_days(tenant, runs)),
             &mut tenants.flat_map(|tenant| self.index_months(tenant)),
         ];
         let allowed = |jobs| Vec::from_iter(Iterator::filter(jobs, &is_allowed).take(MAX_JOBS));
@@ -164,6 +165,29 @@ impl<'a> Schedule<'a> {
             !is_archived(run) || run.bytes() <= MAX_SIZE_RATIO * later_bytes
         })?;
         Some(merge(tenant, &runs[first..], last.content, FINAL_LEVEL))
+    }
+
+    /// Adds up the aggregates of each day whose runs are final, and drops sums that late data has
+    /// overtaken.
+    fn sum_days(self, tenant: &'a Tenant, runs: &'a [Run]) -> impl Iterator<Item = Job> {
+        let cutoffs = self.cutoffs_of(tenant);
+        let days = runs.chunk_by(|one, next| one.day() == next.day());
+        let days = runs[0].content.day_sums().map(|content| days.map(move |runs| (content, runs)));
+        days.into_iter().flatten().filter_map(move |(content, runs)| {
+            if let Some(sums) = self.catalogue.day_sums(tenant, &runs[0]) {
+                let is_stale = !sums.is_sum_of(runs, cutoffs);
+                return is_stale.then(|| Job::Drop(tenant.clone(), vec![sums.clone()]));
+            }
+            let start_ms = runs[0].day().start_ms();
+            let is_due = start_ms + DAY_MS <= self.ended_ms
+                && start_ms >= content.cutoff_ms(cutoffs)
+                && (2..=MAX_INPUTS).contains(&runs.len())
+                && runs.iter().all(|run| run.rows().is_archived);
+            is_due.then(|| {
+                let inputs = runs.to_vec();
+                Job::Merge(MergeJob { tenant: tenant.clone(), inputs, content, level: FINAL_LEVEL })
+            })
+        })
     }
 
     /// Copies the index of the aggregates of each month that has ended.

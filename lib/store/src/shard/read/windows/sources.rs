@@ -67,8 +67,12 @@ impl<'a> Sources<'a> {
             let layout = view.layouts.get(&(tenant.clone(), id));
             let tier = tier.unwrap_or(Tier::Hours);
             let width_ms = layout.map_or(Layout::MIN_WINDOW_MS.into(), |of| tier.width_ms(of));
-            for run in overlapping(runs, self.range.decoded) {
-                self.add_run(run, id, tier, width_ms);
+            let runs = overlapping(runs, self.range.decoded);
+            for of_day in runs.chunk_by(|one, next| one.day() == next.day()) {
+                let sums = self.day_sums(view, tenant, &of_day[0], width_ms);
+                for run in sums.map_or(of_day, std::slice::from_ref) {
+                    self.add_run(run, id, tier, width_ms);
+                }
             }
         }
     }
@@ -93,6 +97,24 @@ impl<'a> Sources<'a> {
         }
         pieces.push(first..self.parts.len());
         pieces
+    }
+
+    /// The sums that can take the place of all runs on the day of this one.
+    fn day_sums(
+        &self,
+        view: &'a View,
+        tenant: &Tenant,
+        run: &Run,
+        width_ms: i64,
+    ) -> Option<&'a Run> {
+        let sums = view.catalogue.day_sums(tenant, run).filter(|_| !self.has_deletes)?;
+        let of_day = overlapping(view.catalogue.runs(tenant, run.content), sums.period());
+        let extent = sums.extent();
+        let is_whole = extent.intersection(self.range.decoded) == extent && {
+            let resolutions = self.resolutions(sums, extent, Tier::Raw, width_ms);
+            extent.overlapping(resolutions.of(Stream::Values)).is_empty()
+        };
+        (is_whole && sums.is_sum_of(of_day, self.range.cutoffs)).then_some(sums)
     }
 
     fn add_run(&mut self, run: &'a Run, layout: LayoutId, tier: Tier, width_ms: i64) {
