@@ -1,5 +1,6 @@
 //! Groups and stored series as the store names them: by their ids, or with their labels.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tributary_model::codec::{DecodeError, Reader};
@@ -16,6 +17,38 @@ pub(crate) enum SeriesRef {
 pub(crate) enum Definition {
     Group(GroupId, Arc<Group>),
     Series(SeriesId, Labels),
+}
+
+/// Groups that a search has found, still encoded. A query of many groups reads their fields in
+/// place, which is several times as quick as decoding them.
+#[derive(Debug, Default)]
+pub struct EncodedGroups {
+    /// Each id with the start and the end of its group in `bytes`.
+    groups: Vec<(GroupId, usize, usize)>,
+    bytes: Vec<u8>,
+}
+
+impl EncodedGroups {
+    /// The groups, in the order of their ids.
+    pub fn iter(&self) -> impl Iterator<Item = (GroupId, &[u8])> {
+        self.groups.iter().map(|(id, start, end)| (*id, &self.bytes[*start..*end]))
+    }
+
+    pub(crate) fn push(&mut self, id: GroupId, encoded: &[u8]) {
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(encoded);
+        self.groups.push((id, start, self.bytes.len()));
+    }
+
+    /// Has to follow the last [`push`](Self::push).
+    pub(crate) fn sort(&mut self) {
+        self.groups.sort_by_key(|(id, ..)| *id);
+    }
+
+    pub(crate) fn decode(&self) -> Result<BTreeMap<GroupId, Arc<Group>>, DecodeError> {
+        let decode = |(id, encoded)| Ok((id, Group::decode(&mut Reader::new(encoded))?.into()));
+        self.iter().map(decode).collect()
+    }
 }
 
 impl SeriesRef {

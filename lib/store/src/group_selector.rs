@@ -12,8 +12,6 @@ pub struct GroupSelector<'a> {
     pub(crate) metrics: MetricSelector<'a>,
     /// The families that may have selected metrics. One sum stands for all of them.
     pub(crate) families: Vec<Family>,
-    /// The one sum that is selected by its name.
-    pub(crate) sum: Option<Family>,
     of_labels: Vec<&'a Matcher>,
     of_families: Option<Vec<Matcher>>,
 }
@@ -21,11 +19,9 @@ pub struct GroupSelector<'a> {
 impl<'a> GroupSelector<'a> {
     pub fn new(matchers: &[&'a Matcher], naming: &'a Naming) -> Self {
         let metrics = MetricSelector::new(matchers.iter().copied(), naming);
-        let named = metrics.named().map(|(family, _)| family);
         GroupSelector {
             naming,
             families: metrics.families(),
-            sum: named.filter(|family| matches!(family, Family::Sum(_))),
             of_labels: matchers.iter().copied().filter(|one| one.name() != METRIC_NAME).collect(),
             of_families: metrics.family_matchers(),
             metrics,

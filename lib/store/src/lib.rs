@@ -32,6 +32,7 @@ mod store_handle;
 
 pub use command::{RuleWrite, SetRetention, ShardCommand};
 pub use counter_sum::CounterSum;
+pub use definition::EncodedGroups;
 pub use delete::{DeleteCommand, DeleteId, DeleteRequest, PartlyDeleted, TimeRange};
 pub use expire_series::ExpireSeries;
 pub use family::{RetentionCutoffs, Tier, date};

@@ -242,7 +242,7 @@ impl Family {
         }
     }
 
-    pub(crate) fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+    pub fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
         match r.u8()? {
             SPANS => Ok(Family::Spans),
             INSTANCES => Ok(Family::Instances),

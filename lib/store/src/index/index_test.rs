@@ -9,7 +9,6 @@ use tributary_model::codec::hex;
 
 use super::*;
 use crate::family::Damaged;
-use crate::run::SeriesKind;
 use crate::{MatchOp, Matcher};
 
 type TestSeries = BTreeMap<u128, BTreeMap<&'static str, String>>;
@@ -37,7 +36,7 @@ fn search(part: &[Vec<u8>], matchers: &[Matcher]) -> Result<Vec<u128>, Damaged> 
     let found = search.series_refs(&rows)?;
     let mut ids = Vec::new();
     for number in found.rows() {
-        let row = MemberRow::decode(SeriesKind::Series, *number, &part[*number as usize])?.into();
+        let row = MemberRow::decode(*number, &part[*number as usize])?.into();
         for member in found.members(*number, &row) {
             ids.push(member?.id);
         }

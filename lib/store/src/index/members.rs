@@ -1,26 +1,20 @@
 //! Member rows: the ids and the labels of groups or series, in the order of their ordinals. Each is
 //! a [`Chunk`] whose entries are encoded definitions.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-use bytes::Bytes;
 use tributary_model::codec::{DecodeError, Reader};
-use tributary_model::{Group, GroupId, Labels, SeriesId};
 
 use super::row;
-use crate::definition::Definition;
 use crate::family::Damaged;
-use crate::run::{Chunk, ChunkBuilder, SeriesKind};
+use crate::run::{Chunk, ChunkBuilder};
 
 /// Number of members in each row but the last.
 pub(crate) const MEMBERS_PER_ROW: u32 = 64;
 
 /// A row that has been checked, for the cache.
 pub(crate) struct MemberRow {
-    chunk: Bytes,
-    /// Each group that has been decoded. It is empty for stored series, whose labels are as quick
-    /// to decode as to copy.
-    groups: Box<[OnceLock<Arc<Group>>]>,
+    chunk: Vec<u8>,
 }
 
 /// One group or series of a row.
@@ -44,17 +38,10 @@ pub(super) fn decode(number: u32, row: &[u8]) -> Result<Chunk<'_>, Damaged> {
 }
 
 impl MemberRow {
-    pub(crate) fn decode(kind: SeriesKind, number: u32, row: &[u8]) -> Result<Self, Damaged> {
-        let chunk = row::open(number, row, |r| r.raw(r.left()))?;
-        let members = Chunk::read(&mut Reader::new(chunk))?.len();
-        let groups = if kind == SeriesKind::Series { 0 } else { members };
+    pub(crate) fn decode(number: u32, row: &[u8]) -> Result<Self, Damaged> {
         // The row shares its buffer with others, which the cache must not keep.
-        let chunk = Bytes::copy_from_slice(chunk);
-        Ok(MemberRow { chunk, groups: vec![OnceLock::new(); groups].into() })
-    }
-
-    pub(crate) fn has_groups(&self) -> bool {
-        !self.groups.is_empty()
+        let chunk = row::open(number, row, |r| r.raw(r.left()))?.to_vec();
+        Ok(MemberRow { chunk })
     }
 
     /// The member that has this ordinal in its part.
@@ -71,20 +58,8 @@ impl MemberRow {
 }
 
 impl Member {
-    /// Returns its definition, and the size of that in bytes.
-    pub(crate) fn definition(&self) -> Result<(Definition, usize), DecodeError> {
-        let encoded = self.row.chunk()?.entry(self.at)?;
-        let r = &mut Reader::new(encoded);
-        let Some(known) = self.row.groups.get(self.at) else {
-            return Ok((Definition::Series(SeriesId(self.id), Labels::decode(r)?), encoded.len()));
-        };
-        let group = match known.get() {
-            Some(group) => group,
-            None => {
-                let group = Arc::new(Group::decode(r)?);
-                known.get_or_init(|| group)
-            }
-        };
-        Ok((Definition::Group(GroupId(self.id), Arc::clone(group)), encoded.len()))
+    /// Returns its encoded definition.
+    pub(crate) fn definition(&self) -> Result<&[u8], DecodeError> {
+        self.row.chunk()?.entry(self.at)
     }
 }

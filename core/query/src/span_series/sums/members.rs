@@ -1,15 +1,14 @@
 //! Finds the groups that a request reads, and the output to which each adds.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use futures::future::try_join_all;
 use tributary_journal::disk;
-use tributary_model::{Family, Group, GroupId, Labels, METRIC_NAME, NativeHistogram};
-use tributary_store::{GroupSelector, MatchOp, Matcher, TimeRange, View};
+use tributary_model::{Family, GroupId, Labels, METRIC_NAME, NativeHistogram};
+use tributary_store::{EncodedGroups, GroupSelector, MatchOp, Matcher, TimeRange, View};
 
 use super::deleted::Periods;
-use super::output_index::{OutputIndex, Outputs};
+use super::output_index::{GroupFields, OutputIndex, Outputs};
 use super::request::{Origin, SumsRequest, Target};
 use crate::source::SourceError;
 use crate::span_series::requested_series::RequestedSeries;
@@ -74,7 +73,11 @@ impl Members {
                 found.add_counters(&search, first, counters.map_err(store_error)?);
             } else {
                 let groups = try_join_all(views.iter().map(|view| search.groups(view))).await;
-                found.add_groups(&search, first, groups.map_err(store_error)?, &mut index);
+                for (view, of_view) in (first..).zip(groups.map_err(store_error)?) {
+                    for groups in &of_view {
+                        found.add_groups(&search, view, groups, &mut index)?;
+                    }
+                }
             }
         }
         Ok(found)
@@ -101,20 +104,26 @@ impl Members {
     fn add_groups(
         &mut self,
         search: &Search<'_>,
-        first: usize,
-        all: Vec<Vec<(GroupId, Arc<Group>)>>,
+        view: usize,
+        groups: &EncodedGroups,
         index: &mut OutputIndex<'_>,
-    ) {
-        for (view, groups) in (first..).zip(all) {
-            for (id, group) in groups {
-                let periods = search.periods_of(&group);
-                if !periods.is_empty()
-                    && let Some(output) = index.output(&group, &mut self.outputs)
-                {
-                    periods.into_iter().for_each(|periods| self.push(output, view, periods, id));
-                }
+    ) -> Result<(), SourceError> {
+        let mut group = GroupFields::default();
+        for (id, encoded) in groups.iter() {
+            let invalid = |error| SourceError::Store(format!("the labels of group {id}: {error}"));
+            group.read(encoded).map_err(invalid)?;
+            let is_sum = matches!(group.family, Family::Sum(_));
+            if search.request.target == Target::AttributeSums && !is_sum {
+                continue;
+            }
+            let periods = search.periods_of(&group);
+            if !periods.is_empty()
+                && let Some(output) = index.output(&group, &mut self.outputs)
+            {
+                periods.into_iter().for_each(|periods| self.push(output, view, periods, id));
             }
         }
+        Ok(())
     }
 
     fn add_counters(
@@ -165,7 +174,7 @@ impl<'a> Search<'a> {
     }
 
     /// The groups of a shard that may match.
-    async fn groups(&self, view: &View) -> disk::Result<Vec<(GroupId, Arc<Group>)>> {
+    async fn groups(&self, view: &View) -> disk::Result<Vec<EncodedGroups>> {
         let tenant = &self.request.aggregate.tenant;
         let naming = &self.request.reading.naming;
         let whole = self.periods.time_of(self.periods.all());
@@ -173,16 +182,16 @@ impl<'a> Search<'a> {
         let mut found = Vec::new();
         if let Some(family) = &self.aggregates {
             let range = (whole.from_ms, whole.to_ms);
-            found.extend(
-                view.find_aggregates(tenant, family, &self.of_aggregates, naming, range).await?,
+            found.push(
+                view.find_encoded_aggregates(tenant, family, &self.of_aggregates, naming, range)
+                    .await?,
             );
             of_label_sets = self.periods.touched_time();
         }
         if let Some(TimeRange { from_ms, to_ms }) = of_label_sets {
-            found.extend(view.find_groups(tenant, &self.of_label_sets, (from_ms, to_ms)).await?);
-        }
-        if self.request.target == Target::AttributeSums {
-            found.retain(|(_, group)| matches!(group.family, Family::Sum(_)));
+            found.push(
+                view.find_encoded_groups(tenant, &self.of_label_sets, (from_ms, to_ms)).await?,
+            );
         }
         Ok(found)
     }
@@ -194,9 +203,9 @@ impl<'a> Search<'a> {
     }
 
     /// The periods in which a group is read.
-    fn periods_of(&self, group: &Group) -> Vec<Range<usize>> {
+    fn periods_of(&self, group: &GroupFields<'_>) -> Vec<Range<usize>> {
         if self.aggregates.is_some() {
-            self.periods.of_service(&group.service, !group.family.is_aggregate())
+            self.periods.of_service(group.service(), !group.family.is_aggregate())
         } else {
             Vec::from([self.periods.all()])
         }

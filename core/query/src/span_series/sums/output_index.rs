@@ -6,7 +6,8 @@
 
 use std::collections::HashMap;
 
-use tributary_model::{Group, Labels, METRIC_NAME, Metric, Naming};
+use tributary_model::codec::{DecodeError, Reader};
+use tributary_model::{Family, Field, Group, Labels, METRIC_NAME, Metric, Naming};
 
 use crate::eval::KeyOf;
 use crate::span_series::requested_series::RequestedSeries;
@@ -29,6 +30,27 @@ impl Outputs {
     }
 }
 
+/// The fields of an encoded group that have a value. Its memory is reused for the next group.
+#[derive(Default)]
+pub(super) struct GroupFields<'a> {
+    encoded: &'a [u8],
+    pub(super) family: Family,
+    values: Vec<(Field<'a>, &'a str)>,
+}
+
+impl<'a> GroupFields<'a> {
+    pub(super) fn read(&mut self, encoded: &'a [u8]) -> Result<(), DecodeError> {
+        self.encoded = encoded;
+        self.values.clear();
+        self.family = Group::read_fields(encoded, |field, value| self.values.push((field, value)))?;
+        Ok(())
+    }
+
+    pub(super) fn service(&self) -> &'a str {
+        self.values.iter().find(|(field, _)| *field == Field::Service).map_or("", |(_, name)| name)
+    }
+}
+
 pub(super) struct OutputIndex<'a> {
     naming: &'a Naming,
     requested: &'a RequestedSeries<'a>,
@@ -47,8 +69,9 @@ pub(super) struct OutputIndex<'a> {
 
 /// What groups with values for the same fields have in common.
 struct Shape {
-    /// A group with these fields.
-    example: Group,
+    family: Family,
+    /// The names of these fields, in the order of [`GroupFields::values`].
+    fields: Vec<String>,
     /// For each matcher, the index of the field that it tests. `None` if the groups have no such
     /// label.
     tested: Vec<Option<usize>>,
@@ -76,7 +99,11 @@ impl<'a> OutputIndex<'a> {
     }
 
     /// Returns the index of the group's output. `None` if the matchers do not select the group.
-    pub(super) fn output(&mut self, group: &Group, outputs: &mut Outputs) -> Option<usize> {
+    pub(super) fn output(
+        &mut self,
+        group: &GroupFields<'_>,
+        outputs: &mut Outputs,
+    ) -> Option<usize> {
         if !self.shapes.get(self.latest).is_some_and(|shape| shape.fits(group)) {
             self.latest =
                 self.shapes.iter().position(|shape| shape.fits(group)).unwrap_or_else(|| {
@@ -85,8 +112,7 @@ impl<'a> OutputIndex<'a> {
                 });
         }
         let Shape { tested, kept, .. } = &self.shapes[self.latest];
-        let values = Vec::from_iter(group.fields().map(|(_, value)| value));
-        let value = |field: usize| values[field];
+        let value = |field: usize| group.values[field].1;
         let mut matchers = self.requested.group_matchers().iter().zip(tested);
         if !matchers.all(|(matcher, field)| matcher.matches(field.map_or("", value))) {
             return None;
@@ -111,8 +137,14 @@ impl<'a> OutputIndex<'a> {
         Some(output)
     }
 
-    fn shape(&self, group: &Group) -> Shape {
-        let mut kept = self.naming.label_fields(group);
+    fn shape(&self, fields: &GroupFields<'_>) -> Shape {
+        let group = Group::decode(&mut Reader::new(fields.encoded)).expect("it has been read");
+        let all = Vec::from_iter(group.fields().map(|(field, _)| field));
+        let mut kept = self.naming.label_fields(&group);
+        for (_, index) in &mut kept {
+            let found = fields.values.iter().position(|(field, _)| *field == all[*index]);
+            *index = found.expect("a label has a value");
+        }
         let held =
             |label: &str| kept.iter().find(|(name, _)| name == label).map(|(_, field)| *field);
         let matchers = self.requested.group_matchers().iter();
@@ -120,20 +152,14 @@ impl<'a> OutputIndex<'a> {
         if let Some(grouping) = &self.grouping {
             kept.retain(|(label, _)| grouping.keeps(label));
         }
-        Shape { example: group.clone(), tested, kept }
+        let fields = fields.values.iter().map(|(field, _)| field.name().into()).collect();
+        Shape { family: group.family, fields, tested, kept }
     }
 }
 
 impl Shape {
-    fn fits(&self, group: &Group) -> bool {
-        let Group { family, service, span_name, dimensions, external, .. } = &self.example;
-        let same_names = |a: &Labels, b: &Labels| {
-            a.len() == b.len() && a.iter().zip(b.iter()).all(|(a, b)| a.0 == b.0)
-        };
-        *family == group.family
-            && service.is_empty() == group.service.is_empty()
-            && span_name.is_empty() == group.span_name.is_empty()
-            && same_names(dimensions, &group.dimensions)
-            && same_names(external, &group.external)
+    fn fits(&self, group: &GroupFields<'_>) -> bool {
+        let own = self.fields.iter().map(|name| Field::of_name(name));
+        self.family == group.family && own.eq(group.values.iter().map(|(field, _)| Some(*field)))
     }
 }

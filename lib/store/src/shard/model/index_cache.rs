@@ -15,8 +15,7 @@ use crate::metrics::StoreMetrics;
 /// The memory of an entry besides its content, such as its slot in the cache.
 const ENTRY_BYTES: usize = 192;
 
-/// A decoded directory, or a row with all its groups decoded, takes up to this many times the size
-/// of the row.
+/// A decoded directory takes up to this many times the size of its row.
 const DECODED_FACTOR: usize = 4;
 
 pub(crate) struct IndexCache {
@@ -77,7 +76,6 @@ impl Weighter<CacheKey, Entry> for EntryBytes {
     fn weight(&self, _: &CacheKey, Entry { row, bytes }: &Entry) -> u64 {
         let factor = match row {
             CachedRow::Directory(_) => DECODED_FACTOR,
-            CachedRow::Members(members) if members.has_groups() => DECODED_FACTOR,
             CachedRow::Terms(_) | CachedRow::Members(_) => 1,
         };
         (ENTRY_BYTES + factor * bytes) as u64

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use tributary_journal::disk;
 use tributary_model::{Family, Field, Group, GroupId, METRIC_NAME, Naming, Tenant};
 
-use super::find::{PARTS_PER_READ, Wanted, groups_of, required_value};
+use super::find::{PARTS_PER_READ, Wanted, required_value};
+use crate::definition::EncodedGroups;
 use crate::delete::TimeRange;
 use crate::matcher::{MatchOp, Matcher};
 use crate::metric_selector::MetricSelector;
@@ -27,6 +28,18 @@ impl View {
         naming: &Naming,
         range: (i64, i64),
     ) -> disk::Result<BTreeMap<GroupId, Arc<Group>>> {
+        self.decode(&self.find_encoded_aggregates(tenant, family, matchers, naming, range).await?)
+    }
+
+    /// The same without decoding them.
+    pub async fn find_encoded_aggregates(
+        &self,
+        tenant: &Tenant,
+        family: &Family,
+        matchers: &[&Matcher],
+        naming: &Naming,
+        range: (i64, i64),
+    ) -> disk::Result<EncodedGroups> {
         let of_family =
             Matcher::new(METRIC_NAME, MatchOp::Equal, family.key()).expect("it is no pattern");
         let matchers = Vec::from_iter(matchers.iter().copied().chain([&of_family]));
@@ -34,9 +47,8 @@ impl View {
             kind: SeriesKind::Aggregates,
             families: std::slice::from_ref(family),
             service: required_value(&matchers, &naming.service),
-            text: "",
         };
-        Ok(groups_of(self.find_by_fields(tenant, wanted, &matchers, naming, range).await?))
+        self.find_by_fields(tenant, (wanted, |_| true), &matchers, naming, range).await
     }
 
     /// Returns the attribute names of the dimensions that the tenant's groups have on the days of

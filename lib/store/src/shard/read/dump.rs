@@ -15,7 +15,7 @@ use tributary_model::{Family, Naming};
 use tributary_proto::Digest;
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::find::{Wanted, groups_of};
+use super::find::Wanted;
 use super::windows::{WindowRequest, WindowVisitor};
 use crate::delete::TimeRange;
 use crate::run::SeriesKind;
@@ -41,14 +41,15 @@ impl View {
         families.extend([Family::Sum(String::new()), Family::Otlp]);
         let aggregates = Vec::from_iter(families.iter().filter_map(Family::aggregate));
         let naming = Naming::default();
-        let mut found = Vec::new();
+        let mut found = BTreeMap::new();
         for (kind, families) in
             [(SeriesKind::Groups, families), (SeriesKind::Aggregates, aggregates)]
         {
-            let wanted = Wanted { kind, families: &families, service: None, text: "" };
-            found.extend(self.find_by_fields(tenant, wanted, &[], &naming, ALL_TIME).await?);
+            let wanted = Wanted { kind, families: &families, service: None };
+            let groups = self.find_by_fields(tenant, (wanted, |_| true), &[], &naming, ALL_TIME);
+            found.append(&mut self.decode(&groups.await?)?);
         }
-        let groups = groups_of(found).into_iter();
+        let groups = found.into_iter();
         Ok(groups.map(|(id, group)| (id, Arc::unwrap_or_clone(group))).collect())
     }
 

@@ -12,17 +12,19 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use tributary_journal::disk;
+use tributary_model::codec::{DecodeError, Reader};
 use tributary_model::{
     Family, Field, Group, GroupId, Labels, METRIC_NAME, Naming, SeriesId, Tenant,
 };
 
-use crate::definition::{Definition, SeriesRef};
+use crate::definition::EncodedGroups;
 use crate::delete::{DeleteCommand, DeleteRequest, TimeRange};
-use crate::family::{DAY_MS, Day};
+use crate::family::{self, DAY_MS, Day};
 use crate::group_selector::GroupSelector;
 use crate::index::{Condition, MatchedOrdinals, Member, Search};
 use crate::matcher::{MatchOp, Matcher};
 use crate::run::{Run, SeriesKind};
+use crate::shard::model::head::IndexEntry;
 use crate::shard::model::read_counters::ReadCounts;
 use crate::shard::model::view::View;
 
@@ -34,7 +36,7 @@ const MAX_UNFILTERED: u64 = 16;
 /// More services than this have groups in nearly all shards.
 const MAX_PLACED_SERVICES: usize = 32;
 
-/// What a search looks for. The head's entries of anything else are not decoded.
+/// What a search looks for.
 #[derive(Clone, Copy)]
 pub(super) struct Wanted<'a> {
     pub(super) kind: SeriesKind,
@@ -42,9 +44,12 @@ pub(super) struct Wanted<'a> {
     pub(super) families: &'a [Family],
     /// The service of all wanted groups, if they have the same one.
     pub(super) service: Option<&'a str>,
-    /// A text that the definitions of all wanted groups contain.
-    pub(super) text: &'a str,
 }
+
+/// Gets the id and the encoded definition of a group or series, and returns whether it keeps it.
+trait Take: FnMut(u128, &[u8]) -> Result<bool, DecodeError> + Send {}
+
+impl<F: FnMut(u128, &[u8]) -> Result<bool, DecodeError> + Send> Take for F {}
 
 /// The groups and series that match a delete request, as found in an earlier view of the shard.
 pub(crate) struct DeleteCandidates {
@@ -81,15 +86,29 @@ impl View {
         selector: &GroupSelector<'_>,
         range: (i64, i64),
     ) -> disk::Result<BTreeMap<GroupId, Arc<Group>>> {
-        let Some(matchers) = selector.index_matchers() else { return Ok(BTreeMap::new()) };
-        let GroupSelector { naming, metrics, families, sum, .. } = selector;
-        let text = sum.as_ref().map_or("", Family::key);
+        self.decode(&self.find_encoded_groups(tenant, selector, range).await?)
+    }
+
+    /// The same without decoding them.
+    pub async fn find_encoded_groups(
+        &self,
+        tenant: &Tenant,
+        selector: &GroupSelector<'_>,
+        range: (i64, i64),
+    ) -> disk::Result<EncodedGroups> {
+        let Some(matchers) = selector.index_matchers() else { return Ok(EncodedGroups::default()) };
+        let GroupSelector { naming, metrics, families, .. } = selector;
         let service = required_value(&matchers, &naming.service);
-        let wanted = Wanted { kind: SeriesKind::Groups, families, service, text };
-        let mut groups =
-            groups_of(self.find_by_fields(tenant, wanted, &matchers, naming, range).await?);
-        groups.retain(|_, group| !metrics.metrics(&group.family).is_empty());
-        Ok(groups)
+        let wanted = Wanted { kind: SeriesKind::Groups, families, service };
+        let is_selected = |family: &Family| !metrics.metrics(family).is_empty();
+        self.find_by_fields(tenant, (wanted, is_selected), &matchers, naming, range).await
+    }
+
+    pub(super) fn decode(
+        &self,
+        groups: &EncodedGroups,
+    ) -> disk::Result<BTreeMap<GroupId, Arc<Group>>> {
+        groups.decode().map_err(|damage| self.damaged(family::RECENT, &[], damage.into()))
     }
 
     /// Finds groups of spans by the labels that `naming` gives their fields. A matcher on the
@@ -97,13 +116,14 @@ impl View {
     pub(super) async fn find_by_fields(
         &self,
         tenant: &Tenant,
-        wanted: Wanted<'_>,
+        (wanted, is_selected): (Wanted<'_>, impl Fn(&Family) -> bool + Send + Sync),
         matchers: &[&Matcher],
         naming: &Naming,
         range: (i64, i64),
-    ) -> disk::Result<Vec<Definition>> {
+    ) -> disk::Result<EncodedGroups> {
+        let mut groups = EncodedGroups::default();
         if !self.may_have_services(tenant, matchers.iter().copied(), naming) {
-            return Ok(Vec::new());
+            return Ok(groups);
         }
         // Whether a group has an `exported_…` label depends on its other labels. So a matcher on
         // such a label that also accepts a missing one excludes no group here.
@@ -114,7 +134,16 @@ impl View {
             let of_spans = Field::of_name(field).filter(|field| !matches!(field, Field::Label(_)));
             of_spans.is_some_and(|field| naming.carries(matcher.name(), field))
         };
-        self.find(tenant, wanted, (&matchers, &naming.service), carries, range).await
+        let take = |id, encoded: &[u8]| {
+            let is_selected = is_selected(&Family::decode(&mut Reader::new(encoded))?);
+            if is_selected {
+                groups.push(GroupId(id), encoded);
+            }
+            Ok(is_selected)
+        };
+        self.find(tenant, wanted, (&matchers, &naming.service), (carries, take), range).await?;
+        groups.sort();
+        Ok(groups)
     }
 
     /// Returns the counters of OTLP's delta metrics that match, and may have windows that end in
@@ -133,16 +162,22 @@ impl View {
         let carries = |matcher: &Matcher, field: &str| {
             Field::of_name(field) == Some(Field::Label(matcher.name()))
         };
-        let text = name.unwrap_or(METRIC_NAME);
-        let families = [Family::Otlp];
-        let wanted = Wanted { kind: SeriesKind::Groups, families: &families, service: None, text };
-        let found = self.find(tenant, wanted, (&matchers, METRIC_NAME), carries, range).await?;
-        let is_selected = |group: &Group| {
-            group.family == Family::Otlp
-                && Matcher::all_match(matchers.iter().copied(), &group.dimensions)
+        let wanted = Wanted { kind: SeriesKind::Groups, families: &[Family::Otlp], service: None };
+        let text = name.unwrap_or(METRIC_NAME).as_bytes();
+        let mut counters = Vec::new();
+        let take = |id, encoded: &[u8]| {
+            // That is much quicker to test than to decode the group.
+            if !encoded.windows(text.len()).any(|part| part == text) {
+                return Ok(false);
+            }
+            let labels = Group::decode(&mut Reader::new(encoded))?.dimensions;
+            let is_selected = Matcher::all_match(matchers.iter().copied(), &labels);
+            counters.extend(is_selected.then_some((GroupId(id), labels)));
+            Ok(is_selected)
         };
-        let counters = groups_of(found).into_iter().filter(|(_, group)| is_selected(group));
-        Ok(counters.map(|(id, group)| (id, group.dimensions.clone())).collect())
+        self.find(tenant, wanted, (&matchers, METRIC_NAME), (carries, take), range).await?;
+        counters.sort_by_key(|(id, _)| *id);
+        Ok(counters)
     }
 
     /// Returns on how many days of the range the tenant's groups have data. Data that no checkpoint
@@ -165,16 +200,18 @@ impl View {
         to_ms: i64,
     ) -> disk::Result<BTreeMap<SeriesId, Labels>> {
         let carries = |matcher: &Matcher, field: &str| matcher.name() == field;
-        let wanted = Wanted { kind: SeriesKind::Series, families: &[], service: None, text: "" };
-        let found =
-            self.find(tenant, wanted, (matchers, METRIC_NAME), carries, (from_ms, to_ms)).await?;
-        let series = found.into_iter().filter_map(|definition| match definition {
-            Definition::Series(id, labels) => Some((id, labels)),
-            Definition::Group(..) => None,
-        });
-        let matches =
-            |(_, labels): &(_, Labels)| Matcher::all_match(matchers.iter().copied(), labels);
-        Ok(series.filter(matches).collect())
+        let wanted = Wanted { kind: SeriesKind::Series, families: &[], service: None };
+        let mut series = Vec::new();
+        let mut labels = Labels::default();
+        let take = |id, encoded: &[u8]| {
+            labels.decode_over(&mut Reader::new(encoded))?;
+            let is_selected = Matcher::all_match(matchers.iter().copied(), &labels);
+            series.extend(is_selected.then(|| (SeriesId(id), labels.clone())));
+            Ok(is_selected)
+        };
+        let range = (from_ms, to_ms);
+        self.find(tenant, wanted, (matchers, METRIC_NAME), (carries, take), range).await?;
+        Ok(series.into_iter().collect())
     }
 
     /// Searches for the groups and series that a delete request matches, without holding up the
@@ -262,19 +299,20 @@ impl View {
         (from_ms < to_ms).then(|| Day::of(from_ms.saturating_add(1))..=Day::of(to_ms))
     }
 
-    /// `main_label` is the one whose value mostly leaves few series in a shard.
+    /// Passes the id and the encoded definition of all that may match to `take`, each once. That
+    /// returns whether it keeps it. `main_label` is the one whose value mostly leaves few series in
+    /// a shard.
     async fn find(
         &self,
         tenant: &Tenant,
         wanted: Wanted<'_>,
         (matchers, main_label): (&[&Matcher], &str),
-        carries: impl Fn(&Matcher, &str) -> bool + Send + Sync,
+        (carries, mut take): (impl Fn(&Matcher, &str) -> bool + Send + Sync, impl Take),
         range: (i64, i64),
-    ) -> disk::Result<Vec<Definition>> {
-        let Some(days) = self.retained_days(tenant, wanted.kind, range) else {
-            return Ok(Vec::new());
-        };
-        let mut found = self.find_in_head(tenant, wanted, matchers, &days)?;
+    ) -> disk::Result<()> {
+        let Some(days) = self.retained_days(tenant, wanted.kind, range) else { return Ok(()) };
+        // Most series occur on every day.
+        let mut known = self.find_in_head(tenant, (wanted, matchers), &days, &mut take)?;
         let mut parts = self.catalogue.fewest_parts_of(tenant, wanted.kind, &days);
         if matches!(wanted.families, [Family::Otlp]) {
             parts.retain(|part| part.has_otlp_counters);
@@ -282,30 +320,30 @@ impl View {
         let of_families = |family| GroupId::range_of(tenant, family, None);
         let of_families = Vec::from_iter(wanted.families.iter().map(of_families));
         let has_family = |id: u128| of_families.iter().any(|ids| ids.contains(&GroupId(id)));
-        // Most series occur on every day, and their labels are decoded for the first.
-        let mut known = Vec::from_iter(found.iter().map(Definition::id));
         for parts in parts.chunks(PARTS_PER_READ) {
             for (part, matched) in self.search(parts, (matchers, main_label), &carries).await? {
                 // This sort is fast for input that consists of sorted runs.
                 known.sort();
-                let before = found.len();
+                let before = known.len();
                 let mut bytes = 0;
                 let add = |member: Member| {
                     if (wanted.kind == SeriesKind::Series || has_family(member.id))
-                        && known.binary_search(&member.id).is_err()
+                        && known[..before].binary_search(&member.id).is_err()
                     {
-                        let (definition, size) = self.definition(part, &member)?;
-                        found.push(definition);
-                        bytes += size;
+                        let damaged = |damage: DecodeError| self.damaged_part(part, damage.into());
+                        let encoded = member.definition().map_err(damaged)?;
+                        if take(member.id, encoded).map_err(damaged)? {
+                            bytes += encoded.len();
+                        }
+                        known.push(member.id);
                     }
                     Ok(())
                 };
                 self.each_member(part, &matched, add).await?;
                 self.charge(bytes)?;
-                known.extend(found[before..].iter().map(Definition::id));
             }
         }
-        Ok(found)
+        Ok(())
     }
 
     /// Searches by the main label first, and by the others only where that leaves many series.
@@ -326,43 +364,33 @@ impl View {
         Ok(few)
     }
 
+    /// Returns the ids that it has passed to `take`.
     fn find_in_head(
         &self,
         tenant: &Tenant,
-        wanted: Wanted<'_>,
-        matchers: &[&Matcher],
+        (wanted, matchers): (Wanted<'_>, &[&Matcher]),
         days: &RangeInclusive<Day>,
-    ) -> disk::Result<Vec<Definition>> {
-        let mut found = Vec::new();
-        let mut labels = Labels::default();
-        let mut previous = None;
-        let mut bytes = 0;
-        let metric = metric_name(matchers);
+        take: &mut impl Take,
+    ) -> disk::Result<Vec<u128>> {
+        let is_in_range = |entry: &IndexEntry<'_>| days.contains(&entry.day);
         let ids = |family| GroupId::range_of(tenant, family, wanted.service);
         let id_ranges = Vec::from_iter(wanted.families.iter().map(ids));
-        let series =
-            (wanted.kind == SeriesKind::Series).then(|| self.head.pending_series(tenant, metric));
-        for entry in
-            self.head.pending_groups(tenant, &id_ranges).chain(series.into_iter().flatten())
-        {
-            // The entries for several days of a series follow each other.
-            if !days.contains(&entry.day)
-                || previous.replace(entry.series_ref) == Some(entry.series_ref)
-            {
-                continue;
+        let mut entries: Vec<_> = if wanted.kind == SeriesKind::Series {
+            self.head.pending_series(tenant, metric_name(matchers)).filter(is_in_range).collect()
+        } else {
+            self.head.pending_groups(tenant, &id_ranges).filter(is_in_range).collect()
+        };
+        entries.sort_by_key(|entry| entry.series_ref);
+        entries.dedup_by_key(|entry| entry.series_ref);
+        let mut bytes = 0;
+        for IndexEntry { series_ref, definition, .. } in &entries {
+            if take(series_ref.id(), definition).expect("it was checked when its batch was read") {
+                bytes += definition.len();
             }
-            found.push(match entry.series_ref {
-                SeriesRef::Group(_) if entry.contains(wanted.text) => entry.definition(),
-                SeriesRef::Series(id) if entry.matches(matchers, &mut labels) => {
-                    Definition::Series(id, labels.clone())
-                }
-                SeriesRef::Group(_) | SeriesRef::Series(_) => continue,
-            });
-            bytes += entry.definition.len();
         }
         self.charge(bytes)?;
         self.count(ReadCounts { head_bytes: bytes as u64, ..ReadCounts::default() });
-        Ok(found)
+        Ok(entries.iter().map(|entry| entry.series_ref.id()).collect())
     }
 
     /// Returns the series that may match, of each part that has some. It reads first the directories
@@ -406,15 +434,6 @@ impl View {
         }
         Ok(found)
     }
-}
-
-/// The groups among some definitions.
-pub(super) fn groups_of(found: Vec<Definition>) -> BTreeMap<GroupId, Arc<Group>> {
-    let groups = found.into_iter().filter_map(|definition| match definition {
-        Definition::Group(id, group) => Some((id, group)),
-        Definition::Series(..) => None,
-    });
-    groups.collect()
 }
 
 /// The sorted services of those groups that are aggregates or members of one.

@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use tributary_journal::disk::{self, DiskError};
+use tributary_model::codec::Reader;
+use tributary_model::{GroupId, SeriesId};
 
-use crate::definition::Definition;
+use crate::definition::{Definition, SeriesRef};
 use crate::family::{self, Damaged, one};
 use crate::index::{self, Directory, MatchedOrdinals, Member, MemberRow, TermRow};
 use crate::run::{Content, Run, SeriesKind};
@@ -15,13 +17,13 @@ use crate::shard::model::view::View;
 const MEMBER_ROWS_PER_READ: usize = 32;
 
 /// Decodes a row of a part, which is given with its number.
-type Decode = fn(&Run, u32, &[u8]) -> Result<CachedRow, Damaged>;
+type Decode = fn(u32, &[u8]) -> Result<CachedRow, Damaged>;
 
 impl View {
     /// Returns the directory of each part.
     pub(super) async fn directories(&self, parts: &[&Run]) -> disk::Result<Vec<Arc<Directory>>> {
         let rows = Vec::from_iter(parts.iter().map(|part| (*part, 0)));
-        let decode: Decode = |_, _, row| Ok(CachedRow::Directory(Directory::decode(row)?.into()));
+        let decode: Decode = |_, row| Ok(CachedRow::Directory(Directory::decode(row)?.into()));
         let directory = |row| if let CachedRow::Directory(it) = row { Some(it) } else { None };
         self.cached_rows(&rows, decode, directory).await
     }
@@ -29,7 +31,7 @@ impl View {
     /// Returns term rows of parts by their numbers.
     pub(super) async fn term_rows(&self, rows: &[(&Run, u32)]) -> disk::Result<Vec<Arc<TermRow>>> {
         let decode: Decode =
-            |_, number, row| Ok(CachedRow::Terms(TermRow::decode(number, row)?.into()));
+            |number, row| Ok(CachedRow::Terms(TermRow::decode(number, row)?.into()));
         let terms = |row| if let CachedRow::Terms(it) = row { Some(it) } else { None };
         self.cached_rows(rows, decode, terms).await
     }
@@ -41,13 +43,8 @@ impl View {
         found: &MatchedOrdinals,
         mut take: impl FnMut(Member) -> disk::Result<()>,
     ) -> disk::Result<()> {
-        let decode: Decode = |part, number, row| {
-            let kind = match part.content {
-                Content::Index(kind) => kind,
-                _ => SeriesKind::Aggregates,
-            };
-            Ok(CachedRow::Members(MemberRow::decode(kind, number, row)?.into()))
-        };
+        let decode: Decode =
+            |number, row| Ok(CachedRow::Members(MemberRow::decode(number, row)?.into()));
         let members = |row| if let CachedRow::Members(it) = row { Some(it) } else { None };
         for numbers in found.rows().chunks(MEMBER_ROWS_PER_READ) {
             let rows = Vec::from_iter(numbers.iter().map(|number| (part, *number)));
@@ -68,7 +65,14 @@ impl View {
         part: &Run,
         member: &Member,
     ) -> disk::Result<(Definition, usize)> {
-        member.definition().map_err(|damage| self.damaged_part(part, damage.into()))
+        let series_ref = match part.content {
+            Content::Index(SeriesKind::Series) => SeriesRef::Series(SeriesId(member.id)),
+            _ => SeriesRef::Group(GroupId(member.id)),
+        };
+        let read = member.definition().and_then(|encoded| {
+            Ok((Definition::read(series_ref, &mut Reader::new(encoded))?, encoded.len()))
+        });
+        read.map_err(|damage| self.damaged_part(part, damage.into()))
     }
 
     pub(super) fn damaged_part(&self, part: &Run, damage: Damaged) -> DiskError {
@@ -93,7 +97,7 @@ impl View {
             let found = self.scan(family, missing.iter().map(range).collect()).await?;
             for (at, found) in missing.into_iter().zip(found) {
                 let Some((row_key, value)) = found.first() else { continue };
-                let row = decode(rows[at].0, rows[at].1, value)
+                let row = decode(rows[at].1, value)
                     .map_err(|damage| self.damaged(family, row_key, damage))?;
                 let entry = entries[at].insert(Entry { row, bytes: value.len() });
                 self.index_cache.insert(key(&rows[at]), entry.clone());

@@ -10,7 +10,6 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::definition::{Definition, SeriesRef};
 use crate::family::Day;
-use crate::matcher::Matcher;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PendingIndex {
@@ -107,17 +106,6 @@ impl<'a> IndexEntry<'a> {
     pub(crate) fn definition(&self) -> Definition {
         let read = Definition::read(self.series_ref, &mut Reader::new(self.definition));
         read.expect(CHECKED)
-    }
-
-    /// Whether a text occurs in the definition. That is much quicker to test than to decode it.
-    pub(crate) fn contains(&self, text: &str) -> bool {
-        text.is_empty() || self.definition.windows(text.len()).any(|part| part == text.as_bytes())
-    }
-
-    /// Whether the entry of a stored series passes all matchers. If so, `labels` are its labels.
-    pub(crate) fn matches(&self, matchers: &[&Matcher], labels: &mut Labels) -> bool {
-        labels.decode_over(&mut Reader::new(self.definition)).expect(CHECKED);
-        Matcher::all_match(matchers.iter().copied(), labels)
     }
 }
 
