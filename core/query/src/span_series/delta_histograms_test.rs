@@ -118,6 +118,7 @@ async fn pods_that_ended_on_earlier_days_are_not_read() {
     let source = source_of(&world, Options { max_points: 1000, ..Options::default() });
     assert_eq!(latest(&source).await.count, 6.0);
 
+    let source = source_of(&world, Options::default());
     let counters = Arc::new(ReadCounters::default());
     let mut shards = source.open_shards(&last_minute()).await.expect("opens");
     shards.views.iter_mut().for_each(|view| view.set_counters(counters.clone()));
@@ -126,7 +127,12 @@ async fn pods_that_ended_on_earlier_days_are_not_read() {
     let alive = [labels("alive")];
     let parts = source.histogram_parts_in(&shards.views, &request, &alive).await.expect("answers");
     assert_eq!(parts.len(), 4);
-    // A part may read a chunk of each of the 22 days for its counter. A search of the index would
-    // read three rows for each day in many shards.
-    assert!(counters.get().rows < 2 * 22, "{:?}", counters.get());
+    // A part reads a chunk of each earlier day for its counter, but not the index of those days.
+    let of_parts = counters.get().rows;
+    let tenant = Tenant::default();
+    for view in &shards.views {
+        view.find_otlp_counters(&tenant, &[], (T - 31 * DAY_MS, T)).await.expect("answers");
+    }
+    let of_index = counters.get().rows - of_parts;
+    assert!(2 * of_parts < of_index, "{of_parts} rows, and {of_index} for a search");
 }
