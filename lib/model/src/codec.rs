@@ -247,6 +247,11 @@ impl<'a> Reader<'a> {
         self.0.len()
     }
 
+    /// The unread bytes, which stay unread.
+    pub fn rest(&self) -> &'a [u8] {
+        self.0
+    }
+
     pub fn finish(self) -> Result<(), DecodeError> {
         match self.0.len() {
             0 => Ok(()),

@@ -22,7 +22,7 @@ pub(super) fn pack(values: &[u64], least: u64, width: u32) -> Vec<u8> {
     out
 }
 
-/// Unpacks `values` integers. `packed` must have the length that [`bytes()`] returns for them.
+/// Unpacks `values` integers from the start of `packed`. It is fastest if 16 more bytes follow them.
 pub(super) fn unpack(
     packed: &[u8],
     values: usize,
@@ -30,24 +30,19 @@ pub(super) fn unpack(
     width: u32,
 ) -> impl Iterator<Item = u64> {
     let mask = u64::MAX.checked_shr(u64::BITS - width).unwrap_or(0);
-    let mut words = packed.chunks(8).map(|chunk| {
-        let mut word = [0; 8];
-        word[..chunk.len()].copy_from_slice(chunk);
-        u128::from(u64::from_le_bytes(word))
-    });
-    let mut held = 0u128;
-    let mut bits = 0;
-    let next = move |_| {
-        if bits < width {
-            held |= words.next().unwrap_or(0) << bits;
-            bits += u64::BITS;
-        }
-        let value = held as u64 & mask;
-        held >>= width;
-        bits -= width;
-        least.wrapping_add(value)
-    };
-    (0..values).map(next)
+    (0..values).map(move |index| {
+        let bit = index * width as usize;
+        let rest = &packed[bit / 8..];
+        let word = rest.first_chunk().copied().unwrap_or_else(|| padded(rest));
+        least.wrapping_add((u128::from_le_bytes(word) >> (bit % 8)) as u64 & mask)
+    })
+}
+
+#[cold]
+fn padded(bytes: &[u8]) -> [u8; 16] {
+    let mut word = [0; 16];
+    word[..bytes.len()].copy_from_slice(bytes);
+    word
 }
 
 #[cfg(test)]

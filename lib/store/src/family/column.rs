@@ -134,8 +134,9 @@ pub(super) fn read_first(
             if bit_width > u64::BITS {
                 return Err(DecodeError::Bad("column: more than 64 bits for each value"));
             }
-            let packed = r.raw(bits::bytes(len, bit_width))?;
-            column.extend(bits::unpack(packed, len, min, bit_width).take(wanted));
+            let packed = r.rest();
+            r.raw(bits::bytes(len, bit_width))?;
+            column.extend(bits::unpack(packed, wanted.min(len), min, bit_width));
         }
         SPARSE => {
             let nonzero = usize::try_from(r.varint()?).unwrap_or(usize::MAX);

@@ -1,5 +1,7 @@
 //! Decodes those windows of a block that lie in some ranges of time.
 
+use std::ops::{Range, RangeInclusive};
+
 use tributary_model::codec::{DecodeError, Reader};
 use tributary_model::{Delta, Layout, WindowEnd};
 
@@ -22,11 +24,18 @@ pub(crate) struct Wanted<'a> {
     /// Whether later windows get their sum. They always get their buckets, from which it is
     /// computed.
     pub(crate) sums: bool,
+    /// Those windows of a range that end at this time or before may be passed as one, if they need
+    /// no sum and buckets. This is only for blocks of single windows.
+    pub(crate) summed_to_ms: i64,
 }
 
 impl Wanted<'_> {
-    pub(crate) const ALL: Wanted<'static> =
-        Wanted { ranges: &[TimeRange::ALL], values_after_ms: i64::MIN, sums: true };
+    pub(crate) const ALL: Wanted<'static> = Wanted {
+        ranges: &[TimeRange::ALL],
+        values_after_ms: i64::MIN,
+        sums: true,
+        summed_to_ms: i64::MIN,
+    };
 }
 
 /// Decodes blocks. It keeps its memory from one to the next.
@@ -81,13 +90,19 @@ impl BlockReader {
             |row: usize| spans[row].wrapping_mul(weights[row]).wrapping_add(remainders[row]);
         let rows_until = |time_ms: i64| ends.partition_point(|end| end.0 <= time_ms);
         let first_with_values = rows_until(wanted.values_after_ms);
+        let first_single = rows_until(wanted.summed_to_ms).min(first_with_values);
         let mut chunks = Chunks::new(&mut *r, spans, weights, layout);
         let mut passed = 0;
         for range in ranges {
-            let first = rows_until(range.from_ms);
+            let mut first = rows_until(range.from_ms);
             let until = rows_until(range.to_ms).max(first);
             passed += until - first;
             delta.clear();
+            let summed = first..first_single.min(until);
+            if let Some(filled) = add_up(summed.clone(), |row| (spans[row], count(row)), delta) {
+                take(ends[*filled.start()], ends[*filled.end()], delta);
+                first = summed.end;
+            }
             for (row, end) in (first..).zip(&ends[first..until]) {
                 delta.spans = spans[row];
                 delta.count = count(row);
@@ -136,6 +151,22 @@ impl BlockReader {
         self.ends.truncate(needed.next_multiple_of(CHUNK_WINDOWS));
         Ok(unit_ms)
     }
+}
+
+/// Sets `sum` to the spans and the count of some rows, and returns the first and the last of them
+/// that have a count. `None` if there are no such rows, or if the sum is too large.
+#[inline]
+fn add_up(
+    rows: Range<usize>,
+    totals: impl Fn(usize) -> (u64, u64),
+    sum: &mut Delta,
+) -> Option<RangeInclusive<usize>> {
+    let has_count = |row: &usize| totals(*row).1 > 0;
+    let filled = rows.clone().find(has_count)?..=rows.clone().rfind(has_count)?;
+    (sum.spans, sum.count) = rows.map(totals).try_fold((0u64, 0u64), |(spans, count), more| {
+        spans.checked_add(more.0).zip(count.checked_add(more.1))
+    })?;
+    Some(filled)
 }
 
 /// The chunks of a block's buckets. Those without a wanted window are skipped.

@@ -10,7 +10,7 @@ use tributary_model::{Delta, Layout, SPAN_WEIGHT};
 use crate::family::column;
 
 pub(super) struct Sums<'a> {
-    layout: &'a Layout,
+    middles_ns: &'a [u64],
     divisor: u128,
     /// The least difference from the estimate, and the lower and upper half of what each one has
     /// above it.
@@ -22,7 +22,8 @@ pub(super) struct Sums<'a> {
 pub(super) fn encode_sums(deltas: &[&Delta], layout: &Layout) -> Vec<u8> {
     let divisor = deltas.iter().fold(0, |divisor, delta| common_divisor(divisor, delta.sum)).max(1);
     let difference = |delta: &&Delta| {
-        divided(delta.sum, divisor).wrapping_sub(estimate(&delta.buckets, layout, divisor)) as i128
+        let estimate = estimate(&delta.buckets, layout.middles_ns(), divisor);
+        divided(delta.sum, divisor).wrapping_sub(estimate) as i128
     };
     let differences = Vec::from_iter(deltas.iter().map(difference));
     let least = differences.iter().min().copied().unwrap_or_default();
@@ -50,7 +51,7 @@ impl<'a> Sums<'a> {
         let [mut low, mut high] = [Vec::new(), Vec::new()];
         column::read_first(&mut r, rows, wanted, &mut low)?;
         column::read_first(&mut r, rows, wanted, &mut high)?;
-        r.finish().map(|()| Sums { layout, divisor, least, low, high })
+        r.finish().map(|()| Sums { middles_ns: layout.middles_ns(), divisor, least, low, high })
     }
 
     /// The sum of the row that has these buckets.
@@ -58,7 +59,7 @@ impl<'a> Sums<'a> {
     pub(super) fn of(&self, row: usize, buckets: &[(u16, u64)]) -> u128 {
         let half = |column: &[u64]| u128::from(column.get(row).copied().unwrap_or_default());
         let difference = self.least.wrapping_add(half(&self.low) | half(&self.high) << u64::BITS);
-        estimate(buckets, self.layout, self.divisor)
+        estimate(buckets, self.middles_ns, self.divisor)
             .wrapping_add(difference)
             .wrapping_mul(self.divisor)
     }
@@ -66,8 +67,7 @@ impl<'a> Sums<'a> {
 
 /// Overflow is harmless, because the reader and the writer compute the same estimate.
 #[inline]
-fn estimate(buckets: &[(u16, u64)], layout: &Layout, divisor: u128) -> u128 {
-    let middles_ns = layout.middles_ns();
+fn estimate(buckets: &[(u16, u64)], middles_ns: &[u64], divisor: u128) -> u128 {
     let product = |&(bucket, units): &(u16, u64)| {
         u128::from(middles_ns[usize::from(bucket)] / 1000) * u128::from(units)
     };

@@ -126,7 +126,10 @@ impl<'a, 'p, V: WindowVisitor> Decoder<'a, 'p, V> {
         } else {
             let EncodedBlock { visible, hidden } = EncodedBlock::of(&entry.value)?;
             let values_after_ms = range.values_after_ms;
-            let wanted = Wanted { ranges, values_after_ms, sums: request.sums };
+            let is_raw = is_values && slice.run.first_ms > range.cutoffs.raw_ms;
+            let can_sum = is_raw && !group.sources.has_deletes;
+            let summed_to_ms = if can_sum { range.summed_to_ms } else { i64::MIN };
+            let wanted = Wanted { ranges, values_after_ms, sums: request.sums, summed_to_ms };
             if request.counters {
                 let take = |_, end, delta: &Delta| sink.add_hidden(end, delta);
                 self.reader.read(hidden, layout, wanted, take)?;
