@@ -201,7 +201,17 @@ fn take_text<'a>(rest: &mut &'a str) -> &'a str {
 /// Label by label, as Prometheus sorts series.
 impl Ord for Labels {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.iter().cmp(other.iter())
+        let mut own = self.text.as_str();
+        let mut theirs = other.text.as_str();
+        // The series of one result mostly begin alike, and bytes are compared faster than labels.
+        let mut alike = own.bytes().zip(theirs.bytes()).take_while(|(a, b)| a == b).count();
+        while !own.is_empty() && !theirs.is_empty() {
+            let before = own.len();
+            let [text, other] = [&mut own, &mut theirs].map(take_text);
+            let Some(left) = alike.checked_sub(before - own.len()) else { return text.cmp(other) };
+            alike = left;
+        }
+        own.len().cmp(&theirs.len())
     }
 }
 

@@ -12,7 +12,7 @@
 mod search;
 mod unnamed;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use tributary_model::{Exemplar, Labels, Naming, PEER, PEER_KIND, PeerKind, SpanKind, Tenant};
@@ -60,30 +60,36 @@ impl Callees {
     /// Joins the exemplars of both ends of calls.
     fn learn(&mut self, found: &ExemplarSet, naming: &Naming) {
         found.infos.iter().for_each(|reason| self.warn(reason));
-        // Two numbers are hashed faster than two arrays.
+        // Two numbers are compared faster than two arrays.
         let key_of = |Exemplar { ids, .. }: &Exemplar| {
-            (u128::from_ne_bytes(ids.trace), u64::from_ne_bytes(ids.span))
+            (u64::from_ne_bytes(ids.span), u128::from_ne_bytes(ids.trace))
         };
-        let calls = found.series.iter().filter(|series| series.labels.get(PEER).is_some());
-        let mut sent = HashMap::with_capacity(calls.map(|series| series.exemplars.len()).sum());
-        for SeriesExemplars { labels, exemplars, .. } in &found.series {
-            if let Some(address) = labels.get(PEER) {
-                let caller = labels.get(&naming.service).unwrap_or_default();
-                sent.extend(exemplars.iter().map(|call| (key_of(call), (caller, address))));
+        let (inbound, outbound): (Vec<_>, Vec<_>) =
+            found.series.iter().partition(|series| series.labels.get(PEER).is_none());
+        let [received, sent] = [&inbound, &outbound].map(|all| {
+            let mut calls = Vec::new();
+            for (at, series) in all.iter().enumerate() {
+                calls.extend(series.exemplars.iter().map(|call| (key_of(call), at)));
             }
+            calls.sort_unstable_by_key(|(key, _)| *key);
+            calls
+        });
+        let mut sent = sent.into_iter().peekable();
+        let mut matched = Vec::new();
+        for (key, callee) in received {
+            while sent.next_if(|(other, _)| *other < key).is_some() {}
+            let call = sent.peek().filter(|(other, _)| *other == key);
+            matched.extend(call.map(|(_, caller)| (*caller, callee)));
         }
-        for inbound in found.series.iter().filter(|series| series.labels.get(PEER).is_none()) {
-            let callee = inbound.labels.get(&naming.service).unwrap_or_default();
-            self.services.insert(callee.into());
-            let calls = inbound.exemplars.iter();
-            let mut matched = Vec::from_iter(calls.filter_map(|call| sent.get(&key_of(call))));
-            matched.sort_unstable();
-            for alike in matched.chunk_by(|a, b| a == b) {
-                let (caller, address) = *alike[0];
-                let reached = self.reached.entry(address.into()).or_default();
-                *reached.entry((caller.into(), callee.into())).or_default() += alike.len();
-            }
+        matched.sort_unstable();
+        let label = |of: &SeriesExemplars, name| of.labels.get(name).unwrap_or_default().to_owned();
+        for alike in matched.chunk_by(|a, b| a == b) {
+            let (caller, callee) = alike[0];
+            let reached = self.reached.entry(label(outbound[caller], PEER)).or_default();
+            let ends = [outbound[caller], inbound[callee]].map(|of| label(of, &naming.service));
+            *reached.entry(ends.into()).or_default() += alike.len();
         }
+        self.services.extend(inbound.iter().map(|of| label(of, &naming.service)));
     }
 
     fn warn(&mut self, reason: &str) {

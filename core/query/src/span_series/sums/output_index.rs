@@ -65,6 +65,8 @@ pub(super) struct OutputIndex<'a> {
     known: HashMap<Vec<u8>, usize>,
     /// The memory of a key of `known`.
     key: Vec<u8>,
+    /// The key and the output of the latest group, which the next one often shares.
+    previous: (Vec<u8>, usize),
 }
 
 /// What groups with values for the same fields have in common.
@@ -95,6 +97,7 @@ impl<'a> OutputIndex<'a> {
             latest: 0,
             known: HashMap::new(),
             key: Vec::new(),
+            previous: (Vec::new(), 0),
         }
     }
 
@@ -124,7 +127,12 @@ impl<'a> OutputIndex<'a> {
             self.key.extend_from_slice(&value.len().to_le_bytes());
             self.key.extend_from_slice(value);
         }
+        if self.key == self.previous.0 {
+            return Some(self.previous.1);
+        }
         if let Some(output) = self.known.get(&self.key) {
+            self.previous.0.clone_from(&self.key);
+            self.previous.1 = *output;
             return Some(*output);
         }
         let labels = kept.iter().map(|(label, field)| (label.as_str(), value(*field)));
