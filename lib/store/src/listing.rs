@@ -79,6 +79,10 @@ impl Listing {
 
     /// Adds another listing of the same subject.
     pub fn merge(&mut self, other: Listing) {
+        if self.is_empty() && self.limit == other.limit {
+            *self = other;
+            return;
+        }
         other.texts.into_iter().for_each(|text| self.add_text(&text));
         for labels in other.series {
             if !self.is_complete() {

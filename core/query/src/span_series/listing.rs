@@ -60,6 +60,11 @@ pub(super) async fn listing_in(
     let tenant = &selection.tenant;
     let range = TimeRange { from_ms: selection.start, to_ms: selection.end };
     let requested = RequestedSeries::of(&selection.matchers, &reading.naming);
+    let matchers = selection.matchers.iter().map(|one| (one.name(), one.op(), one.value()));
+    let selector =
+        &format!("{:?}", (Vec::from_iter(matchers), &reading.naming, &reading.bounds_ns));
+    let request =
+        |data, matchers| ListingRequest { tenant, data, matchers, range, subject, limit, selector };
     let mut listing = Listing::new(subject.clone(), limit);
 
     let derived_labels = |family: &Family| {
@@ -84,18 +89,16 @@ pub(super) async fn listing_in(
     };
     let shards = Vec::from_iter(views.iter().map(with_delta_range));
     for (data, matchers) in of_deltas {
-        let request = ListingRequest { tenant, data, matchers, range };
-        list(&shards, request, &mut listing).await.map_err(store_error)?;
+        listing.merge(list(&shards, request(data, matchers)).await.map_err(store_error)?);
     }
     let has_span_metrics = !listing.is_empty();
 
     let not_hidden = not_hidden(&requested);
     let mut of_stored = requested.series_matchers();
     of_stored.extend(&not_hidden);
-    let data = ListedData::StoredSeries;
-    let request = ListingRequest { tenant, data, matchers: &of_stored, range };
+    let of_stored = request(ListedData::StoredSeries, &of_stored);
     let shards = Vec::from_iter(views.iter().map(|view| (view, range)));
-    list(&shards, request, &mut listing).await.map_err(store_error)?;
+    listing.merge(list(&shards, of_stored).await.map_err(store_error)?);
     Ok(PartOfListing { listing, has_span_metrics })
 }
 

@@ -14,6 +14,7 @@ use crate::parse_selectors;
 use crate::span_series::listing::listing_in;
 
 const NOW: i64 = T + 600_000;
+const SERVICES: &str = r#"{service_name!=""}"#;
 
 fn pairs(pairs: &[(&str, &str)]) -> Labels {
     Labels::from_pairs(pairs.iter().copied())
@@ -286,6 +287,32 @@ async fn names_and_values_need_no_labels_and_a_limit_ends_a_listing_of_series() 
     assert!((1..PODS / 10).contains(&of_first), "{of_first}");
     let of_rest = reads(&world, "up", ListingSubject::Series, usize::MAX).await.rows;
     assert!(of_rest > of_first, "the limit has spared {of_rest} rows, after {of_first}");
+}
+
+#[tokio::test]
+async fn a_repeated_listing_reads_only_what_is_new_and_misses_nothing() {
+    let mut world = World::new().await;
+    let mut expected = Vec::new();
+    for (number, service) in (1..).zip(["a", "b", "c", "d", "e", "f"]) {
+        let mut content = spans([group(service)], T + 10_000);
+        content.merge(samples([up(&format!("{service}-stored"))], T + 10_000));
+        world.ship(number, content, T + 60_000).await;
+        expected.extend([service.to_owned(), format!("{service}-stored")]);
+        // New entries are in the head, in a part of the index, or in one after the other.
+        if number % 3 != 0 {
+            assert_eq!(services(&world, SERVICES, T, NOW).await, expected);
+        }
+        if number % 3 != 1 {
+            world.store.checkpoint().await.expect("the disk is well");
+            assert_eq!(services(&world, SERVICES, T, NOW).await, expected);
+        }
+    }
+    assert!(services(&world, SERVICES, T - 3 * DAY_MS, T - 2 * DAY_MS).await.is_empty());
+
+    world.ship(7, spans([group("g")], T + 10_000), T + 60_000).await;
+    let read = async || reads(&world, SERVICES, values("service_name"), usize::MAX).await;
+    assert!(read().await.head_bytes > 0);
+    assert_eq!(read().await, ReadCounts::default());
 }
 
 #[tokio::test]

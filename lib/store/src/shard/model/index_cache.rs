@@ -1,4 +1,4 @@
-//! A shard's cache of index rows.
+//! A shard's cache of index rows, and of listings that were made from them.
 //!
 //! Every selector searches the index of every shard, and most searches are the same as a moment
 //! ago. New and late data leave all entries valid, since a run does not change.
@@ -11,6 +11,7 @@ use quick_cache::unsync::Cache;
 
 use crate::index::{Directory, MemberRow, TermRow};
 use crate::metrics::StoreMetrics;
+use crate::shard::model::kept_listing::KeptListing;
 
 /// The memory of an entry besides its content, such as its slot in the cache.
 const ENTRY_BYTES: usize = 192;
@@ -24,9 +25,13 @@ pub(crate) struct IndexCache {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct CacheKey {
-    pub(crate) run: u64,
-    pub(crate) row: u32,
+pub(crate) enum CacheKey {
+    Row {
+        run: u64,
+        row: u32,
+    },
+    /// The hash of a request.
+    Listing(u64),
 }
 
 #[derive(Clone)]
@@ -41,6 +46,7 @@ pub(crate) enum CachedRow {
     Directory(Arc<Directory>),
     Terms(Arc<TermRow>),
     Members(Arc<MemberRow>),
+    Listing(Arc<KeptListing>),
 }
 
 #[derive(Clone)]
@@ -55,6 +61,18 @@ impl IndexCache {
     pub(crate) fn get(&self, keys: impl Iterator<Item = CacheKey>) -> Vec<Option<Entry>> {
         let entries = self.entries.lock();
         keys.map(|key| entries.get(&key).cloned()).collect()
+    }
+
+    pub(crate) fn listing(&self, hash: u64) -> Option<Arc<KeptListing>> {
+        match &self.entries.lock().get(&CacheKey::Listing(hash))?.row {
+            CachedRow::Listing(kept) => Some(Arc::clone(kept)),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn keep_listing(&self, hash: u64, kept: KeptListing) {
+        let bytes = kept.bytes();
+        self.insert(CacheKey::Listing(hash), Entry { row: CachedRow::Listing(kept.into()), bytes });
     }
 
     pub(crate) fn insert(&self, key: CacheKey, entry: Entry) {
@@ -76,7 +94,7 @@ impl Weighter<CacheKey, Entry> for EntryBytes {
     fn weight(&self, _: &CacheKey, Entry { row, bytes }: &Entry) -> u64 {
         let factor = match row {
             CachedRow::Directory(_) => DECODED_FACTOR,
-            CachedRow::Terms(_) | CachedRow::Members(_) => 1,
+            CachedRow::Terms(_) | CachedRow::Members(_) | CachedRow::Listing(_) => 1,
         };
         (ENTRY_BYTES + factor * bytes) as u64
     }

@@ -87,7 +87,7 @@ impl View {
         decode: Decode,
         expected: fn(CachedRow) -> Option<T>,
     ) -> disk::Result<Vec<T>> {
-        let key = |&(part, row): &(&Run, u32)| CacheKey { run: part.number, row };
+        let key = |&(part, row): &(&Run, u32)| CacheKey::Row { run: part.number, row };
         let mut entries = self.index_cache.get(rows.iter().map(key));
         for family in [family::ARCHIVE, family::RECENT] {
             let is_missing =

@@ -60,6 +60,12 @@ impl Head {
         self.measure();
     }
 
+    /// A head with only the batches that reach beyond the first `applied` entries.
+    pub(crate) fn behind(&self, applied: u64) -> Head {
+        let behind = self.batches.iter().filter(|batch| batch.until() > applied);
+        Head { batches: Arc::new(behind.cloned().collect()), ..*self }
+    }
+
     fn measure(&mut self) {
         self.bytes = self.batches.iter().map(|batch| batch.bytes()).sum();
         self.pending_metrics = MetricFilter::default();

@@ -42,6 +42,10 @@ impl<'a> ListedDeletes<'a> {
         ListedDeletes { view, request, data_range, deletes, is_of_series }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.deletes.is_empty()
+    }
+
     /// Whether anything in the index of this day may be deleted.
     pub(super) fn touch(&self, day: Day) -> bool {
         self.deletes.iter().any(|delete| self.affects(delete, day))

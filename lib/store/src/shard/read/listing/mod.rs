@@ -11,6 +11,9 @@
 //! that several fields of a part compete for, such as a dimension and an external label that are
 //! both called `region`. Samples and windows are read only to find out whether anything is left of
 //! a series that a delete has touched, and only if it would add something to the listing.
+//!
+//! Without deletes, the names and values of some days only grow. So they are kept, and the same
+//! request later adds only the new entries of the index.
 
 mod collector;
 mod deletes;
@@ -22,10 +25,12 @@ pub(crate) mod request;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use tokio::task::consume_budget;
 use tributary_journal::disk;
 use tributary_model::METRIC_NAME;
+use xxhash_rust::xxh3::xxh3_64;
 
 use self::collector::Collector;
 use self::deletes::ListedDeletes;
@@ -41,6 +46,7 @@ use crate::listing::{Listing, ListingSubject};
 use crate::matcher::{MatchOp, Matcher};
 use crate::run::Run;
 use crate::shard::model::head::IndexEntry;
+use crate::shard::model::kept_listing::{IndexPosition, KeptListing, ListedShard};
 use crate::shard::model::read_counters::ReadCounts;
 use crate::shard::model::view::View;
 
@@ -53,16 +59,15 @@ const DEFINITIONS_PER_STEP: usize = 128;
 /// hidden its data on all its days so far.
 type SeenIds = BTreeMap<u128, bool>;
 
-/// Adds what the matching groups or series of some shards have to a listing. Each shard comes with
-/// the range of the windows or stored samples that give a series samples in the request's range.
-/// Its days are searched.
+/// Lists the matching groups or series of some shards. Each shard comes with the range of the
+/// windows or stored samples that give a series samples in the request's range. Its days are
+/// searched.
 ///
 /// The shards are read one after the other, so that each skips what the earlier ones have found.
 pub async fn list(
     shards: &[(&View, TimeRange)],
     request: ListingRequest<'_>,
-    listing: &mut Listing,
-) -> disk::Result<()> {
+) -> disk::Result<Listing> {
     let has_name = Matcher::new(METRIC_NAME, MatchOp::NotEqual, "").expect("it is no pattern");
     let mut matchers = request.matchers.to_vec();
     if matches!(request.data, ListedData::OtlpCounters) {
@@ -70,35 +75,86 @@ pub async fn list(
         matchers.push(&has_name);
     }
     let request = ListingRequest { matchers: &matchers, ..request };
+    let (searches, shards): (Vec<_>, Vec<_>) =
+        shards.iter().filter_map(|(view, range)| ShardSearch::new(view, request, *range)).unzip();
+    let can_keep = *request.subject != ListingSubject::Series
+        && searches.iter().all(|search| search.deletes.is_empty());
+    let identity = request.identity();
+    let hash = xxh3_64(identity.as_bytes());
+    // The listings are spread over the caches of all shards.
+    let home = searches.get(hash as usize % searches.len().max(1)).filter(|_| can_keep);
+    let cache = home.map(|search| &search.view.index_cache);
+    let kept = cache.and_then(|cache| cache.listing(hash));
+    let kept = kept.filter(|kept| kept.is_for(&identity, &shards));
+
+    let empty = || Listing::new(request.subject.clone(), request.limit);
+    let mut listing = kept.as_ref().map_or_else(empty, |kept| kept.listing.clone());
     let mut known = Known::default();
-    let id_ranges = known.id_ranges(request);
-    for &(view, data_range) in shards {
-        if let ListedData::SpanMetrics { naming, .. } = request.data
-            && !view.may_have_services(request.tenant, matchers.iter().copied(), naming)
-        {
+    let mut id_ranges = None;
+    for (at, ShardSearch { view, parts, deletes }) in searches.into_iter().enumerate() {
+        let listed = kept.as_ref().map(|kept| kept.shards[at].position);
+        if listed.is_some_and(|listed| listed.applied == view.applied) {
             continue;
         }
-        let range = (data_range.from_ms, data_range.to_ms);
-        let Some(days) = view.retained_days(request.tenant, request.data.kind(), range) else {
-            continue;
-        };
-        let deletes = ListedDeletes::new(view, request, data_range);
-        let mut collector = Collector { view, request, deletes, listing, known: &mut known };
+        let listed = listed.unwrap_or_default();
+        let id_ranges = id_ranges.get_or_insert_with(|| known.id_ranges(request));
+        let mut collector =
+            Collector { view, request, deletes, listing: &mut listing, known: &mut known };
+        let head = view.head.behind(listed.applied);
+        let days = &shards[at].days;
         if matches!(request.data, ListedData::StoredSeries) {
-            let entries = view.head.pending_series(request.tenant, metric_name(&matchers));
-            collector.add_head(entries, &days).await?;
+            let entries = head.pending_series(request.tenant, metric_name(&matchers));
+            collector.add_head(entries, days).await?;
         } else {
-            collector.add_head(view.head.pending_groups(request.tenant, &id_ranges), &days).await?;
+            collector.add_head(head.pending_groups(request.tenant, id_ranges), days).await?;
         }
-        collector.add_index(&days).await?;
+        let is_new = |part: &&Run| part.last_checkpoint > listed.checkpoint;
+        collector.add_index(parts.iter().filter(is_new).collect()).await?;
     }
-    Ok(())
+    if let Some(cache) = cache {
+        cache.keep_listing(
+            hash,
+            KeptListing { request: identity, listing: listing.clone(), shards },
+        );
+    }
+    Ok(listing)
 }
 
-impl<'a> Collector<'a> {
+/// What a listing searches in one shard.
+struct ShardSearch<'a> {
+    view: &'a View,
+    parts: &'a [Run],
+    deletes: ListedDeletes<'a>,
+}
+
+impl<'a> ShardSearch<'a> {
+    /// Also returns how far the search gets. `None` if the shard can have no matching series.
+    fn new(
+        view: &'a View,
+        request: ListingRequest<'a>,
+        data_range: TimeRange,
+    ) -> Option<(Self, ListedShard)> {
+        let ListingRequest { tenant, data, matchers, .. } = request;
+        if let ListedData::SpanMetrics { naming, .. } = data
+            && !view.may_have_services(tenant, matchers.iter().copied(), naming)
+        {
+            return None;
+        }
+        let days =
+            view.retained_days(tenant, data.kind(), (data_range.from_ms, data_range.to_ms))?;
+        let parts = view.catalogue.parts_of(tenant, data.kind(), &days);
+        let checkpoint = parts.iter().map(|part| part.last_checkpoint).max().unwrap_or_default();
+        let position = IndexPosition { checkpoint, applied: view.applied };
+        let deletes = ListedDeletes::new(view, request, data_range);
+        let listed = ListedShard { dir: Arc::downgrade(&view.dir), days, position };
+        Some((ShardSearch { view, parts, deletes }, listed))
+    }
+}
+
+impl Collector<'_> {
     async fn add_head(
         &mut self,
-        entries: impl Iterator<Item = IndexEntry<'a>>,
+        entries: impl Iterator<Item = IndexEntry<'_>>,
         days: &RangeInclusive<Day>,
     ) -> disk::Result<()> {
         let depth = Depth::of(self.listing.subject(), self.request.data);
@@ -132,7 +188,7 @@ impl<'a> Collector<'a> {
 
     /// Whether an entry is worth decoding. For values, that can be told from its fields once
     /// another entry with its outline has been listed.
-    fn may_add(&self, entry: &IndexEntry<'a>) -> bool {
+    fn may_add(&self, entry: &IndexEntry<'_>) -> bool {
         let ListingSubject::Values(label) = self.listing.subject() else { return true };
         let mut may_add = !self.known.has_listed(entry, Depth::Outline);
         entry.read_fields(|field, value| {
@@ -141,10 +197,8 @@ impl<'a> Collector<'a> {
         may_add
     }
 
-    async fn add_index(&mut self, days: &RangeInclusive<Day>) -> disk::Result<()> {
-        let ListingRequest { tenant, data, .. } = self.request;
-        let mut parts = Vec::from_iter(self.view.catalogue.parts_of(tenant, data.kind(), days));
-        if matches!(data, ListedData::OtlpCounters) {
+    async fn add_index(&mut self, mut parts: Vec<&Run>) -> disk::Result<()> {
+        if matches!(self.request.data, ListedData::OtlpCounters) {
             parts.retain(|part| part.has_otlp_counters);
         }
         let mut seen = SeenIds::new();

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tributary_model::{Family, Field, Labels, Naming, NativeHistogram, Tenant};
 
 use crate::delete::TimeRange;
+use crate::listing::ListingSubject;
 use crate::matcher::Matcher;
 use crate::run::SeriesKind;
 
@@ -18,6 +19,18 @@ pub struct ListingRequest<'a> {
     pub matchers: &'a [&'a Matcher],
     /// The range that the client has asked for.
     pub range: TimeRange,
+    pub subject: &'a ListingSubject,
+    pub limit: usize,
+    /// A text that differs whenever the naming, the derived labels or the matchers do.
+    pub selector: &'a str,
+}
+
+impl ListingRequest<'_> {
+    /// A text that is equal for requests that differ at most in their range.
+    pub(super) fn identity(&self) -> String {
+        let ListingRequest { tenant, data, subject, limit, selector, .. } = self;
+        format!("{tenant:?} {:?} {subject:?} {limit} {selector}", std::mem::discriminant(data))
+    }
 }
 
 #[derive(Clone, Copy)]

@@ -1,0 +1,53 @@
+//! A listing of names or values that is kept, so that the next request for it reads only what the
+//! shards have added to their indexes since.
+
+use std::ops::RangeInclusive;
+use std::sync::Weak;
+
+use crate::family::Day;
+use crate::listing::Listing;
+
+/// The memory of a text besides its bytes.
+const TEXT_BYTES: usize = 64;
+
+pub(crate) struct KeptListing {
+    /// Everything that determines the listing, except for its days.
+    pub(crate) request: String,
+    pub(crate) listing: Listing,
+    pub(crate) shards: Vec<ListedShard>,
+}
+
+/// How much of a shard's index a listing has.
+pub(crate) struct ListedShard {
+    /// The shard's folder. It is another allocation once the shard has been opened again, or its
+    /// data has been replaced. A strong reference would keep a replaced folder from being removed.
+    pub(crate) dir: Weak<str>,
+    pub(crate) days: RangeInclusive<Day>,
+    pub(crate) position: IndexPosition,
+}
+
+/// The default is before all entries of an index.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct IndexPosition {
+    /// The last checkpoint that has written one of the parts.
+    pub(crate) checkpoint: u64,
+    /// The number of log entries that were applied to the head.
+    pub(crate) applied: u64,
+}
+
+impl KeptListing {
+    /// Whether it is the listing of this request, for the same days of the same shards.
+    pub(crate) fn is_for(&self, request: &str, shards: &[ListedShard]) -> bool {
+        let is_same = |(own, other): (&ListedShard, &ListedShard)| {
+            own.dir.ptr_eq(&other.dir) && own.days == other.days
+        };
+        self.request == request
+            && self.shards.len() == shards.len()
+            && self.shards.iter().zip(shards).all(is_same)
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        let of_texts: usize = self.listing.texts().iter().map(|text| TEXT_BYTES + text.len()).sum();
+        self.request.len() + of_texts + size_of_val(&self.shards[..])
+    }
+}
