@@ -17,7 +17,7 @@ from testing.harness.waiting import eventually
 
 SAMPLE_SECONDS = 30
 BUCKET_SECONDS = 90 * MINUTE
-FLAGS = "-search.disableCache", "-search.maxUniqueTimeseries=10000000"
+FLAGS = "-search.disableCache", "-search.maxUniqueTimeseries=10000000", "-search.maxSamplesPerQuery=0"
 PATIENCE_SECONDS = 3600
 
 
