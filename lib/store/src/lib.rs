@@ -35,6 +35,7 @@ pub use counter_sum::CounterSum;
 pub use definition::EncodedGroups;
 pub use delete::{DeleteCommand, DeleteId, DeleteRequest, PartlyDeleted, TimeRange};
 pub use expire_series::ExpireSeries;
+pub use family::blocks::WindowCounts;
 pub use family::{RetentionCutoffs, Tier, date};
 pub use group_selector::GroupSelector;
 pub use listing::{Listing, ListingSubject};

@@ -79,6 +79,20 @@ impl Stretches {
         }
     }
 
+    /// Adds windows of one resolution, in ascending order.
+    pub(super) fn add_all(
+        &mut self,
+        window_ms: TimeMs,
+        ends: impl DoubleEndedIterator<Item = TimeMs> + Clone,
+    ) {
+        let Some((first, last)) = ends.clone().next().zip(ends.clone().next_back()) else { return };
+        if self.deleted.is_empty() && last.saturating_sub(first) <= self.max_gap_ms {
+            self.add(window_ms, first, last);
+        } else {
+            ends.for_each(|end| self.add(window_ms, end, end));
+        }
+    }
+
     /// Replaces `found` by the group's stretches. They are in any order, and may overlap.
     pub(super) fn find(&self, found: &mut Vec<Stretch>) {
         found.clear();

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use tributary_model::{Delta, Layout, Metric, WindowEnd};
-use tributary_store::{CounterSum, TimeRange, WindowVisitor};
+use tributary_store::{CounterSum, TimeRange, WindowCounts, WindowVisitor};
 
 use super::output_sums::{Cells, OutputSums};
 use super::rebucketing::Rebucketing;
@@ -241,6 +241,38 @@ impl WindowVisitor for Adder<'_> {
         }
         if !self.only_counts {
             self.add(layout, last.0, delta);
+        }
+    }
+
+    fn counts(&mut self, layout: &Arc<Layout>, windows: WindowCounts<'_>) {
+        let window_ms = layout.window_ms().into();
+        let filled = windows.ends.iter().zip(windows.counts).filter(|(_, count)| **count > 0);
+        self.stretches.add_all(window_ms, filled.map(|(end, _)| end.0));
+        if self.only_counts {
+            return;
+        }
+        self.choose_source(layout);
+        // Earlier windows only give the group its samples.
+        let ranges = &self.sources[0].ranges;
+        let first = windows.ends.partition_point(|end| ranges.is_before_all(end.0));
+        let [spans, counts] = [windows.spans, windows.counts].map(|column| &column[first..]);
+        let windows = WindowCounts { ends: &windows.ends[first..], spans, counts };
+        if windows.ends.is_empty() {
+            return;
+        }
+        if !self.table.has_only_calls() {
+            return windows.for_each(|end, delta| self.add(layout, end.0, delta));
+        }
+        self.allocate_output();
+        let ranges = &*self.sources[0].ranges;
+        let sums = self.single.as_mut().unwrap_or(&mut self.outputs[self.output]);
+        let mut cells = sums.cells(window_ms);
+        let mut steps = 0..0;
+        for (end, count) in windows.ends.iter().zip(counts) {
+            steps = ranges.steps_of(end.0, &steps);
+            if !steps.is_empty() {
+                cells.add(0, &steps, (*count).into());
+            }
         }
     }
 

@@ -62,6 +62,11 @@ impl StepRanges {
         }
     }
 
+    /// Whether the window with this end, and all earlier ones, add to no step.
+    pub(super) fn is_before_all(&self, end: TimeMs) -> bool {
+        !self.function.is_latest() && end <= self.firsts[0]
+    }
+
     /// Adds the steps whose ranges have samples of a stretch to `found`.
     pub(super) fn add_steps_with(&self, stretch: Stretch, found: &mut Vec<Range<usize>>) {
         let start = self.lasts.partition_point(|last| *last < stretch.first);

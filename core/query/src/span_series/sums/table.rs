@@ -51,6 +51,11 @@ impl Table {
         self.columns.first() == Some(&Metric::Buckets)
     }
 
+    /// Whether the number of calls is all that windows add.
+    pub(super) fn has_only_calls(&self) -> bool {
+        !self.has_fine_buckets() && matches!(self.columns[..], [Metric::Calls | Metric::Count])
+    }
+
     /// For `min` and `max`, the function that chooses between two values. It ignores NaN.
     pub(super) fn extreme(&self) -> Option<fn(f64, f64) -> f64> {
         match self.request.aggregate.aggregation.as_ref()?.op {

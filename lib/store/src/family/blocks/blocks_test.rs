@@ -139,7 +139,7 @@ proptest! {
         let bounds_ms = Vec::from_iter(bounds.into_iter().map(|row| row * WIDTH_MS));
         let pairs = bounds_ms.iter().step_by(2).zip(bounds_ms.iter().skip(1).step_by(2));
         let ranges = Vec::from_iter(pairs.map(|(&from_ms, &to_ms)| TimeRange { from_ms, to_ms }));
-        let wanted = Wanted { ranges: &ranges, values_after_ms: values_after * WIDTH_MS, sums, ..Wanted::ALL };
+        let wanted = Wanted { ranges: &ranges, values_after_ms: values_after * WIDTH_MS, sums };
         let mut expected = Vec::new();
         for Window { end, delta, .. } in &windows {
             if ranges.iter().any(|range| range.contains(end.0)) {

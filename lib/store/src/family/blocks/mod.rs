@@ -24,7 +24,8 @@ use tributary_model::{Delta, Layout};
 
 pub(crate) use self::block::{Block, EncodedBlock};
 use self::buckets::{CHUNK_WINDOWS, encode_chunk};
-pub(crate) use self::reader::{BlockReader, Wanted};
+pub use self::reader::WindowCounts;
+pub(crate) use self::reader::{BlockReader, TakeWindows, Wanted};
 use self::sums::encode_sums;
 pub(crate) use self::windows::{Window, Windows};
 use super::column;

@@ -1,7 +1,5 @@
 //! Decodes those windows of a block that lie in some ranges of time.
 
-use std::ops::{Range, RangeInclusive};
-
 use tributary_model::codec::{DecodeError, Reader};
 use tributary_model::{Delta, Layout, WindowEnd};
 
@@ -24,18 +22,49 @@ pub(crate) struct Wanted<'a> {
     /// Whether later windows get their sum. They always get their buckets, from which it is
     /// computed.
     pub(crate) sums: bool,
-    /// Those windows of a range that end at this time or before may be passed as one, if they need
-    /// no sum and buckets. This is only for blocks of single windows.
-    pub(crate) summed_to_ms: i64,
 }
 
 impl Wanted<'_> {
-    pub(crate) const ALL: Wanted<'static> = Wanted {
-        ranges: &[TimeRange::ALL],
-        values_after_ms: i64::MIN,
-        sums: true,
-        summed_to_ms: i64::MIN,
-    };
+    pub(crate) const ALL: Wanted<'static> =
+        Wanted { ranges: &[TimeRange::ALL], values_after_ms: i64::MIN, sums: true };
+}
+
+/// Some windows of a group in ascending order, column by column, without their sums and buckets.
+#[derive(Clone, Copy, Debug)]
+pub struct WindowCounts<'a> {
+    /// There is at least one.
+    pub ends: &'a [WindowEnd],
+    pub spans: &'a [u64],
+    pub counts: &'a [u64],
+}
+
+impl WindowCounts<'_> {
+    #[inline(always)]
+    pub fn for_each(self, mut take: impl FnMut(WindowEnd, &Delta)) {
+        let mut delta = Delta::default();
+        for ((end, spans), count) in self.ends.iter().zip(self.spans).zip(self.counts) {
+            delta.spans = *spans;
+            delta.count = *count;
+            take(*end, &delta);
+        }
+    }
+}
+
+/// Receives the wanted windows of a block.
+pub(crate) trait TakeWindows {
+    /// `first` and `last` differ for a sum of several windows.
+    fn window(&mut self, first: WindowEnd, last: WindowEnd, delta: &Delta);
+
+    fn counts(&mut self, windows: WindowCounts<'_>) {
+        windows.for_each(|end, delta| self.window(end, end, delta));
+    }
+}
+
+impl<F: FnMut(WindowEnd, WindowEnd, &Delta)> TakeWindows for F {
+    #[inline(always)]
+    fn window(&mut self, first: WindowEnd, last: WindowEnd, delta: &Delta) {
+        self(first, last, delta);
+    }
 }
 
 /// Decodes blocks. It keeps its memory from one to the next.
@@ -46,21 +75,22 @@ pub(crate) struct BlockReader {
     lengths: Vec<u64>,
     spans: Vec<u64>,
     weights: Vec<u64>,
-    remainders: Vec<u64>,
+    /// The remainders are decoded into it, and then the rest of each count is added.
+    counts: Vec<u64>,
     delta: Delta,
 }
 
 impl BlockReader {
     /// Passes the wanted windows in a part of a [block](super::EncodedBlock) to `take`, in
-    /// ascending order, each with the ends of its first and last window. Returns their number. The
-    /// wanted ranges must not divide the intervals of sums.
+    /// ascending order. Returns their number. The wanted ranges must not divide the intervals of
+    /// sums.
     #[inline]
     pub(crate) fn read(
         &mut self,
         bytes: &[u8],
         layout: &Layout,
         wanted: Wanted<'_>,
-        mut take: impl FnMut(WindowEnd, WindowEnd, &Delta),
+        mut take: impl TakeWindows,
     ) -> Result<usize, DecodeError> {
         if bytes.is_empty() {
             return Ok(0);
@@ -73,12 +103,12 @@ impl BlockReader {
         let until_ms = wanted.ranges.last().map_or(i64::MIN, |range| range.to_ms);
         let unit_ms = self.read_ends(r, all_rows, until_ms)?;
         let rows = self.ends.len();
-        let BlockReader { ends, lengths, spans, weights, remainders, delta, .. } = self;
+        let BlockReader { ends, lengths, spans, weights, counts, delta, .. } = self;
         let extent = TimeRange { from_ms: ends[0].0.saturating_sub(1), to_ms: ends[rows - 1].0 };
         let ranges = extent.overlapping(wanted.ranges);
         let Some(last_range) = ranges.last() else { return Ok(0) };
         column::read_first(r, all_rows, rows, lengths)?;
-        for values in [&mut *spans, &mut *weights, &mut *remainders] {
+        for values in [&mut *spans, &mut *weights, &mut *counts] {
             column::read_first(r, all_rows, rows, values)?;
             values.resize(rows, 0);
         }
@@ -86,26 +116,27 @@ impl BlockReader {
         let needs_sums = wanted.sums && wanted.values_after_ms < last_range.to_ms.min(extent.to_ms);
         let sums =
             needs_sums.then(|| Sums::decode(encoded_sums, (all_rows, rows), layout)).transpose()?;
-        let count =
-            |row: usize| spans[row].wrapping_mul(weights[row]).wrapping_add(remainders[row]);
+        for ((count, spans), weight) in counts.iter_mut().zip(&*spans).zip(&*weights) {
+            *count = count.wrapping_add(spans.wrapping_mul(*weight));
+        }
         let rows_until = |time_ms: i64| ends.partition_point(|end| end.0 <= time_ms);
         let first_with_values = rows_until(wanted.values_after_ms);
-        let first_single = rows_until(wanted.summed_to_ms).min(first_with_values);
         let mut chunks = Chunks::new(&mut *r, spans, weights, layout);
         let mut passed = 0;
         for range in ranges {
             let mut first = rows_until(range.from_ms);
             let until = rows_until(range.to_ms).max(first);
             passed += until - first;
-            delta.clear();
-            let summed = first..first_single.min(until);
-            if let Some(filled) = add_up(summed.clone(), |row| (spans[row], count(row)), delta) {
-                take(ends[*filled.start()], ends[*filled.end()], delta);
-                first = summed.end;
+            let bare = first..first_with_values.min(until);
+            if lengths.is_empty() && !bare.is_empty() {
+                first = bare.end;
+                let [spans, counts] = [&**spans, counts].map(|column| &column[bare.clone()]);
+                take.counts(WindowCounts { ends: &ends[bare], spans, counts });
             }
+            delta.clear();
             for (row, end) in (first..).zip(&ends[first..until]) {
                 delta.spans = spans[row];
-                delta.count = count(row);
+                delta.count = counts[row];
                 if row >= first_with_values {
                     chunks.read(row, &mut delta.buckets)?;
                     if let Some(sums) = &sums {
@@ -113,7 +144,7 @@ impl BlockReader {
                     }
                 }
                 let length_ms = lengths.get(row).map_or(0, |length| length.wrapping_mul(unit_ms));
-                take(WindowEnd(end.0.wrapping_sub_unsigned(length_ms)), *end, delta);
+                take.window(WindowEnd(end.0.wrapping_sub_unsigned(length_ms)), *end, delta);
             }
         }
         Ok(passed)
@@ -151,22 +182,6 @@ impl BlockReader {
         self.ends.truncate(needed.next_multiple_of(CHUNK_WINDOWS));
         Ok(unit_ms)
     }
-}
-
-/// Sets `sum` to the spans and the count of some rows, and returns the first and the last of them
-/// that have a count. `None` if there are no such rows, or if the sum is too large.
-#[inline]
-fn add_up(
-    rows: Range<usize>,
-    totals: impl Fn(usize) -> (u64, u64),
-    sum: &mut Delta,
-) -> Option<RangeInclusive<usize>> {
-    let has_count = |row: &usize| totals(*row).1 > 0;
-    let filled = rows.clone().find(has_count)?..=rows.clone().rfind(has_count)?;
-    (sum.spans, sum.count) = rows.map(totals).try_fold((0u64, 0u64), |(spans, count), more| {
-        spans.checked_add(more.0).zip(count.checked_add(more.1))
-    })?;
-    Some(filled)
 }
 
 /// The chunks of a block's buckets. Those without a wanted window are skipped.

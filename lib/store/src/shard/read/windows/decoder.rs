@@ -126,16 +126,12 @@ impl<'a, 'p, V: WindowVisitor> Decoder<'a, 'p, V> {
         } else {
             let EncodedBlock { visible, hidden } = EncodedBlock::of(&entry.value)?;
             let values_after_ms = range.values_after_ms;
-            let is_raw = is_values && slice.run.first_ms > range.cutoffs.raw_ms;
-            let can_sum = is_raw && !group.sources.has_deletes;
-            let summed_to_ms = if can_sum { range.summed_to_ms } else { i64::MIN };
-            let wanted = Wanted { ranges, values_after_ms, sums: request.sums, summed_to_ms };
+            let wanted = Wanted { ranges, values_after_ms, sums: request.sums };
             if request.counters {
                 let take = |_, end, delta: &Delta| sink.add_hidden(end, delta);
                 self.reader.read(hidden, layout, wanted, take)?;
             }
-            let take = |first, last, delta: &Delta| sink.add(first, last, delta);
-            self.reader.read(visible, layout, wanted, take)?
+            self.reader.read(visible, layout, wanted, sink)?
         };
         let counter = match (slice.stream, part.tier) {
             (Stream::Values, Tier::Raw) => &mut self.counts.windows,

@@ -34,8 +34,6 @@ pub(super) struct ReadRange {
     pub(super) from_ms: i64,
     /// Those that end at this time or before need neither their sum nor their buckets.
     pub(super) values_after_ms: i64,
-    /// No cut lies between those that end at this time or before.
-    pub(super) summed_to_ms: i64,
 }
 
 impl ReadRange {
@@ -51,10 +49,6 @@ impl ReadRange {
         };
         let decoded =
             TimeRange { from_ms: if request.counters { i64::MIN } else { from_ms }, to_ms };
-        let summed_to_ms = match request.cuts_ms {
-            Some(cuts_ms) if !request.counters => cuts_ms.first().copied().unwrap_or(to_ms),
-            _ => i64::MIN,
-        };
-        ReadRange { cutoffs, decoded, from_ms, values_after_ms, summed_to_ms }
+        ReadRange { cutoffs, decoded, from_ms, values_after_ms }
     }
 }

@@ -8,7 +8,7 @@ use super::plan::ReadPlan;
 use super::visitor::WindowVisitor;
 use crate::counter_sum::CounterSum;
 use crate::delete::TimeRange;
-use crate::family::blocks::{Block, Window};
+use crate::family::blocks::{Block, TakeWindows, Window, WindowCounts};
 use crate::family::{RetentionCutoffs, Tier};
 
 /// Takes the windows of one entry or batch. It adds those before the range to the opening sum, and
@@ -95,5 +95,20 @@ impl<'s, V: WindowVisitor> Sink<'s, V> {
             }
         }
         passed
+    }
+}
+
+impl<V: WindowVisitor> TakeWindows for Sink<'_, V> {
+    #[inline(always)]
+    fn window(&mut self, first: WindowEnd, last: WindowEnd, delta: &Delta) {
+        self.add(first, last, delta);
+    }
+
+    fn counts(&mut self, windows: WindowCounts<'_>) {
+        if windows.ends[0].0 > self.from_ms.max(self.coarser_to_ms) {
+            self.visitor.counts(self.layout, windows);
+        } else {
+            windows.for_each(|end, delta| self.add(end, end, delta));
+        }
     }
 }

@@ -26,7 +26,7 @@ pub(super) struct Sources<'a> {
     cuts_ms: Option<&'a [i64]>,
     range: ReadRange,
     /// Whether they are for groups with deletes, which need their windows one by one.
-    pub(super) has_deletes: bool,
+    has_deletes: bool,
     pub(super) slices: Vec<Slice<'a>>,
     /// What is read of each of these slices.
     pub(super) parts: Vec<SlicePart>,

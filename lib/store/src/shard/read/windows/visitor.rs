@@ -6,6 +6,7 @@ use tributary_model::{Delta, Layout, WindowEnd};
 
 use crate::counter_sum::CounterSum;
 use crate::delete::TimeRange;
+use crate::family::blocks::WindowCounts;
 
 /// Receives the windows of one group after the other: see
 /// [`View::read_windows`](crate::View::read_windows).
@@ -21,6 +22,12 @@ pub trait WindowVisitor {
     /// the last of them that have spans. If `delta.count` is 0, none has spans, and both are the
     /// end of one of them.
     fn window(&mut self, layout: &Arc<Layout>, first: WindowEnd, last: WindowEnd, delta: &Delta);
+
+    /// Receives several single windows that need no sums and buckets. Most queries read only such
+    /// windows, and a loop over their columns is several times as fast as a call for each.
+    fn counts(&mut self, layout: &Arc<Layout>, windows: WindowCounts<'_>) {
+        windows.for_each(|end, delta| self.window(layout, end, end, delta));
+    }
 
     /// Receives a deleted window, if the request is for counters.
     fn hidden(&mut self, _layout: &Arc<Layout>, _end: WindowEnd, _delta: &Delta) {}
