@@ -16,6 +16,9 @@ const MAX_TASKS: usize = 8;
 /// Units differ in their numbers of windows. With several for each task, all end at about the same
 /// time. But each unit has to ask each shard, so they should be few.
 const UNITS_PER_TASK: usize = 2;
+/// A task with fewer groups gets one unit. Those of a single service lie in the same rows, which
+/// each unit has to load.
+const MANY_MEMBERS: usize = 2048;
 /// A unit is not divided further if it has so few groups, or so few hours of them together. Asking
 /// the shards would then take longer than adding up the windows.
 const MIN_UNIT_MEMBERS: usize = 16;
@@ -47,7 +50,8 @@ impl Workload {
     /// The members must be sorted by their outputs, each of which must have some. `hours` is the
     /// length of the time range that is read.
     pub(super) fn units(self, members: Vec<Member>, hours: usize) -> Vec<Unit> {
-        let wanted = if self.tasks > 1 { self.tasks * UNITS_PER_TASK } else { 1 };
+        let has_many = self.tasks > 1 && members.len() >= self.tasks * MANY_MEMBERS;
+        let wanted = if has_many { self.tasks * UNITS_PER_TASK } else { self.tasks };
         let max_members =
             members.len().div_ceil(wanted).max(MIN_UNIT_MEMBERS).max(MIN_UNIT_HOURS / hours.max(1));
         let mut units = Vec::<Unit>::new();
@@ -102,10 +106,11 @@ mod tests {
 
     #[test]
     fn output_with_most_groups_is_shared_by_the_tasks() {
-        let (_, units) = units(2, 5_000, &[1, 1, 397, 1]);
-        let seen = units.iter().map(|unit| (unit.members.len(), unit.has_whole_outputs));
-        let expected =
-            [(2, true), (100, false), (100, false), (100, false), (97, false), (1, true)];
-        assert_eq!(Vec::from_iter(seen), expected);
+        let sizes = |largest| {
+            let (_, units) = units(2, 5_000, &[1, 1, largest, 1]);
+            Vec::from_iter(units.iter().map(|unit| (unit.members.len(), unit.has_whole_outputs)))
+        };
+        assert_eq!(sizes(397), [(2, true), (200, false), (197, false), (1, true)]);
+        assert_eq!(sizes(7997)[1..5], [2000, 2000, 2000, 1997].map(|size| (size, false)));
     }
 }
