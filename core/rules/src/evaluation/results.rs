@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use async_trait::async_trait;
 use tributary_model::{Labels, METRIC_NAME, SampleValue};
 use tributary_query::source::{
-    AggregateRequest, AggregatedSeries, SamplesRequest, Selection, Series, SeriesSet, SeriesSource,
-    SourceError,
+    AggregateRequest, AggregatedSeries, Leading, SamplesRequest, Selection, Series, SeriesSet,
+    SeriesSource, SourceError,
 };
 use tributary_query::{MemoryCheck, Statistic};
 use tributary_store::Matcher;
@@ -115,6 +115,15 @@ impl SeriesSource for WithResults<'_> {
     async fn aggregate(&self, request: &AggregateRequest) -> Result<AggregatedSeries, SourceError> {
         let Some(stored) = self.stored else { return Ok(AggregatedSeries::default()) };
         stored.aggregate(request).await
+    }
+
+    async fn aggregate_leading(
+        &self,
+        request: &AggregateRequest,
+        leading: Leading,
+    ) -> Result<AggregatedSeries, SourceError> {
+        let Some(stored) = self.stored else { return Ok(AggregatedSeries::default()) };
+        stored.aggregate_leading(request, leading).await
     }
 
     async fn aggregate_beside_stored(
