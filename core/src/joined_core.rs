@@ -1,7 +1,10 @@
 //! The first step of a core's start: it opens its link, and finds its cluster.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use tokio::time::sleep;
+use tracing::{error, info, warn};
 use tributary_control::{Control, ControlError};
 use tributary_identity::NodeIdentity;
 use tributary_link::LinkServer;
@@ -12,6 +15,8 @@ use tributary_raft::{CoreLinks, CoreOptions, LinkedCore, MembershipError, RaftNo
 
 use crate::environment::Environment;
 use crate::stage::Stage;
+
+const SETTINGS_BACKOFF: Duration = Duration::from_secs(1);
 
 /// A core that is a member of a cluster, and has not opened its data yet.
 pub(crate) struct JoinedCore {
@@ -55,12 +60,25 @@ impl JoinedCore {
     }
 
     /// Applies the configured settings, if the core has no link. Any other cluster keeps its own.
-    pub(crate) async fn apply_settings(&self, control: &Control) -> Result<(), ControlError> {
-        let in_use = control.settings.get();
-        if self.links.is_none() && in_use != self.settings {
-            control.settings.change(in_use, self.settings, true).await?;
+    /// A core whose disk is full starts with its earlier settings, and changes them in `stage`.
+    pub(crate) async fn apply_settings(
+        &self,
+        control: &Arc<Control>,
+        stage: &mut Stage,
+    ) -> Result<(), ControlError> {
+        if self.links.is_some() {
+            return Ok(());
         }
-        Ok(())
+        let settings = self.settings;
+        match change_settings(control, settings).await {
+            Err(ControlError::Unavailable(reason)) => {
+                warn!(%reason, "the earlier settings stay until the disk can be written");
+                let change = change_settings_eventually(control.clone(), settings);
+                stage.spawn_finite("the change of the settings", change);
+                Ok(())
+            }
+            changed => changed,
+        }
     }
 
     pub(crate) fn endpoint(&self) -> Option<Endpoint> {
@@ -71,6 +89,21 @@ impl JoinedCore {
     pub(crate) fn edge_member(&self) -> Option<EdgeMember> {
         let name = self.links.as_ref()?.identity.name().clone();
         Some(EdgeMember { name, region: String::new(), levels: self.levels, signed_off_ms: None })
+    }
+}
+
+async fn change_settings(control: &Control, settings: Settings) -> Result<(), ControlError> {
+    let in_use = control.settings.get();
+    if in_use == settings { Ok(()) } else { control.settings.change(in_use, settings, true).await }
+}
+
+async fn change_settings_eventually(control: Arc<Control>, settings: Settings) {
+    loop {
+        match change_settings(&control, settings).await {
+            Ok(()) => return info!("the configured settings are in use now"),
+            Err(ControlError::Unavailable(_)) => sleep(SETTINGS_BACKOFF).await,
+            Err(error) => return error!(%error, "the configured settings are refused"),
+        }
     }
 }
 

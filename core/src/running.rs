@@ -112,7 +112,7 @@ impl Core {
             let backup_problem = Arc::new(move || observed.problem());
             let control =
                 Arc::new(Control::new(cluster.clone(), rules.clone(), ca, backup_problem));
-            joined.apply_settings(&control).await?;
+            joined.apply_settings(&control, &mut stages.services).await?;
             if let Some(identity) = environment.identity {
                 finish_bootstrap(&identity, &control, &*files).await?;
                 let renewal = renew_certificates(identity, control.clone(), joined.endpoint());

@@ -15,7 +15,7 @@ from testing.harness.waiting import eventually
 
 pytestmark = pytest.mark.root("mounts a small disk")
 
-DISK_MIB, LEVELS = 128, "sum(count_over_time(level[1h]))"
+DISK_MIB, SHARDS, LEVELS = 128, 4, "sum(count_over_time(level[1h]))"
 
 
 def write_level(client, name):
@@ -36,7 +36,7 @@ def table_bytes(node):
 
 
 def test_core_starts_on_a_disk_that_another_program_keeps_full(tmp_path):
-    with faults.isolated(), Server(tmp_path, config={"store": {"shards": 4}}) as server:
+    with faults.isolated(), Server(tmp_path, config={"store": {"shards": SHARDS}}) as server:
         faults.mount_small_disk(server, DISK_MIB)
         server.start()
         assert write_level(server, "in a table") == 204
@@ -48,14 +48,19 @@ def test_core_starts_on_a_disk_that_another_program_keeps_full(tmp_path):
             eventually(lambda: "deleted its reserve" in server.log.read_text())
             eventually(lambda: server.ctl("status")["cores"][0]["disk"]["free_bytes"] == 0)
             server.kill()
+            server.config["store"]["retention"] = {"samples": "123d"}
             server.start()
             assert "the database is read-only" in server.log.read_text()
+            assert "the earlier settings stay" in server.log.read_text()
             server.await_total(LEVELS, 2)
-            assert "nearly full: enlarge it" in server.ctl_text("status")
+            status = server.ctl_text("status")
+            assert "nearly full: enlarge it" in status and "has a full disk" in status, status
             assert write_level(server, "rejected") == 503
         eventually(lambda: write_level(server, "afterwards") == 204)
         server.await_total(LEVELS, 3)
-        eventually(lambda: checkpoint(server))
+        eventually(lambda: "123d" in server.ctl_text("settings", "show"))
+        eventually(lambda: server.log.read_text().count("the database was opened again") == SHARDS)
+        assert checkpoint(server)
         server.kill()
         server.start()
         server.await_total(LEVELS, 3)

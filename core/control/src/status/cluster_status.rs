@@ -246,6 +246,7 @@ impl ClusterStatus {
                     &format!("cannot apply the entry {}", entry.index)
                 }
                 Some(replica) if !replica.failure.is_empty() => "has a damaged replica",
+                Some(_) if self.cluster.is_low_on_space(*core) => "has a full disk",
                 Some(_) if shard.leader.is_empty() => "has no leader",
                 Some(_) => "is catching up",
                 None if topology.membership.is_lost(*core) => "was lost",

@@ -178,10 +178,15 @@ pub trait ColumnFamilies: Send + Sync + 'static {
     /// a full disk, all later writes and flushes fail until the families are opened again;
     /// unflushed batches may then be lost as in a crash. Reads keep working.
     async fn flush(&self) -> Result<()>;
+    /// Whether the disk was too full to open them for writes. They have to be opened again then.
+    fn is_read_only(&self) -> bool {
+        false
+    }
     /// A view of the current rows that later writes do not change.
     fn snapshot(&self) -> Arc<dyn Snapshot>;
-    /// Frees the disk space of deleted rows. `false` if a snapshot still reads them: call it again
-    /// later. The default does nothing, for memory that frees them anyway.
+    /// Frees the disk space of deleted rows. `false` if a snapshot still reads them, or if there
+    /// was no room to rewrite the rows beside them: call it again later. The default does nothing,
+    /// for memory that frees them anyway.
     async fn reclaim(&self, _deleted: DeletedRange) -> Result<bool> {
         Ok(true)
     }

@@ -1,11 +1,12 @@
 //! Ordered families in one RocksDB database.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use rocksdb::checkpoint::Checkpoint;
-use rocksdb::{ColumnFamilyDescriptor, CompactOptions, DB, DEFAULT_COLUMN_FAMILY_NAME};
+use rocksdb::{ColumnFamilyDescriptor, CompactOptions, DB, DEFAULT_COLUMN_FAMILY_NAME, LiveFile};
 use tracing::warn;
 
 use super::engine::Engine;
@@ -23,6 +24,7 @@ pub(super) struct RealColumnFamilies {
     /// The root folder of the disk.
     root: Arc<Path>,
     open_files: i32,
+    is_read_only: bool,
 }
 
 /// The least number of open files that RocksDB can be given.
@@ -54,10 +56,10 @@ pub(super) fn open(
     };
     let options = engine.database(dir);
     let opened = DB::open_cf_descriptors(&options, full, families());
+    let is_read_only = opened.is_err();
     let db = match opened.map_err(|error| info.error("open families", &error)) {
         Ok(db) => Arc::new(db),
-        // Opening for writes needs space for a new manifest. The first write to a read-only
-        // database fails like any other, after which its owner opens it again.
+        // Opening for writes needs space for a new manifest.
         Err(error) if error.kind == ErrorKind::Full => {
             let opened = DB::open_cf_descriptors_read_only(&options, full, families(), false);
             let db = Arc::new(opened.map_err(|_| error)?);
@@ -73,7 +75,8 @@ pub(super) fn open(
     };
     engine.opened(&db);
     let open_files = engine.options.open_files;
-    Ok(RealColumnFamilies { db, info: Arc::new(info), root: Arc::clone(root), open_files })
+    let root = Arc::clone(root);
+    Ok(RealColumnFamilies { db, info: Arc::new(info), root, open_files, is_read_only })
 }
 
 /// Removes the file with RocksDB's options when the database is closed. It takes 50 KB for each
@@ -117,13 +120,13 @@ impl ColumnFamilies for RealColumnFamilies {
         let DeletedRange { family: of, range: (from, to), is_for_good } = deleted;
         run_blocking(move || {
             let family = info.family(&db, of)?;
+            if info.open_snapshots.may_see_deleted() {
+                return Ok(false);
+            }
+            // A table with both the delete and newer rows would overlap all tables between them,
+            // and RocksDB would rewrite these.
+            info.flush(&db)?;
             if is_for_good {
-                if info.open_snapshots.may_see_deleted() {
-                    return Ok(false);
-                }
-                // A table with both the delete and newer rows would overlap all tables between
-                // them, and RocksDB would rewrite these.
-                info.flush(&db)?;
                 // Delete the range again. The first delete may have been compacted into one of the
                 // tables that are removed next, and would then be gone.
                 let again = Op::DeleteRange(of, from.clone(), to.clone());
@@ -137,10 +140,15 @@ impl ColumnFamilies for RealColumnFamilies {
             // The remaining deleted rows share tables with other rows. Compact these.
             let mut options = CompactOptions::default();
             options.set_exclusive_manual_compaction(false);
-            db.compact_range_cf_opt(family, Some(from), Some(to), &options);
-            Ok(true)
+            db.compact_range_cf_opt(family, Some(&from), Some(&to), &options);
+            let tables = db.live_files().map_err(|error| info.error("list tables", &error))?;
+            Ok(is_compacted(&tables, info.names[of], (&from, &to)))
         })
         .await
+    }
+
+    fn is_read_only(&self) -> bool {
+        self.is_read_only
     }
 
     async fn close_idle_files(&self) -> Result<()> {
@@ -168,4 +176,16 @@ impl ColumnFamilies for RealColumnFamilies {
         })
         .await
     }
+}
+
+/// Whether a manual compaction of a key range has succeeded, which RocksDB's C interface does not
+/// tell. It leaves all tables of the range in one level below the first.
+fn is_compacted(tables: &[LiveFile], family: &str, (from, to): (&[u8], &[u8])) -> bool {
+    let overlaps = |table: &&LiveFile| {
+        table.column_family_name == family
+            && table.start_key.as_deref().is_some_and(|first| first < to)
+            && table.end_key.as_deref().is_some_and(|last| last > from)
+    };
+    let levels = BTreeSet::from_iter(tables.iter().filter(overlaps).map(|table| table.level));
+    levels.len() <= 1 && !levels.contains(&0)
 }

@@ -6,7 +6,8 @@
 //!
 //! A full disk is different: the next flush succeeds once there is space. But sometimes RocksDB
 //! does not notice, and each flush returns the first error again. So after several such errors the
-//! families are opened again too, once there is space for a small file.
+//! families are opened again too, once there is space for a small file. The same goes for families
+//! that were opened read-only.
 
 use std::sync::Arc;
 
@@ -41,9 +42,10 @@ const MAX_FULL_ERRORS: u32 = 3;
 impl Database {
     pub(crate) async fn open(disk: Arc<dyn Disk>, dir: Arc<str>) -> disk::Result<Self> {
         let families = disk.families(&dir, family::NAMES).await?;
+        let has_failed = families.is_read_only();
         let families = Some(families);
         let damage = Damage::default();
-        Ok(Database { disk, dir, families, has_failed: false, full_errors: 0, damage })
+        Ok(Database { disk, dir, families, has_failed, full_errors: 0, damage })
     }
 
     pub(crate) fn dir(&self) -> &Arc<str> {
@@ -109,10 +111,16 @@ impl Database {
         Ok(())
     }
 
-    /// Allows writes again, after the caller has checked the reopened database.
-    pub(crate) fn allow_writes(&mut self) {
+    /// Allows writes again, after the caller has checked the reopened database. Fails if the disk
+    /// was still too full.
+    pub(crate) fn allow_writes(&mut self) -> disk::Result<()> {
+        if self.families()?.is_read_only() {
+            let reason = "the database is read-only until the disk has space";
+            return Err(DiskError::new(ErrorKind::Full, &*self.dir, "open again", reason));
+        }
         self.has_failed = false;
         self.full_errors = 0;
+        Ok(())
     }
 
     fn families(&self) -> disk::Result<&dyn ColumnFamilies> {

@@ -92,6 +92,8 @@ impl ShardService {
             context;
         let OpenShard { writer, state, log } = opened;
         let checkpoint = writer.written.position();
+        // A database that a full disk has made read-only is opened again by a checkpoint.
+        let retry = writer.database.has_failed().then(|| Instant::now() + RETRY_BACKOFF);
         let mut service = ShardService {
             options,
             storage,
@@ -103,7 +105,7 @@ impl ShardService {
             checkpoint,
             commits: 0,
             head_began: Instant::now(),
-            retry: None,
+            retry,
             backoff: Backoff::new(RETRY_BACKOFF, MAX_BACKOFF),
             has_begun_checkpoint: false,
             waiting: Vec::new(),

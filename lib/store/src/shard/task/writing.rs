@@ -256,10 +256,10 @@ impl ShardService {
         self.state.set_snapshot(snapshot, catalogue);
         self.state.drop_written(found);
         self.checkpoint = found.position();
-        if let WriterSlot::Idle(writer) = &mut self.writer {
-            writer.database.allow_writes();
-        }
         self.publish();
+        if let WriterSlot::Idle(writer) = &mut self.writer {
+            writer.database.allow_writes()?;
+        }
         self.metrics.reopened.add(1);
         warn!(shard = self.options.shard.0, "the database was opened again after a disk error");
         Ok(())

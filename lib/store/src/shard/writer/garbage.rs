@@ -18,7 +18,8 @@ use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::error::ShardError;
 use crate::shard::storage::database::Database;
 
-/// How often to try again to free the disk space of rows that a reader's snapshot still contained.
+/// How often to try again to free the disk space of deleted rows. A reader's snapshot may still
+/// contain them, or the disk may be too full to rewrite the rows beside them.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Garbage goes before other jobs from this size in bytes, or from this number of runs. Until then
@@ -31,10 +32,11 @@ pub(super) struct Garbage {
     undeleted: Vec<RunRows>,
     /// Their size, or the largest number if that is unknown.
     undeleted_bytes: u64,
-    /// Deleted ranges of the archive that still take disk space, each with the time for the next
-    /// attempt. The earliest is last.
-    unreclaimed: Vec<(Instant, KeyRange)>,
-    /// A range of the family `recent` in which deleted rows take disk space.
+    /// Deleted ranges that still take disk space, each with the time for the next attempt. The
+    /// earliest is last.
+    unreclaimed: Vec<(Instant, DeletedRange)>,
+    /// A range of the family `recent` in which deleted rows take disk space. It grows until there
+    /// is no other work.
     of_recent: Option<KeyRange>,
 }
 
@@ -103,18 +105,28 @@ impl Garbage {
         catalogue: &Catalogue,
     ) -> Result<bool, ShardError> {
         if self.is_reclaim_due()
-            && let Some((_, range)) = self.unreclaimed.pop()
+            && let Some((_, deleted)) = self.unreclaimed.pop()
         {
-            if !reclaim(database, range.clone(), true).await {
-                self.unreclaimed.insert(0, (Instant::now() + RETRY_INTERVAL, range));
-            }
+            self.reclaim(database, deleted).await;
         } else if !self.undeleted.is_empty() {
             self.delete_neighbours(database, catalogue).await?;
             return Ok(true);
         } else if let Some(range) = self.of_recent.take() {
-            reclaim(database, range, false).await;
+            let deleted = DeletedRange { family: family::RECENT, range, is_for_good: false };
+            self.reclaim(database, deleted).await;
         }
         Ok(false)
+    }
+
+    /// The rows are deleted in any case, so an error is no failure.
+    async fn reclaim(&mut self, database: &Database, deleted: DeletedRange) {
+        let reclaimed = database.reclaim(deleted.clone()).await;
+        let is_free = reclaimed
+            .inspect_err(|error| warn!(%error, "disk space could not be freed yet"))
+            .unwrap_or(false);
+        if !is_free {
+            self.unreclaimed.insert(0, (Instant::now() + RETRY_INTERVAL, deleted));
+        }
     }
 
     /// Deletes the runs with the highest numbers as one range, as far as no living run lies between.
@@ -145,7 +157,8 @@ impl Garbage {
             self.undeleted_bytes = 0;
         }
         if last.is_archived {
-            self.unreclaimed.push((Instant::now(), range));
+            let deleted = DeletedRange { family: family::ARCHIVE, range, is_for_good: true };
+            self.unreclaimed.push((Instant::now(), deleted));
         }
         Ok(())
     }
@@ -153,14 +166,4 @@ impl Garbage {
     fn is_reclaim_due(&self) -> bool {
         self.unreclaimed.last().is_some_and(|(due, _)| *due <= Instant::now())
     }
-}
-
-/// Returns whether the space is free. The rows are deleted in any case, so an error is no failure.
-async fn reclaim(database: &Database, range: KeyRange, is_archived: bool) -> bool {
-    let family = if is_archived { family::ARCHIVE } else { family::RECENT };
-    let reclaimed =
-        database.reclaim(DeletedRange { family, range, is_for_good: is_archived }).await;
-    reclaimed
-        .inspect_err(|error| warn!(%error, "disk space could not be freed yet"))
-        .unwrap_or(false)
 }
