@@ -29,7 +29,7 @@ use super::bits;
 pub(super) const PCO_MIN_LEN: usize = 256;
 /// The same for the columns of deltas. An hour of windows stays packed, as most queries read that,
 /// and pco takes microseconds to begin a column.
-const PCO_MIN_DELTAS_LEN: usize = 512;
+pub(super) const PCO_MIN_DELTAS_LEN: usize = 512;
 
 /// Minimum length at which pco compresses the two columns inside the sparse encoding.
 const PCO_MIN_SPARSE_LEN: usize = 32;
@@ -57,6 +57,10 @@ pub(super) fn write(values: &[u64], w: &mut Writer) {
 
 pub(super) fn write_of_deltas(values: &[u64], w: &mut Writer) {
     write_with_pco_from(PCO_MIN_DELTAS_LEN, values, w);
+}
+
+pub(super) fn write_packed(values: &[u64], w: &mut Writer) {
+    write_with_pco_from(usize::MAX, values, w);
 }
 
 /// Writes a column, and considers pco if it has at least `pco_min_len` values.

@@ -5,6 +5,7 @@ use tributary_model::codec::{DecodeError, Reader, Writer};
 
 use super::content::{Content, SeriesKind, Stream};
 use crate::delete::TimeRange;
+use crate::family::blocks::Encoding;
 use crate::family::{self, Day, KeyWriter, RetentionCutoffs, Tier};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,6 +78,10 @@ impl Run {
     pub(crate) fn rows(&self) -> RunRows {
         let is_archived = self.level == FINAL_LEVEL || self.content.is_downsampled();
         RunRows { number: self.number, is_archived }
+    }
+
+    pub(crate) fn encoding(&self) -> Encoding {
+        if self.rows().is_archived { Encoding::Small } else { Encoding::Fast }
     }
 
     pub(crate) fn period(&self) -> TimeRange {

@@ -17,7 +17,7 @@ fn windows(deltas: impl IntoIterator<Item = (i64, Delta)>) -> Vec<Window> {
 
 fn encoded(visible: &[Window], hidden: &[Window]) -> Vec<u8> {
     let mut w = Writer::new();
-    encode(visible, hidden, &Layout::default(), &mut w);
+    encode(visible, hidden, &Layout::default(), Encoding::Small, &mut w);
     w.into_bytes()
 }
 
@@ -78,6 +78,23 @@ fn a_whole_partition_takes_few_bytes_a_window() {
             value.len()
         );
     }
+}
+
+#[test]
+fn a_long_block_has_the_same_windows_in_both_encodings() {
+    let layout = Layout::default();
+    // One long gap and one busy window make the packed columns wide.
+    let end_ms = |row: i64| (row + row / 500 * 1000) * WIDTH_MS;
+    let delta = |row: i64| spans(&layout, &vec![3_000_000; if row == 7 { 200 } else { 1 }]);
+    let windows = windows((1..=1000).map(|row| (end_ms(row), delta(row))));
+    let [fast, small] = [Encoding::Fast, Encoding::Small].map(|encoding| {
+        let mut w = Writer::new();
+        encode(&windows, &[], &layout, encoding, &mut w);
+        w.into_bytes()
+    });
+    assert!(is_long(&fast) && small.len() < fast.len());
+    assert_eq!(decode(&small), decode(&fast));
+    assert_eq!(decode(&fast), Ok([windows, Vec::new()]));
 }
 
 /// Deltas as an edge makes them, and any others: a shard does not rely on their numbers adding up.

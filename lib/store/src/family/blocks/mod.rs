@@ -34,12 +34,31 @@ use super::column;
 /// overflow. Gaps are in milliseconds then.
 const IRREGULAR: u64 = 0;
 
+/// How the times and counts of a long block are encoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Encoding {
+    /// For the latest hours, which most queries read, and which compaction writes again.
+    Fast,
+    Small,
+}
+
 /// Encodes a block. The ends of both lists of windows must ascend.
-pub(crate) fn encode(visible: &[Window], hidden: &[Window], layout: &Layout, w: &mut Writer) {
+pub(crate) fn encode(
+    visible: &[Window],
+    hidden: &[Window],
+    layout: &Layout,
+    encoding: Encoding,
+    w: &mut Writer,
+) {
     let mut of_hidden = Writer::new();
-    write(hidden, layout, &mut of_hidden);
+    write(hidden, layout, encoding, &mut of_hidden);
     w.bytes(&of_hidden.into_bytes());
-    write(visible, layout, w);
+    write(visible, layout, encoding, w);
+}
+
+/// Whether a block has so many windows that its [`Encoding`] makes a difference.
+pub(crate) fn is_long(block: &[u8]) -> bool {
+    count_windows(block) >= column::PCO_MIN_DELTAS_LEN as u64
 }
 
 /// The number of visible windows in a block. It is 0 for one that cannot be read.
@@ -48,12 +67,12 @@ pub(crate) fn count_windows(block: &[u8]) -> u64 {
     count.unwrap_or(0)
 }
 
-fn write(windows: &[Window], layout: &Layout, w: &mut Writer) {
+fn write(windows: &[Window], layout: &Layout, encoding: Encoding, w: &mut Writer) {
     let Some(first) = windows.first() else { return };
     w.varint_u64(windows.len() as u64);
     w.signed(first.end.0);
     let mut column = Vec::with_capacity(windows.len());
-    write_times(windows, &mut column, w);
+    write_times(windows, encoding, &mut column, w);
     let deltas = Vec::from_iter(windows.iter().map(|window| &window.delta));
     let spans = |delta: &&Delta| delta.spans;
     let weight = |delta: &&Delta| delta.count.checked_div(delta.spans).unwrap_or(0);
@@ -61,7 +80,7 @@ fn write(windows: &[Window], layout: &Layout, w: &mut Writer) {
     for value in [spans, weight, remainder] {
         column.clear();
         column.extend(deltas.iter().map(value));
-        column::write_of_deltas(&column, w);
+        encoding.write(&column, w);
     }
     w.bytes(&encode_sums(&deltas, layout));
     deltas.chunks(CHUNK_WINDOWS).for_each(|deltas| w.bytes(&encode_chunk(deltas)));
@@ -69,7 +88,7 @@ fn write(windows: &[Window], layout: &Layout, w: &mut Writer) {
 
 /// Writes the unit of all distances, which mostly is the width of a window, and then the gaps and
 /// the lengths. `column` is memory that is reused.
-fn write_times(windows: &[Window], column: &mut Vec<u64>, w: &mut Writer) {
+fn write_times(windows: &[Window], encoding: Encoding, column: &mut Vec<u64>, w: &mut Writer) {
     let gaps = windows.windows(2).map(|pair| pair[1].end.0.abs_diff(pair[0].end.0));
     let lengths = windows.iter().map(|window| window.end.0.abs_diff(window.first.0));
     let is_regular = gaps.clone().all(|gap| gap > 0);
@@ -77,10 +96,19 @@ fn write_times(windows: &[Window], column: &mut Vec<u64>, w: &mut Writer) {
     let unit = if is_regular { distances.fold(0, common_divisor).max(1) } else { 1 };
     w.varint_u64(if is_regular { unit } else { IRREGULAR });
     column.extend(gaps.map(|gap| gap / unit - u64::from(is_regular)));
-    column::write_of_deltas(column, w);
+    encoding.write(column, w);
     column.clear();
     column.extend(lengths.map(|length| if length == 0 { 0 } else { length / unit }));
-    column::write_of_deltas(column, w);
+    encoding.write(column, w);
+}
+
+impl Encoding {
+    fn write(self, values: &[u64], w: &mut Writer) {
+        match self {
+            Encoding::Fast => column::write_packed(values, w),
+            Encoding::Small => column::write_of_deltas(values, w),
+        }
+    }
 }
 
 /// The greatest common divisor. It is fast if `divisor` divides `number`.

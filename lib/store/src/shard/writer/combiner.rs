@@ -79,6 +79,7 @@ impl<'a> Combiner<'a> {
         if let (Some((slice, entry)), None) = (all.next(), all.next())
             && slice.stream == stream
             && (stream != Stream::Values || slice.run.content == self.content)
+            && (slice.run.encoding() == output.encoding() || !self.is_long_block(entry))
             && !tombstones.affect(WriteVersion::Run(slice.run.version), slice.run.period())
         {
             return Ok(entry);
@@ -96,6 +97,10 @@ impl<'a> Combiner<'a> {
         }
         self.entry = w.into_bytes();
         Ok(&self.entry)
+    }
+
+    fn is_long_block(&self, entry: &[u8]) -> bool {
+        self.layout.is_some() && blocks::is_long(entry)
     }
 
     fn read_blocks<'e>(
@@ -126,7 +131,7 @@ impl<'a> Combiner<'a> {
         if let Some((first_ms, last_ms)) = self.block.extent() {
             output.include_times(first_ms, last_ms);
             let Block { visible, hidden } = &self.block;
-            blocks::encode(visible.as_slice(), hidden.as_slice(), layout, w);
+            blocks::encode(visible.as_slice(), hidden.as_slice(), layout, output.encoding(), w);
         }
     }
 

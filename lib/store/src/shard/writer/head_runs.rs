@@ -150,7 +150,7 @@ impl HeadRuns<'_> {
             let last_ms = visible.last().into_iter().chain(hidden.last()).map(|last| last.end.0);
             let times = (first_ms, last_ms.fold(first_ms, i64::max));
             let mut w = Writer::onto(Vec::with_capacity(64 + 8 * visible.len()));
-            blocks::encode(visible, hidden, layout, &mut w);
+            blocks::encode(visible, hidden, layout, blocks::Encoding::Fast, &mut w);
             self.push(content, stream, group.0, times, &w.into_bytes());
         }
     }
