@@ -83,7 +83,10 @@ impl Listing {
             *self = other;
             return;
         }
-        other.texts.into_iter().for_each(|text| self.add_text(&text));
+        self.texts.extend(other.texts);
+        while self.texts.len() > self.limit {
+            self.texts.pop_last();
+        }
         for labels in other.series {
             if !self.is_complete() {
                 self.series.insert(labels);

@@ -12,7 +12,7 @@ use super::reading::ReadRequest;
 use super::requested_series::RequestedSeries;
 use super::shard_reader::delta_range;
 use super::{SpanSeries, store_error};
-use crate::source::{LabelsRequest, ListedLabels, SourceError};
+use crate::source::{LabelsRequest, ListedLabels, Selection, SourceError};
 
 /// The listing of some shards.
 #[derive(Debug, PartialEq)]
@@ -100,6 +100,28 @@ pub(super) async fn listing_in(
     let shards = Vec::from_iter(views.iter().map(|view| (view, range)));
     listing.merge(list(&shards, of_stored).await.map_err(store_error)?);
     Ok(PartOfListing { listing, has_span_metrics })
+}
+
+/// Whether some shards have stored samples of a metric on the days of a selection. The shards keep
+/// the answer as they keep any listing, so asking again searches only what is new in their indexes.
+pub(super) async fn has_stored_metric(
+    views: &[View],
+    selection: &Selection,
+    name: &str,
+) -> Result<bool, SourceError> {
+    let range = TimeRange { from_ms: selection.start, to_ms: selection.end };
+    let has_name = Matcher::new(METRIC_NAME, MatchOp::Equal, name).expect("it is no pattern");
+    let request = ListingRequest {
+        tenant: &selection.tenant,
+        data: ListedData::StoredSeries,
+        matchers: &[&has_name],
+        range,
+        subject: &ListingSubject::Values(METRIC_NAME.into()),
+        limit: 1,
+        selector: name,
+    };
+    let shards = Vec::from_iter(views.iter().map(|view| (view, range)));
+    Ok(!list(&shards, request).await.map_err(store_error)?.is_empty())
 }
 
 /// Matchers that leave out the stored series of exemplars, and those of metadata unless they are

@@ -62,13 +62,14 @@ use tributary_store::{Matcher, ReadBudget, ShardFailure, StoreHandle, View};
 
 pub use self::freshness::{EdgeWatermark, Freshness};
 use self::lag::Lag;
+use self::listing::has_stored_metric;
 #[cfg(feature = "fuzzing")]
 pub use self::nodes::fuzzing;
 use self::nodes::with_retries;
 use self::reading::{ReadRequest, Reading};
 use self::requested_series::RequestedSeries;
 use self::shard_reader::ShardReader;
-use self::sums::NeedsLabelSets;
+use self::sums::{NeedsLabelSets, exact_name};
 use crate::fine::{FineHistograms, Statistic, StepSums};
 use crate::memory::{MemoryCheck, POINT_BYTES};
 use crate::report::{TARGET, current_counters};
@@ -217,6 +218,14 @@ impl SpanSeries {
         ReadRequest { selection, reading }: &ReadRequest,
     ) -> Result<PartOfSeries, SourceError> {
         let requested = RequestedSeries::of(&selection.matchers, &reading.naming);
+        // Every query of a span metric asks for these, and few tenants have any.
+        if reading.only_stored
+            && requested.names_built_in_metric()
+            && let Some(name) = exact_name(&selection.matchers)
+            && !Box::pin(has_stored_metric(views, selection, name)).await?
+        {
+            return Ok(PartOfSeries { series: Vec::new(), has_span_metrics: false });
+        }
         let points = &AtomicUsize::new(0);
         let has_span_metrics = AtomicBool::new(false);
         let shards = views.iter().map(|view| {

@@ -64,20 +64,28 @@ const OVERLAP_MS: TimeMs = 60_000;
 
 /// The bounds with which a shard has most recently received a tenant's spans.
 pub(super) fn recent_bounds(view: &View, tenant: &Tenant) -> Vec<UsedBounds> {
-    recent(
-        view.layouts_with_last_use(tenant)
-            .map(|(used_ms, layout)| (used_ms, layout.bounds_ns().to_vec()))
-            .collect(),
-    )
+    let recent = recent(used_bounds(view, tenant).collect()).into_iter();
+    recent.map(|(used_ms, bounds)| (used_ms, bounds.to_vec())).collect()
+}
+
+/// All bounds with which a shard has received a tenant's spans, and when it last did.
+pub(super) fn used_bounds<'a>(
+    view: &'a View,
+    tenant: &'a Tenant,
+) -> impl Iterator<Item = (TimeMs, &'a [u64])> {
+    view.layouts_with_last_use(tenant).map(|(used_ms, layout)| (used_ms, layout.bounds_ns()))
 }
 
 /// All bounds with which edges have most recently sent spans.
-pub(super) fn present_bounds(of_shards: Vec<UsedBounds>) -> Vec<u64> {
-    let all = BTreeSet::from_iter(recent(of_shards).into_iter().flat_map(|(_, bounds)| bounds));
-    all.into_iter().take(Layout::MAX_BOUNDS).collect()
+pub(super) fn present_bounds<'a>(of_shards: impl Iterator<Item = (TimeMs, &'a [u64])>) -> Vec<u64> {
+    let mut recent = recent(of_shards.collect());
+    // Mostly all shards have the same.
+    recent.dedup_by_key(|(_, bounds)| *bounds);
+    let all = BTreeSet::from_iter(recent.into_iter().flat_map(|(_, bounds)| bounds));
+    all.into_iter().copied().take(Layout::MAX_BOUNDS).collect()
 }
 
-fn recent(mut all: Vec<UsedBounds>) -> Vec<UsedBounds> {
+fn recent(mut all: Vec<(TimeMs, &[u64])>) -> Vec<(TimeMs, &[u64])> {
     let latest_ms = all.iter().map(|(used_ms, _)| *used_ms).max().unwrap_or(0);
     all.retain(|(used_ms, _)| *used_ms >= latest_ms.saturating_sub(OVERLAP_MS));
     all

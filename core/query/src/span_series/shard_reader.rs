@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use tracing::debug;
 use tributary_model::{
-    Family, GRID_NS, GroupId, Labels, METRIC_NAME, Metadata, Metric, NativeHistogram,
+    Family, GRID_NS, GroupId, Labels, Layout, METRIC_NAME, Metadata, Metric, NativeHistogram,
     SampleExemplar, SeriesId,
 };
 use tributary_proto::DAY_MS;
@@ -244,15 +244,14 @@ pub(super) fn delta_range(
     Selection { tenant, start, end, .. }: &Selection,
     reading: &Reading,
 ) -> (TimeMs, TimeMs) {
-    let widest = |tier: Tier| {
-        let widths = view.layouts(tenant).map(|(_, layout)| tier.width_ms(layout));
-        widths.max().unwrap_or_default()
-    };
+    let widths =
+        |(_, layout): (_, &Arc<Layout>)| [Tier::Raw, Tier::Hours].map(|of| of.width_ms(layout));
+    let widest = |all: [TimeMs; 2], one: [TimeMs; 2]| [all[0].max(one[0]), all[1].max(one[1])];
+    let [raw, hour] = view.layouts(tenant).map(widths).fold([0; 2], widest);
     let cutoffs = view.cutoffs(tenant);
     let idle = reading.idle_ms;
-    let hour = widest(Tier::Hours);
     let is_full_resolution = start.saturating_sub(idle).saturating_sub(hour) > cutoffs.raw_ms;
-    let width = if is_full_resolution { widest(Tier::Raw) } else { hour };
+    let width = if is_full_resolution { raw } else { hour };
     let from = start.saturating_sub(idle.max(width)).saturating_sub(width);
     // Groups whose data has expired have no series.
     (from.max(cutoffs.hours_ms), end.saturating_add(width))

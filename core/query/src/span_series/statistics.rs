@@ -6,7 +6,7 @@ use tributary_proto::query::{Cardinality, FieldValues, ShardStatistics, TenantSi
 use tributary_store::{Members, View};
 
 use super::nodes::{open_request, statistics_of_other};
-use super::reading::{present_bounds, recent_bounds};
+use super::reading::{present_bounds, used_bounds};
 use super::{SpanSeries, store_error};
 use crate::source::SourceError;
 
@@ -64,7 +64,7 @@ async fn of_shard(
     max_values: u32,
 ) -> Result<ShardStatistics, SourceError> {
     let mut statistics = ShardStatistics {
-        bounds_ns: present_bounds(recent_bounds(view, requested)),
+        bounds_ns: present_bounds(used_bounds(view, requested)),
         complete_to_ms: view.completeness().complete_to_ms,
         ..ShardStatistics::default()
     };

@@ -108,6 +108,23 @@ async fn stored_samples_of_the_same_selector_keep_the_semantics_of_prometheus() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn samples_with_the_name_of_a_span_metric_count_as_soon_as_they_are_stored() {
+    let mut world = World::with(spans(&group("cart", "pay"), [(550, 3)]), 1800).await;
+    let source = world.source();
+    let query = "sum(increase($calls_total[1m]))";
+    assert_close(&values(&source, query, steps(600, 600, 1)).await, &[1.0]);
+
+    let tenant = Tenant::default();
+    let labels = Labels::from_pairs([(METRIC_NAME, "llm_traces_span_metrics_calls_total")]);
+    let mut imported = DeltaSet::default();
+    for (time_s, value) in [(545, 100.0), (595, 105.0)] {
+        imported.tenant(&tenant).sample(&tenant, labels.clone(), time_ms(time_s), value);
+    }
+    world.ship(1, imported, time_ms(1800)).await;
+    assert_close(&values(&source, query, steps(600, 600, 1)).await, &[7.0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn selector_of_several_metrics_counts_each_of_them_exactly() {
     let instance = Group {
         family: Family::Instances,

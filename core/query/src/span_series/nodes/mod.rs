@@ -33,7 +33,7 @@ use tributary_proto::{FoundNodes, NodeResponse, OtherNodes, ShardId};
 use tributary_store::{Completeness, RetentionCutoffs, TimeRange, View};
 
 use self::answers::{AnswerError, ShardState};
-use super::reading::{ReadRequest, Reading, present_bounds, recent_bounds};
+use super::reading::{ReadRequest, Reading, present_bounds, used_bounds};
 use super::sums::{DeletedServices, NodeSums, SumsRequest};
 use super::{PartOfSeries, SpanSeries, missing};
 use crate::report::{TARGET, add_other_core};
@@ -193,19 +193,11 @@ impl SpanSeries {
         complete_to: Option<TimeMs>,
     ) -> Reading {
         let bounds_ns = (self.options.bounds_ns)(tenant).unwrap_or_else(|| {
-            let others = shards
-                .parts
-                .iter()
-                .flat_map(|part| &part.states)
-                .flat_map(|state| state.bounds.clone());
-            present_bounds(
-                shards
-                    .views
-                    .iter()
-                    .flat_map(|view| recent_bounds(view, tenant))
-                    .chain(others)
-                    .collect(),
-            )
+            let states = shards.parts.iter().flat_map(|part| &part.states);
+            let others = states.flat_map(|state| &state.bounds);
+            let others = others.map(|(used_ms, bounds)| (*used_ms, &bounds[..]));
+            let own = shards.views.iter().flat_map(|view| used_bounds(view, tenant));
+            present_bounds(own.chain(others))
         });
         let naming = self.options.naming.clone();
         let idle_ms = self.idle_ms();

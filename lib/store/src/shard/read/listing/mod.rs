@@ -75,7 +75,7 @@ pub async fn list(
         matchers.push(&has_name);
     }
     let request = ListingRequest { matchers: &matchers, ..request };
-    let (searches, shards): (Vec<_>, Vec<_>) =
+    let (searches, mut shards): (Vec<_>, Vec<_>) =
         shards.iter().filter_map(|(view, range)| ShardSearch::new(view, request, *range)).unzip();
     let can_keep = *request.subject != ListingSubject::Series
         && searches.iter().all(|search| search.deletes.is_empty());
@@ -86,22 +86,33 @@ pub async fn list(
     let cache = home.map(|search| &search.view.index_cache);
     let kept = cache.and_then(|cache| cache.listing(hash));
     let kept = kept.filter(|kept| kept.is_for(&identity, &shards));
+    let is_current = |kept: &&Arc<KeptListing>| {
+        let applied = kept.shards.iter().map(|shard| shard.position.applied);
+        applied.eq(searches.iter().map(|search| search.view.applied))
+    };
+    if let Some(kept) = kept.as_ref().filter(is_current) {
+        return Ok(kept.listing.clone());
+    }
 
     let empty = || Listing::new(request.subject.clone(), request.limit);
     let mut listing = kept.as_ref().map_or_else(empty, |kept| kept.listing.clone());
     let mut known = Known::default();
     let mut id_ranges = None;
-    for (at, ShardSearch { view, parts, deletes }) in searches.into_iter().enumerate() {
+    for (at, ShardSearch { view, deletes }) in searches.into_iter().enumerate() {
         let listed = kept.as_ref().map(|kept| kept.shards[at].position);
-        if listed.is_some_and(|listed| listed.applied == view.applied) {
+        let ListedShard { days, position, .. } = &mut shards[at];
+        if let Some(listed) = listed.filter(|listed| listed.applied == view.applied) {
+            *position = listed;
             continue;
         }
         let listed = listed.unwrap_or_default();
+        let parts = view.catalogue.parts_of(request.tenant, request.data.kind(), days);
+        let checkpoint = parts.iter().map(|part| part.last_checkpoint).max().unwrap_or_default();
+        *position = IndexPosition { checkpoint, applied: view.applied };
         let id_ranges = id_ranges.get_or_insert_with(|| known.id_ranges(request));
         let mut collector =
             Collector { view, request, deletes, listing: &mut listing, known: &mut known };
         let head = view.head.behind(listed.applied);
-        let days = &shards[at].days;
         if matches!(request.data, ListedData::StoredSeries) {
             let entries = head.pending_series(request.tenant, metric_name(&matchers));
             collector.add_head(entries, days).await?;
@@ -123,12 +134,11 @@ pub async fn list(
 /// What a listing searches in one shard.
 struct ShardSearch<'a> {
     view: &'a View,
-    parts: &'a [Run],
     deletes: ListedDeletes<'a>,
 }
 
 impl<'a> ShardSearch<'a> {
-    /// Also returns how far the search gets. `None` if the shard can have no matching series.
+    /// Also returns the days that it searches. `None` if the shard can have no matching series.
     fn new(
         view: &'a View,
         request: ListingRequest<'a>,
@@ -142,12 +152,10 @@ impl<'a> ShardSearch<'a> {
         }
         let days =
             view.retained_days(tenant, data.kind(), (data_range.from_ms, data_range.to_ms))?;
-        let parts = view.catalogue.parts_of(tenant, data.kind(), &days);
-        let checkpoint = parts.iter().map(|part| part.last_checkpoint).max().unwrap_or_default();
-        let position = IndexPosition { checkpoint, applied: view.applied };
+        let position = IndexPosition::default();
         let deletes = ListedDeletes::new(view, request, data_range);
         let listed = ListedShard { dir: Arc::downgrade(&view.dir), days, position };
-        Some((ShardSearch { view, parts, deletes }, listed))
+        Some((ShardSearch { view, deletes }, listed))
     }
 }
 
