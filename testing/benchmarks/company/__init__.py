@@ -29,7 +29,7 @@ def add_arguments(parser):
     parser.add_argument("--only", nargs="+", choices=PARTS, help="runs these parts, in place of the data set's")
     parser.add_argument("--prepare", nargs="*", choices=STORES, help="only loads these stores, or all")
     parser.add_argument("--fresh", action="store_true", help="loads Tributary's data anew")
-    parser.add_argument("--rounds", type=int, default=5, help="how often each request is timed")
+    parser.add_argument("--rounds", type=int, default=5, help="how often each request is timed at least")
     parser.add_argument("--threads", type=int, nargs="+", default=[2, 32], help="query threads for the part `refusals`")
     parser.add_argument("--speed", type=int, default=12, help="seconds of past spans that are sent in one second")
     parser.add_argument("--hours", type=float, help="the hours of spans for the part `ingest`, in place of a day")

@@ -18,6 +18,8 @@ STORES = "victoria-metrics", "clickhouse", "clickhouse-label-sets", "tributary"
 SERVICE = "svc-007"
 # A request that has taken this long in all is not timed again.
 MAX_TOTAL_MS = 60_000
+# The times of quick requests vary most. They get up to so many rounds, until one side has taken so long in all.
+MAX_ROUNDS, ENOUGH_MS = 100, 1000
 
 
 class Run:
@@ -72,7 +74,9 @@ class Run:
     def medians(self, *measurements):
         """Calls the functions in turn, in each round. Returns the median of each, or infinity if it fails."""
         times = [[] for _ in measurements]
-        for _ in range(self.options.rounds):
+        for done in range(max(self.options.rounds, MAX_ROUNDS)):
+            if done >= self.options.rounds and max(map(sum, times)) >= ENOUGH_MS:
+                break
             for measure, own in zip(measurements, times):
                 if sum(own) < MAX_TOTAL_MS:
                     own.append(infinite_if_failing(measure))
