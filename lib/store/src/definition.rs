@@ -6,6 +6,8 @@ use std::sync::Arc;
 use tributary_model::codec::{DecodeError, Reader};
 use tributary_model::{Group, GroupId, Labels, SeriesId};
 
+use crate::delete::TimeRange;
+
 /// The id of a group or a stored series.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum SeriesRef {
@@ -26,6 +28,23 @@ pub struct EncodedGroups {
     /// Each id with the start and the end of its group in `bytes`.
     groups: Vec<(GroupId, usize, usize)>,
     bytes: Vec<u8>,
+    /// The lifetime of each group.
+    lifetimes: Vec<TimeRange>,
+}
+
+/// A group or series that a search has come across.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sighting {
+    pub(crate) id: u128,
+    /// Whole days that include all those of the searched ones on which it has data.
+    pub(crate) lifetime: TimeRange,
+}
+
+impl Sighting {
+    pub(crate) fn extend(&mut self, other: TimeRange) {
+        self.lifetime.from_ms = self.lifetime.from_ms.min(other.from_ms);
+        self.lifetime.to_ms = self.lifetime.to_ms.max(other.to_ms);
+    }
 }
 
 impl EncodedGroups {
@@ -34,15 +53,27 @@ impl EncodedGroups {
         self.groups.iter().map(|(id, start, end)| (*id, &self.bytes[*start..*end]))
     }
 
+    /// The **lifetime** of each group, in the same order: whole days that include all its windows
+    /// in the range of the search.
+    pub fn lifetimes(&self) -> &[TimeRange] {
+        &self.lifetimes
+    }
+
     pub(crate) fn push(&mut self, id: GroupId, encoded: &[u8]) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(encoded);
         self.groups.push((id, start, self.bytes.len()));
     }
 
-    /// Has to follow the last [`push`](Self::push).
-    pub(crate) fn sort(&mut self) {
+    /// Has to follow the last [`push`](Self::push). Each group must have a sighting.
+    pub(crate) fn finish(&mut self, mut sightings: Vec<Sighting>) {
         self.groups.sort_by_key(|(id, ..)| *id);
+        sightings.sort_by_key(|sighting| sighting.id);
+        let mut sightings = sightings.into_iter();
+        for (id, ..) in &self.groups {
+            let sighting = sightings.find(|sighting| sighting.id == id.0);
+            self.lifetimes.push(sighting.expect("the search has seen the group").lifetime);
+        }
     }
 
     pub(crate) fn decode(&self) -> Result<BTreeMap<GroupId, Arc<Group>>, DecodeError> {

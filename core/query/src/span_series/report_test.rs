@@ -1,5 +1,7 @@
 //! Tests of what the reports of real queries say.
 
+use tributary_proto::DAY_MS;
+
 use super::*;
 use crate::report::tests::recording;
 use crate::report::{Counts, Phase, QueryReport, ReadReport};
@@ -104,6 +106,48 @@ async fn report_names_the_deleted_services_that_the_query_selects() {
         let reason = services.map(|names| NeedsLabelSets::Deletes(names.into()).to_string());
         assert_eq!(read.reason, reason, "{matchers}");
     }
+}
+
+#[tokio::test]
+async fn label_sets_that_have_ended_are_not_looked_up_on_later_days() {
+    const DAYS: i64 = 96;
+    const OPERATIONS: i64 = 40;
+    let mut world = World::new().await;
+    let layout = Layout::default();
+    let tenant = Tenant::default();
+    let mut delta = Delta::default();
+    delta.observe(&layout, 1_000_000);
+    for day in 0..DAYS {
+        let mut content = DeltaSet::default();
+        for operation in 0..OPERATIONS {
+            // One operation never gets a new version.
+            let version = if operation == 0 { 0 } else { day }.to_string();
+            let group = Group {
+                span_name: format!("op{operation}"),
+                dimensions: Labels::from_pairs([("service.version", &*version)]),
+                ..Group::default()
+            };
+            // Each version has spans on two days.
+            let ends = [0, DAY_MS].map(|ms| WindowEnd(T - (DAYS + 1 - day) * DAY_MS + ms));
+            let windows = ends.map(|end| (end, delta.clone())).into();
+            let groups = &mut content.tenant(&tenant).layout(layout.id(), &layout).groups;
+            groups.insert(group.id(&tenant), GroupContent { group, windows });
+        }
+        world.ship(1, content, T + 60_000).await;
+    }
+    world.store.checkpoint().await.expect("writes");
+    let clock = Arc::new(ManualClock::at_ms(T + 90_000));
+    let source = SpanSeries::new(world.store.clone(), Options::default(), clock);
+    let counts_of = async |days: i64| {
+        let query = format!("sum by (span_name) (increase({CALLS}[{days}d]))");
+        read_of_spans(&report(&source, &query).await).counts
+    };
+
+    let half = counts_of(DAYS / 2 + 2).await;
+    let all = counts_of(DAYS + 2).await;
+    // The operation without new versions has one window on each day.
+    assert_eq!(all.windows as i64, 2 * DAYS * (OPERATIONS - 1) + DAYS + 1);
+    assert!(2 * all.rows < 5 * half.rows, "{} and {} rows", all.rows, half.rows);
 }
 
 #[tokio::test]

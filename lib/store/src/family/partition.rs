@@ -28,6 +28,10 @@ impl Day {
     pub(crate) fn start_ms(self) -> i64 {
         i64::from(self.0) * DAY_MS
     }
+
+    pub(crate) fn range(self) -> TimeRange {
+        TimeRange { from_ms: self.start_ms(), to_ms: self.start_ms() + DAY_MS }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -205,20 +205,19 @@ impl Job {
         first_output: usize,
         adder: &mut Adder<'_>,
     ) -> Result<(), SourceError> {
-        members.sort_unstable_by_key(|member| (member.view, member.periods, member.id));
-        let periods = self.periods();
+        members.sort_unstable_by_key(|member| (member.view, member.time_ms, member.id));
         let groups_per_read = self.table.groups_per_read();
         let mut reads = Vec::new();
-        for alike in members.chunk_by(|a, b| (a.view, a.periods) == (b.view, b.periods)) {
+        for alike in members.chunk_by(|a, b| (a.view, a.time_ms) == (b.view, b.time_ms)) {
             reads.extend(alike.chunks(groups_per_read));
         }
         let mut since_yield = 0;
         for together in reads {
-            let Member { view, periods: (start, end), .. } = together[0];
+            let Member { view, time_ms: (from_ms, to_ms), .. } = together[0];
             let ids = Vec::from_iter(together.iter().map(|member| member.id));
             adder.output_of_groups =
                 together.iter().map(|member| member.output as usize - first_output).collect();
-            let windows = self.windows(periods.time_of(start as usize..end as usize));
+            let windows = self.windows(TimeRange { from_ms, to_ms });
             let tenant = &self.request().aggregate.tenant;
             let read = self.views[view as usize].read_windows(tenant, &ids, &windows, adder);
             read.await.map_err(store_error)?;

@@ -5,12 +5,13 @@ use std::ops::Range;
 use futures::future::try_join_all;
 use tributary_journal::disk;
 use tributary_model::{Family, GroupId, Labels, METRIC_NAME, NativeHistogram};
+use tributary_proto::DAY_MS;
 use tributary_store::{EncodedGroups, GroupSelector, MatchOp, Matcher, TimeRange, View};
 
 use super::deleted::Periods;
 use super::output_index::{GroupFields, OutputIndex, Outputs};
 use super::request::{Origin, SumsRequest, Target};
-use crate::source::SourceError;
+use crate::source::{SourceError, TimeMs};
 use crate::span_series::requested_series::RequestedSeries;
 use crate::span_series::store_error;
 
@@ -19,15 +20,17 @@ use crate::span_series::store_error;
 pub(super) const SHARDS_AT_ONCE: usize = 4;
 /// With more services than this, the label sets of all services are found, and then filtered.
 const MAX_SERVICES_IN_PATTERN: usize = 100;
+/// A group is read for less than the whole range only if that is so many times as long.
+const MIN_NARROWING: u64 = 4;
 
-/// A group whose windows in some periods add to an output.
+/// A group whose windows in some range of time add to an output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Member {
     pub(super) output: u32,
     /// The index of its shard among the views.
     pub(super) view: u32,
-    /// The start and the end of a range of [`Periods`].
-    pub(super) periods: (u32, u32),
+    /// The start and the end of the range that is read.
+    pub(super) time_ms: (TimeMs, TimeMs),
     pub(super) id: GroupId,
 }
 
@@ -109,7 +112,7 @@ impl Members {
         index: &mut OutputIndex<'_>,
     ) -> Result<(), SourceError> {
         let mut group = GroupFields::default();
-        for (id, encoded) in groups.iter() {
+        for ((id, encoded), lifetime) in groups.iter().zip(groups.lifetimes()) {
             let invalid = |error| SourceError::Store(format!("the labels of group {id}: {error}"));
             group.read(encoded).map_err(invalid)?;
             let is_sum = matches!(group.family, Family::Sum(_));
@@ -120,7 +123,9 @@ impl Members {
             if !periods.is_empty()
                 && let Some(output) = index.output(&group, &mut self.outputs)
             {
-                periods.into_iter().for_each(|periods| self.push(output, view, periods, id));
+                for periods in periods {
+                    self.push(output, view, search.time_of(periods, *lifetime), id);
+                }
             }
         }
         Ok(())
@@ -142,14 +147,14 @@ impl Members {
             for (id, mut labels) in counters {
                 labels.retain(is_kept);
                 let output = self.outputs.index(labels);
-                self.push(output, view, search.periods.all(), id);
+                self.push(output, view, search.periods.time_of(search.periods.all()), id);
             }
         }
     }
 
-    fn push(&mut self, output: usize, view: usize, periods: Range<usize>, id: GroupId) {
-        let periods = (periods.start as u32, periods.end as u32);
-        self.members.push(Member { output: output as u32, view: view as u32, periods, id });
+    fn push(&mut self, output: usize, view: usize, time: TimeRange, id: GroupId) {
+        let time_ms = (time.from_ms, time.to_ms);
+        self.members.push(Member { output: output as u32, view: view as u32, time_ms, id });
     }
 }
 
@@ -209,6 +214,32 @@ impl<'a> Search<'a> {
         } else {
             Vec::from([self.periods.all()])
         }
+    }
+
+    /// The part of some periods in which a group is read. After a year of daily deployments, most
+    /// groups have lived for a day or two, and must not be looked up on all the other days.
+    fn time_of(&self, periods: Range<usize>, lifetime: TimeRange) -> TimeRange {
+        let whole = self.periods.time_of(periods);
+        let length_ms = |range: TimeRange| range.to_ms.abs_diff(range.from_ms);
+        let rounded = rounded(lifetime);
+        // The value of a counter includes all its earlier windows in any case.
+        let is_counter = self.request.aggregate.function.is_latest();
+        if is_counter || length_ms(rounded) > length_ms(whole) / MIN_NARROWING {
+            return whole;
+        }
+        let within = |time_ms: TimeMs| time_ms.clamp(whole.from_ms, whole.to_ms);
+        TimeRange { from_ms: within(rounded.from_ms), to_ms: within(rounded.to_ms) }
+    }
+}
+
+/// Widens a lifetime to multiples of a power of two of days. Only groups with the same range are
+/// read together, so that there have to be few ranges for each day.
+fn rounded(TimeRange { from_ms, to_ms }: TimeRange) -> TimeRange {
+    let days = to_ms.abs_diff(from_ms) / DAY_MS as u64;
+    let unit_ms = days.next_power_of_two() as TimeMs * DAY_MS;
+    TimeRange {
+        from_ms: from_ms - from_ms.rem_euclid(unit_ms),
+        to_ms: to_ms + (-to_ms).rem_euclid(unit_ms),
     }
 }
 

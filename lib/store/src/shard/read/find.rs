@@ -17,7 +17,7 @@ use tributary_model::{
     Family, Field, Group, GroupId, Labels, METRIC_NAME, Naming, SeriesId, Tenant,
 };
 
-use crate::definition::EncodedGroups;
+use crate::definition::{EncodedGroups, Sighting};
 use crate::delete::{DeleteCommand, DeleteRequest, TimeRange};
 use crate::family::{self, DAY_MS, Day};
 use crate::group_selector::GroupSelector;
@@ -141,8 +141,9 @@ impl View {
             }
             Ok(is_selected)
         };
-        self.find(tenant, wanted, (&matchers, &naming.service), (carries, take), range).await?;
-        groups.sort();
+        let sightings =
+            self.find(tenant, wanted, (&matchers, &naming.service), (carries, take), range).await?;
+        groups.finish(sightings);
         Ok(groups)
     }
 
@@ -301,7 +302,7 @@ impl View {
 
     /// Passes the id and the encoded definition of all that may match to `take`, each once. That
     /// returns whether it keeps it. `main_label` is the one whose value mostly leaves few series in
-    /// a shard.
+    /// a shard. Returns one sighting for each call of `take`.
     async fn find(
         &self,
         tenant: &Tenant,
@@ -309,8 +310,10 @@ impl View {
         (matchers, main_label): (&[&Matcher], &str),
         (carries, mut take): (impl Fn(&Matcher, &str) -> bool + Send + Sync, impl Take),
         range: (i64, i64),
-    ) -> disk::Result<()> {
-        let Some(days) = self.retained_days(tenant, wanted.kind, range) else { return Ok(()) };
+    ) -> disk::Result<Vec<Sighting>> {
+        let Some(days) = self.retained_days(tenant, wanted.kind, range) else {
+            return Ok(Vec::new());
+        };
         // Most series occur on every day.
         let mut known = self.find_in_head(tenant, (wanted, matchers), &days, &mut take)?;
         let mut parts = self.catalogue.fewest_parts_of(tenant, wanted.kind, &days);
@@ -323,27 +326,31 @@ impl View {
         for parts in parts.chunks(PARTS_PER_READ) {
             for (part, matched) in self.search(parts, (matchers, main_label), &carries).await? {
                 // This sort is fast for input that consists of sorted runs.
-                known.sort();
+                known.sort_by_key(|sighting| sighting.id);
                 let before = known.len();
+                let lifetime = part.period();
                 let mut bytes = 0;
                 let add = |member: Member| {
-                    if (wanted.kind == SeriesKind::Series || has_family(member.id))
-                        && known[..before].binary_search(&member.id).is_err()
-                    {
-                        let damaged = |damage: DecodeError| self.damaged_part(part, damage.into());
-                        let encoded = member.definition().map_err(damaged)?;
-                        if take(member.id, encoded).map_err(damaged)? {
-                            bytes += encoded.len();
-                        }
-                        known.push(member.id);
+                    if wanted.kind != SeriesKind::Series && !has_family(member.id) {
+                        return Ok(());
                     }
+                    if let Ok(at) = known[..before].binary_search_by_key(&member.id, |of| of.id) {
+                        known[at].extend(lifetime);
+                        return Ok(());
+                    }
+                    let damaged = |damage: DecodeError| self.damaged_part(part, damage.into());
+                    let encoded = member.definition().map_err(damaged)?;
+                    if take(member.id, encoded).map_err(damaged)? {
+                        bytes += encoded.len();
+                    }
+                    known.push(Sighting { id: member.id, lifetime });
                     Ok(())
                 };
                 self.each_member(part, &matched, add).await?;
                 self.charge(bytes)?;
             }
         }
-        Ok(())
+        Ok(known)
     }
 
     /// Searches by the main label first, and by the others only where that leaves many series.
@@ -364,14 +371,14 @@ impl View {
         Ok(few)
     }
 
-    /// Returns the ids that it has passed to `take`.
+    /// Returns one sighting for each call of `take`.
     fn find_in_head(
         &self,
         tenant: &Tenant,
         (wanted, matchers): (Wanted<'_>, &[&Matcher]),
         days: &RangeInclusive<Day>,
         take: &mut impl Take,
-    ) -> disk::Result<Vec<u128>> {
+    ) -> disk::Result<Vec<Sighting>> {
         let is_in_range = |entry: &IndexEntry<'_>| days.contains(&entry.day);
         let ids = |family| GroupId::range_of(tenant, family, wanted.service);
         let id_ranges = Vec::from_iter(wanted.families.iter().map(ids));
@@ -381,16 +388,20 @@ impl View {
             self.head.pending_groups(tenant, &id_ranges).filter(is_in_range).collect()
         };
         entries.sort_by_key(|entry| entry.series_ref);
-        entries.dedup_by_key(|entry| entry.series_ref);
+        let mut sightings = Vec::new();
         let mut bytes = 0;
-        for IndexEntry { series_ref, definition, .. } in &entries {
+        for of_series in entries.chunk_by(|one, next| one.series_ref == next.series_ref) {
+            let IndexEntry { series_ref, definition, day, .. } = of_series[0];
             if take(series_ref.id(), definition).expect("it was checked when its batch was read") {
                 bytes += definition.len();
             }
+            let mut sighting = Sighting { id: series_ref.id(), lifetime: day.range() };
+            of_series.iter().for_each(|entry| sighting.extend(entry.day.range()));
+            sightings.push(sighting);
         }
         self.charge(bytes)?;
         self.count(ReadCounts { head_bytes: bytes as u64, ..ReadCounts::default() });
-        Ok(entries.iter().map(|entry| entry.series_ref.id()).collect())
+        Ok(sightings)
     }
 
     /// Returns the series that may match, of each part that has some. It reads first the directories
