@@ -78,10 +78,13 @@ impl Listing {
     }
 
     /// Adds another listing of the same subject.
-    pub fn merge(&mut self, other: Listing) {
+    pub fn merge(&mut self, mut other: Listing) {
         if self.is_empty() && self.limit == other.limit {
             *self = other;
             return;
+        }
+        if self.texts.len() < other.texts.len() {
+            std::mem::swap(&mut self.texts, &mut other.texts);
         }
         self.texts.extend(other.texts);
         while self.texts.len() > self.limit {

@@ -25,7 +25,8 @@ impl Lag {
         let shards = Vec::from_iter(shards);
         // All shards list about the same edges, so the membership is asked only once about each.
         let live = shards.iter().flat_map(|shard| shard.live.iter());
-        let mut not_awaited = BTreeSet::from_iter(live.map(|(producer, _)| producer.edge));
+        let mut not_awaited = BTreeSet::new();
+        not_awaited.extend(live.map(|(producer, _)| producer.edge));
         not_awaited.retain(|edge| !is_awaited(*edge));
         let is_awaited = |edge: EdgeId| !not_awaited.contains(&edge);
         let mut lag = Lag { complete_to: Some(TimeMs::MAX), ..Lag::default() };

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use tracing::debug;
 use tributary_model::{
-    Family, GRID_NS, GroupId, Labels, Layout, METRIC_NAME, Metadata, Metric, NativeHistogram,
+    Family, GRID_NS, GroupId, Labels, METRIC_NAME, Metadata, Metric, NativeHistogram,
     SampleExemplar, SeriesId,
 };
 use tributary_proto::DAY_MS;
@@ -244,10 +244,12 @@ pub(super) fn delta_range(
     Selection { tenant, start, end, .. }: &Selection,
     reading: &Reading,
 ) -> (TimeMs, TimeMs) {
-    let widths =
-        |(_, layout): (_, &Arc<Layout>)| [Tier::Raw, Tier::Hours].map(|of| of.width_ms(layout));
-    let widest = |all: [TimeMs; 2], one: [TimeMs; 2]| [all[0].max(one[0]), all[1].max(one[1])];
-    let [raw, hour] = view.layouts(tenant).map(widths).fold([0; 2], widest);
+    let mut raw = 0;
+    let mut hour = 0;
+    for (_, layout) in view.layouts(tenant) {
+        raw = Tier::Raw.width_ms(layout).max(raw);
+        hour = Tier::Hours.width_ms(layout).max(hour);
+    }
     let cutoffs = view.cutoffs(tenant);
     let idle = reading.idle_ms;
     let is_full_resolution = start.saturating_sub(idle).saturating_sub(hour) > cutoffs.raw_ms;

@@ -22,7 +22,7 @@ use crate::shard::model::checkpoint::{CheckpointInput, WrittenCheckpoint};
 use crate::shard::model::head::{IndexEntry, TenantBatch};
 use crate::shard::model::ingested_samples::remove_counts_until;
 use crate::shard::model::options::ShardOptions;
-use crate::shard::model::view::View;
+use crate::shard::model::view::{View, ViewData};
 
 pub(crate) struct ShardState {
     pub(crate) view: View,
@@ -75,7 +75,7 @@ impl ShardState {
     }
 
     pub(crate) fn apply_context(&self, options: &ShardOptions) -> ApplyContext<'_> {
-        let View { producers, cutoffs, deletes: tombstones, .. } = &self.view;
+        let ViewData { producers, cutoffs, deletes: tombstones, .. } = &*self.view;
         let ShardOptions { shard, shards, .. } = *options;
         let active_series = &self.active_series;
         let applied = self.view.applied + 1;
@@ -116,17 +116,18 @@ impl ShardState {
         let answers = std::mem::take(&mut change.answers);
         let StateChange { samples_expired, samples_ahead, samples_too_large, .. } = change;
         self.change(options, change);
-        self.view.applied += 1;
+        self.view.data_mut().applied += 1;
         self.leader = entry.leader;
         Ok(Applied { answers, samples_expired, samples_ahead, samples_too_large })
     }
 
     fn change(&mut self, options: &ShardOptions, change: StateChange) {
         if change.evaluator_epoch.is_some() {
-            Arc::make_mut(&mut self.view.producers).evaluator_epoch = change.evaluator_epoch;
+            Arc::make_mut(&mut self.view.data_mut().producers).evaluator_epoch =
+                change.evaluator_epoch;
         }
         if let Some(expired) = change.expired_producers {
-            let known = Arc::make_mut(&mut self.view.producers);
+            let known = Arc::make_mut(&mut self.view.data_mut().producers);
             known.expired = expired;
             self.changed.has_expired_producers = true;
             for producer in change.removed_producers {
@@ -135,7 +136,7 @@ impl ShardState {
             }
         }
         if !change.producers.is_empty() {
-            let known = Arc::make_mut(&mut self.view.producers);
+            let known = Arc::make_mut(&mut self.view.data_mut().producers);
             for (producer, state) in change.producers {
                 known.insert(producer, state);
                 self.changed.producers.insert(producer);
@@ -143,7 +144,7 @@ impl ShardState {
         }
         let mut affected_tenants = BTreeSet::new();
         if !change.cutoffs.is_empty() {
-            let by_tenant = Arc::make_mut(&mut self.view.cutoffs);
+            let by_tenant = Arc::make_mut(&mut self.view.data_mut().cutoffs);
             for (tenant, cutoffs) in change.cutoffs {
                 by_tenant.insert(tenant.clone(), cutoffs);
                 affected_tenants.insert(tenant.clone());
@@ -157,14 +158,18 @@ impl ShardState {
                 self.active_series.remove(tenant, ids);
             }
             affected_tenants.insert(tombstone.delete.tenant.clone());
-            Arc::make_mut(&mut self.view.deletes).push(tombstone);
+            Arc::make_mut(&mut self.view.data_mut().deletes).push(tombstone);
         }
         for tenant in affected_tenants {
             let cutoffs = self.view.cutoffs(&tenant);
-            Arc::make_mut(&mut self.view.deletes).remove_expired(&tenant, cutoffs);
+            Arc::make_mut(&mut self.view.data_mut().deletes).remove_expired(&tenant, cutoffs);
         }
         for (tenant, until_ms) in change.expired_counts {
-            remove_counts_until(Arc::make_mut(&mut self.view.ingested), &tenant, until_ms);
+            remove_counts_until(
+                Arc::make_mut(&mut self.view.data_mut().ingested),
+                &tenant,
+                until_ms,
+            );
             // Marks the tenant as changed, for the next checkpoint.
             self.changed.cutoffs.insert(tenant);
         }
@@ -175,7 +180,8 @@ impl ShardState {
             for (tenant, of_tenant) in batch.tenants() {
                 self.register(options, tenant, of_tenant);
             }
-            self.view.head.push(batch, self.frozen_until, &self.view.deletes);
+            let ViewData { head, deletes, .. } = self.view.data_mut();
+            head.push(batch, self.frozen_until, deletes);
         }
     }
 
@@ -183,7 +189,7 @@ impl ShardState {
     fn register(&mut self, options: &ShardOptions, tenant: &Tenant, of_tenant: &TenantBatch) {
         #[cfg(feature = "testing")]
         assert!(tenant.as_str() != crate::PANICKING_TENANT, "a bug for a test");
-        of_tenant.ingested.add_to(tenant, Arc::make_mut(&mut self.view.ingested));
+        of_tenant.ingested.add_to(tenant, Arc::make_mut(&mut self.view.data_mut().ingested));
         of_tenant.ingested.days().for_each(|day| self.active_series.touch(tenant, day));
         for IndexEntry { series_ref, day, .. } in of_tenant.pending_index.iter() {
             self.active_series.insert(tenant, day, series_ref.id(), options.active_series_bytes);
@@ -191,9 +197,11 @@ impl ShardState {
         for of_layout in &of_tenant.layouts {
             let key = (tenant.clone(), of_layout.id);
             if !self.view.layouts.contains_key(&key) {
-                Arc::make_mut(&mut self.view.layouts).insert(key.clone(), of_layout.layout.clone());
+                Arc::make_mut(&mut self.view.data_mut().layouts)
+                    .insert(key.clone(), of_layout.layout.clone());
             }
-            Arc::make_mut(&mut self.view.layouts_used_ms).insert(key, of_layout.received_ms);
+            Arc::make_mut(&mut self.view.data_mut().layouts_used_ms)
+                .insert(key, of_layout.received_ms);
         }
     }
 
@@ -230,7 +238,7 @@ impl ShardState {
         self.frozen.cutoffs.append(&mut cutoffs);
         self.frozen.has_expired_producers |= has_expired_producers;
         self.frozen_until = self.view.applied;
-        let View { producers: known, cutoffs, .. } = &self.view;
+        let ViewData { producers: known, cutoffs, .. } = &*self.view;
         let changed = self.frozen.producers.iter();
         let producers = changed.map(|id| (*id, known.get(*id).cloned())).collect();
         let moved = self.frozen.cutoffs.iter();
@@ -262,7 +270,7 @@ impl ShardState {
         self.drop_written(row);
         self.frozen = Changed::default();
         if self.view.deletes.iter().any(|tombstone| tombstone.is_done(cleared)) {
-            Arc::make_mut(&mut self.view.deletes).remove_cleared(cleared);
+            Arc::make_mut(&mut self.view.data_mut().deletes).remove_cleared(cleared);
         }
         self.set_snapshot(snapshot, catalogue);
     }
@@ -270,15 +278,16 @@ impl ShardState {
     /// Drops the entries from the head that a checkpoint has written as runs.
     pub(crate) fn drop_written(&mut self, row: CheckpointRow) {
         self.written_until = row.applied;
-        self.view.head.drop_until(row.applied);
+        self.view.data_mut().head.drop_until(row.applied);
         if self.view.deletes.fresh().next().is_some() {
-            Arc::make_mut(&mut self.view.deletes).written(row);
+            Arc::make_mut(&mut self.view.data_mut().deletes).written(row);
         }
     }
 
     /// Replaces the snapshot that queries read.
     pub(crate) fn set_snapshot(&mut self, snapshot: Arc<dyn Snapshot>, catalogue: Arc<Catalogue>) {
-        self.view.snapshot = snapshot;
-        self.view.catalogue = catalogue;
+        let data = self.view.data_mut();
+        data.snapshot = snapshot;
+        data.catalogue = catalogue;
     }
 }

@@ -12,7 +12,7 @@
 //! Producers that were closed long ago expire. Only the highest of their watermarks is kept.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tributary_proto::{Ack, Digest, EdgeId, ProducerId, ProducerMessage, Seq};
 
@@ -22,6 +22,8 @@ use crate::family::commit::{DIGESTS_KEPT, ExpiredProducers, ProducerState};
 pub(crate) struct Producers {
     /// Copied for each published view.
     live: BTreeMap<ProducerId, Arc<ProducerState>>,
+    /// The watermarks of `live`, once a query has asked for them.
+    watermarks: OnceLock<Arc<[(ProducerId, i64)]>>,
     /// Each restart of an edge adds one, so they are copied only when one of them changes.
     closed: Arc<BTreeMap<ProducerId, Arc<ProducerState>>>,
     pub(crate) expired: ExpiredProducers,
@@ -64,6 +66,7 @@ impl Producers {
     }
 
     pub(crate) fn remove(&mut self, producer: ProducerId) {
+        self.watermarks.take();
         if self.live.remove(&producer).is_none() && self.closed.contains_key(&producer) {
             Arc::make_mut(&mut self.closed).remove(&producer);
         }
@@ -79,8 +82,8 @@ impl Producers {
     }
 
     pub(crate) fn completeness(&self) -> Completeness {
-        let live: Arc<[_]> =
-            self.live.iter().map(|(producer, state)| (*producer, state.watermark_ms)).collect();
+        let watermarks = self.live.iter().map(|(producer, state)| (*producer, state.watermark_ms));
+        let live = Arc::clone(self.watermarks.get_or_init(|| watermarks.collect()));
         let lowest_live = live.iter().map(|(_, watermark_ms)| *watermark_ms).min();
         // A producer that was closed without a watermark does not count.
         let has_watermark = |watermark_ms: &i64| *watermark_ms > i64::MIN;

@@ -2,6 +2,7 @@
 //! change it.
 
 use std::collections::BTreeMap;
+use std::ops::Deref;
 use std::sync::Arc;
 
 use tributary_journal::disk::{
@@ -26,9 +27,18 @@ use crate::shard::model::tombstones::TombstoneSet;
 
 pub(crate) type Layouts = BTreeMap<(Tenant, LayoutId), Arc<Layout>>;
 
-/// The state of a shard at one point of its log.
+/// A shard at one point of its log, with the limits of whoever reads it. Every query takes one of
+/// each shard, so a clone shares the data.
 #[derive(Clone)]
 pub struct View {
+    data: Arc<ViewData>,
+    budget: Option<ReadBudget>,
+    counters: Option<Arc<ReadCounters>>,
+}
+
+/// The state of a shard at one point of its log.
+#[derive(Clone)]
+pub struct ViewData {
     /// The database, as the last checkpoint or compaction left it.
     pub(crate) snapshot: Arc<dyn Snapshot>,
     /// The runs in the snapshot.
@@ -51,8 +61,6 @@ pub struct View {
     /// The folder of the shard's database.
     pub(crate) dir: Arc<str>,
     pub(crate) damage: Damage,
-    pub(crate) budget: Option<ReadBudget>,
-    pub(crate) counters: Option<Arc<ReadCounters>>,
 }
 
 /// Gets the number of bytes whenever a read has loaded labels or samples. An error is the reason
@@ -64,7 +72,24 @@ fn months_from(tenant: &Tenant, from_ms: i64) -> std::ops::RangeInclusive<(Tenan
     (tenant.clone(), from_ms)..=(tenant.clone(), i64::MAX)
 }
 
+impl Deref for View {
+    type Target = ViewData;
+
+    fn deref(&self) -> &ViewData {
+        &self.data
+    }
+}
+
 impl View {
+    pub(crate) fn new(data: ViewData) -> Self {
+        View { data: Arc::new(data), budget: None, counters: None }
+    }
+
+    /// Copies the data first if another view shares it.
+    pub(crate) fn data_mut(&mut self) -> &mut ViewData {
+        Arc::make_mut(&mut self.data)
+    }
+
     pub fn shard(&self) -> ShardId {
         self.shard
     }

@@ -239,9 +239,10 @@ impl View {
         let Some(candidates) = candidates.filter(|candidates| candidates.dir == self.dir) else {
             return self.matching(deletion).await;
         };
-        let later = self.catalogue.index_after(&deletion.tenant, candidates.last_checkpoint);
-        let mut found =
-            View { catalogue: Arc::new(later), ..self.clone() }.matching(deletion).await?;
+        let mut later = self.clone();
+        later.data_mut().catalogue =
+            self.catalogue.index_after(&deletion.tenant, candidates.last_checkpoint).into();
+        let mut found = later.matching(deletion).await?;
         merge_ids(&mut found.groups, candidates.found.groups);
         merge_ids(&mut found.series, candidates.found.series);
         merge_ids(&mut found.services, candidates.found.services);

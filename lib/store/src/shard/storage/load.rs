@@ -20,7 +20,7 @@ use crate::shard::model::ingested_samples::IngestedSamples;
 use crate::shard::model::options::ShardOptions;
 use crate::shard::model::producers::Producers;
 use crate::shard::model::tombstones::TombstoneSet;
-use crate::shard::model::view::{Layouts, View};
+use crate::shard::model::view::{Layouts, View, ViewData};
 use crate::shard::storage::database::Database;
 
 /// A shard as of its last checkpoint.
@@ -77,15 +77,14 @@ pub(crate) async fn load(
             }
         }
     }
-    if let Some(View { cutoffs: of_tenants, layouts: known, layouts_used_ms: used_ms, .. }) = memory
-    {
-        cutoffs = (**of_tenants).clone();
-        layouts = (**known).clone();
-        layouts_used_ms = (**used_ms).clone();
+    if let Some(memory) = memory {
+        cutoffs = (*memory.cutoffs).clone();
+        layouts = (*memory.layouts).clone();
+        layouts_used_ms = (*memory.layouts_used_ms).clone();
     }
     let all_deletes = Arc::new(deletes.clone());
     cutoffs.iter().for_each(|(tenant, cutoffs)| deletes.remove_expired(tenant, *cutoffs));
-    let view = View {
+    let view = View::new(ViewData {
         snapshot,
         catalogue: Arc::new(catalogue),
         index_cache: Arc::new(IndexCache::new(options.index_cache_bytes, metrics)),
@@ -101,8 +100,6 @@ pub(crate) async fn load(
         shards: options.shards,
         dir,
         damage: database.damage.clone(),
-        budget: None,
-        counters: None,
-    };
+    });
     Ok(LoadedShard { written, garbage, view, deletes: all_deletes })
 }

@@ -27,7 +27,7 @@ use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::error::ShardError;
 use crate::shard::model::options::ShardOptions;
 use crate::shard::model::scrub_page::ScrubCursor;
-use crate::shard::model::view::View;
+use crate::shard::model::view::ViewData;
 use crate::shard::storage::shard_log::ShardLog;
 use crate::shard::task::closed::ClosedShard;
 use crate::shard::task::context::Context;
@@ -304,7 +304,7 @@ impl ShardService {
 
     /// Marks the shard failed, since entries that it has not applied are lost.
     fn log_is_damaged(&self, reason: &impl ToString) {
-        let View { dir, damage, .. } = &self.state.view;
+        let ViewData { dir, damage, .. } = &*self.state.view;
         damage.note(DiskError::new(ErrorKind::Corrupt, &**dir, "read its log", reason.to_string()));
     }
 

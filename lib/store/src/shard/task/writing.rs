@@ -17,7 +17,7 @@ use tributary_proto::{ProposeError, ShardId, poll_off_runtime};
 
 use crate::shard::model::error::ShardError;
 use crate::shard::model::scrub_page::ScrubPage;
-use crate::shard::model::view::View;
+use crate::shard::model::view::ViewData;
 use crate::shard::storage::load::load;
 use crate::shard::task::request::ExportRequest;
 use crate::shard::task::service::ShardService;
@@ -188,7 +188,7 @@ impl ShardService {
 
     /// Marks the shard failed if the error reports damaged data.
     pub(crate) fn note_damage(&self, error: &ShardError) {
-        let View { dir, damage, .. } = &self.state.view;
+        let ViewData { dir, damage, .. } = &*self.state.view;
         error.damage(dir).map(|error| damage.note(error));
     }
 
@@ -229,7 +229,7 @@ impl ShardService {
     async fn reopen(&mut self) -> Result<(), ShardError> {
         let WriterSlot::Idle(writer) = &mut self.writer else { return Ok(()) };
         writer.database.close().await?;
-        self.state.view.snapshot = writer.database.snapshot();
+        self.state.view.data_mut().snapshot = writer.database.snapshot();
         // Queries must release the closed database, or it could not be opened again.
         self.publish_view();
         let WriterSlot::Idle(writer) = &mut self.writer else { return Ok(()) };
@@ -251,8 +251,8 @@ impl ShardService {
         }
         // The checkpoint may be durable although it seemed to fail. The new snapshot is published
         // only after the head has dropped what it contains, so that no query counts data twice.
-        let View { snapshot, catalogue, index_cache, .. } = loaded.view;
-        self.state.view.index_cache = index_cache;
+        let ViewData { snapshot, catalogue, index_cache, .. } = (*loaded.view).clone();
+        self.state.view.data_mut().index_cache = index_cache;
         self.state.set_snapshot(snapshot, catalogue);
         self.state.drop_written(found);
         self.checkpoint = found.position();

@@ -41,7 +41,7 @@ use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::error::ShardError;
 use crate::shard::model::ingested_samples::IngestedSamples;
 use crate::shard::model::tombstones::TombstoneSet;
-use crate::shard::model::view::{Layouts, View};
+use crate::shard::model::view::{Layouts, ViewData};
 use crate::shard::storage::database::Database;
 use crate::shard::storage::load::LoadedShard;
 
@@ -105,7 +105,7 @@ const OWN_FILES_BYTES: u64 = 1 << 20;
 
 impl Writer {
     pub(crate) fn new(database: Database, loaded: &LoadedShard, phase: f64) -> Self {
-        let View { catalogue, cutoffs, layouts, ingested, .. } = loaded.view.clone();
+        let ViewData { catalogue, cutoffs, layouts, ingested, .. } = (*loaded.view).clone();
         let runs = catalogue.all().flat_map(|(_, runs)| runs).map(|run| run.number);
         let numbers = runs.chain(loaded.garbage.iter().map(|rows| rows.number));
         let mut writer = Writer {
