@@ -77,7 +77,7 @@ impl CoreProcess {
         let query_workers = Workers::start("queries", threads, QUERY_NICE)
             .context("cannot start the threads for queries")?;
         let core = Box::pin(start_core(profile, &mut process, query_workers.clone())).await?;
-        log_membership(process.config(), &core.handle().cluster.membership());
+        log_membership(process.config(), &core.handle().cluster.membership(), is_peer);
         observe(&mut process, core.handle());
         let elector = Arc::new(HaPairs(core.handle().cluster.clone()));
         let remote_write = remote_write::handler(&process, &core.handle().edge, elector);
@@ -177,7 +177,7 @@ fn executor(workers: Workers) -> Executor {
 }
 
 /// Logs the core's cluster, and the fields of the configuration that it overrides.
-fn log_membership(config: &Config, membership: &Membership) {
+fn log_membership(config: &Config, membership: &Membership, is_peer: bool) {
     info!(cores = membership.staying().count(), "this core belongs to a cluster");
     if ![0, membership.shards.into()].contains(&config.store.shards) {
         warn!(
@@ -189,7 +189,8 @@ fn log_membership(config: &Config, membership: &Membership) {
         [config.settings(), Settings::default(), membership.settings].map(Settings::by_name);
     // A file that leaves a setting at its default does not ask for anything.
     ignored.retain(|name, value| ![usual[name], in_use[name]].contains(value));
-    if !ignored.is_empty() {
+    // Any other core applies its file, if only once a full disk has room again.
+    if is_peer && !ignored.is_empty() {
         warn!(
             "the cluster has its own {}, and the configuration file has no effect on that: use 'tributary ctl settings set'",
             Vec::from_iter(ignored.into_keys()).join(", ")
