@@ -33,6 +33,7 @@ pub struct Layout {
 struct FineBuckets {
     bounds_ns: Vec<u64>,
     middles_ns: Vec<u64>,
+    ranges_us: Vec<[u64; 2]>,
 }
 
 /// The first byte of an encoded layout. The values of removed encodings are never used again.
@@ -77,6 +78,13 @@ impl Layout {
         &self.fine().middles_ns
     }
 
+    /// For each fine bucket, the least and the greatest duration of its spans, rounded outward to
+    /// the microseconds in which sums are counted. The last bucket has no upper bound, so it has
+    /// its lower one twice.
+    pub fn ranges_us(&self) -> &[[u64; 2]] {
+        &self.fine().ranges_us
+    }
+
     /// The number of fine buckets.
     pub fn buckets(&self) -> usize {
         GRID_NS.len() + self.dividing_ns.len() + 1
@@ -119,7 +127,11 @@ impl Layout {
             let inner = bounds_ns.windows(2).map(middle);
             let middles_ns =
                 [first / 2].into_iter().chain(inner).chain([last.saturating_add(1)]).collect();
-            Arc::new(FineBuckets { bounds_ns, middles_ns })
+            let lower_ns = [0].iter().chain(&bounds_ns);
+            let upper_ns = bounds_ns.iter().chain([&last]);
+            let range = |(lower, upper): (&u64, &u64)| [lower / 1000, upper.div_ceil(1000)];
+            let ranges_us = lower_ns.zip(upper_ns).map(range).collect();
+            Arc::new(FineBuckets { bounds_ns, middles_ns, ranges_us })
         })
     }
 

@@ -22,15 +22,15 @@ pub(super) fn pack(values: &[u64], least: u64, width: u32) -> Vec<u8> {
     out
 }
 
-/// Unpacks `values` integers from the start of `packed`. It is fastest if 16 more bytes follow them.
+/// Unpacks some of the integers in `packed`. It is fastest if 16 more bytes follow them.
 pub(super) fn unpack(
     packed: &[u8],
-    values: usize,
+    indexes: std::ops::Range<usize>,
     least: u64,
     width: u32,
 ) -> impl Iterator<Item = u64> {
     let mask = u64::MAX.checked_shr(u64::BITS - width).unwrap_or(0);
-    (0..values).map(move |index| {
+    indexes.map(move |index| {
         let bit = index * width as usize;
         let rest = &packed[bit / 8..];
         let word = rest.first_chunk().copied().unwrap_or_else(|| padded(rest));
@@ -67,7 +67,7 @@ mod tests {
                 .collect();
             let packed = pack(&values, least, width);
             prop_assert_eq!(packed.len(), bytes(values.len(), width));
-            prop_assert!(unpack(&packed, values.len(), least, width).eq(values));
+            prop_assert!(unpack(&packed, 0..values.len(), least, width).eq(values));
         }
     }
 }

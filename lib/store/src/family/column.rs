@@ -15,6 +15,7 @@
 //! (decision 0011).
 
 use std::cell::RefCell;
+use std::ops::Range;
 
 use pco::data_types::Number;
 use pco::errors::PcoResult;
@@ -117,21 +118,21 @@ fn write_sparse(values: &[u64], nonzero: usize, w: &mut Writer) {
 /// Reads a column of `len` values. Returns an empty one if all values are zero.
 pub(super) fn read(r: &mut Reader<'_>, len: usize) -> Result<Vec<u64>, DecodeError> {
     let mut column = Vec::new();
-    read_first(r, len, len, &mut column)?;
+    read_part(r, len, 0..len, &mut column)?;
     Ok(column)
 }
 
-/// The same for only the first `wanted` values, into memory that is reused.
-pub(super) fn read_first(
+/// The same for only the `wanted` values, into memory that is reused. They must lie within `len`.
+pub(super) fn read_part(
     r: &mut Reader<'_>,
     len: usize,
-    wanted: usize,
+    wanted: Range<usize>,
     column: &mut Vec<u64>,
 ) -> Result<(), DecodeError> {
     column.clear();
     match r.u8()? {
         ZERO => {}
-        SAME => column.resize(wanted, r.varint()?),
+        SAME => column.resize(wanted.len(), r.varint()?),
         PACKED => {
             let min = r.varint()?;
             let bit_width = u32::from(r.u8()?);
@@ -140,7 +141,7 @@ pub(super) fn read_first(
             }
             let packed = r.rest();
             r.raw(bits::bytes(len, bit_width))?;
-            column.extend(bits::unpack(packed, wanted.min(len), min, bit_width));
+            column.extend(bits::unpack(packed, wanted, min, bit_width));
         }
         SPARSE => {
             let nonzero = usize::try_from(r.varint()?).unwrap_or(usize::MAX);
@@ -160,6 +161,8 @@ pub(super) fn read_first(
                     minus_one.wrapping_add(1);
                 next = index.unwrap_or(next) + 1;
             }
+            column.truncate(wanted.end);
+            column.drain(..wanted.start);
         }
         PCO_8 => decompress::<u8>(r.bytes()?, len, wanted, column)?,
         PCO_16 => decompress::<u16>(r.bytes()?, len, wanted, column)?,
@@ -167,7 +170,6 @@ pub(super) fn read_first(
         PCO_64 => decompress::<u64>(r.bytes()?, len, wanted, column)?,
         _ => return Err(DecodeError::Bad("column: unknown tag")),
     }
-    column.truncate(wanted);
     Ok(())
 }
 
@@ -210,7 +212,7 @@ impl_pco_integer!(u8, u16, u32, u64);
 fn decompress<T: PcoInteger>(
     bytes: &[u8],
     len: usize,
-    wanted: usize,
+    wanted: Range<usize>,
     column: &mut Vec<u64>,
 ) -> Result<(), DecodeError> {
     thread_local! {
@@ -226,14 +228,14 @@ fn decompress<T: PcoInteger>(
     };
     T::with_buffer(|buffer| {
         // Only the last batch that pco decodes may be shorter.
-        let len = wanted.next_multiple_of(FULL_BATCH_N).min(len);
+        let len = wanted.end.next_multiple_of(FULL_BATCH_N).min(len);
         buffer.resize(len, T::default());
         buffer.shrink_to(MAX_KEPT_BUFFER_LEN);
         let values = &mut buffer[..len];
         if !matches!(SCRATCH.with_borrow_mut(|scratch| read(values, scratch)), Ok(true)) {
             return Err(DecodeError::Bad("column: pco cannot decompress it"));
         }
-        column.extend(values.iter().map(|value| (*value).into()));
+        column.extend(values[wanted].iter().map(|value| (*value).into()));
         Ok(())
     })
 }
@@ -252,7 +254,8 @@ mod tests {
             let mask = (1u64 << (size * 15)).saturating_sub(1);
             (0..PCO_MIN_LEN as u64 + 9).map(|at| (base & mask) / 2 + at * at % 7).collect()
         });
-        prop_oneof![4 => short, 1 => long]
+        let sparse = (0..PCO_MIN_LEN as u64).map(|at| if at % 20 == 3 { at } else { 0 }).collect();
+        prop_oneof![8 => short, 2 => long, 1 => Just(sparse)]
     }
 
     fn written(values: &[u64]) -> Vec<u8> {
@@ -270,6 +273,20 @@ mod tests {
             prop_assert_eq!(r.finish(), Ok(()));
             read.resize(values.len(), 0);
             prop_assert_eq!(read, values);
+        }
+
+        #[test]
+        fn any_part_of_a_column_can_be_read(values in column(), ends: [usize; 2]) {
+            let mut ends = ends.map(|end| end % (values.len() + 1));
+            ends.sort_unstable();
+            let wanted = ends[0]..ends[1];
+            let bytes = written(&values);
+            let mut r = Reader::new(&bytes);
+            let mut part = Vec::new();
+            prop_assert_eq!(read_part(&mut r, values.len(), wanted.clone(), &mut part), Ok(()));
+            prop_assert_eq!(r.finish(), Ok(()));
+            part.resize(wanted.len(), 0);
+            prop_assert_eq!(&part[..], &values[wanted]);
         }
 
         #[test]

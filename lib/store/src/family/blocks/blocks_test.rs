@@ -50,6 +50,13 @@ fn the_bytes_are_pinned() {
 }
 
 #[test]
+fn the_bytes_of_sums_by_offsets_are_pinned() {
+    let layout = Layout::default();
+    let deltas = [3_001_000, 70_003_000, 900_000].map(|ns| spans(&layout, &[ns]));
+    assert_eq!(hex(&encode_sums(&deltas.each_ref(), &layout)), "");
+}
+
+#[test]
 fn a_whole_partition_takes_few_bytes_a_window() {
     let layout = Layout::default();
     let mut state = 1u64;
@@ -61,7 +68,7 @@ fn a_whole_partition_takes_few_bytes_a_window() {
     // The sum of three even numbers is nearly normal, with a deviation of 0.5.
     let mut duration_ns = || (30e6 * (draw() + draw() + draw() - 1.5).exp()) as u64;
     for (each, weight, max_bytes) in
-        [(1, 1024, 2.5), (20, 1024, 8.0), (20, 10_239, 8.0), (2000, 1024, 42.0)]
+        [(1, 1024, 2.4), (20, 1024, 8.0), (20, 10_239, 8.0), (2000, 1024, 42.0)]
     {
         let mut delta = || {
             let mut delta = Delta::default();
@@ -127,6 +134,38 @@ fn delta() -> impl Strategy<Value = Delta> {
     )
 }
 
+/// Deltas whose sums fit their buckets, unless a span takes longer than the last bound.
+fn observed_delta() -> impl Strategy<Value = Delta> {
+    let bounds_ns = Layout::default().fine_bounds_ns().to_vec();
+    let at_bound = (proptest::sample::select(bounds_ns), 0..2u64).prop_map(|(ns, more)| ns + more);
+    let duration_ns = prop_oneof![0..2000u64, 0..10_000_000_000u64, at_bound];
+    let weight = prop_oneof![4 => Just(1024), 1 => Just(1), 1 => Just(10_239)];
+    (proptest::collection::vec(duration_ns, 0..4), weight).prop_map(|(durations_ns, weight)| {
+        let layout = Layout::default();
+        let mut delta = Delta::default();
+        durations_ns.iter().for_each(|ns| delta.observe_weighted(&layout, *ns, weight));
+        delta
+    })
+}
+
+fn deltas(len: std::ops::Range<usize>) -> impl Strategy<Value = Vec<Delta>> {
+    use proptest::collection::vec;
+    prop_oneof![vec(delta(), len.clone()), vec(observed_delta(), len)]
+}
+
+#[test]
+fn one_slow_span_does_not_widen_the_sums_of_other_windows() {
+    let layout = Layout::default();
+    let bytes = |slowest_ns| {
+        let duration_ns = |row: u64| if row == 7 { slowest_ns } else { 3_000_000 + row * 7919 };
+        let window = |row| (row as i64 * WIDTH_MS, spans(&layout, &[duration_ns(row)]));
+        let windows = windows((1..=300).map(window));
+        let deltas = Vec::from_iter(windows.iter().map(|window| &window.delta));
+        encode_sums(&deltas, &layout).len()
+    };
+    assert!(bytes(60_123_456_789) <= bytes(3_000_000) + 2);
+}
+
 proptest! {
     #[test]
     fn blocks_round_trip(
@@ -146,7 +185,7 @@ proptest! {
 
     #[test]
     fn parts_of_a_block_can_be_read(
-        deltas in proptest::collection::vec(delta(), 3),
+        deltas in deltas(3..4),
         bounds in btree_set(-2..140i64, 0..8),
         values_after in -2..140i64,
         sums: bool,
@@ -176,7 +215,7 @@ proptest! {
     }
 
     #[test]
-    fn changed_bytes_are_rejected_or_decoded(deltas in proptest::collection::vec(delta(), 1..4), changes: [(usize, u8); 2]) {
+    fn changed_bytes_are_rejected_or_decoded(deltas in deltas(1..4), changes: [(usize, u8); 2]) {
         let mut bytes = encoded(&windows((1..).map(|row| row * WIDTH_MS).zip(deltas)), &[]);
         let len = bytes.len();
         changes.into_iter().for_each(|(at, byte)| bytes[at % len] = byte);

@@ -1,5 +1,7 @@
 //! Decodes those windows of a block that lie in some ranges of time.
 
+use std::ops::Range;
+
 use tributary_model::codec::{DecodeError, Reader};
 use tributary_model::{Delta, Layout, WindowEnd};
 
@@ -100,28 +102,31 @@ impl BlockReader {
             rows @ 1..=MAX_ROWS => rows as usize,
             _ => return Err(DecodeError::Bad("block: rows")),
         };
-        let until_ms = wanted.ranges.last().map_or(i64::MIN, |range| range.to_ms);
-        let unit_ms = self.read_ends(r, all_rows, until_ms)?;
-        let rows = self.ends.len();
+        let Some((first, last)) = wanted.ranges.first().zip(wanted.ranges.last()) else {
+            return Ok(0);
+        };
+        let all_ranges = TimeRange { from_ms: first.from_ms, to_ms: last.to_ms };
+        let (decoded, unit_ms) = self.read_ends(r, all_rows, all_ranges)?;
+        let rows = decoded.len();
         let BlockReader { ends, lengths, spans, weights, counts, delta, .. } = self;
         let extent = TimeRange { from_ms: ends[0].0.saturating_sub(1), to_ms: ends[rows - 1].0 };
         let ranges = extent.overlapping(wanted.ranges);
         let Some(last_range) = ranges.last() else { return Ok(0) };
-        column::read_first(r, all_rows, rows, lengths)?;
+        column::read_part(r, all_rows, decoded.clone(), lengths)?;
         for values in [&mut *spans, &mut *weights, &mut *counts] {
-            column::read_first(r, all_rows, rows, values)?;
+            column::read_part(r, all_rows, decoded.clone(), values)?;
             values.resize(rows, 0);
         }
         let encoded_sums = r.bytes()?;
         let needs_sums = wanted.sums && wanted.values_after_ms < last_range.to_ms.min(extent.to_ms);
-        let sums =
-            needs_sums.then(|| Sums::decode(encoded_sums, (all_rows, rows), layout)).transpose()?;
+        let decode_sums = || Sums::decode(encoded_sums, (all_rows, decoded.clone()), layout);
+        let sums = needs_sums.then(decode_sums).transpose()?;
         for ((count, spans), weight) in counts.iter_mut().zip(&*spans).zip(&*weights) {
             *count = count.wrapping_add(spans.wrapping_mul(*weight));
         }
         let rows_until = |time_ms: i64| ends.partition_point(|end| end.0 <= time_ms);
         let first_with_values = rows_until(wanted.values_after_ms);
-        let mut chunks = Chunks::new(&mut *r, spans, weights, layout);
+        let mut chunks = Chunks::new(&mut *r, decoded.start, [spans, weights], sums, layout);
         let mut passed = 0;
         for range in ranges {
             let mut first = rows_until(range.from_ms);
@@ -138,10 +143,7 @@ impl BlockReader {
                 delta.spans = spans[row];
                 delta.count = counts[row];
                 if row >= first_with_values {
-                    chunks.read(row, &mut delta.buckets)?;
-                    if let Some(sums) = &sums {
-                        delta.sum = sums.of(row, &delta.buckets);
-                    }
+                    chunks.read(row, delta)?;
                 }
                 let length_ms = lengths.get(row).map_or(0, |length| length.wrapping_mul(unit_ms));
                 take.window(WindowEnd(end.0.wrapping_sub_unsigned(length_ms)), *end, delta);
@@ -150,14 +152,14 @@ impl BlockReader {
         Ok(passed)
     }
 
-    /// Decodes the ends of the first windows: whole chunks, and at least all up to `until_ms`.
-    /// Returns the unit of their distances.
+    /// Decodes the ends of whole chunks of windows, and at least of all in the range. Returns their
+    /// rows, and the unit of their distances.
     fn read_ends(
         &mut self,
         r: &mut Reader<'_>,
         all_rows: usize,
-        until_ms: i64,
-    ) -> Result<u64, DecodeError> {
+        TimeRange { from_ms, to_ms: until_ms }: TimeRange,
+    ) -> Result<(Range<usize>, u64), DecodeError> {
         let mut end = r.signed()?;
         let unit_ms = r.varint()?;
         let least_gap = u64::from(unit_ms != IRREGULAR);
@@ -165,30 +167,44 @@ impl BlockReader {
         let unit_ms = unit_ms.max(1);
         let rows = units.min(all_rows as u64) as usize + 1;
         let rows = rows.next_multiple_of(CHUNK_WINDOWS).min(all_rows);
-        column::read_first(r, all_rows - 1, rows - 1, &mut self.gaps)?;
+        column::read_part(r, all_rows - 1, 0..rows - 1, &mut self.gaps)?;
         self.gaps.resize(rows - 1, 0);
         let units: u128 =
             self.gaps.iter().map(|gap| u128::from(*gap) + u128::from(least_gap)).sum();
         if units.saturating_mul(unit_ms.into()) > i64::MAX.abs_diff(end).into() {
             return Err(DecodeError::Bad("block: window"));
         }
+        let mut first_row = 0;
+        for gaps in self.gaps.as_chunks::<CHUNK_WINDOWS>().0 {
+            let units = gaps.iter().sum::<u64>() + least_gap * CHUNK_WINDOWS as u64;
+            let of_next_chunk = end.wrapping_add_unsigned(units * unit_ms);
+            if of_next_chunk > from_ms {
+                break;
+            }
+            end = of_next_chunk;
+            first_row += CHUNK_WINDOWS;
+        }
         self.ends.clear();
         self.ends.push(WindowEnd(end));
-        self.ends.extend(self.gaps.iter().map(|gap| {
+        self.ends.extend(self.gaps[first_row..].iter().map(|gap| {
             end = end.wrapping_add_unsigned(gap.wrapping_add(least_gap).wrapping_mul(unit_ms));
             WindowEnd(end)
         }));
         let needed = self.ends.partition_point(|end| end.0 <= until_ms).max(1);
         self.ends.truncate(needed.next_multiple_of(CHUNK_WINDOWS));
-        Ok(unit_ms)
+        Ok((first_row..first_row + self.ends.len(), unit_ms))
     }
 }
 
-/// The chunks of a block's buckets. Those without a wanted window are skipped.
+/// The chunks of a block's buckets and sums. Those without a wanted window are skipped.
 struct Chunks<'a, 'v> {
     r: &'a mut Reader<'v>,
+    /// The number of chunks in `r` that lie before the decoded windows, from which rows count.
+    earlier_chunks: usize,
     spans: &'a [u64],
     weights: &'a [u64],
+    /// `None` if they are not wanted.
+    sums: Option<Sums<'a>>,
     /// The number of buckets in the layout.
     buckets: usize,
     /// The chunk that was begun last. `None` if none of its windows has buckets.
@@ -199,27 +215,44 @@ struct Chunks<'a, 'v> {
 }
 
 impl<'a, 'v> Chunks<'a, 'v> {
-    fn new(r: &'a mut Reader<'v>, spans: &'a [u64], weights: &'a [u64], layout: &Layout) -> Self {
-        let buckets = layout.buckets();
-        Chunks { r, spans, weights, buckets, current: None, next_row: 0, end_row: 0 }
+    fn new(
+        r: &'a mut Reader<'v>,
+        first_row: usize,
+        [spans, weights]: [&'a [u64]; 2],
+        sums: Option<Sums<'a>>,
+        layout: &Layout,
+    ) -> Self {
+        Chunks {
+            r,
+            earlier_chunks: first_row / CHUNK_WINDOWS,
+            spans,
+            weights,
+            sums,
+            buckets: layout.buckets(),
+            current: None,
+            next_row: 0,
+            end_row: 0,
+        }
     }
 
-    /// Decodes the buckets of a window. Windows must be asked for in ascending order.
+    /// Decodes the buckets and the sum of a window. Windows must be asked for in ascending order.
     #[inline(always)]
-    fn read(&mut self, row: usize, into: &mut Vec<(u16, u64)>) -> Result<(), DecodeError> {
+    fn read(&mut self, row: usize, into: &mut Delta) -> Result<(), DecodeError> {
         if row >= self.end_row {
             let encoded = self.skip_to(row)?;
             self.current = ChunkReader::new(encoded, self.buckets)?;
         }
-        let Some(chunk) = &mut self.current else {
-            into.clear();
-            return Ok(());
-        };
         // A window's bits begin where those of the window before it end.
-        while self.next_row <= row {
-            chunk.read(self.spans[self.next_row], self.weights[self.next_row], into)?;
-            self.next_row += 1;
+        for row in self.next_row..=row {
+            match &mut self.current {
+                Some(chunk) => chunk.read(self.spans[row], self.weights[row], &mut into.buckets)?,
+                None => into.buckets.clear(),
+            }
+            if let Some(sums) = &mut self.sums {
+                into.sum = sums.read(row, &into.buckets);
+            }
         }
+        self.next_row = row + 1;
         Ok(())
     }
 
@@ -231,12 +264,20 @@ impl<'a, 'v> Chunks<'a, 'v> {
         {
             chunk.finish()?;
         }
+        for _ in 0..std::mem::take(&mut self.earlier_chunks) {
+            self.next_chunk()?;
+        }
         let mut encoded: &[u8] = &[];
         while self.end_row <= row {
-            encoded = self.r.bytes()?;
+            encoded = self.next_chunk()?;
             self.next_row = self.end_row;
             self.end_row = (self.end_row + CHUNK_WINDOWS).min(self.spans.len());
         }
         Ok(encoded)
+    }
+
+    fn next_chunk(&mut self) -> Result<&'v [u8], DecodeError> {
+        self.sums.as_mut().map(Sums::next_chunk).transpose()?;
+        self.r.bytes()
     }
 }
