@@ -111,8 +111,16 @@ impl Members {
         groups: &EncodedGroups,
         index: &mut OutputIndex<'_>,
     ) -> Result<(), SourceError> {
+        let needs_labels = !index.has_one_output()
+            || search.aggregates.is_some()
+            || search.request.target != Target::Named;
         let mut group = GroupFields::default();
         for ((id, encoded), lifetime) in groups.iter().zip(groups.lifetimes()) {
+            if !needs_labels && let Some(&Member { output, .. }) = self.members.last() {
+                let time = search.time_of(search.periods.all(), *lifetime);
+                self.push(output as usize, view, time, id);
+                continue;
+            }
             let invalid = |error| SourceError::Store(format!("the labels of group {id}: {error}"));
             group.read(encoded).map_err(invalid)?;
             let is_sum = matches!(group.family, Family::Sum(_));

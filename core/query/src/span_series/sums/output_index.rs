@@ -101,6 +101,13 @@ impl<'a> OutputIndex<'a> {
         }
     }
 
+    /// Whether all groups are selected and add to the same output, as in `count(metric)`.
+    pub(super) fn has_one_output(&self) -> bool {
+        matches!(self.grouping, Some(KeyOf::Only([])))
+            && self.named.is_none()
+            && self.requested.group_matchers().is_empty()
+    }
+
     /// Returns the index of the group's output. `None` if the matchers do not select the group.
     pub(super) fn output(
         &mut self,
