@@ -18,6 +18,8 @@ from testing.harness.waiting import eventually
 SAMPLE_SECONDS = 30
 BUCKET_SECONDS = 90 * MINUTE
 FLAGS = "-search.disableCache", "-search.maxUniqueTimeseries=10000000", "-search.maxSamplesPerQuery=0"
+# Tributary stores its own metrics by default, so its lists of names have them.
+FLAGS += ("-selfScrapeInterval=15s",)
 PATIENCE_SECONDS = 3600
 
 

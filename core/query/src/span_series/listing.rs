@@ -10,6 +10,7 @@ use tributary_store::{
 use super::lag::Lag;
 use super::reading::ReadRequest;
 use super::requested_series::RequestedSeries;
+use super::service_graph::LE;
 use super::shard_reader::delta_range;
 use super::{SpanSeries, store_error};
 use crate::source::{LabelsRequest, ListedLabels, Selection, SourceError};
@@ -29,10 +30,17 @@ impl SpanSeries {
         let shards = self.open_shards(selection).await?;
         let requested_to = selection.end.min(self.clock.now_ms());
         let lag = Lag::of(shards.completeness(), requested_to, &self.options);
-        let read = ReadRequest {
-            selection: selection.clone(),
-            reading: self.reading(&shards, &selection.tenant, lag.complete_to),
+        let lists_bounds = match subject {
+            ListingSubject::Names => false,
+            ListingSubject::Values(label) => label == LE,
+            ListingSubject::Series => true,
         };
+        let reading = if lists_bounds || selection.matchers.iter().any(|one| one.name() == LE) {
+            self.reading(&shards, &selection.tenant, lag.complete_to)
+        } else {
+            self.reading_without_bounds(lag.complete_to)
+        };
+        let read = ReadRequest { selection: selection.clone(), reading };
         let (mut all, others) = try_join(
             listing_in(&shards.views, &read, subject, *limit),
             self.listings_of_others(&shards.parts, read.clone(), subject, *limit),
@@ -79,7 +87,11 @@ pub(super) async fn listing_in(
         .expect("the pattern is valid");
     let mut of_counters = requested.series_matchers();
     of_counters.push(&is_listed_part);
-    let mut of_deltas = vec![(ListedData::OtlpCounters, &of_counters[..])];
+    let mut of_deltas = Vec::new();
+    // OTLP metrics must leave the built-in names to the spans.
+    if !requested.names_built_in_metric() {
+        of_deltas.push((ListedData::OtlpCounters, &of_counters[..]));
+    }
     if requested.any_span_metric() {
         of_deltas.push((span_metrics, requested.group_matchers()));
     }

@@ -16,7 +16,7 @@ use crate::source::{
 };
 
 const PREFIX: &str = "traces_service_graph_request_";
-const LE: &str = "le";
+pub(super) const LE: &str = "le";
 /// The labels that no group has.
 const ADDED: [&str; 4] = [METRIC_NAME, "client", "server", "connection_type"];
 

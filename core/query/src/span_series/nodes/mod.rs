@@ -199,9 +199,14 @@ impl SpanSeries {
             let own = shards.views.iter().flat_map(|view| used_bounds(view, tenant));
             present_bounds(own.chain(others))
         });
+        Reading { bounds_ns: bounds_ns.into(), ..self.reading_without_bounds(complete_to) }
+    }
+
+    /// For a request to which the values of `le` make no difference.
+    pub(super) fn reading_without_bounds(&self, complete_to: Option<TimeMs>) -> Reading {
         let naming = self.options.naming.clone();
         let idle_ms = self.idle_ms();
-        Reading { naming, idle_ms, complete_to, bounds_ns: bounds_ns.into(), only_stored: false }
+        Reading { naming, idle_ms, complete_to, bounds_ns: Default::default(), only_stored: false }
     }
 
     fn idle_ms(&self) -> TimeMs {
