@@ -17,6 +17,8 @@ use tributary_store::DayBytes;
 const TYPICAL_DAYS: i64 = 7;
 /// The first days do not count while they are this many times smaller than a recent one.
 const STRAY_RATIO: u64 = 100;
+/// Expired hours stay on disk until their whole month has expired, which is up to so many days later.
+const REST_OF_MONTH_DAYS: i64 = 30;
 /// How many days the forecast looks ahead.
 const HORIZON_DAYS: i64 = 3660;
 
@@ -54,10 +56,10 @@ pub(super) fn forecast(tenants: &[TenantData], today: i64, available_bytes: u64)
     let mut changes = Changes { today, bytes: vec![0; HORIZON_DAYS as usize] };
     for tenant in tenants {
         let RetentionPolicy { raw, hours, exemplars, samples, .. } = tenant.retention;
-        changes.add_kind(tenant, raw, |day| day.raw);
-        changes.add_kind(tenant, hours, |day| day.hours);
-        changes.add_kind(tenant, exemplars, |day| day.exemplars);
-        changes.add_kind(tenant, samples, |day| day.samples);
+        changes.add_kind(tenant, lifetime_days(raw), |day| day.raw);
+        changes.add_kind(tenant, lifetime_days(hours) + REST_OF_MONTH_DAYS, |day| day.hours);
+        changes.add_kind(tenant, lifetime_days(exemplars), |day| day.exemplars);
+        changes.add_kind(tenant, lifetime_days(samples), |day| day.samples);
         changes.add_minutes(tenant);
     }
     let mut growth_bytes = 0;
@@ -71,10 +73,9 @@ pub(super) fn forecast(tenants: &[TenantData], today: i64, available_bytes: u64)
 }
 
 impl Changes {
-    /// Adds a kind of data that is written on its own day.
-    fn add_kind(&mut self, tenant: &TenantData, retention: Duration, of: fn(&DayBytes) -> u64) {
+    /// Adds a kind of data that is written on its own day, and stays for `lifetime` days.
+    fn add_kind(&mut self, tenant: &TenantData, lifetime: i64, of: fn(&DayBytes) -> u64) {
         let today = self.today;
-        let lifetime = lifetime_days(retention);
         let typical = tenant.mean_before(today, lifetime - 1, of);
         for (day, bytes) in tenant.days.range(..today) {
             self.add(day + lifetime, -i128::from(of(bytes)));

@@ -37,19 +37,25 @@ fn a_few_late_spans_do_not_make_a_store_older() {
 
 #[test]
 fn a_store_in_its_steady_state_needs_space_only_for_the_rest_of_today() {
-    let steady = [tenant(400, span_metrics)];
+    let steady = [tenant(430, span_metrics)];
     assert_eq!(forecast(&steady, TODAY, 550), Forecast::Never);
     assert_eq!(forecast(&steady, TODAY, 549), Forecast::FullInDays(0));
+}
+
+#[test]
+fn expired_hours_free_no_space_before_their_month_has_expired() {
+    let in_month = [tenant(410, span_metrics)];
+    assert_eq!(forecast(&in_month, TODAY, 550 + 10 * 50), Forecast::FullInDays(11));
 }
 
 #[test]
 fn a_young_store_grows_slowly_once_its_full_resolution_expires() {
     let young = [tenant(10, span_metrics)];
     assert_eq!(forecast(&young, TODAY, 10 * 550), Forecast::FullInDays(10));
-    // At most 41 days are on disk at full resolution, and 401 by the hour.
+    // At most 41 days are on disk at full resolution, and 431 by the hour.
     assert_eq!(forecast(&young, TODAY, 31 * 500 + 100 * 50), Forecast::FullInDays(100));
-    assert_eq!(forecast(&young, TODAY, 31 * 500 + 391 * 50 - 1), Forecast::FullInDays(390));
-    assert_eq!(forecast(&young, TODAY, 31 * 500 + 391 * 50), Forecast::Never);
+    assert_eq!(forecast(&young, TODAY, 31 * 500 + 421 * 50 - 1), Forecast::FullInDays(420));
+    assert_eq!(forecast(&young, TODAY, 31 * 500 + 421 * 50), Forecast::Never);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::ops::AddAssign;
 use tributary_journal::disk;
 use tributary_model::Tenant;
 
-use crate::family::{self, DAY, DAY_MS, Tier};
+use crate::family::{self, DAY, DAY_MS, HOUR, Tier};
 use crate::run::{Content, Run, SeriesKind, Stream};
 use crate::shard::model::view::View;
 
@@ -54,11 +54,7 @@ impl View {
             let starts = Vec::from_iter(DAY.starts(run.extent()));
             let share = compression / starts.len() as f64;
             for start_ms in starts {
-                let day = days.entry(start_ms.div_euclid(DAY_MS)).or_default();
-                for stream in run.streams() {
-                    let bytes = run.stream_bytes[stream as usize] as f64 * share;
-                    *day.of(run, stream) += bytes as u64;
-                }
+                days.entry(start_ms.div_euclid(DAY_MS)).or_default().add_run(run, share);
             }
         }
         Ok(days)
@@ -77,19 +73,63 @@ impl View {
 /// A smaller archive says nothing about compression, as much of it may still be in a memtable.
 const MIN_MEASURED_BYTES: u64 = 1 << 20;
 
+/// About the size of a label set's sum over an hour with few windows, in bytes.
+const HOUR_SUM_BYTES: u64 = 20;
+
+/// The most that the hours will take which are made of a final run without sums. It is 0 for all
+/// other runs.
+fn unsummed_hours_bytes(run: &Run) -> u64 {
+    let is_deltas = matches!(run.content, Content::Deltas { .. });
+    let lacks_sums = is_deltas && run.rows().is_archived && run.streams().count() == 1;
+    let hours = HOUR.starts(run.extent()).count() as u64;
+    if lacks_sums { run.entries * hours * HOUR_SUM_BYTES } else { 0 }
+}
+
 impl DayBytes {
-    /// The field for a stream. Sums by the hour stand for the hours that will be made of a run. A
-    /// final run without them has so few windows that its hours will take about as much.
+    /// Adds a share of a run's bytes.
+    fn add_run(&mut self, run: &Run, share: f64) {
+        for stream in run.streams() {
+            let bytes = run.stream_bytes[stream as usize];
+            let of_hours = bytes.min(unsummed_hours_bytes(run));
+            self.hours += (of_hours as f64 * share) as u64;
+            *self.of(run, stream) += ((bytes - of_hours) as f64 * share) as u64;
+        }
+    }
+
+    /// The field for a stream. Sums by the hour stand for the hours that will be made of a run.
     fn of(&mut self, run: &Run, stream: Stream) -> &mut u64 {
-        let is_sparse = run.rows().is_archived && run.streams().count() == 1;
         match run.content {
             Content::Samples | Content::Index(SeriesKind::Series) => &mut self.samples,
             Content::Exemplars => &mut self.exemplars,
             Content::DaySums(_) => &mut self.raw,
-            _ if is_sparse || stream >= Stream::Hours => &mut self.hours,
+            _ if stream >= Stream::Hours => &mut self.hours,
             Content::Deltas { tier: Some(Tier::Raw), .. } => &mut self.raw,
             Content::Deltas { tier: Some(Tier::Minutes), .. } => &mut self.minutes,
             _ => &mut self.hours,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_model::LayoutId;
+
+    use super::*;
+    use crate::run::FINAL_LEVEL;
+
+    #[test]
+    fn only_the_sums_of_a_final_run_outlive_its_windows() {
+        let tier = Some(Tier::Raw);
+        let content = Content::Deltas { kind: SeriesKind::Groups, layout: LayoutId(1), tier };
+        let mut run = Run { level: FINAL_LEVEL, entries: 10, ..Run::new(1, content, 0, 1) };
+        run.include_times(1, run.period().to_ms);
+        let mut day_of = |bytes| {
+            run.stream_bytes[Stream::Values as usize] = bytes;
+            let mut day = DayBytes::default();
+            day.add_run(&run, 1.0);
+            (day.raw, day.hours)
+        };
+        assert_eq!(day_of(500), (0, 500));
+        assert_eq!(day_of(5000), (3400, 1600));
     }
 }
