@@ -29,6 +29,8 @@ metric_specs! {
     /// Series that received a sample on this core in the last 20 minutes. Only for tenants with the
     /// limit `active_series`.
     Gauge "tributary_tenant_active_series" ["tenant"] => ACTIVE_SERIES;
+    /// The memory in which these series are counted.
+    Gauge "tributary_tenant_active_series_bytes" ["tenant"] => ACTIVE_SERIES_BYTES;
     /// Queries of the tenant that are running on this core.
     Gauge "tributary_tenant_running_queries" ["tenant"] => RUNNING_QUERIES;
 }
@@ -140,6 +142,7 @@ impl Account {
         let active_series = self.count_active_series();
         if active_series > 0 {
             all.push(ACTIVE_SERIES.of(&[tenant], active_series as f64));
+            all.push(ACTIVE_SERIES_BYTES.of(&[tenant], self.active_series.lock().bytes() as f64));
         }
         for (reason, count) in self.rejections.lock().totals() {
             all.push(REJECTED.of(&[tenant, reason], count as f64));

@@ -30,6 +30,7 @@ impl ActiveSeries {
         if minute > self.minute {
             self.minute = minute;
             self.last_minute.retain(|_, last| minute - *last <= IDLE_MINUTES);
+            self.last_minute.shrink_to(2 * self.last_minute.len());
         }
         self.last_minute.len()
     }
@@ -44,6 +45,11 @@ impl ActiveSeries {
         limit.check(self.last_minute.len() + 1)?;
         self.last_minute.insert(id.0 as u64, self.minute);
         Ok(true)
+    }
+
+    /// The table has a byte of its own for each slot, and keeps an eighth of them empty.
+    pub(crate) fn bytes(&self) -> usize {
+        self.last_minute.capacity() * 8 / 7 * (size_of::<(u64, u32)>() + 1)
     }
 
     pub(crate) fn forget(&mut self, id: SeriesId) {
@@ -67,5 +73,15 @@ mod tests {
         assert_eq!(admitted_at(0, [1, 2, 3]), [true, true, false]);
         assert_eq!(admitted_at(IDLE_MINUTES, [3, 1, 4]), [false, true, false]);
         assert_eq!(admitted_at(IDLE_MINUTES + 1, [3, 2, 1]), [true, false, true]);
+    }
+
+    #[test]
+    fn idle_series_give_their_memory_back() {
+        let began = Instant::now();
+        let mut active = ActiveSeries::new(began);
+        (0..1000).for_each(|id| _ = active.admit(SeriesId(id), Limit::ACTIVE_SERIES));
+        assert!(active.bytes() > 1000 * size_of::<(u64, u32)>());
+        active.advance_to(began + (IDLE_MINUTES + 1) * MINUTE);
+        assert_eq!(active.bytes(), 0);
     }
 }

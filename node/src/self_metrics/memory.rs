@@ -46,7 +46,11 @@ pub(crate) const OF_COMPONENTS: [(&str, &[&str]); 8] = [
     ("head", &["tributary_store_head_bytes"]),
     (
         "active_series",
-        &["tributary_edge_known_series_bytes", "tributary_store_active_series_bytes"],
+        &[
+            "tributary_edge_known_series_bytes",
+            "tributary_store_active_series_bytes",
+            "tributary_tenant_active_series_bytes",
+        ],
     ),
     ("index_cache", &["tributary_store_index_cache_bytes"]),
 ];
