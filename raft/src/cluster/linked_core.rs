@@ -120,7 +120,7 @@ impl LinkedCore {
         if let Some(links) = &self.links {
             if let Some(newer) = self.newer_membership(links, &membership).await? {
                 membership = newer;
-                self.file.update(|record| record.membership = Some(membership.clone())).await?;
+                self.file.save_membership(&membership).await?;
             }
             check_membership(self.id, &self.options, &membership)?;
             self.check_no_twin(links, &membership.cores[&self.id].address).await?;

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use tracing::warn;
 use tributary_access::stored::Stored;
 use tributary_journal::disk::{self, Disk};
 use tributary_metadata::Membership;
@@ -46,6 +47,16 @@ impl NodeFile {
 
     pub(crate) fn record(&self) -> NodeRecord {
         self.record.lock().clone()
+    }
+
+    /// Saves a newer membership. If that fails, the old one does no harm, unless it makes the core
+    /// believe after a restart that it is alone. Only then is the error returned.
+    pub(crate) async fn save_membership(&self, membership: &Membership) -> disk::Result<()> {
+        let saved = self.update(|record| record.membership = Some(membership.clone())).await;
+        let Err(error) = saved else { return Ok(()) };
+        warn!(%error, "the list of the cluster's cores cannot be saved");
+        let is_alone = self.record().membership.is_none_or(|saved| saved.cores.len() == 1);
+        if is_alone { Err(error) } else { Ok(()) }
     }
 
     /// Changes the file. `record` returns the change only once it is durable.

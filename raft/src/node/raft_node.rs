@@ -9,7 +9,6 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
-use tracing::warn;
 use tributary_access::Access;
 use tributary_metadata::{ClusterMetadata, Membership, RuleStates, Topology};
 use tributary_proto::link::Request;
@@ -178,16 +177,9 @@ impl RaftNode {
             if let Some(file) = &self.file
                 && membership.version > self.membership().version
             {
-                if let Err(error) =
-                    file.update(|record| record.membership = Some((*membership).clone())).await
-                {
-                    warn!(%error, "the list of the cluster's cores cannot be saved");
-                    // An old list does no harm, unless it makes the core believe after a restart
-                    // that it is alone.
-                    if file.record().membership.is_none_or(|saved| saved.cores.len() == 1) {
-                        sleep(RETRY_BACKOFF).await;
-                        continue;
-                    }
+                if file.save_membership(&membership).await.is_err() {
+                    sleep(RETRY_BACKOFF).await;
+                    continue;
                 }
                 self.update_peers(&membership);
                 self.topology.send_replace(Arc::new(Topology::new(membership)));
