@@ -131,6 +131,12 @@ impl StoreHandle {
         Ok(())
     }
 
+    /// Writes a shard's head to its tables, and waits until no step of compaction is due. Under a
+    /// backfill, that may never be.
+    pub async fn compact(&self, shard: ShardId) -> Result<(), ProposeError> {
+        self.shard(shard)?.compact().await
+    }
+
     /// Exports shards into files under `name`, where they stay until [`release`](Self::release) is
     /// called. Shards accept data meanwhile. The export contains everything that was acknowledged
     /// before the call. If a shard fails or the future is dropped, there is no export.

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::ObjectMeta;
+use tokio::time::timeout;
 use tracing::{debug, warn};
 use tributary_metadata::{BackupChange, ShardBackup};
 use tributary_proto::{ShardId, Timeline};
@@ -22,6 +23,10 @@ use crate::objects::names::{MANIFESTS, ManifestName, TABLES, TableName, of_shard
 use crate::objects::retention::day_of;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// How long an upload waits for the merges that are due. Without that, their data would be uploaded
+/// before them, and once more on the next day.
+const MAX_COMPACTION_WAIT: Duration = Duration::from_secs(10);
 
 /// The number of files that are uploaded at the same time. Each is in memory meanwhile.
 const UPLOADS: usize = 4;
@@ -95,6 +100,8 @@ async fn upload(
         manifests: bucket.list(&of_shard(MANIFESTS, shard)).await?,
         tables: bucket.list(&of_shard(TABLES, shard)).await?.into_iter().collect(),
     };
+    // An error shows in the export too.
+    let _ = timeout(MAX_COMPACTION_WAIT, cluster.store().compact(shard)).await;
     let backup = cluster.metadata().backup.clone();
     let skips_log = is_stranded(uploader, shard);
     let began_ms = uploader.now_ms();

@@ -131,14 +131,7 @@ async fn the_files_of_a_finished_day_are_not_written_again() {
         let write = RuleWrite::Samples(late.encode().into());
         let command = ShardCommand::FromEvaluator { epoch: 1, write };
         assert_eq!(handle.propose(SHARD, command).await, Ok(Ack::Applied));
-        handle.checkpoint().await.expect("the disk is well");
-        let mut steps = None;
-        while steps
-            .replace(handle.metrics().compactions.get())
-            .is_none_or(|before| Some(before) != steps)
-        {
-            sleep(Duration::from_millis(100)).await;
-        }
+        handle.compact(SHARD).await.expect("the disk is well");
         let manifest = handle.export(&format!("day{number}"), &[SHARD]).await.expect("exports");
         let tables = manifest.parts[0].files.iter().filter(|file| file.name.ends_with(".sst"));
         last_bytes = tables.clone().map(|file| file.bytes).sum();

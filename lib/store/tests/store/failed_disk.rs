@@ -156,6 +156,36 @@ async fn an_old_reader_keeps_what_it_has_and_the_checkpoint_waits_for_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_closed_database_opens_soon_after_its_last_reader_although_the_disk_is_bad_again() {
+    let disk = MemoryDisk::new();
+    let shard = Shard::open(&disk).await;
+    assert_eq!(shard.propose(1).await, Ok(Ack::Applied));
+    shard.checkpoint().await.expect("the disk is well");
+    assert_eq!(shard.propose(2).await, Ok(Ack::Applied));
+    let disk_fails = || {
+        flushes_fail(&disk);
+        disk.fail(Fault::always(Operation::Replace).under("shards/"));
+    };
+    disk_fails();
+    // These attempts raise the backoff to its maximum.
+    for _ in 0..6 {
+        shard.checkpoint().await.expect_err("the disk is bad");
+    }
+    let old = shard.view();
+    disk.clear_faults();
+    shard.checkpoint().await.expect_err("a reader holds what it would close");
+    disk_fails();
+    drop(old);
+    let reopened = async {
+        while seconds(&shard.view()).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_millis(100), reopened).await.expect("it is open again");
+    assert_eq!(shard.seconds().await, [1, 2]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn readers_go_on_while_the_disk_stays_bad() {
     let disk = MemoryDisk::new();
     let shard = Shard::open(&disk).await;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tributary_model::Tenant;
 
 use crate::delete::TimeRange;
-use crate::family::{DAY_MS, Day};
+use crate::family::Day;
 use crate::run::{Content, Run, SeriesKind, Slice, Stream};
 
 /// A copy shares the lists that it does not change. Each list is sorted by period, and within a
@@ -138,5 +138,5 @@ pub(crate) fn overlapping(runs: &[Run], range: TimeRange) -> &[Run] {
 }
 
 fn range_of(days: &RangeInclusive<Day>) -> TimeRange {
-    TimeRange { from_ms: days.start().start_ms(), to_ms: days.end().start_ms() + DAY_MS }
+    TimeRange { from_ms: days.start().range().from_ms, to_ms: days.end().range().to_ms }
 }

@@ -27,7 +27,7 @@ use crate::shard::model::tombstones::TombstoneSet;
 
 pub(crate) type Layouts = BTreeMap<(Tenant, LayoutId), Arc<Layout>>;
 
-/// A shard at one point of its log, with the limits of whoever reads it. Every query takes one of
+/// A shard at one point of its log, with the limits of its reader. Every query takes one of
 /// each shard, so a clone shares the data.
 #[derive(Clone)]
 pub struct View {

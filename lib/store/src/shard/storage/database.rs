@@ -98,11 +98,18 @@ impl Database {
     /// Closes the database to new queries. On an error the disk does not work yet, and the database
     /// stays open.
     pub(crate) async fn close(&mut self) -> disk::Result<()> {
+        if self.is_closed() {
+            return Ok(());
+        }
         let path = format!("{}.probe", self.dir);
         self.disk.replace(&path, Bytes::from_static(TEST_WRITE)).await?;
         self.disk.remove(&path).await?;
         self.families = None;
         Ok(())
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.families.is_none()
     }
 
     /// Opens the database again. Fails while a query still uses the old one.

@@ -147,6 +147,7 @@ impl ClosedShard {
             // A closed shard holds nothing in memory, so there is nothing to write.
             ShardRequest::LogIsFull | ShardRequest::LogIsDamaged(_) => {}
             ShardRequest::Checkpoint(waiter) => drop(waiter.send(Ok(()))),
+            ShardRequest::AwaitCompaction(waiter) => _ = waiter.send(()),
             ShardRequest::Replace(ReplaceShard { import, metadata, answer }) => {
                 match self.storage.replace(import, metadata, self.dir.clone()).await {
                     Ok(opened) => return Some((opened, answer)),

@@ -101,6 +101,12 @@ impl ShardHandle {
         self.ask_task(|answer| ShardRequest::Scrub(cursor, answer)).await?
     }
 
+    /// Writes a checkpoint, and waits until no step of compaction is due.
+    pub(crate) async fn compact(&self) -> Result<(), ProposeError> {
+        self.ask_task(ShardRequest::Checkpoint).await??;
+        self.ask_task(ShardRequest::AwaitCompaction).await
+    }
+
     /// Writes an export into the new folder `dir`. It contains at least everything acknowledged
     /// before this call. Returns the checkpoint that it contains.
     pub(crate) async fn export(&self, dir: String) -> Result<CheckpointRow, ProposeError> {

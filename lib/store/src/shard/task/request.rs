@@ -38,6 +38,8 @@ pub(crate) enum ShardRequest {
     /// The shard fails, since entries that it has not applied cannot be read.
     LogIsDamaged(String),
     Checkpoint(oneshot::Sender<Result<(), ProposeError>>),
+    /// It is answered when no step of compaction is due.
+    AwaitCompaction(oneshot::Sender<()>),
     Scrub(ScrubCursor, ScrubReply),
     Export(ExportRequest),
     Replace(ReplaceShard),

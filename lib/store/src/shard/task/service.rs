@@ -9,7 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 use tracing::{Instrument, debug_span, error};
 use tributary_journal::disk::{DiskError, ErrorKind};
@@ -37,7 +37,9 @@ use crate::shard::task::replica::ReplicaState;
 use crate::shard::task::request::{ApplyRequest, MAX_REQUESTS, ScrubReply, ShardRequest};
 use crate::shard::task::shard_storage::{OpenShard, ShardStorage};
 use crate::shard::task::writer_permits::WriterPermits;
-use crate::shard::task::writer_slot::{CheckpointWaiter, MAX_BACKOFF, RETRY_BACKOFF, WriterSlot};
+use crate::shard::task::writer_slot::{
+    CheckpointWaiter, MAX_BACKOFF, REOPEN_BACKOFF, RETRY_BACKOFF, WriterSlot,
+};
 
 /// A head may grow to this many times `head_bytes` before entries have to wait.
 const MAX_HEAD_FACTOR: usize = 4;
@@ -64,12 +66,16 @@ pub(crate) struct ShardService {
     pub(crate) retry: Option<Instant>,
     /// The backoff after the next failed checkpoint.
     pub(crate) backoff: Backoff,
+    /// The same while the database is closed. It is short, since queries fail until it is open.
+    pub(crate) reopen_backoff: Backoff,
     /// Whether a checkpoint has begun since the shard was opened.
     pub(crate) has_begun_checkpoint: bool,
     /// Callers that wait for the checkpoint in progress, and callers that need one that begins
     /// later.
     pub(crate) waiting: Vec<CheckpointWaiter>,
     pub(crate) next_waiting: Vec<CheckpointWaiter>,
+    /// Callers that wait until no step of compaction is due.
+    pub(crate) awaiting_compaction: Vec<oneshot::Sender<()>>,
     /// The next page to check for damage.
     pub(crate) scrub: Option<(ScrubCursor, ScrubReply)>,
     /// The size of this head as it is included in the store's metrics.
@@ -107,9 +113,11 @@ impl ShardService {
             head_began: Instant::now(),
             retry,
             backoff: Backoff::new(RETRY_BACKOFF, MAX_BACKOFF),
+            reopen_backoff: Backoff::new(REOPEN_BACKOFF, RETRY_BACKOFF),
             has_begun_checkpoint: false,
             waiting: Vec::new(),
             next_waiting: Vec::new(),
+            awaiting_compaction: Vec::new(),
             scrub: None,
             counted_bytes: 0,
             counted_series_bytes: 0,
@@ -229,6 +237,10 @@ impl ShardService {
                 ShardRequest::LogIsDamaged(reason) => self.log_is_damaged(&reason),
                 ShardRequest::Checkpoint(waiter) => {
                     self.next_waiting.push(CheckpointWaiter::Checkpoint(waiter));
+                }
+                ShardRequest::AwaitCompaction(waiter) => {
+                    self.awaiting_compaction.retain(|earlier| !earlier.is_closed());
+                    self.awaiting_compaction.push(waiter);
                 }
                 ShardRequest::Export(export) => {
                     self.next_waiting.push(CheckpointWaiter::Export(export));

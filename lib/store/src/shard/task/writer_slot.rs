@@ -37,6 +37,8 @@ pub(crate) enum CheckpointWaiter {
 
 /// The backoff after the first failed checkpoint.
 pub(crate) const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+/// The backoff after the first attempt to open a database again that a query still uses.
+pub(crate) const REOPEN_BACKOFF: Duration = Duration::from_millis(20);
 /// The maximum backoff, after repeated failures. Each attempt encodes the whole head before it
 /// fails.
 pub(crate) const MAX_BACKOFF: Duration = Duration::from_secs(16);

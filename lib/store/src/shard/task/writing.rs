@@ -75,6 +75,9 @@ impl ShardService {
             });
         } else if self.writer.compaction_due().is_some_and(|due| due <= Instant::now()) {
             self.begin_compaction();
+        } else {
+            // The callers may have gone away.
+            self.awaiting_compaction.drain(..).for_each(|waiter| _ = waiter.send(()));
         }
     }
 
@@ -196,7 +199,9 @@ impl ShardService {
         let shard = self.options.shard.0;
         warn!(shard, %error, "a checkpoint failed and is tried again; the log still has its data");
         self.metrics.checkpoints_failed.add(1);
-        self.retry = Some(Instant::now() + self.backoff.next_delay());
+        let is_closed = matches!(&self.writer, WriterSlot::Idle(idle) if idle.database.is_closed());
+        let backoff = if is_closed { &mut self.reopen_backoff } else { &mut self.backoff };
+        self.retry = Some(Instant::now() + backoff.next_delay());
         self.note_damage(error);
         self.answer_waiting(&Err(self.unavailable(error)));
     }
@@ -234,6 +239,7 @@ impl ShardService {
         self.publish_view();
         let WriterSlot::Idle(writer) = &mut self.writer else { return Ok(()) };
         writer.database.reopen().await?;
+        self.reopen_backoff.reset();
         let dir = self.state.view.dir.clone();
         let metrics = self.metrics.clone();
         let memory = Some(&self.state.view);

@@ -24,6 +24,7 @@ mod scrub;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::time::Instant;
 use tracing::warn;
@@ -76,9 +77,9 @@ pub(crate) struct Writer {
     garbage: Garbage,
     /// The bytes that compaction has to read before the next checkpoint, while it has work.
     debt_bytes: u64,
-    /// The first run of each job that failed, with the checkpoint until which it is skipped so that
+    /// The first run of each job that failed, with the time until which it is skipped so that
     /// others can run.
-    postponed: BTreeMap<u64, u64>,
+    postponed: BTreeMap<u64, Instant>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -88,8 +89,8 @@ pub(crate) struct WriterCounts {
     pub(crate) written_bytes: u64,
 }
 
-/// Number of checkpoints for which a failed job is skipped.
-const POSTPONED_CHECKPOINTS: u64 = 32;
+/// How long a failed job is skipped. The first checkpoint after that plans it again.
+const POSTPONED_TIME: Duration = Duration::from_secs(30 * 60);
 
 /// For each byte of a checkpoint, compaction reads this many before the next one, unless it has
 /// nothing left to do. That is more than it needs in the long run, so a backfill cannot outrun it.
@@ -176,7 +177,7 @@ impl Writer {
         let stepped = self.step().await;
         if stepped.is_err() {
             // A disk that cannot read some rows may still read others.
-            self.postponed.extend(first_run.zip(Some(self.written.id + POSTPONED_CHECKPOINTS)));
+            self.postponed.extend(first_run.zip(Some(Instant::now() + POSTPONED_TIME)));
         }
         if !self.has_job() {
             self.plan();
@@ -211,14 +212,17 @@ impl Writer {
 
     /// Chooses the next jobs. That is needed after the last one, and after each checkpoint.
     fn plan(&mut self) {
-        self.postponed.retain(|_, until| self.written.id < *until);
+        self.postponed.retain(|_, until| Instant::now() < *until);
         let Writer { catalogue, cutoffs, written, received_ms, phase, .. } = &*self;
         let schedule = Schedule::new(catalogue, cutoffs, written.id, *received_ms, *phase);
-        let (cleared, purges) = schedule.purges(&self.deletes, self.cleared);
-        let is_allowed = |job: &Job| !self.postponed.contains_key(&job.first_run());
+        // Dropping a run needs neither its rows nor disk space.
+        let is_allowed = |job: &Job| {
+            matches!(job, Job::Drop(..)) || !self.postponed.contains_key(&job.first_run())
+        };
+        let (cleared, purges) = schedule.purges(&self.deletes, self.cleared, is_allowed);
         let mut jobs = schedule.jobs(is_allowed);
         if jobs.is_empty() {
-            jobs.extend(purges.into_iter().filter(is_allowed));
+            jobs = purges;
         }
         // A merge in progress will replace runs that these jobs name, and is followed by a new plan.
         self.jobs = if self.merge.is_some() { VecDeque::new() } else { jobs.into() };

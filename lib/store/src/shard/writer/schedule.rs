@@ -5,7 +5,8 @@
 //! is written again only once they have a quarter of its size.
 //!
 //! No clock is involved. A period has ended when the shard has later data, which it received after
-//! the period.
+//! the period. If the next period is still empty, a backfill may have stopped in the middle of this
+//! one, so it waits as late data does.
 
 use tributary_model::{Tenant, WindowEnd};
 
@@ -38,7 +39,7 @@ const MIN_FINAL_DELAY_MS: i64 = 10 * 60_000;
 /// The time over which shards and replicas spread their final merges.
 const FINAL_SPREAD_MS: f64 = 2.0 * 3_600_000.0;
 
-/// Late runs are made final once so many checkpoints have added none.
+/// Runs to which more may be added are made final once so many checkpoints have added none.
 const QUIET_CHECKPOINTS: u64 = 2;
 
 /// A final run is merged with later ones if it has at most this many times their bytes.
@@ -97,20 +98,30 @@ impl<'a> Schedule<'a> {
         kinds.into_iter().map(allowed).find(|jobs| !jobs.is_empty()).unwrap_or_default()
     }
 
-    /// Returns the log entry up to which all deletes are purged, and the purges for the next one.
-    /// `cleared` is an earlier result.
-    pub(super) fn purges(self, deletes: &TombstoneSet, mut cleared: u64) -> (u64, Vec<Job>) {
+    /// Returns the log entry up to which all deletes are purged, and the purges for the first later
+    /// delete that has allowed ones. `cleared` is an earlier result.
+    pub(super) fn purges(
+        self,
+        deletes: &TombstoneSet,
+        mut cleared: u64,
+        is_allowed: impl Fn(&Job) -> bool,
+    ) -> (u64, Vec<Job>) {
         let known = cleared;
+        let mut is_clear = true;
         for tombstone in deletes.iter().filter(|one| one.at > known && one.commit.is_some()) {
             let tenant = &tombstone.delete.tenant;
             let all = self.catalogue.of_tenant(tenant);
             let runs = all.flat_map(|runs| overlapping(runs, tombstone.delete.range));
-            let stale = runs.filter(|run| tombstone.may_affect(run)).take(MAX_JOBS);
-            let purges = Vec::from_iter(stale.map(|run| Job::Purge(tenant.clone(), run.clone())));
+            let mut stale = runs.filter(|run| tombstone.may_affect(run)).peekable();
+            is_clear &= stale.peek().is_none();
+            if is_clear {
+                cleared = tombstone.at;
+            }
+            let purges = stale.map(|run| Job::Purge(tenant.clone(), run.clone()));
+            let purges = Vec::from_iter(purges.filter(&is_allowed).take(MAX_JOBS));
             if !purges.is_empty() {
                 return (cleared, purges);
             }
-            cleared = tombstone.at;
         }
         (cleared, Vec::new())
     }
@@ -154,9 +165,13 @@ impl<'a> Schedule<'a> {
             _ => self.ended_ms,
         };
         let is_archived = |run: &Run| run.rows().is_archived;
-        let has_late_data = is_archived(&runs[0]) && !is_archived(last);
+        let end_ms = last.period().to_ms;
+        let next_period = TimeRange { from_ms: end_ms, to_ms: end_ms.saturating_add(1) };
+        let is_followed =
+            || !overlapping(self.catalogue.runs(tenant, last.content), next_period).is_empty();
+        let may_grow = !is_archived(last) && (is_archived(&runs[0]) || !is_followed());
         let is_quiet = self.checkpoint >= last.last_checkpoint + QUIET_CHECKPOINTS;
-        if last.period().to_ms > ended_ms || (has_late_data && !is_quiet) {
+        if end_ms > ended_ms || (may_grow && !is_quiet) {
             return None;
         }
         let mut later_bytes: u64 = runs.iter().map(Run::bytes).sum();

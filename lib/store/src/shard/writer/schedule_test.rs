@@ -1,9 +1,11 @@
 use std::collections::BTreeSet;
 
-use tributary_model::LayoutId;
+use tributary_model::{LayoutId, SeriesId};
 
 use super::*;
+use crate::delete::{DeleteCommand, DeleteId};
 use crate::family::DAY_MS;
+use crate::family::tombstone::Tombstone;
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -86,7 +88,7 @@ fn a_value_is_written_at_most_four_times() {
 #[test]
 fn late_data_does_not_rewrite_a_final_run_each_time() {
     let mut model = Model::default();
-    model.add(Content::Samples, &[(HOUR_MS, 1_000_000), (DAY_MS, 1)]);
+    model.add(Content::Samples, &[(HOUR_MS, 1_000_000), (DAY_MS / 2, 1)]);
     let mut first_runs = BTreeSet::new();
     for checkpoint in 0..3000 {
         let late = [(HOUR_MS, 300)];
@@ -95,6 +97,16 @@ fn late_data_does_not_rewrite_a_final_run_each_time() {
         assert!(model.runs(Content::Samples).len() < 10);
     }
     assert_eq!(first_runs.len(), 2, "it has grown by a quarter once");
+}
+
+#[test]
+fn a_backfill_beside_present_data_writes_each_value_twice() {
+    let mut model = Model::default();
+    for part in 0..100 {
+        model.add(RAW, &[(part * 3 * HOUR_MS + 1, 1000), (400 * DAY_MS, 0)]);
+    }
+    assert!(model.written_bytes <= 2 * model.added_bytes, "{}", model.written_bytes);
+    assert_eq!(model.runs(RAW)[35].level, FINAL_LEVEL);
 }
 
 #[test]
@@ -112,11 +124,45 @@ fn replicas_finish_a_period_at_different_times() {
 #[test]
 fn a_window_from_the_future_ends_no_period() {
     let mut model = Model { received_ms: Some(HOUR_MS), ..Model::default() };
-    model.add(RAW, &[(HOUR_MS, 1000), (400 * DAY_MS, 1000)]);
+    model.add(RAW, &[(HOUR_MS, 1000), (9 * HOUR_MS, 1000), (400 * DAY_MS, 1000)]);
     assert_eq!(model.runs(RAW)[0].level, 0);
     model.received_ms = Some(9 * HOUR_MS);
     model.add(RAW, &[]);
     assert_eq!(model.runs(RAW)[0].level, FINAL_LEVEL);
+}
+
+#[test]
+fn a_purge_that_is_postponed_holds_up_no_later_delete_and_does_not_count_as_done() {
+    let mut model = Model::default();
+    let mut deletes = TombstoneSet::default();
+    for at in 1..=2 {
+        let run = Run::new(at, Content::Samples, at as i64 * DAY_MS, 1);
+        let delete = DeleteCommand {
+            id: DeleteId(at.into()),
+            tenant: Tenant::default(),
+            groups: Vec::new(),
+            series: vec![SeriesId(7)],
+            services: Vec::new(),
+            range: run.period(),
+        };
+        model.insert(Run { first_id: 7, last_id: 7, ..run }, 1);
+        deletes.push(Tombstone {
+            delete: delete.into(),
+            is_expired_series: false,
+            cutoffs: RetentionCutoffs::default(),
+            at,
+            commit: Some(2),
+        });
+    }
+    let schedule = Schedule::new(&model.catalogue, &model.cutoffs, 2, i64::MAX, 0.0);
+    let purged_without = |postponed: &[u64]| {
+        let is_allowed = |job: &Job| !postponed.contains(&job.first_run());
+        let (cleared, purges) = schedule.purges(&deletes, 0, is_allowed);
+        (cleared, Vec::from_iter(purges.iter().map(Job::first_run)))
+    };
+    assert_eq!(purged_without(&[]), (0, vec![1]));
+    assert_eq!(purged_without(&[1]), (0, vec![2]));
+    assert_eq!(purged_without(&[1, 2]), (0, vec![]));
 }
 
 #[test]
@@ -125,6 +171,7 @@ fn no_merge_holds_much_more_memory_than_its_limit() {
         let mut model = Model::default();
         (0..100).for_each(|_| model.add(content, &[(HOUR_MS, 1 << 20)]));
         model.add(RAW, &[(2 * DAY_MS, 1)]);
+        model.add(RAW, &[]);
         let runs = model.runs(content);
         assert!(runs.len() <= 26, "{} runs", runs.len());
         assert!(runs.iter().all(|run| run.level == FINAL_LEVEL));
