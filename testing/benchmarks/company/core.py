@@ -14,7 +14,7 @@ from pathlib import Path
 
 from testing import builds
 from testing.benchmarks.company.data_set import announce, floor_to, is_outgrown, new_origin
-from testing.harness import processes, write_file
+from testing.harness import processes, tools, write_file
 from testing.harness.ports import ADMIN, OTLP_HTTP
 from testing.harness.server import Server, tributary
 from testing.harness.traffic import HOUR, MINUTE
@@ -50,6 +50,17 @@ class Core(Server):
 
     def now(self):
         return time.time() + self.clock_offset
+
+    def set_clock(self, second):
+        """Sets the clock of the processes that start from now on."""
+        tools.require("faketime")
+        [library] = Path("/usr/lib").glob("*/faketime/libfaketime.so.1")
+        self.clock_offset = round(second - time.time())
+        self.environment = {
+            "LD_PRELOAD": str(library),
+            "FAKETIME": f"{self.clock_offset:+d}",
+            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
+        }
 
     def load_history(self, fresh):
         """Writes the deltas that are missing before the part that arrives as spans."""

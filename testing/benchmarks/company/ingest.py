@@ -16,7 +16,11 @@ CPU_SHARE = 1 / 2
 MAX_DAY_MIB = 572
 # So many seconds of spans in one second are more than a core takes.
 UNLIMITED_SPEED = 1_000_000
-CPU, DISK = "CPU time, s", "the shards on disk, MiB"
+# By then the last period of eight hours has ended, and each shard has waited long enough to make its runs final.
+COMPACTED_AFTER_SECONDS = 11 * HOUR
+# One writes the head, and the late runs of a period are merged when two more have added nothing to it.
+CHECKPOINTS_UNTIL_COMPACTED = 3
+CPU, DISK = "CPU time, s", "the shards on disk once compacted, MiB"
 
 
 def measure(run):
@@ -46,20 +50,41 @@ def send(core):
     seconds, end = core.data_set.seconds, floor_to(time.time(), WINDOW)
     core.restart()
     core.ctl_text("slo", "apply", write_file(core.directory, "slo.yaml", "{availability: off, latency: off}"))
-    core.progress.write_text(str(end - seconds))
     announce(f"Sending {seconds} seconds of spans to {core.binary}; {core.progress} shows how far they are")
     began = time.monotonic()
-    processes.run(core.sender_command(f"--speed={UNLIMITED_SPEED}", f"--until={end}"), timeout=None)
+    send_spans(core, end - seconds, end)
     figures = {"sending, s": time.monotonic() - began}
     core.await_compaction()
     figures |= {CPU: core.cpu_seconds(), "peak memory, MiB": core.memory_mib("VmHWM")}
     figures["requests that were refused"] = core.counters("^tributary_edge_requests_refused_total")
-    written = written_mib(core)
     core.await_total(f"sum(increase({CALLS}[{seconds}s]))", seconds * core.data_set.spans_per_second, end)
-    # A clean stop writes the head to the tables.
+    written = restart_cleanly(core)
+    figures["the shards on disk at the end of the day, MiB"] = disk_mib(core.data / "shards")
+    core.set_clock(end + COMPACTED_AFTER_SECONDS)
+    written += restart_cleanly(core)
+    for _ in range(CHECKPOINTS_UNTIL_COMPACTED):
+        later = floor_to(core.now(), WINDOW) - WINDOW
+        send_spans(core, later - WINDOW, later)
+        core.await_total(f"sum(increase({CALLS}[{WINDOW}s]))", WINDOW * core.data_set.spans_per_second, later)
+        written += restart_cleanly(core)
+    figures[DISK] = disk_mib(core.data / "shards")
+    run_bytes = core.counters_by("tributary_store_run_bytes", "content")
+    # An edge sends a limited number of exemplars with each window, so a slower run keeps more of them.
+    figures["exemplars before compression, MiB"] = run_bytes.get("exemplars", 0) / 2**20
+    return figures | {"bytes written for each byte stored": (written + written_mib(core)) / figures[DISK]}
+
+
+def send_spans(core, start, end):
+    core.progress.write_text(str(start))
+    command = core.sender_command(f"--speed={UNLIMITED_SPEED}", f"--until={end}")
+    processes.run(command, env=os.environ | core.environment, timeout=None)
+
+
+def restart_cleanly(core):
+    """Lets the core write its head to the tables and compact them. Returns the MiB that its last process wrote."""
+    written = written_mib(core)
     core.process.terminate()
     core.process.wait(PATIENCE_SECONDS)
     core.restart()
     core.await_compaction()
-    figures[DISK] = disk_mib(core.data / "shards")
-    return figures | {"bytes written for each byte stored": (written + written_mib(core)) / figures[DISK]}
+    return written

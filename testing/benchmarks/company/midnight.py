@@ -7,14 +7,13 @@ import concurrent.futures
 import itertools
 import time
 from dataclasses import replace
-from pathlib import Path
 
 from testing.benchmarks.common import ack_buckets, ack_ms, print_head, print_row
 from testing.benchmarks.company.core import Core
 from testing.benchmarks.company.data_set import floor_to
 from testing.benchmarks.company.queries import ONE_SERVICE, graph, rate
 from testing.benchmarks.promql import milliseconds
-from testing.harness import otlp, tools
+from testing.harness import otlp
 from testing.harness.traffic import DAY, HOUR, MINUTE
 from testing.harness.waiting import eventually
 
@@ -30,7 +29,7 @@ def measure(run):
     with Core(data_set, run.directory / "midnight") as core:
         # The first history may take up to an hour.
         for seconds in HOUR, LEAD_SECONDS:
-            set_clock(core, midnight - seconds)
+            core.set_clock(midnight - seconds)
             core.load_history(fresh=False)
         with core.traffic(run.options.speed):
             first = int(core.now() - midnight) // MINUTE + 1
@@ -44,17 +43,6 @@ def measure(run):
                 rows.append(probe(core, start + MINUTE))
                 print_row(time.strftime("%H:%M", time.gmtime(start)), *rows[-1])
             print_row("all", *map(max, zip(*rows)))
-
-
-def set_clock(core, second):
-    tools.require("faketime")
-    [library] = Path("/usr/lib").glob("*/faketime/libfaketime.so.1")
-    core.clock_offset = round(second - time.time())
-    core.environment = {
-        "LD_PRELOAD": str(library),
-        "FAKETIME": f"{core.clock_offset:+d}",
-        "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-    }
 
 
 def probe(core, until):
