@@ -53,7 +53,7 @@ fn the_bytes_are_pinned() {
 fn the_bytes_of_sums_by_offsets_are_pinned() {
     let layout = Layout::default();
     let deltas = [3_001_000, 70_003_000, 900_000].map(|ns| spans(&layout, &[ns]));
-    assert_eq!(hex(&encode_sums(&deltas.each_ref(), &layout)), "");
+    assert_eq!(hex(&encode_sums(&deltas.each_ref(), &layout)), "00800804ef37a700");
 }
 
 #[test]
