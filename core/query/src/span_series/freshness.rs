@@ -55,6 +55,13 @@ impl SpanSeries {
         self
     }
 
+    /// Returns a source whose reads fail while a shard is damaged or may be lagging.
+    #[must_use]
+    pub fn needing_all_shards(mut self) -> Self {
+        self.options.needs_all_shards = true;
+        self
+    }
+
     /// Returns a source whose answers may have this many points.
     #[must_use]
     pub fn with_max_points(mut self, max_points: usize) -> Self {

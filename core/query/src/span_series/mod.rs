@@ -29,6 +29,7 @@ mod boundaries;
 mod call_exemplars;
 mod columns;
 mod delta_histograms;
+mod episodes;
 mod exemplars;
 mod freshness;
 mod grid;
@@ -60,6 +61,7 @@ use tributary_model::{Labels, Naming, Tenant};
 use tributary_proto::{Clock, EdgeId, OtherNodes};
 use tributary_store::{Matcher, ReadBudget, ShardFailure, StoreHandle, View};
 
+pub use self::episodes::{Episode, EpisodeSources};
 pub use self::freshness::{EdgeWatermark, Freshness};
 use self::lag::Lag;
 use self::listing::has_stored_metric;
@@ -83,6 +85,8 @@ pub struct Options {
     pub naming: Naming,
     /// Whether the calls between services also have the names that Grafana's service map reads.
     pub has_service_graph: bool,
+    /// The metrics that are computed from episodes.
+    pub episodes: EpisodeSources,
     /// The bounds that are configured for a tenant. Without them it has those with which its edges
     /// send.
     pub bounds_ns: ConfiguredBounds,
@@ -95,6 +99,8 @@ pub struct Options {
     pub parallel_tasks: usize,
     /// Whether answers wait for the data of an edge.
     pub is_awaited: IsAwaited,
+    /// Whether a shard that cannot be read is an error, and not only a warning.
+    pub needs_all_shards: bool,
     /// How warnings call an edge.
     pub edge_name: EdgeName,
     /// Wraps these tasks, for example to count their memory.
@@ -106,12 +112,14 @@ impl Default for Options {
         Options {
             naming: Naming::default(),
             has_service_graph: false,
+            episodes: EpisodeSources::new(),
             bounds_ns: Arc::new(|_| None),
             idle: Duration::from_secs(3600),
             max_points: 50_000_000,
             memory: MemoryCheck::default(),
             parallel_tasks: 1,
             is_awaited: Arc::new(|_| true),
+            needs_all_shards: false,
             edge_name: Arc::new(|edge| edge.to_string()),
             wrap_task: Arc::new(|task| task),
         }
@@ -183,6 +191,7 @@ impl SpanSeries {
             has_span_metrics |= part.has_span_metrics;
             answer.series.extend(part.series);
         }
+        answer.series.extend(self.read_episodes(selection).await?);
         answer.warnings = shards.warnings.clone();
         let of_spans = answer.series.iter().filter(|series| series.complete_to.is_some());
         // The parts of histograms also have a sample at the start, which is not in the range.
@@ -207,7 +216,8 @@ impl SpanSeries {
             self.series_of_others(&shards.parts, request.clone()),
         )
         .await?;
-        let series = others.into_iter().chain([own]).flat_map(|part| part.series).collect();
+        let stored = others.into_iter().chain([own]).flat_map(|part| part.series);
+        let series = self.read_episodes(selection).await?.into_iter().chain(stored).collect();
         Ok(SeriesSet { series, warnings: shards.warnings, infos: Vec::new() })
     }
 
@@ -260,7 +270,7 @@ impl SeriesSource for SpanSeries {
         &self,
         request: &SamplesRequest,
     ) -> Result<Option<AggregatedSeries>, SourceError> {
-        if self.names_span_metric(&request.matchers) {
+        if self.names_span_metric(&request.matchers) || self.selects_episodes(&request.matchers) {
             return Ok(None);
         }
         let span = select_span::of_samples(request);

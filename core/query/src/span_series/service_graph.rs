@@ -56,13 +56,17 @@ impl SpanSeries {
         Ok(answer)
     }
 
-    /// Lists the selected series, with those of the service graph. Their labels follow from several
-    /// labels of a dependency, so whole label sets are listed, though only once for all buckets.
+    /// Lists the selected series, with those of episodes and of the service graph. The labels of the
+    /// latter follow from several labels of a dependency, so whole label sets are listed, though
+    /// only once for all buckets.
     pub(super) async fn list_with_service_graph(
         &self,
         request: &LabelsRequest,
     ) -> Result<ListedLabels, SourceError> {
         let mut answer = self.list(request).await?;
+        for episode in self.selected_episodes(&request.selection).await? {
+            answer.listing.add(&episode.labels);
+        }
         let Some(graph) = ServiceGraph::of(self, &request.selection).await? else {
             return Ok(answer);
         };

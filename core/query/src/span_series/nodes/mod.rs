@@ -104,6 +104,14 @@ impl SpanSeries {
         &self,
         selection: &Selection,
     ) -> Result<OpenShards, SourceError> {
+        let shards = self.open_readable_shards(selection).await?;
+        match shards.warnings.first().filter(|_| self.options.needs_all_shards) {
+            Some(problem) => Err(SourceError::Store(problem.clone())),
+            None => Ok(shards),
+        }
+    }
+
+    async fn open_readable_shards(&self, selection: &Selection) -> Result<OpenShards, SourceError> {
         // This comes before the views are taken, so that none is from the time when its replica
         // still lagged.
         let others = self.others.as_deref().map(|others| (others, others.elsewhere()));
