@@ -14,7 +14,7 @@ use tributary_journal::disk::{Disk, Files};
 use tributary_link::quinn::Endpoint;
 use tributary_metadata::{EdgeMember, MetadataCommand};
 use tributary_proto::{Clock, Shutdown};
-use tributary_query::span_series::SpanSeries;
+use tributary_query::span_series::{self, SpanSeries};
 use tributary_raft::{
     Cluster, LinkedCore, MembershipError, RaftNode, ReplicatedStore, ShardReads,
     maintain_membership,
@@ -123,7 +123,9 @@ impl Core {
                 tributary_edge::Options { access: cluster.access().clone(), ..options.edge };
             let edge = start_edge(&edge_options, files.clone(), &clock, &cluster, &mut stages.edge)
                 .await?;
-            let mut series = local_series(&cluster, options.series, clock.clone());
+            let series_options =
+                span_series::Options { episodes: rules.episodes(), ..options.series };
+            let mut series = local_series(&cluster, series_options, clock.clone());
             if let Some(member) = joined.edge_member() {
                 let reader =
                     Reader { series: series.clone(), executor: environment.query_executor };

@@ -26,6 +26,8 @@ pub fn routes() -> Routes {
     Routes::default()
         .route(Methods::Get, "/", None, page, "Web UI: the overview.")
         .route(Methods::Get, "/service", None, page, "Web UI: one service.")
+        .route(Methods::Get, "/incidents", None, page, "Web UI: the list of incidents.")
+        .route(Methods::Get, "/incident", None, page, "Web UI: one incident.")
         .route(Methods::Get, "/map", None, page, "Web UI: the map of services.")
         .route(Methods::Get, "/alerts", None, page, "Web UI: alerts and rules.")
         .route(Methods::Get, "/query", None, page, "Web UI: PromQL queries.")

@@ -82,6 +82,16 @@ class Client:
 
         return eventually(probe, seconds)[0]
 
+    def await_examined(self, seconds=3 * DEADLINE_SECONDS):
+        """Waits until all spans that the shards have now were examined for incidents, apart from the last minutes'."""
+        began_ms = 1000 * time.time()
+
+        def is_examined():
+            examination = self.api("incidents")["data"]["examination"]
+            return (examination["checkedAt"] or 0) > began_ms and not examination["pending"]
+
+        eventually(is_examined, seconds, every=0.5)
+
     def self_metrics(self):
         return self.request(SELF_METRICS, "GET", "/metrics").body.decode()
 

@@ -41,6 +41,7 @@ pub struct WebUiSettings {
     pub otlp_http_port: u16,
     pub otlp_grpc_port: u16,
     pub trace_url: String,
+    pub logs_url: String,
 }
 
 /// An endpoint that the node probes, with the result of the last probe.

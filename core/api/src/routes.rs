@@ -14,7 +14,9 @@ use tributary_access::Scope;
 use tributary_http::Methods::{Get, GetOrPost, Post, PostOrPut};
 use tributary_http::Routes;
 
-use crate::extensions::{admin, changes, cluster, regions, rejections, slos, slow_queries};
+use crate::extensions::{
+    admin, changes, cluster, incidents, regions, rejections, slos, slow_queries,
+};
 use crate::prometheus::{
     delete, discover, exemplars, federate, metadata, query, rules, status, syntax, targets, tsdb,
 };
@@ -68,7 +70,8 @@ fn reads() -> Routes<Api> {
         .route(Get, "/api/v1/alerts", READ, rules::alerts, "Lists the pending and firing alerts.")
         .route(Get, "/api/v1/alertmanagers", READ, rules::alertmanagers, "Lists the Alertmanagers that get the tenant's alerts.")
         .route(Get, "/api/v1/slos", READ, slos::budgets, "Lists the SLOs with their remaining error budgets. With `service`, only those of that service.")
-        .route(Get, "/api/v1/services", READ, changes::services, "Lists the incidents, the services with their changes, and the calls between them. With `service`, only those around that service.")
+        .route(Get, "/api/v1/services", READ, changes::services, "Lists the incidents, the services with their changes, and the calls between them. With `service`, only those of that service.")
+        .route(Get, "/api/v1/incidents", READ, incidents::list, "Lists the recorded incidents, and says how far the data has been examined. With `id`, one incident with its changes.")
         .route(Get, "/api/v1/causes", READ, changes::causes, "Names the labels that account for a change.")
         .route(GetOrPost, "/api/v1/heatmap", READ, changes::heatmap, "Counts the requests in each fine latency bucket, for each `step` from `start` to `end`.")
         .route(Get, "/api/v1/status/regions", READ, regions::regions, "Says up to what time the data of each region is complete.")

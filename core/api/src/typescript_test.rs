@@ -8,7 +8,7 @@ use tributary_admin_proto::json::ClusterSummary;
 use tributary_explain::{Explanation, Heatmap, Overview};
 use ts_rs::{Config, TS, TypeVisitor};
 
-use crate::extensions::{cluster, regions, slos, slow_queries};
+use crate::extensions::{cluster, incidents, regions, slos, slow_queries};
 use crate::prometheus::{rules_json, status, targets};
 
 const HEADER: &str =
@@ -22,6 +22,7 @@ fn types_of_the_web_ui_are_up_to_date() {
     types.visit::<Heatmap>();
     types.visit::<Overview>();
     types.visit::<cluster::EdgeList>();
+    types.visit::<incidents::IncidentList>();
     types.visit::<regions::Completeness>();
     types.visit::<rules_json::RuleGroupList>();
     types.visit::<slos::ErrorBudgets>();

@@ -5,16 +5,20 @@ use std::fmt;
 
 use futures::future::try_join;
 use serde::Serialize;
-use tributary_model::{Family, Labels, Naming};
+use tributary_model::{Family, Labels, Naming, PEER_KIND};
 use tributary_proto::off_runtime;
 use tributary_query::source::{Grouping, SourceError};
+use tributary_query::{HistogramSeries, HistogramSum};
 use ts_rs::TS;
 
-use crate::change::ChangeKind;
+use crate::change::{ChangeKind, STEP_MS};
 use crate::reader::{FAILED, Period, Reader, Scope};
 use crate::scan::{self, Found, Label, Row};
 use crate::statistics::Share;
+use crate::subject::Slice;
 use crate::text;
+use crate::timeline::HOUR_MS;
+use crate::totals::Compared;
 
 /// The number of outcomes of failures that are distinguished. All less frequent ones count as one
 /// without labels.
@@ -22,6 +26,11 @@ const MAX_OUTCOMES: usize = 8;
 /// Instances are named if the share of their requests that are affected is this many times as high
 /// as with the best labels of spans.
 const CLEARER: f64 = 1.3;
+/// A change is compared with a time before it that is as long, within these limits.
+const MIN_EARLIER_MS: i64 = 20 * 60_000;
+const MAX_EARLIER_MS: i64 = HOUR_MS;
+/// Requests count as slow above one of these tenths of a power of ten, in milliseconds.
+const ROUND_TENTHS: [f64; 6] = [10.0, 15.0, 20.0, 30.0, 50.0, 70.0];
 
 /// All times are in milliseconds. For traffic, the counts are those of all requests.
 #[derive(Debug, Serialize, TS)]
@@ -60,15 +69,17 @@ pub struct Cause {
     /// The operation, if all requests that were searched have the same one.
     #[serde(skip)]
     pub(crate) only_operation: Option<String>,
+    /// The labels as an incident's text names them. It is empty if there are none.
+    #[serde(skip)]
+    pub(crate) selection: String,
     /// All of it as a sentence.
     pub text: String,
 }
 
 /// The change to explain, and the two periods that are compared.
 #[derive(Clone, Copy)]
-pub(crate) struct Question {
+pub struct Question {
     pub(crate) kind: ChangeKind,
-    pub(crate) slower_than_ms: Option<f64>,
     pub(crate) now: Period,
     pub(crate) earlier: Period,
     /// The share of the counted requests that were seen.
@@ -87,53 +98,62 @@ struct Requests {
     counted: BTreeMap<Labels, f64>,
 }
 
-/// Counts the slow requests of a period, or else the failed ones.
-async fn table(
+/// The requests and the failures of a period.
+async fn count_failures(
     reader: &Reader<'_>,
     scope: &Scope,
     period: Period,
-    slow: Option<f64>,
 ) -> Result<Table, SourceError> {
     let naming = reader.naming;
     let mut table = Table::new();
     let grouping = Grouping::Without(vec![naming.service.clone()]);
-    let mut add = |labels: &Labels, all: f64, sum_ms: f64, counted: Option<f64>| {
-        let (own, outcome) = split(labels, naming);
-        let requests = table.entry(own).or_default();
-        requests.all += all;
-        requests.sum_ms += sum_ms;
-        if let Some(counted) = counted {
-            *requests
-                .counted
-                .entry(if slow.is_some() { Labels::default() } else { outcome })
-                .or_default() += counted;
-        }
-    };
-    if let Some(bound_ms) = slow {
-        let bound_ns = (bound_ms * 1e6).round() as u64;
-        for series in reader.latencies(scope, grouping, period, period.length_ms()).await? {
-            let calls = series.calls[0];
-            if calls > 0.0 {
-                // A period that is shorter than a rollup has only a share of its histogram.
-                let slower = series.map_total(|histogram| {
-                    reader.slower(histogram, bound_ns) * (calls / histogram.calls())
-                });
-                add(&series.labels, calls, series.sums[0] * reader.unit_ms(), Some(slower.round()));
+    for (labels, counts) in reader.count(scope, grouping, period, period.length_ms()).await? {
+        if counts[0] > 0.0 {
+            let (own, outcome) = split(&labels, naming);
+            let requests = table.entry(own).or_default();
+            requests.all += counts[0];
+            if labels.get(&naming.status) == Some(FAILED) {
+                *requests.counted.entry(outcome).or_default() += counts[0];
             }
         }
-    } else {
-        for (labels, counts) in reader.count(scope, grouping, period, period.length_ms()).await? {
-            add(
-                &labels,
-                counts[0],
-                0.0,
-                (counts[0] > 0.0 && labels.get(&naming.status) == Some(FAILED))
-                    .then_some(counts[0]),
-            );
-        }
     }
-    table.retain(|_, requests| requests.all > 0.0);
     Ok(table)
+}
+
+/// The requests of some series with one step, and those above a duration.
+fn count_slow(reader: &Reader<'_>, all: &[HistogramSeries], bound_ms: f64) -> Table {
+    let mut table = Table::new();
+    for series in all.iter().filter(|series| series.calls[0] > 0.0) {
+        let calls = series.calls[0];
+        // A period that is shorter than a rollup has only a share of its histogram.
+        let slower = series.map_total(|histogram| {
+            reader.slower(histogram, (bound_ms * 1e6).round() as u64) * (calls / histogram.calls())
+        });
+        let requests = table.entry(split(&series.labels, reader.naming).0).or_default();
+        requests.all += calls;
+        requests.sum_ms += series.sums[0] * reader.unit_ms();
+        *requests.counted.entry(Labels::default()).or_default() += slower.round();
+    }
+    table
+}
+
+/// The round duration that best separates the present requests from the earlier ones.
+fn separating_bound_ms(reader: &Reader<'_>, periods: [&[HistogramSeries]; 2]) -> f64 {
+    let sums = periods.map(|all| {
+        let mut sum = HistogramSum::default();
+        all.iter().for_each(|series| sum.add(series));
+        sum
+    });
+    let score = |bound_ms: f64| {
+        let [now, earlier] = sums.each_ref().map(|sum| Share {
+            count: reader.slower(sum.histogram(), (bound_ms * 1e6).round() as u64),
+            of: sum.histogram().calls(),
+        });
+        now.exceeds(earlier, 1.0)
+    };
+    let bounds_ms =
+        (0..7).flat_map(|power| ROUND_TENTHS.map(|tenths| tenths * 10f64.powi(power) / 10.0));
+    bounds_ms.max_by(|a, b| score(*a).total_cmp(&score(*b))).unwrap_or_default()
 }
 
 /// Separates the labels that a request has from its start from those that tell how it ended. All
@@ -151,13 +171,32 @@ fn is_outcome(label: &str) -> bool {
 }
 
 impl Question {
+    /// Compares the period of a change with the time just before it. `totals` say how many of its
+    /// spans were seen.
+    pub(crate) fn of_change(kind: ChangeKind, mut now: Period, totals: Compared) -> Self {
+        let mut length_ms = now.length_ms().clamp(MIN_EARLIER_MS, MAX_EARLIER_MS);
+        let mut seen_share = totals.now.seen_share();
+        let kind = if kind == ChangeKind::Stopped { ChangeKind::Traffic } else { kind };
+        if kind == ChangeKind::Traffic {
+            length_ms = now.length_ms().min(MAX_EARLIER_MS);
+            now.end_ms = now.start_ms + length_ms;
+        } else if kind == ChangeKind::Failures {
+            seen_share = totals.now.seen_share_of_failures();
+        }
+        // The change may have begun in the step before its first one.
+        let end_ms = now.start_ms - STEP_MS;
+        Question { kind, now, earlier: Period { start_ms: end_ms - length_ms, end_ms }, seen_share }
+    }
+
     /// Searches the labels of a service's requests, and its instances.
     pub(crate) async fn ask_service(
         self,
         reader: &Reader<'_>,
         service: &str,
+        slice: &Slice,
     ) -> Result<Option<Cause>, SourceError> {
-        let scope = |family| Scope::requests(family).with(&reader.naming.service, service);
+        let scope =
+            |family| Scope::requests(family).with(&reader.naming.service, service).within(slice);
         let of_spans = self.ask(reader, &scope(Family::Spans)).await?;
         if self.kind == ChangeKind::Traffic {
             return Ok(of_spans);
@@ -175,13 +214,30 @@ impl Question {
         reader: &Reader<'_>,
         scope: &Scope,
     ) -> Result<Option<Cause>, SourceError> {
-        let read = |period| table(reader, scope, period, self.slower_than_ms);
+        if self.kind != ChangeKind::Slow {
+            let read = |period| count_failures(reader, scope, period);
+            let (now, earlier) = try_join(read(self.now), read(self.earlier)).await?;
+            // The search takes seconds for a service with very many groups.
+            return Ok(off_runtime(|| self.answer([&now, &earlier], None, reader.naming)));
+        }
+        let read = |period: Period| {
+            let grouping = Grouping::Without(vec![reader.naming.service.clone()]);
+            reader.latencies(scope, grouping, period, period.length_ms())
+        };
         let (now, earlier) = try_join(read(self.now), read(self.earlier)).await?;
-        // The search takes seconds for a service with very many groups.
-        Ok(off_runtime(|| self.answer(&now, &earlier, reader.naming)))
+        Ok(off_runtime(|| {
+            let bound_ms = separating_bound_ms(reader, [&now, &earlier]);
+            let tables = [now, earlier].map(|all| count_slow(reader, &all, bound_ms));
+            self.answer(tables.each_ref(), Some(bound_ms), reader.naming)
+        }))
     }
 
-    fn answer(self, now: &Table, earlier: &Table, naming: &Naming) -> Option<Cause> {
+    fn answer(
+        self,
+        [now, earlier]: [&Table; 2],
+        slower_than_ms: Option<f64>,
+        naming: &Naming,
+    ) -> Option<Cause> {
         let is_traffic = self.kind == ChangeKind::Traffic;
         let outcomes = if is_traffic { vec![Labels::default()] } else { frequent_outcomes(now) };
         let share = |requests: Option<&Requests>, outcome: &Labels| {
@@ -222,6 +278,9 @@ impl Question {
             scan::higher_share(&mut seen, &naming.span_name)?
         };
         let mut cause = self.cause(&rows, found);
+        cause.slower_than_ms = slower_than_ms;
+        cause.selection = selection(&cause, naming);
+        cause.text = cause.to_string();
         let mut operations = now.keys().filter_map(|labels| labels.get(&naming.span_name));
         cause.only_operation = operations
             .next()
@@ -257,13 +316,13 @@ impl Question {
                 labels.iter().copied().filter(|(name, _)| is_outcome(name) == of_outcome),
             )
         };
-        let mut cause = Cause {
+        Cause {
             kind: self.kind,
             start: self.now.start_ms,
             end: self.now.end_ms,
             earlier_start: self.earlier.start_ms,
             earlier_end: self.earlier.end_ms,
-            slower_than_ms: self.slower_than_ms,
+            slower_than_ms: None,
             labels: part(&labels, false),
             implied: part(&implied, false),
             outcome: part(&[labels, implied].concat(), true),
@@ -276,10 +335,20 @@ impl Question {
             mean_ms: None,
             earlier_mean_ms: None,
             is_estimated: self.seen_share < 1.0,
+            selection: String::new(),
             text: String::new(),
-        };
-        cause.text = cause.to_string();
-        cause
+        }
+    }
+}
+
+/// The requests of a cause, as in `` `Charge` with version="2" ``.
+fn selection(cause: &Cause, naming: &Naming) -> String {
+    let mut labels = Labels::from_pairs(cause.labels.iter().chain(cause.implied.iter()));
+    labels.retain(|name| ![&*naming.kind, PEER_KIND].contains(&name));
+    let operation = labels.remove(&naming.span_name).map(|operation| format!("`{operation}`"));
+    match (operation, text::labels([&labels])) {
+        (operation, labels) if labels.is_empty() => operation.unwrap_or_default(),
+        (operation, labels) => format!("{} with {labels}", operation.as_deref().unwrap_or("those")),
     }
 }
 
@@ -375,10 +444,9 @@ mod tests {
 
     fn answer(kind: ChangeKind, now: &Table) -> Option<String> {
         let period = Period { start_ms: 0, end_ms: 1 };
-        let question =
-            Question { kind, slower_than_ms: None, now: period, earlier: period, seen_share: 1.0 };
+        let question = Question { kind, now: period, earlier: period, seen_share: 1.0 };
         question
-            .answer(now, &table("1", |_, _| (3000, 6)), &Naming::default())
+            .answer([now, &table("1", |_, _| (3000, 6))], None, &Naming::default())
             .map(|cause| cause.text)
     }
 
@@ -405,14 +473,9 @@ mod tests {
             if (operation, region) == ("List", "eu") { (300, 100) } else { (90_000, 6) }
         });
         let period = Period { start_ms: 0, end_ms: 1 };
-        let question = Question {
-            kind: ChangeKind::Failures,
-            seen_share: 1.0,
-            slower_than_ms: None,
-            now: period,
-            earlier: period,
-        };
-        assert!(question.answer(&usual, &usual, &Naming::default()).is_none());
+        let question =
+            Question { kind: ChangeKind::Failures, seen_share: 1.0, now: period, earlier: period };
+        assert!(question.answer([&usual, &usual], None, &Naming::default()).is_none());
     }
 
     #[test]
@@ -425,14 +488,9 @@ mod tests {
         let mut earlier = broken(20);
         earlier.extend(table("1", |_, _| (3000, 6)));
         let period = Period { start_ms: 0, end_ms: 1 };
-        let question = Question {
-            kind: ChangeKind::Failures,
-            seen_share: 1.0,
-            slower_than_ms: None,
-            now: period,
-            earlier: period,
-        };
-        let cause = question.answer(&broken(3000), &earlier, &Naming::default()).unwrap();
+        let question =
+            Question { kind: ChangeKind::Failures, seen_share: 1.0, now: period, earlier: period };
+        let cause = question.answer([&broken(3000), &earlier], None, &Naming::default()).unwrap();
         assert_eq!((cause.count, cause.requests), (1500.0, 3000.0));
     }
 

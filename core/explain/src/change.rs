@@ -1,39 +1,34 @@
-//! Decides whether the requests of a service are unusual, and since when. No IO.
-//!
-//! What is usual comes from the earlier period. A service that had no requests then is compared
-//! with its own steps before the change.
+//! A change of one subject, from its start until it has ended or counts as normal. No IO.
 
-use std::borrow::Cow;
-use std::ops::Range;
+use std::fmt;
 
 use serde::Serialize;
 use ts_rs::TS;
 
-use crate::history::{HOUR_MS, History, LEVELS_MS, Timeline, Totals};
-use crate::statistics::{Share, split_at_pauses, unusual_steps};
+use crate::text;
+use crate::totals::{Compared, LEAST_ADDED_MS, LEAST_FACTOR, Totals};
 
-/// A change by up to this factor is never reported.
-const DRIFT: f64 = 2.0;
-/// The factor for which the search looks first.
-const SEARCHED_FACTOR: f64 = 3.0;
-/// The lowest log-likelihood ratio that is reported. It is high, since each look tests many
-/// services, bounds and steps.
-const LEAST_SCORE: f64 = 12.0;
-/// Requests count as slow if they take this many times as long as usual.
-const SLOWER: f64 = 1.4;
-/// Slow requests are not reported while they raise the mean by less than this factor.
-const MEAN_DRIFT: f64 = 1.2;
-/// The minimum duration of a change of latency.
-const STEADY_LATENCY_MS: i64 = 30_000;
-/// The maximum number of changes of one kind that are searched for.
-const MAX_SEARCHES: usize = 4;
-/// A change has ended, or a service has stopped, once so many failures or requests did not come.
-pub(crate) const MISSED_COUNT: f64 = 20.0;
-/// The steps for which a change of traffic has to last, and for which a service that stops has to
-/// have been steady.
-const STEADY_STEPS: usize = 5;
-/// Within a longer period, traffic changes with the time of day.
-const STEADY_TRAFFIC_MS: i64 = 2 * HOUR_MS;
+/// The resolution of all starts and ends.
+pub const STEP_MS: i64 = 30_000;
+/// A change has ended after at least this time without it, and after at most that time.
+const MIN_CALM_MS: f64 = 90_000.0;
+const MAX_CALM_MS: f64 = 30.0 * 60_000.0;
+/// In between, it has ended once so many failures or slow requests did not come.
+const MISSED_EVENTS: f64 = 10.0;
+/// The log-likelihood ratio from which on fewer failures than before are still too many.
+const STILL_FAILING_SCORE: f64 = 4.0;
+
+/// Failures are worth an incident once they are this many, and as many as all requests of so many
+/// seconds.
+const LEAST_FAILURES: f64 = 10.0;
+const OUTAGE_SECONDS: f64 = 10.0;
+/// Latency is worth one once it has added this much time, and has lasted for so many seconds. It
+/// takes less if it has added as much as all requests of these seconds usually take.
+const LEAST_ADDED_TIME_MS: f64 = 5_000.0;
+const SLOW_SECONDS: f64 = 300.0;
+
+/// A failed request has the same impact as so many added seconds.
+const SECONDS_PER_FAILURE: f64 = 5.0;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, TS)]
 #[serde(rename_all = "lowercase")]
@@ -44,343 +39,187 @@ pub enum ChangeKind {
     Stopped,
 }
 
-#[derive(Clone, Debug, PartialEq, Serialize, TS)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Open,
+    Ended,
+    /// It has lasted for so long that it counts as normal.
+    Accepted,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Change {
+    pub(crate) kind: ChangeKind,
+    pub(crate) since_ms: i64,
+    /// The end of the latest step that had the change.
+    pub(crate) last_ms: i64,
+    pub(crate) phase: Phase,
+    /// What is usual was fixed when the change was found.
+    pub(crate) totals: Compared,
+    /// The steps after `last_ms`.
+    calm: Totals,
+}
+
+/// What a change has cost, beyond the usual.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, TS)]
 #[serde(rename_all = "camelCase")]
-pub struct Change {
-    pub kind: ChangeKind,
-    #[serde(rename = "since")]
-    pub since_ms: i64,
-    /// `None` while the change goes on.
-    #[serde(rename = "until")]
-    pub until_ms: Option<i64>,
-    /// Shares of the requests, or for traffic requests per second.
-    pub now: f64,
-    pub usual: f64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[ts(optional)]
-    pub slower_than_ms: Option<f64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[ts(optional)]
-    pub mean_ms: Option<f64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    #[ts(optional)]
-    pub usual_mean_ms: Option<f64>,
-    /// How clearly the change exceeds chance.
-    pub score: f64,
-    #[serde(skip)]
-    pub(crate) steps: Range<usize>,
+pub struct Impact {
+    pub failed_requests: f64,
+    pub added_seconds: f64,
+    /// The requests that usually would have come.
+    pub missing_requests: f64,
 }
 
-pub(crate) struct Detector<'a> {
-    pub(crate) timeline: Timeline,
-    pub(crate) now: &'a History,
-    pub(crate) earlier: Option<&'a History>,
+impl ChangeKind {
+    pub fn name(self) -> &'static str {
+        match self {
+            ChangeKind::Failures => "failures",
+            ChangeKind::Slow => "slow",
+            ChangeKind::Traffic => "traffic",
+            ChangeKind::Stopped => "stopped",
+        }
+    }
 }
 
-/// The counts of some requests in each step: now, and in the earlier period.
-type Counted<'a> = (&'a [f64], Option<&'a [f64]>);
-
-impl Detector<'_> {
-    /// Returns the changes: ongoing ones first, and among those the clearest first.
-    pub(crate) fn changes(&self) -> Vec<Change> {
-        let traffic = self
-            .stopped()
-            .or_else(|| best([SEARCHED_FACTOR, 1.0 / SEARCHED_FACTOR].map(|by| self.traffic(by))));
-        let mut changes = self.changes_of_requests();
-        changes.extend(traffic);
-        changes.sort_by(|a, b| {
-            a.until_ms.is_some().cmp(&b.until_ms.is_some()).then(b.score.total_cmp(&a.score))
-        });
-        changes
+impl Change {
+    pub(crate) fn new(kind: ChangeKind, since_ms: i64, last_ms: i64, totals: Compared) -> Self {
+        Change { kind, since_ms, last_ms, phase: Phase::Open, totals, calm: Totals::default() }
     }
 
-    /// The changes of failures and of latency.
-    pub(crate) fn changes_of_requests(&self) -> Vec<Change> {
-        [self.repeated(ChangeKind::Failures), self.repeated(ChangeKind::Slow)].concat()
+    pub(crate) fn is_open(&self) -> bool {
+        self.phase == Phase::Open
     }
 
-    /// Searches again without the steps of what was found, so that an incident that has ended does
-    /// not hide a smaller one.
-    fn repeated(&self, kind: ChangeKind) -> Vec<Change> {
-        let mut now = Cow::Borrowed(self.now);
-        let mut found = Vec::<Change>::new();
-        for _ in 0..MAX_SEARCHES {
-            let rest = Detector { now: &now, ..*self };
-            let change = if kind == ChangeKind::Slow { rest.slow() } else { rest.failures() };
-            let Some(change) = change else { break };
-            now.to_mut().clear(change.steps.clone());
-            let end_ms = |of: &Change| of.until_ms.unwrap_or(self.timeline.time_ms(of.steps.end));
-            let is_next_to = |other: &&mut Change| {
-                other.since_ms <= end_ms(&change) && change.since_ms <= end_ms(other)
-            };
-            let Some(other) = found.iter_mut().find(is_next_to) else {
-                found.push(change);
-                continue;
-            };
-            other.since_ms = other.since_ms.min(change.since_ms);
-            if change.steps.end > other.steps.end {
-                other.until_ms = change.until_ms;
+    pub(crate) fn is_of_traffic(&self) -> bool {
+        matches!(self.kind, ChangeKind::Traffic | ChangeKind::Stopped)
+    }
+
+    /// Whether the geometric mean is tested, because the mean itself has changed too little.
+    pub(crate) fn is_geometric(&self) -> bool {
+        self.kind == ChangeKind::Slow && is_geometric(self.totals)
+    }
+
+    /// The figure that is tested: a share of failures, milliseconds, or requests per second.
+    pub(crate) fn figure(&self, totals: Totals) -> f64 {
+        match self.kind {
+            ChangeKind::Failures => totals.failed_share(),
+            ChangeKind::Slow if self.is_geometric() => totals.geometric_mean_ms(),
+            ChangeKind::Slow => totals.mean_ms(),
+            ChangeKind::Traffic | ChangeKind::Stopped => totals.per_second(),
+        }
+    }
+
+    /// Adds the step that ends at `end_ms`. The change then goes on, or is closer to its end.
+    pub(crate) fn follow(&mut self, step: Totals, end_ms: i64) {
+        self.calm += step;
+        // A service with few requests has steps without any.
+        if self.shows_in(self.calm) || (!self.is_of_traffic() && self.shows_in(step)) {
+            self.totals.now += std::mem::take(&mut self.calm);
+            self.last_ms = end_ms;
+        } else if self.has_been_calm_enough() {
+            self.phase = Phase::Ended;
+        }
+    }
+
+    /// Whether some steps are more like the change than like the usual.
+    pub(crate) fn shows_in(&self, totals: Totals) -> bool {
+        let [now, changed, usual] =
+            [totals, self.totals.now, self.totals.usual].map(|totals| self.figure(totals));
+        let halfway = (changed + usual) / 2.0;
+        match self.kind {
+            ChangeKind::Failures => {
+                let compared = Compared { now: totals, ..self.totals };
+                now > (changed / 3.0).max(halfway.min(LEAST_FACTOR * usual))
+                    || compared.failures_exceed(LEAST_FACTOR) >= STILL_FAILING_SCORE
             }
-            other.steps =
-                other.steps.start.min(change.steps.start)..other.steps.end.max(change.steps.end);
+            ChangeKind::Slow => {
+                now > halfway.min((LEAST_FACTOR * usual).max(usual + LEAST_ADDED_MS))
+            }
+            // The usual traffic may be much lower by the time that the change ends.
+            ChangeKind::Traffic | ChangeKind::Stopped => {
+                now < halfway.min((3.0 * changed).max(usual / 10.0))
+            }
         }
-        found.sort_by_key(|change| change.since_ms);
-        for change in found.iter_mut().rev().skip(1) {
-            change.until_ms.get_or_insert(self.timeline.time_ms(change.steps.end));
-        }
-        found
     }
 
-    fn failures(&self) -> Option<Change> {
-        let failures = (&self.now.failures[..], self.earlier.map(|earlier| &earlier.failures[..]));
-        self.higher_share(ChangeKind::Failures, failures, failures)
-    }
-
-    /// The requests above a level are compared with those that are usually above a lower one.
-    /// Otherwise a service whose requests end close to a level would be unusual when they take a
-    /// little longer.
-    fn slow(&self) -> Option<Change> {
-        let now = self.now.tails();
-        let earlier = self.earlier.map(History::tails);
-        let above = |level| (now.above(level), earlier.as_ref().map(|tails| tails.above(level)));
-        let by_share = now.exceeded_levels().map(|level| {
-            let lower = LEVELS_MS.iter().rposition(|lower| lower * SLOWER <= LEVELS_MS[level])?;
-            let change = self.higher_share(ChangeKind::Slow, above(level), above(lower))?;
-            Some(Change { slower_than_ms: Some(LEVELS_MS[level]), ..change })
-        });
-        let by_mean = self.first_steps().map(|first| self.higher_mean(first.end));
-        best(by_share.chain(by_mean).map(|change| {
-            let change = change?;
-            let (usual, steps) = self.usual(change.steps.start);
-            let [now_ms, usual_ms] =
-                [self.now.totals(change.steps.clone()), usual.totals(steps)].map(Totals::mean_ms);
-            (now_ms >= MEAN_DRIFT * usual_ms).then_some(Change {
-                mean_ms: Some(now_ms),
-                usual_mean_ms: Some(usual_ms),
-                ..change
-            })
-        }))
-    }
-
-    /// Finds steps in which the mean is clearly above the usual one. This sees a shift of all
-    /// requests that is small beside their spread.
-    fn higher_mean(&self, first_steps: usize) -> Option<Change> {
-        let (usual, before) = self.usual(first_steps);
-        let unit_ms = Some(usual.totals(before).mean_ms()).filter(|mean_ms| *mean_ms > 0.0)?;
-        let sums = Vec::from_iter(self.now.sums_ms.iter().map(|sum_ms| sum_ms / unit_ms));
-        let steps = unusual_steps(&sums, &self.now.requests, SEARCHED_FACTOR);
-        let (usual, before) = self.usual(steps.start);
-        let limit_ms = DRIFT * usual.totals(before.clone()).mean_ms();
-        let seen = self.seen_share(ChangeKind::Slow);
-        let is_slow = |step| self.now.totals([step]).mean_ms() > limit_ms;
-        let is_steady = self.lasts(&steps, is_slow)
-            && 4 * steps.clone().filter(|step| is_slow(*step)).count() >= 3 * steps.len();
-        let has_enough = |totals: Totals| seen * totals.requests >= MISSED_COUNT;
-        if !(is_steady
-            && has_enough(self.now.totals(steps.clone()))
-            && has_enough(usual.totals(before.clone())))
-        {
-            return None;
-        }
-        let excess_ms = self.now.totals(steps.clone()).mean_ms() - limit_ms;
-        let variance = self.now.variance_of_mean(steps.clone())
-            + DRIFT.powi(2) * usual.variance_of_mean(before.clone());
-        let score = seen * excess_ms.max(0.0).powi(2) / variance / 2.0;
-        if score.is_nan() || score < LEAST_SCORE {
-            return None;
-        }
-        let level = self.now.separating_level(
-            &Vec::from_iter(steps.clone()),
-            (usual, &Vec::from_iter(before.clone())),
-        );
-        let shares = [(self.now, steps.clone()), (usual, before)].map(|(of, steps)| {
-            Share::in_steps(of.tails().above(level), &of.requests, steps).value()
-        });
-        let has_ended = has_enough(self.now.totals(steps.end..self.timeline.complete));
-        // Scores of shares grow at most with the number of requests.
-        let score = score.min(seen * self.now.totals(steps.clone()).requests);
-        let change = self.change(ChangeKind::Slow, &steps, has_ended, shares, score);
-        Some(Change { slower_than_ms: Some(LEVELS_MS[level]), ..change })
-    }
-
-    /// The steps that show what is usual for a change that begins at this one.
-    fn usual(&self, start: usize) -> (&History, Range<usize>) {
-        self.earlier.map_or((self.now, 0..start), |earlier| (earlier, 0..earlier.requests.len()))
-    }
-
-    /// Whether enough steps differ. One pause of a process delays all its requests, and is no
-    /// change of latency.
-    fn lasts(&self, steps: &Range<usize>, differs: impl Fn(usize) -> bool) -> bool {
-        let step_ms = self.timeline.step_ms;
-        let count = steps.clone().filter(|step| differs(*step)).count() as i64;
-        count * step_ms >= STEADY_LATENCY_MS && (count > 1 || step_ms >= 10 * STEADY_LATENCY_MS)
-    }
-
-    /// Finds steps in which the share of `counted` is clearly above the usual one of `limit`.
-    fn higher_share(
-        &self,
-        kind: ChangeKind,
-        counted: Counted<'_>,
-        limit: Counted<'_>,
-    ) -> Option<Change> {
-        let counts = counted.0;
-        let requests = &self.now.requests;
-        let usual = |(now, earlier): Counted<'_>, before: usize| match earlier.zip(self.earlier) {
-            Some((counts, earlier)) => Share::in_steps(counts, &earlier.requests, 0..counts.len()),
-            None => Share::in_steps(now, requests, 0..before),
+    fn has_been_calm_enough(&self) -> bool {
+        let now = self.totals.now;
+        let of_change = self.calm.duration_ms / now.duration_ms;
+        let evidence = match self.kind {
+            ChangeKind::Failures => {
+                of_change * self.totals.added_failures() * now.seen_share_of_failures()
+            }
+            ChangeKind::Slow => of_change * now.seen,
+            ChangeKind::Traffic | ChangeKind::Stopped => self.calm.seen,
         };
-        best(self.first_steps().map(|first| {
-            let Share { count, of } = usual(limit, first.end);
-            // No share can exceed all requests, which rules out the lower half of the levels.
-            if self.earlier.is_some() && DRIFT * count >= of {
-                return None;
-            }
-            let expected = Vec::from_iter(
-                requests.iter().map(|requests| requests * (count + 0.5) / (of + 1.0)),
-            );
-            let steps = unusual_steps(counts, &expected, SEARCHED_FACTOR);
-            if steps.is_empty() {
-                return None;
-            }
-            let seen = self.seen_share(kind);
-            let judge = |steps: Range<usize>| {
-                let now = Share::in_steps(counts, requests, steps.clone());
-                let score = seen * now.exceeds(usual(limit, steps.start), DRIFT);
-                let is_steady = || {
-                    kind != ChangeKind::Slow
-                        || self.lasts(&steps, |step| counts[step] > DRIFT * expected[step])
-                };
-                if !(score >= LEAST_SCORE && is_steady()) {
-                    return None;
-                }
-                // The requests that fail may be those that are missing.
-                let after = Share::in_steps(
-                    counts,
-                    requests,
-                    steps.end..self.timeline.complete.max(steps.end),
-                );
-                let has_ended = seen * (now.value() * after.of - after.count) >= MISSED_COUNT;
-                let shares = [now.value(), usual(counted, steps.start).value()];
-                Some(self.change(kind, &steps, has_ended, shares, score))
-            };
-            let whole = judge(steps.clone())?;
-            // Two changes with a calm time between them may have different roots.
-            let parts = split_at_pauses(counts, requests, steps, MISSED_COUNT / 2.0 / seen);
-            best(parts.into_iter().map(judge)).or(Some(whole))
-        }))
+        self.calm.duration_ms >= if evidence >= MISSED_EVENTS { MIN_CALM_MS } else { MAX_CALM_MS }
     }
 
-    /// Finds steps with more requests than usual if `factor` is above one, or else with fewer.
-    fn traffic(&self, factor: f64) -> Option<Change> {
-        let complete = self.timeline.complete;
-        let active = self.now.active();
-        let active_earlier = self.earlier.map_or(0..0, History::active);
-        let requests = &self.now.requests[..complete];
-        if self.earlier.is_none() && self.timeline.period.length_ms() > STEADY_TRAFFIC_MS {
-            return None;
+    pub(crate) fn impact(&self) -> Impact {
+        let mut impact = Impact::default();
+        match self.kind {
+            ChangeKind::Failures => impact.failed_requests = self.totals.added_failures().max(0.0),
+            ChangeKind::Slow => impact.added_seconds = self.totals.added_ms().max(0.0) / 1000.0,
+            _ => impact.missing_requests = (-self.totals.added_requests()).max(0.0),
         }
-        best(self.first_steps().map(|first| {
-            // A service begins somewhere within its first step.
-            let first = requests.get(first.start + 1..first.end + 1).unwrap_or_default();
-            let mean = first.iter().sum::<f64>() / first.len().max(1) as f64;
-            let usual = |step: usize| match self.earlier {
-                Some(earlier) => active_earlier.contains(&step).then_some(earlier.requests[step]),
-                None => (step > active.start).then_some(mean),
-            };
-            let expected =
-                Vec::from_iter((0..complete).map(|step| usual(step).unwrap_or(requests[step])));
-            let steps = unusual_steps(requests, &expected, factor);
-            // Bursts are no change, and neither is a time without data in the earlier period.
-            let differs = |step: &usize| {
-                expected[*step] > 0.0 && (requests[*step] / expected[*step]).log(factor) > 0.5
-            };
-            let is_steady = steps.len() >= STEADY_STEPS
-                && 4 * steps.clone().filter(differs).count() >= 3 * steps.len();
-            let [now, usual] = [requests, &expected].map(|counts| Share {
-                count: counts[steps.clone()].iter().sum(),
-                of: self.timeline.seconds(&steps),
-            });
-            let score = self.seen_share(ChangeKind::Traffic)
-                * now.exceeds(usual, DRIFT).max(usual.exceeds(now, DRIFT));
-            let has_ended = steps.end + 2 <= complete;
-            (is_steady && score >= LEAST_SCORE).then(|| {
-                self.change(
-                    ChangeKind::Traffic,
-                    &steps,
-                    has_ended,
-                    [now.value(), usual.value()],
-                    score,
-                )
-            })
-        }))
+        impact
     }
 
-    fn stopped(&self) -> Option<Change> {
-        let since = self.now.active().end;
-        let silent = since..self.timeline.complete.max(since);
-        let missed = match self.earlier {
-            Some(earlier) => earlier.requests[silent.clone()].iter().sum(),
-            None => {
-                let last = &self.now.requests[since.checked_sub(STEADY_STEPS)?..since];
-                let is_steady = last.iter().all(|requests| *requests > 0.0);
-                is_steady
-                    .then(|| last.iter().sum::<f64>() / STEADY_STEPS as f64 * silent.len() as f64)?
+    pub(crate) fn is_worth_an_incident(&self) -> bool {
+        let totals @ Compared { now, usual } = self.totals;
+        match self.kind {
+            ChangeKind::Failures => {
+                totals.added_failures() >= LEAST_FAILURES.max(OUTAGE_SECONDS * now.per_second())
+                    && totals.fails_more()
             }
-        };
-        let usual = missed / self.timeline.seconds(&silent);
-        let missed = missed * self.seen_share(ChangeKind::Stopped);
-        (missed >= MISSED_COUNT && silent.len() >= 2)
-            .then(|| self.change(ChangeKind::Stopped, &silent, false, [0.0, usual], missed))
-    }
-
-    /// The first steps of the service, from which a search takes what is usual if there is no
-    /// earlier period. A few are right for a change that came early, and many for a service with
-    /// few requests.
-    fn first_steps(&self) -> impl Iterator<Item = Range<usize>> {
-        let active = self.now.active();
-        let parts = if self.earlier.is_some() { &[1][..] } else { &[10, 3] };
-        parts.iter().map(move |part| active.start..active.start + active.len().div_ceil(*part))
-    }
-
-    /// The share of the requests that were seen, in the period in which it is lower. Chance depends
-    /// on the spans that were seen, and scores grow in proportion to counts, so they are multiplied
-    /// by this.
-    pub(crate) fn seen_share(&self, kind: ChangeKind) -> f64 {
-        let unseen = |of: &History| {
-            if kind == ChangeKind::Failures { of.unseen_failures } else { of.unseen }
-        };
-        1.0 - unseen(self.now).max(self.earlier.map_or(0.0, unseen))
-    }
-
-    pub(crate) fn change(
-        &self,
-        kind: ChangeKind,
-        steps: &Range<usize>,
-        has_ended: bool,
-        [now, usual]: [f64; 2],
-        score: f64,
-    ) -> Change {
-        let since_ms = self.timeline.time_ms(steps.start);
-        let until_ms = has_ended.then(|| self.timeline.time_ms(steps.end));
-        Change {
-            kind,
-            since_ms,
-            until_ms,
-            now,
-            usual,
-            slower_than_ms: None,
-            mean_ms: None,
-            usual_mean_ms: None,
-            score,
-            steps: steps.clone(),
+            ChangeKind::Slow => {
+                let usual_time_ms = SLOW_SECONDS * now.per_second() * usual.mean_ms();
+                totals.added_ms() >= LEAST_ADDED_TIME_MS
+                    && (totals.added_ms() >= usual_time_ms
+                        || now.duration_ms >= 1000.0 * SLOW_SECONDS)
+                    && totals.is_slower()
+            }
+            ChangeKind::Traffic | ChangeKind::Stopped => true,
         }
     }
 }
 
-fn best(changes: impl IntoIterator<Item = Option<Change>>) -> Option<Change> {
-    changes.into_iter().flatten().max_by(|a, b| a.score.total_cmp(&b.score))
+pub(crate) fn is_geometric(Compared { now, usual }: Compared) -> bool {
+    now.mean_ms() < LEAST_FACTOR * usual.mean_ms()
+        && now.geometric_mean_ms() >= LEAST_FACTOR * usual.geometric_mean_ms()
 }
 
-#[cfg(test)]
-#[path = "change_test.rs"]
-pub(crate) mod tests;
+impl Impact {
+    /// One number by which impacts are compared. Nobody may have waited for a missing request, so
+    /// it counts for less than a failed one.
+    pub fn weight(self) -> f64 {
+        SECONDS_PER_FAILURE * self.failed_requests + self.added_seconds + self.missing_requests
+    }
+
+    /// Applies a function to each pair of figures.
+    pub(crate) fn combine(self, other: Impact, function: impl Fn(f64, f64) -> f64) -> Impact {
+        Impact {
+            failed_requests: function(self.failed_requests, other.failed_requests),
+            added_seconds: function(self.added_seconds, other.added_seconds),
+            missing_requests: function(self.missing_requests, other.missing_requests),
+        }
+    }
+
+    pub(crate) fn map(self, function: impl Fn(f64) -> f64) -> Impact {
+        self.combine(self, |own, _| function(own))
+    }
+}
+
+/// A sentence with the figures that are not zero.
+impl fmt::Display for Impact {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let figures = [
+            (self.failed_requests, "failed requests"),
+            (self.added_seconds, "added seconds"),
+            (self.missing_requests, "missing requests"),
+        ];
+        let figures = figures.into_iter().filter(|(figure, _)| *figure > 0.0);
+        let figures = figures.map(|(figure, noun)| format!("{} {noun}", text::count(figure)));
+        write!(f, "Impact: {}.", Vec::from_iter(figures).join(", "))
+    }
+}

@@ -1,168 +1,161 @@
 //! Explains the changes in one service: the incidents that affect it, and the labels that account
 //! for each change of its requests.
 
-use std::collections::BTreeSet;
-
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, try_join};
 use serde::Serialize;
+use tributary_model::Family;
+use tributary_query::HistogramSeries;
 use tributary_query::source::SourceError;
 use ts_rs::TS;
 
+use crate::aggregates::TotalsReader;
 use crate::causes::{Cause, Question};
-use crate::change::{ChangeKind, Detector};
-use crate::graph::{Call, CallSummary, Graph, Observed};
-use crate::graph_reader::{read_graph, read_service};
-use crate::incident::{Incident, incidents};
-use crate::reader::{Period, Reader};
+use crate::change::ChangeKind;
+use crate::incident::{Incident, Record};
+use crate::offset::choose_offset;
+use crate::overview::{changes, read_requests, selected};
+use crate::reader::{Period, Reader, Scope, by};
+use crate::subject::Slice;
+use crate::timeline::Timeline;
+use crate::totals::{Compared, Totals};
 
 #[derive(Debug, Default, Serialize, TS)]
 pub struct Explanation {
-    /// How far back the earlier period is, in milliseconds. `None` if there is no older data.
+    /// How far back the same range has data, in milliseconds: a week, a day or an hour.
     pub offset: Option<i64>,
     /// All requests in the period.
     pub requests: f64,
     pub incidents: Vec<Incident>,
     pub causes: Vec<Cause>,
-    /// The calls from and to the service.
-    pub calls: Vec<CallSummary>,
 }
 
 /// Without a service, the explanation has the incidents of all, and no causes. Without an offset,
-/// each change is compared from when it began. With one, the whole period is.
+/// each recorded change is compared with the time just before it. With one, the whole period is
+/// compared with the earlier one.
 pub fn explain<'a>(
     reader: &'a Reader<'a>,
     service: Option<&'a str>,
-    period: Period,
-    offset_ms: Option<i64>,
+    (period, given_offset_ms): (Period, Option<i64>),
+    records: &'a [Record],
 ) -> BoxFuture<'a, Result<Explanation, SourceError>> {
     Box::pin(async move {
-        let graph = read_graph(reader, service, period, offset_ms).await?;
-        let is_meant = |name: &String| service.is_none_or(|service| service == name);
-        let calls = graph
-            .calls
-            .iter()
-            .filter(|call| is_meant(&call.caller.name) || is_meant(&call.callee.name));
-        let incidents = incidents(reader, &graph, |incident| {
-            incident.services.iter().chain([&incident.root]).any(is_meant)
-        })
+        let timeline = Timeline::covering(period, reader.complete_to_ms);
+        let services = Vec::from_iter(service);
+        let (series, offset_ms) = try_join(
+            Box::pin(read_requests(reader, service, timeline)),
+            Box::pin(choose_offset(reader, timeline, given_offset_ms, &services)),
+        )
         .await?;
-        let own = explain_requests(reader, &graph, service, offset_ms.map(|_| period)).await?;
-        Ok(Explanation { incidents, calls: calls.map(Call::summary).collect(), ..own })
-    })
-}
-
-/// The same without incidents and calls, for which the service's neighbours have to be read.
-pub fn explain_alone<'a>(
-    reader: &'a Reader<'a>,
-    service: &'a str,
-    period: Period,
-    offset_ms: Option<i64>,
-) -> BoxFuture<'a, Result<Explanation, SourceError>> {
-    Box::pin(async move {
-        let graph = read_service(reader, service, period, offset_ms).await?;
-        explain_requests(reader, &graph, Some(service), offset_ms.map(|_| period)).await
-    })
-}
-
-/// The incidents that go on at the end of a period, and affect any of these services. One search
-/// serves all of them.
-pub fn ongoing_incidents<'a>(
-    reader: &'a Reader<'a>,
-    services: &'a BTreeSet<String>,
-    period: Period,
-) -> BoxFuture<'a, Result<Vec<Incident>, SourceError>> {
-    Box::pin(async move {
-        let only = if services.len() == 1 { services.first().map(String::as_str) } else { None };
-        let graph = read_graph(reader, only, period, None).await?;
-        incidents(reader, &graph, |incident| {
-            incident.until.is_none() && !incident.services.is_disjoint(services)
-        })
-        .await
-    })
-}
-
-/// The requests of all services or of one, and the causes of that one's changes. `whole` is the
-/// period that is compared with the earlier one, if there is one.
-async fn explain_requests(
-    reader: &Reader<'_>,
-    graph: &Graph,
-    service: Option<&str>,
-    whole: Option<Period>,
-) -> Result<Explanation, SourceError> {
-    let services = graph.services.iter().filter(|(name, _)| service.is_none_or(|own| own == *name));
-    let counts = services.flat_map(|(_, observed)| &observed.now.requests);
-    let requests = counts.fold(0.0, |sum, count| sum + count);
-    let mut causes = Vec::<Cause>::new();
-    if let Some((service, observed)) = service.and_then(|own| graph.services.get_key_value(own)) {
-        let whole = graph.offset_ms.and(whole);
-        for question in questions(graph, observed, whole, reader.complete_to_ms) {
-            if question.now.length_ms() > 0
-                && causes.iter().all(|cause| cause.kind != question.kind)
-            {
-                causes.extend(question.ask_service(reader, service).await?);
+        let steps = sum_by_step(reader, &series, timeline.steps());
+        let all: Totals = steps.iter().copied().sum();
+        let records = selected(records, reader, service, period);
+        let mut causes = Vec::<Cause>::new();
+        if let Some(service) = service {
+            let questions = match offset_ms.filter(|_| given_offset_ms.is_some()) {
+                Some(offset_ms) => of_offset(reader, service, period, offset_ms).await?,
+                None => {
+                    let mut questions = of_changes(reader, service, &records, period, all);
+                    questions.extend(of_hidden_failures(timeline, &steps, offset_ms));
+                    questions
+                }
+            };
+            for question in questions {
+                if question.now.length_ms() > 0
+                    && causes.iter().all(|cause| cause.kind != question.kind)
+                {
+                    causes.extend(question.ask_service(reader, service, &Slice::default()).await?);
+                }
             }
         }
-    }
-    Ok(Explanation { offset: graph.offset_ms, requests, causes, ..Explanation::default() })
+        let incidents = records.iter().map(|record| record.incident.clone()).collect();
+        Ok(Explanation { offset: offset_ms, requests: all.requests, incidents, causes })
+    })
 }
 
-/// `whole` is the period that is compared, unless each change has its own.
-fn questions(
-    graph: &Graph,
-    observed: &Observed,
-    whole: Option<Period>,
-    complete_to_ms: i64,
+/// A question for each recorded change of a service's requests. `all` are those of the period.
+fn of_changes(
+    reader: &Reader<'_>,
+    service: &str,
+    records: &[&Record],
+    period: Period,
+    all: Totals,
 ) -> Vec<Question> {
-    let timeline = graph.timeline;
-    let Observed { now, earlier, changes } = observed;
-    let detector = Detector { timeline, now, earlier: earlier.as_ref() };
-    let question = |kind, slower_than_ms, start_ms: i64, end_ms: i64| {
-        let mut later = whole.unwrap_or(Period { start_ms, end_ms });
-        if kind == ChangeKind::Traffic {
-            // Numbers of requests can be compared only between periods that have all their data.
-            let known_ms = later.start_ms - timeline.time_ms(now.active().start + 1);
-            let known_ms = if graph.offset_ms.is_some() { later.length_ms() } else { known_ms };
-            later.end_ms = later.end_ms.min(complete_to_ms).min(later.start_ms + known_ms);
+    let own = changes(records, reader, period).remove(&(service.into(), None));
+    let questions = own.into_iter().flatten().map(|change| {
+        let mut end_ms = change.until.unwrap_or(i64::MAX).min(period.end_ms);
+        if matches!(change.kind, ChangeKind::Traffic | ChangeKind::Stopped) {
+            end_ms = end_ms.min(reader.complete_to_ms);
         }
-        // The change may have begun in the step before its first one.
-        let gap_ms = if kind == ChangeKind::Traffic { 0 } else { timeline.step_ms };
-        let earlier = later.earlier_by(graph.offset_ms.unwrap_or(later.length_ms() + gap_ms));
+        let now = Period { start_ms: change.since, end_ms };
+        Question::of_change(change.kind, now, Compared { now: all, usual: all })
+    });
+    questions.collect()
+}
+
+/// The failures of a small part may not stand out among those of the whole service. Then it is
+/// unknown when they began.
+fn of_hidden_failures(
+    timeline: Timeline,
+    steps: &[Totals],
+    offset_ms: Option<i64>,
+) -> Vec<Question> {
+    let all: Totals = steps.iter().copied().sum();
+    let has_requests = |step: &Totals| step.requests > 0.0;
+    let first = steps.iter().position(has_requests).filter(|_| all.failures > 0.0);
+    let Some((first, last)) = first.zip(steps.iter().rposition(has_requests)) else {
+        return Vec::new();
+    };
+    let end = last + 1;
+    let longest = if offset_ms.is_some() { steps.len() } else { (end - first) / 2 };
+    let question = |length: usize| {
+        let [start_ms, end_ms] =
+            [end.saturating_sub(length), end].map(|step| timeline.time_ms(step));
+        let now = Period { start_ms, end_ms };
+        let earlier = now.earlier_by(offset_ms.unwrap_or(now.length_ms() + timeline.step_ms));
         Question {
-            kind,
-            slower_than_ms,
-            now: later,
+            kind: ChangeKind::Failures,
+            now,
             earlier,
-            seen_share: detector.seen_share(kind),
+            seen_share: all.seen_share_of_failures(),
         }
     };
-    let mut questions = Vec::new();
-    for change in changes {
-        let (kind, end_ms) = match change.kind {
-            ChangeKind::Failures | ChangeKind::Slow => (change.kind, timeline.period.end_ms),
-            ChangeKind::Traffic | ChangeKind::Stopped => {
-                (ChangeKind::Traffic, timeline.time_ms(timeline.complete))
-            }
-        };
-        questions.push(question(
-            kind,
-            change.slower_than_ms,
-            change.since_ms,
-            change.until_ms.unwrap_or(end_ms),
-        ));
+    [(end - first) / 3, longest].map(question).into()
+}
+
+/// The questions about the ways in which a period differs from an earlier one.
+async fn of_offset(
+    reader: &Reader<'_>,
+    service: &str,
+    period: Period,
+    offset_ms: i64,
+) -> Result<Vec<Question>, SourceError> {
+    let scope = Scope::requests(Family::Spans).with(&reader.naming.service, service);
+    let read = async |period: Period| {
+        let grouping = by(&[&reader.naming.status]);
+        let series = reader.latencies(&scope, grouping, period, period.length_ms()).await?;
+        Ok::<_, SourceError>(sum_by_step(reader, &series, 1)[0].lasting(period.length_ms()))
+    };
+    let earlier = period.earlier_by(offset_ms);
+    let (now, usual) = try_join(read(period), read(earlier)).await?;
+    let totals = Compared { now, usual };
+    // Numbers of requests can be compared only between periods that have all their data.
+    let is_complete = period.end_ms <= reader.complete_to_ms;
+    let differences = [
+        (ChangeKind::Failures, now.failures > 0.0),
+        (ChangeKind::Slow, totals.is_slower()),
+        (ChangeKind::Traffic, is_complete && (totals.is_busier() || totals.is_quieter())),
+    ];
+    let kinds = differences.into_iter().filter(|(_, differs)| *differs);
+    let question =
+        |(kind, _)| Question { now: period, earlier, ..Question::of_change(kind, period, totals) };
+    Ok(kinds.map(question).collect())
+}
+
+fn sum_by_step(reader: &Reader<'_>, all: &[HistogramSeries], steps: usize) -> Vec<Totals> {
+    let mut sums = vec![Totals::default(); steps];
+    let mut totals = TotalsReader::default();
+    for series in all {
+        totals.steps(reader, series).iter().for_each(|(step, totals)| sums[*step] += *totals);
     }
-    // The failures of a small part may not stand out among those of the whole service. Then it is
-    // unknown when they began.
-    if now.failures.iter().any(|failures| *failures > 0.0)
-        && questions.iter().all(|question| question.kind != ChangeKind::Failures)
-    {
-        let active = now.active();
-        let longest = if earlier.is_some() { timeline.steps() } else { active.len() / 2 };
-        let lengths = if whole.is_some() { &[longest][..] } else { &[active.len() / 3, longest] };
-        for steps in lengths {
-            let [start_ms, end_ms] =
-                [active.end.saturating_sub(*steps), active.end].map(|step| timeline.time_ms(step));
-            questions.push(question(ChangeKind::Failures, None, start_ms, end_ms));
-        }
-    }
-    questions
+    sums
 }

@@ -1,44 +1,48 @@
-//! Finds what has changed in the requests of services, where the change arises, and the labels that
-//! account for it.
+//! Finds incidents in the requests of services: what has changed, where the change arises, and the
+//! labels that account for it.
 //!
 //! ```text
-//! counts by service, and by call ─▶ History ─▶ Change: what, since when
-//!                                      │          └─ tracer: follows the calls ─▶ Root ─┬─▶ Incident
-//!                                      └─▶ counts by group, of two periods ─ scan ─▶ Cause ─┘
+//! aggregates ─detection─▶ changes ─incident─▶ roots, groups ─records─▶ stored incidents
+//!                                      │                                      │
+//!   label sets of one service ─scan─▶ Cause                                   ▼
+//!                                                               overview, explanation: the API
 //! ```
 //!
 //! The requests of a service are its server and consumer spans, and its spans without a parent.
-//! Changes are found in the aggregates by service and by peer. Groups are read only to name the
-//! labels of a change, and only those of one service at a time.
+//! The evaluator of rules runs a [`Watcher`] for each tenant. The API only reads its records.
 //!
-//! Decisions 0041 and 0051 in `docs/decisions` give the reasons for the tests and their thresholds.
+//! Decisions 0041, 0051 and 0085 in `docs/decisions` give the reasons for the tests and their
+//! thresholds.
 
+mod aggregates;
 mod causes;
 mod change;
+mod detection;
 mod explanation;
-mod graph;
-mod graph_reader;
 mod heatmap;
-mod histories;
-mod history;
 mod incident;
-mod level_counts;
 mod offset;
 mod overview;
 mod reader;
 #[cfg(test)]
 mod reads_test;
+mod records;
 mod scan;
-mod sentence;
 mod statistics;
+mod subject;
 mod text;
-mod tracer;
+mod timeline;
+mod totals;
 
-pub use causes::Cause;
-pub use change::{Change, ChangeKind};
-pub use explanation::{Explanation, explain, explain_alone, ongoing_incidents};
-pub use graph::CallSummary;
+pub use aggregates::{Aggregates, Names, Query, Row, Targets};
+pub use causes::{Cause, Question};
+pub use change::{ChangeKind, Impact, STEP_MS};
+pub use detection::Gap;
+pub use explanation::{Explanation, explain};
 pub use heatmap::{Heatmap, heatmap};
-pub use incident::Incident;
-pub use overview::{Count, Overview, Service, overview};
+pub use incident::{ChangeSummary, Incident, IncidentState, Record, Revision};
+pub use overview::{CallSummary, Count, Overview, OverviewRequest, Service, overview};
 pub use reader::{Period, Reader};
+pub use records::{Examination, Present, Progress, Watcher, proto};
+pub use subject::{Slice, Subject, Target};
+pub use totals::Totals;

@@ -5,8 +5,8 @@ use tributary_proto::DAY_MS;
 use tributary_query::source::SourceError;
 use tributary_store::MatchOp;
 
-use crate::history::{HOUR_MS, Timeline};
 use crate::reader::{Reader, Scope, by};
+use crate::timeline::{HOUR_MS, Timeline};
 
 /// The candidate offsets of the earlier period, in order of preference.
 const OFFSETS_MS: [i64; 3] = [7 * DAY_MS, DAY_MS, HOUR_MS];
@@ -14,10 +14,9 @@ const OFFSETS_MS: [i64; 3] = [7 * DAY_MS, DAY_MS, HOUR_MS];
 /// Returns the first offset at which the tenant has requests in more than half as many steps as
 /// now. A given offset is ignored only if there are none at all.
 ///
-/// The requests of `services` mostly suffice to decide: they are that of a page, or the busiest
-/// ones. If they had a long gap then, the offset is rejected although other services had requests.
-/// Otherwise the page of a service gets the same offset as the overview. An offset without any data
-/// costs nothing to reject.
+/// The requests of `services` mostly suffice to decide: they are those of a page. If they had a
+/// long gap then, the offset is rejected although other services had requests. An offset without
+/// any data costs nothing to reject.
 pub(crate) async fn choose_offset(
     reader: &Reader<'_>,
     timeline: Timeline,

@@ -1,34 +1,42 @@
-//! The incidents, all services, and the calls between them.
+//! All services with their counts, the calls between them, and the recorded incidents.
 
-use futures::future::BoxFuture;
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::{BoxFuture, try_join};
 use serde::{Serialize, Serializer};
-use tributary_model::Family;
-use tributary_proto::DAY_MS;
+use tributary_model::{Family, PEER, PEER_KIND, PeerKind};
+use tributary_proto::off_runtime;
 use tributary_query::source::SourceError;
+use tributary_query::{Callees, HistogramSeries, HistogramSum, Node};
 use tributary_store::MatchOp;
 use ts_rs::TS;
 
-use crate::change::{Change, ChangeKind, Detector, MISSED_COUNT};
-use crate::graph::{Call, CallSummary, Graph, Observed};
-use crate::graph_reader::read_graph;
-use crate::history::{HOUR_MS, History};
-use crate::incident::{Incident, incidents};
-use crate::reader::{Period, Reader, Scope, by};
+use crate::aggregates::nodes;
+use crate::change::ChangeKind;
+use crate::incident::{ChangeSummary, Incident, Record};
+use crate::reader::{FAILED, Period, Reader, Scope, by};
+use crate::subject::{ENVIRONMENTS, REGION};
+use crate::timeline::{HOUR_MS, Timeline};
 
-/// A service that had requests in fewer hours of the last day is a job, for which silence is usual.
-const HOURS_OF_A_SERVICE: usize = 6;
-/// The number of silent services whose last minute is looked up. For the others the hour has to do.
-const MAX_LOOKUPS: usize = 20;
+pub struct OverviewRequest<'a> {
+    pub period: Period,
+    /// With a service, the overview has only it, its incidents, and the calls from and to it.
+    pub service: Option<&'a str>,
+    /// The calls take much longer to read than the services.
+    pub has_calls: bool,
+    /// All of the tenant's.
+    pub records: &'a [Record],
+}
 
+/// All times are in milliseconds.
 #[derive(Debug, Serialize, TS)]
 #[serde(rename_all = "camelCase")]
 pub struct Overview {
     pub start: i64,
     pub end: i64,
     pub step: i64,
-    /// How far back the earlier period is. `None` if there is no older data.
-    pub offset: Option<i64>,
     pub complete_to: i64,
+    /// Those that overlap the range: ongoing ones first, and then by their impact.
     pub incidents: Vec<Incident>,
     /// Those with a change come first.
     pub services: Vec<Service>,
@@ -51,8 +59,22 @@ pub struct Service {
     #[ts(as = "Vec<f64>")]
     pub failure_counts: Vec<Count>,
     pub means_ms: Vec<Option<f64>>,
-    pub last_seen: i64,
-    pub changes: Vec<Change>,
+    pub changes: Vec<ChangeSummary>,
+}
+
+#[derive(Debug, Serialize, TS)]
+#[serde(rename_all = "camelCase")]
+pub struct CallSummary {
+    pub caller: String,
+    pub callee: String,
+    pub caller_kind: PeerKind,
+    pub callee_kind: PeerKind,
+    pub requests: f64,
+    pub failures: f64,
+    pub mean_ms: f64,
+    /// The values of the label `peer` that these calls have.
+    pub peers: BTreeSet<String>,
+    pub changes: Vec<ChangeSummary>,
 }
 
 /// A number of requests. A whole one is written without a fraction, which is shorter and takes less
@@ -60,83 +82,241 @@ pub struct Service {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Count(pub f64);
 
-/// With a service, the overview has only its incidents, and the services and calls around it and
-/// them. All times are in milliseconds.
+/// The changes in a range by their service and their callee. Of those that differ only in their
+/// region, it has the largest.
+type Changes = BTreeMap<(String, Option<String>), Vec<ChangeSummary>>;
+
 pub fn overview<'a>(
     reader: &'a Reader<'a>,
-    service: Option<&'a str>,
-    period: Period,
+    request: OverviewRequest<'a>,
 ) -> BoxFuture<'a, Result<Overview, SourceError>> {
     Box::pin(async move {
-        let graph = read_graph(reader, service, period, None).await?;
-        let timeline = graph.timeline;
-        let mut services = silent_services(reader, &graph, service).await?;
-        for (name, Observed { now, changes, .. }) in &graph.services {
-            services.push(Service::new(
-                name.clone(),
-                now,
-                timeline.time_ms(now.active().end),
-                changes.clone(),
-            ));
-        }
-        let weight = |service: &Service| {
-            let goes_on = |change: &&Change| change.until_ms.is_none();
-            let score = |change: &Change| {
-                if change.kind == ChangeKind::Traffic { change.score.ln() } else { change.score }
-            };
-            let is_stopped =
-                service.changes.iter().any(|change| change.kind == ChangeKind::Stopped);
-            (
-                is_stopped,
-                service.changes.iter().filter(goes_on).map(score).sum::<f64>() as u64,
-                service.changes.len(),
-            )
+        let OverviewRequest { period, service, has_calls, records } = request;
+        let timeline = Timeline::covering(period, reader.complete_to_ms);
+        let calls = async {
+            if has_calls {
+                read_calls(reader, service, timeline.period).await
+            } else {
+                Ok(Default::default())
+            }
         };
-        services.sort_by(|a, b| weight(b).cmp(&weight(a)).then_with(|| a.service.cmp(&b.service)));
-        let Period { start_ms: start, end_ms: end } = timeline.period;
-        let complete_to = timeline.time_ms(timeline.complete);
-        let incidents = incidents(reader, &graph, |incident| {
-            service.is_none_or(|service| incident.involves(service))
-        })
-        .await?;
-        let calls = graph.calls.iter().map(Call::summary).collect();
+        let (requests, (calls, callees)) =
+            try_join(Box::pin(read_requests(reader, service, timeline)), Box::pin(calls)).await?;
+        let by_service = grouped(&requests, |series| reader.service_of(&series.labels));
+        // Records know no other labels, so those select the incidents of their services.
+        let is_of_slice = |label: &str| label == REGION || ENVIRONMENTS.contains(&label);
+        let has_all_services = reader.matchers.iter().all(|matcher| is_of_slice(matcher.name()));
+        let mut records = selected(records, reader, service, period);
+        let mut stopped = BTreeSet::new();
+        if !has_all_services {
+            stopped = Box::pin(services_before_outages(reader, &records, period)).await?;
+            let is_selected = |name| by_service.contains_key(name) || stopped.contains(name);
+            records.retain(|record| record.incident.services.iter().any(is_selected));
+        }
+        let mut changes = changes(&records, reader, period);
+        let mut services = off_runtime(|| {
+            let row = |(name, all): (&String, &Vec<_>)| Service::new(reader, name, all, timeline);
+            Vec::from_iter(by_service.iter().map(row))
+        });
+        let silent = changes.iter().filter(|((name, _), changes)| {
+            (has_all_services || stopped.contains(name))
+                && service.is_none_or(|service| service == name)
+                && !by_service.contains_key(name)
+                && changes.iter().any(|change| change.kind == ChangeKind::Stopped)
+        });
+        services.extend(silent.map(|((name, _), _)| Service::new(reader, name, &[], timeline)));
+        for row in &mut services {
+            row.changes = changes.remove(&(row.service.clone(), None)).unwrap_or_default();
+        }
+        let rank = |row: &Service| {
+            let first = row.changes.first().map(|change| &change.incident);
+            records
+                .iter()
+                .position(|record| Some(&record.incident.id) == first)
+                .unwrap_or(usize::MAX)
+        };
+        services.sort_by_cached_key(|row| (rank(row), row.service.clone()));
+        let calls = off_runtime(|| {
+            let ends =
+                |series: &_| nodes(reader, &callees, series, |name| by_service.contains_key(name));
+            let mut by_ends = grouped(&calls, ends);
+            // An address such as `localhost:8080` leads some callers to other services.
+            by_ends.retain(|ends, _| {
+                service.is_none_or(|own| ends.iter().any(|node| node.name == own))
+            });
+            let summary =
+                |(ends, all): (_, Vec<_>)| CallSummary::new(reader, ends, &all, &mut changes);
+            by_ends.into_iter().map(summary).collect()
+        });
         Ok(Overview {
-            start,
-            end,
+            start: timeline.period.start_ms,
+            end: timeline.period.end_ms,
             step: timeline.step_ms,
-            offset: graph.offset_ms,
-            complete_to,
-            incidents,
+            complete_to: timeline.time_ms(timeline.complete),
+            incidents: records.iter().map(|record| record.incident.clone()).collect(),
             services,
             calls,
         })
     })
 }
 
-impl Service {
-    fn new(service: String, history: &History, last_seen: i64, changes: Vec<Change>) -> Self {
-        let [requests, failures] = [&history.requests, &history.failures]
-            .map(|counts| counts.iter().fold(0.0, |sum, count| sum + count));
-        let p95_ms = history.p95_ms;
-        let [counts, failure_counts] = [&history.requests, &history.failures]
-            .map(|counts| counts.iter().copied().map(Count).collect());
-        let seen_spans = (requests * (1.0 - history.unseen)).round();
-        // The rounding keeps the response short.
-        let mean_ms = |(sum_ms, count): (&f64, &f64)| {
-            (*count > 0.0).then(|| (sum_ms / count * 1e3).round() / 1e3)
+/// The selected services of the outages that began before a period. They may have no labels in it.
+async fn services_before_outages(
+    reader: &Reader<'_>,
+    records: &[&Record],
+    period: Period,
+) -> Result<BTreeSet<String>, SourceError> {
+    let incidents = records.iter().map(|record| &record.incident);
+    let outages = Vec::from_iter(incidents.filter(|of| of.kind == ChangeKind::Stopped));
+    let start_ms = outages.iter().map(|outage| outage.since - HOUR_MS).min();
+    let Some(start_ms) = start_ms.filter(|start_ms| *start_ms < period.start_ms) else {
+        return Ok(BTreeSet::new());
+    };
+    let label = &reader.naming.service;
+    let services = outages.iter().flat_map(|outage| &outage.services);
+    let scope = Scope::requests(Family::Spans).with_any(label, MatchOp::Regex, services);
+    let before = Period { start_ms, ..period };
+    let counts = reader.count(&scope, by(&[label]), before, before.length_ms()).await?;
+    Ok(counts.iter().map(|(labels, _)| reader.service_of(labels)).collect())
+}
+
+/// The records that a page shows, in their order.
+pub(crate) fn selected<'a>(
+    records: &'a [Record],
+    reader: &Reader<'_>,
+    node: Option<&str>,
+    period: Period,
+) -> Vec<&'a Record> {
+    let mut selected = Vec::from_iter(records.iter().filter(|record| {
+        !record.is_withdrawn()
+            && record.overlaps(period)
+            && node.is_none_or(|node| record.involves(node))
+            && record.is_selected(&reader.matchers)
+    }));
+    selected.sort_by(|a, b| a.order(b));
+    selected
+}
+
+pub(crate) fn changes(records: &[&Record], reader: &Reader<'_>, period: Period) -> Changes {
+    let mut all = Changes::new();
+    let changes = records.iter().flat_map(|record| record.changes(&reader.matchers));
+    for change in changes.filter(|change| change.overlaps(period)) {
+        let own = all.entry((change.service.clone(), change.callee.clone())).or_default();
+        let is_alike = |other: &ChangeSummary| {
+            other.kind == change.kind
+                && other.overlaps(Period {
+                    start_ms: change.since,
+                    end_ms: change.until.unwrap_or(i64::MAX),
+                })
         };
-        let means_ms = history.sums_ms.iter().zip(&history.requests).map(mean_ms).collect();
+        if !own.iter().any(is_alike) {
+            own.push(change);
+        }
+    }
+    all
+}
+
+/// The requests by service and status. Their buckets are right only for all steps together.
+pub(crate) async fn read_requests(
+    reader: &Reader<'_>,
+    service: Option<&str>,
+    timeline: Timeline,
+) -> Result<Vec<HistogramSeries>, SourceError> {
+    let all = Scope::requests(Family::Spans);
+    let scope = all.with_any(&reader.naming.service, MatchOp::Regex, service);
+    let grouping = by(&[&reader.naming.service, &reader.naming.status]);
+    reader.total_latencies(&scope, grouping, timeline.period, timeline.step_ms).await
+}
+
+/// All calls, or at least those from and to one node.
+async fn read_calls(
+    reader: &Reader<'_>,
+    node: Option<&str>,
+    period: Period,
+) -> Result<(Vec<HistogramSeries>, Callees), SourceError> {
+    let naming = reader.naming;
+    let read = async |scope: Scope| {
+        let grouping = by(&[&naming.service, &naming.kind, &naming.status, PEER, PEER_KIND]);
+        reader.total_latencies(&scope, grouping, period, period.length_ms()).await
+    };
+    let all = Scope::of(Family::Dependencies);
+    let own = all.with_any(&naming.service, MatchOp::Regex, node);
+    let callees =
+        Callees::read(reader.source, reader.tenant, naming, period.start_ms..period.end_ms);
+    let (mut calls, callees) = try_join(read(own), callees).await?;
+    reader.warn(callees.warnings.clone());
+    if let Some(node) = node {
+        let peers = callees.peer_pattern(&BTreeSet::from([node.to_owned()]));
+        let others = all.with_pattern(&naming.service, MatchOp::NotEqual, node.into());
+        calls.extend(read(others.with_pattern(PEER, MatchOp::Regex, peers)).await?);
+    }
+    Ok((calls, callees))
+}
+
+impl Service {
+    fn new(
+        reader: &Reader<'_>,
+        service: &str,
+        all: &[&HistogramSeries],
+        timeline: Timeline,
+    ) -> Self {
+        let sums = |all: &[&HistogramSeries], column: fn(&HistogramSeries) -> &Vec<f64>| {
+            let sum = |step| all.iter().fold(0.0, |sum, series| sum + column(series)[step]);
+            Vec::from_iter((0..timeline.steps()).map(sum))
+        };
+        let total = |counts: &[f64]| counts.iter().fold(0.0, |sum, count| sum + count);
+        let failed =
+            Vec::from_iter(all.iter().copied().filter(|series| has_failed(reader, series)));
+        let counts = sums(all, |series| &series.calls);
+        let failure_counts = sums(&failed, |series| &series.calls);
+        // The rounding keeps the response short.
+        let mean_ms = |(sum, count): (f64, &f64)| {
+            (*count > 0.0).then(|| (sum * reader.unit_ms() / count * 1e3).round() / 1e3)
+        };
+        let mut histogram = HistogramSum::default();
+        all.iter().for_each(|series| histogram.add(series));
         Service {
-            service,
+            service: service.into(),
+            requests: total(&counts),
+            seen_spans: total(&sums(all, |series| &series.seen)).round(),
+            failures: total(&failure_counts),
+            p95_ms: (!all.is_empty())
+                .then(|| histogram.histogram().quantile(0.95) * reader.unit_ms()),
+            means_ms: sums(all, |series| &series.sums)
+                .into_iter()
+                .zip(&counts)
+                .map(mean_ms)
+                .collect(),
+            counts: counts.into_iter().map(Count).collect(),
+            failure_counts: failure_counts.into_iter().map(Count).collect(),
+            changes: Vec::new(),
+        }
+    }
+}
+
+impl CallSummary {
+    fn new(
+        reader: &Reader<'_>,
+        [caller, callee]: [Node; 2],
+        all: &[&HistogramSeries],
+        changes: &mut Changes,
+    ) -> Self {
+        let requests: f64 = all.iter().map(|series| series.calls[0]).sum();
+        let failed = all.iter().filter(|series| has_failed(reader, series));
+        let peer =
+            |series: &&HistogramSeries| series.labels.get(PEER).unwrap_or_default().to_owned();
+        let key = (caller.name.clone(), Some(callee.name.clone()));
+        CallSummary {
+            caller: caller.name,
+            callee: callee.name,
+            caller_kind: caller.kind,
+            callee_kind: callee.kind,
             requests,
-            seen_spans,
-            failures,
-            p95_ms,
-            counts,
-            failure_counts,
-            means_ms,
-            last_seen,
-            changes,
+            failures: failed.fold(0.0, |sum, series| sum + series.calls[0]),
+            mean_ms: all.iter().map(|series| series.sums[0]).sum::<f64>() * reader.unit_ms()
+                / requests,
+            peers: all.iter().map(peer).collect(),
+            changes: changes.remove(&key).unwrap_or_default(),
         }
     }
 }
@@ -152,62 +332,18 @@ impl Serialize for Count {
     }
 }
 
-/// The services that stopped within a day before the period, or only one of them.
-async fn silent_services(
-    reader: &Reader<'_>,
-    graph: &Graph,
-    only: Option<&str>,
-) -> Result<Vec<Service>, SourceError> {
-    let Graph { timeline, offset_ms, services: now, former_services, .. } = graph;
-    let is_active = only.is_some_and(|only| now.contains_key(only));
-    if is_active || timeline.period.length_ms() > DAY_MS || timeline.complete == 0 {
-        return Ok(Vec::new());
+fn has_failed(reader: &Reader<'_>, series: &HistogramSeries) -> bool {
+    series.labels.get(&reader.naming.status) == Some(FAILED)
+}
+
+/// The series that have requests, by a function of them.
+fn grouped<K: Ord>(
+    all: &[HistogramSeries],
+    key_of: impl Fn(&HistogramSeries) -> K,
+) -> BTreeMap<K, Vec<&HistogramSeries>> {
+    let mut groups = BTreeMap::<K, Vec<_>>::new();
+    for series in all.iter().filter(|series| series.calls.iter().any(|calls| *calls > 0.0)) {
+        groups.entry(key_of(series)).or_default().push(series);
     }
-    let service = &*reader.naming.service;
-    let start_ms = timeline.period.start_ms;
-    let end_ms = (start_ms + HOUR_MS - 1).div_euclid(HOUR_MS) * HOUR_MS;
-    let days = Period { start_ms: end_ms - 2 * DAY_MS, end_ms };
-    let nothing = History::empty(timeline.steps());
-    let all = Scope::requests(Family::Spans);
-    let others = match only {
-        Some(only) => all.with(service, only),
-        None => all.with_any(service, MatchOp::NotRegex, now.keys()),
-    };
-    let mut silent = Vec::new();
-    for (labels, mut before) in reader.count(&others, by(&[service]), days, HOUR_MS).await? {
-        let requests = before.split_off(24);
-        let paused_yesterday = requests[0] == 0.0 && before.iter().any(|requests| *requests > 0.0);
-        let name = reader.service_of(&labels);
-        let hours = History { requests, ..History::default() };
-        let active_hours = hours.requests.iter().filter(|requests| **requests > 0.0).count();
-        let is_usual = offset_ms.is_some_and(|offset_ms| offset_ms >= DAY_MS)
-            && !former_services.contains(&name)
-            && active_hours < HOURS_OF_A_SERVICE;
-        if now.contains_key(&name) || active_hours == 0 || is_usual || paused_yesterday {
-            continue;
-        }
-        let end_ms = end_ms - DAY_MS + hours.active().end as i64 * HOUR_MS;
-        let mut since_ms = end_ms.min(start_ms);
-        if silent.len() < MAX_LOOKUPS {
-            let hour = Period { start_ms: end_ms - HOUR_MS, end_ms };
-            for (_, requests) in
-                reader.count(&all.with(service, &name), by(&[]), hour, 60_000).await?
-            {
-                since_ms = hour.start_ms
-                    + History { requests, ..History::default() }.active().end as i64 * 60_000;
-            }
-        }
-        let usual = hours.requests.iter().sum::<f64>() / (active_hours * 3600) as f64;
-        let kind = ChangeKind::Stopped;
-        let score = usual * timeline.seconds(&(0..timeline.complete));
-        let detector = Detector { timeline: *timeline, now: &nothing, earlier: None };
-        let change = Change {
-            since_ms,
-            ..detector.change(kind, &(0..timeline.complete), false, [0.0, usual], score)
-        };
-        // A service with a request now and then has not stopped.
-        let changes = Vec::from_iter((score >= MISSED_COUNT).then_some(change));
-        silent.push(Service::new(name, &nothing, since_ms, changes));
-    }
-    Ok(silent)
+    groups
 }

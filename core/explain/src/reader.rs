@@ -10,6 +10,8 @@ use tributary_query::source::{
 use tributary_query::{FineHistogram, HistogramSeries, Steps};
 use tributary_store::{MatchOp, Matcher};
 
+use crate::subject::{ENVIRONMENTS, REGION, Slice};
+
 pub(crate) const FAILED: &str = "STATUS_CODE_ERROR";
 
 /// The times with `start_ms < time <= end_ms`.
@@ -44,6 +46,11 @@ pub(crate) type Counts = Vec<(Labels, Vec<f64>)>;
 impl Period {
     pub fn length_ms(self) -> i64 {
         self.end_ms - self.start_ms
+    }
+
+    /// The ends of its steps.
+    fn steps(self, step_ms: i64) -> Steps {
+        Steps { start: self.start_ms + step_ms, end: self.end_ms, step: step_ms }
     }
 
     pub(crate) fn earlier_by(self, offset_ms: i64) -> Period {
@@ -89,6 +96,17 @@ impl Scope {
         self.and(Matcher::new(label, op, pattern).ok())
     }
 
+    /// A span has at most one of the labels for an environment.
+    pub(crate) fn within(&self, Slice { environment, region }: &Slice) -> Self {
+        let mut scope = self.with_any(REGION, MatchOp::Regex, region);
+        for (label, name) in
+            ENVIRONMENTS.into_iter().flat_map(|label| Some(label).zip(environment.as_ref()))
+        {
+            scope = scope.with_any(label, MatchOp::Regex, [name, ""]);
+        }
+        scope
+    }
+
     /// Whether the groups are those of calls to dependencies.
     pub(crate) fn has_calls(&self) -> bool {
         self.family == Family::Dependencies
@@ -109,7 +127,8 @@ impl Reader<'_> {
         period: Period,
         step_ms: i64,
     ) -> Result<Counts, SourceError> {
-        let request = self.request((scope, Metric::Calls), grouping, period, step_ms);
+        let request =
+            self.request((scope, Metric::Calls), grouping, (period.steps(step_ms), step_ms));
         let found = self.source.aggregate(&request).await?;
         self.warn(found.warnings);
         let rows =
@@ -125,10 +144,7 @@ impl Reader<'_> {
         period: Period,
         step_ms: i64,
     ) -> Result<Vec<HistogramSeries>, SourceError> {
-        let request = self.request((scope, Metric::Buckets), grouping, period, step_ms);
-        let found = self.source.fine_histograms(&request).await?;
-        self.warn(found.warnings);
-        Ok(found.series)
+        self.histograms(scope, grouping, (period.steps(step_ms), step_ms), true).await
     }
 
     /// The same with the latencies of all steps together.
@@ -139,8 +155,24 @@ impl Reader<'_> {
         period: Period,
         step_ms: i64,
     ) -> Result<Vec<HistogramSeries>, SourceError> {
-        let request = self.request((scope, Metric::Buckets), grouping, period, step_ms);
-        let found = self.source.fine_totals(&request).await?;
+        self.histograms(scope, grouping, (period.steps(step_ms), step_ms), false).await
+    }
+
+    /// The spans in a range of time before each step. Unless `by_step`, the buckets are right only
+    /// for all steps together.
+    pub(crate) async fn histograms(
+        &self,
+        scope: &Scope,
+        grouping: Grouping,
+        ranges: (Steps, i64),
+        by_step: bool,
+    ) -> Result<Vec<HistogramSeries>, SourceError> {
+        let request = self.request((scope, Metric::Buckets), grouping, ranges);
+        let found = if by_step {
+            self.source.fine_histograms(&request).await?
+        } else {
+            self.source.fine_totals(&request).await?
+        };
         self.warn(found.warnings);
         Ok(found.series)
     }
@@ -149,8 +181,7 @@ impl Reader<'_> {
         &self,
         (scope, metric): (&Scope, Metric),
         grouping: Grouping,
-        period: Period,
-        step_ms: i64,
+        (steps, range_ms): (Steps, i64),
     ) -> AggregateRequest {
         let Naming { service, span_name, kind, status, .. } = self.naming;
         // These labels select requests. In calls, they have other values.
@@ -164,9 +195,9 @@ impl Reader<'_> {
         AggregateRequest {
             tenant: self.tenant.clone(),
             matchers,
-            steps: Steps { start: period.start_ms + step_ms, end: period.end_ms, step: step_ms },
+            steps,
             offset: 0,
-            function: SampleFunction::Increase { range_ms: step_ms },
+            function: SampleFunction::Increase { range_ms },
             aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping }),
             only_complete: false,
         }

@@ -1,6 +1,7 @@
 //! Numbers and lists as people read them.
 
 use tributary_model::{Labels, rfc3339};
+use tributary_proto::DAY_MS;
 
 /// The number of names after which a list says how many more there are.
 const MAX_NAMES: usize = 4;
@@ -30,22 +31,22 @@ pub(crate) fn duration(ms: f64) -> String {
     if ms < 999.5 { format!("{} ms", number(ms)) } else { format!("{} s", number(ms / 1000.0)) }
 }
 
-/// The time of day, with the date unless it is that of `today_ms`.
-pub(crate) fn time(time_ms: i64, today_ms: i64) -> String {
-    let [time, today] = [time_ms, today_ms].map(rfc3339::format);
-    let (date, rest) = time.split_once('T').unwrap_or_default();
-    let minute = rest.get(..5).unwrap_or(rest);
-    if today.starts_with(date) { format!("{minute} UTC") } else { format!("{date} {minute} UTC") }
+pub(crate) fn date_and_time(time_ms: i64) -> String {
+    let time = rfc3339::format(time_ms);
+    let (date, _) = time.split_once('T').unwrap_or_default();
+    format!("{date} {}", time_of_day(time_ms))
 }
 
-pub(crate) fn list(names: &[&str]) -> String {
+pub(crate) fn time_of_day(time_ms: i64) -> String {
+    let minutes = time_ms.rem_euclid(DAY_MS) / 60_000;
+    format!("{:02}:{:02} UTC", minutes / 60, minutes % 60)
+}
+
+/// `noun` says what the names are, in the plural.
+pub(crate) fn list(names: &[&str], noun: &str) -> String {
     match names {
         _ if names.len() > MAX_NAMES + 1 => {
-            format!(
-                "{} and {} more services",
-                names[..MAX_NAMES].join(", "),
-                names.len() - MAX_NAMES
-            )
+            format!("{} and {} more {noun}", names[..MAX_NAMES].join(", "), names.len() - MAX_NAMES)
         }
         [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),
         _ => names.concat(),
@@ -68,9 +69,9 @@ mod tests {
             ["0 ms", "0.031 ms", "4 ms", "10 ms", "985 ms", "1 s", "8.2 s", "1,500 s"]
         );
         assert_eq!(
-            [time(60_000, 0), time(60_000, 86_400_000)],
+            [time_of_day(60_000), date_and_time(60_000)],
             ["00:01 UTC", "1970-01-01 00:01 UTC"]
         );
-        assert_eq!(list(&["a", "b", "c"]), "a, b and c");
+        assert_eq!(list(&["a", "b", "c"], "services"), "a, b and c");
     }
 }

@@ -14,8 +14,8 @@
 //! The modules are layers, and each imports only from those below it:
 //!
 //! ```text
-//! evaluator      the role of the evaluator, the tasks of rule groups, backfills, notifications, remote write
-//! cluster        what any core knows and changes: files, the catalogue, saved states
+//! evaluator      the role, the tasks of rule groups and incidents, backfills, notifications, remote write
+//! cluster        what any core knows and changes: files, the catalogue, saved states, incidents
 //! slo            objectives, their rules and their budgets
 //! unit_test      the tests that people write for promtool
 //! evaluation     what one timestamp does to a rule group

@@ -60,15 +60,18 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
         && answer["offset"].is_null()
     {
         eprintln!(
-            "There is no data {offset} earlier, so the end of the range is compared with its beginning."
+            "There is no data {offset} earlier, so each change is compared with the time before it."
         );
     }
     match admin.output {
         Output::Json => print_json(&answer),
         Output::Table if !incidents.is_empty() || !causes.is_empty() => {
             for incident in incidents {
-                let end = time(&incident["until"]).map(|until| format!(" It ended at {until}."));
-                println!("{}{}", text(incident), end.unwrap_or_default());
+                let id = incident["id"].as_str().unwrap_or_default();
+                let since = time(&incident["since"]).unwrap_or_default();
+                let end = time(&incident["until"])
+                    .map_or("goes on".into(), |until| format!("ended at {until}"));
+                println!("The incident {id} began at {since}, and {end}.\n  {}", text(incident));
             }
             for cause in causes {
                 println!(

@@ -20,7 +20,11 @@ const TABLE_HEADER: &str = "
 
 /// Metrics that a core has only with other cores, with limits of tenants, with Alertmanagers, or
 /// once it evaluates rules, rejects data or fills its disk.
-const OF_CLUSTERS: [&str; 20] = [
+const OF_CLUSTERS: [&str; 24] = [
+    "tributary_incidents_ongoing",
+    "tributary_incident_search_behind_seconds",
+    "tributary_incident_search_bytes",
+    "tributary_tenant_active_series_bytes",
     "tributary_store_disk_remaining_seconds",
     "tributary_rules_unreadable",
     "tributary_tenant_active_series",

@@ -160,6 +160,7 @@ impl CoreProcess {
                 otlp_http_port: ports.otlp_http.port,
                 otlp_grpc_port: ports.otlp_grpc.port,
                 trace_url: config.web_ui.trace_url.clone(),
+                logs_url: config.web_ui.logs_url.clone(),
             },
             alertmanagers: config
                 .rules

@@ -30,7 +30,7 @@ metric_specs! {
 }
 
 /// The consumers of Rust's heap, each with the gauges in which its components report it.
-pub(crate) const OF_COMPONENTS: [(&str, &[&str]); 8] = [
+pub(crate) const OF_COMPONENTS: [(&str, &[&str]); 9] = [
     ("queries", &["tributary_memory_queries_bytes"]),
     (
         "label_sets",
@@ -53,6 +53,7 @@ pub(crate) const OF_COMPONENTS: [(&str, &[&str]); 8] = [
         ],
     ),
     ("index_cache", &["tributary_store_index_cache_bytes"]),
+    ("incidents", &["tributary_incident_search_bytes"]),
 ];
 
 /// What the kernel, the allocators and RocksDB report, in bytes.

@@ -34,6 +34,7 @@ def test_incidents_are_named_exactly_and_other_services_get_no_report(tmp_path, 
             for service in services:
                 service.send(sender, end)
             sender.finish()
+            server.await_examined()
             for service in services:
                 causes = server.api("causes", service=service.name, start=end - HOUR, end=end)["data"]["causes"]
                 verdicts[service.verdict(causes)] += 1

@@ -1,8 +1,8 @@
 """Which services /api/v1/services calls unusual.
 
 Twenty services send ten times as much by day as by night. The traffic of half of them follows a wave. That of the
-others follows office hours: it rises within two hours, and falls as quickly. Days 2 to 7 are compared with the day
-before, and later ones (from --scale 4 on) with the week before. The last hours have incidents.
+others follows office hours: it rises within two hours, and falls as quickly. All of it arrives as history, and its last
+hours have incidents.
 """
 
 import math
@@ -43,7 +43,12 @@ def test_incidents_are_reported_and_daily_patterns_are_not(tmp_path, scale):
 
         def changes(start):
             found = server.api("services", start=start, end=start + HOUR)["data"]["services"]
-            return {service["service"]: service["changes"] for service in found if service["changes"]}
+            # All services stop when the history ends.
+            own = {
+                row["service"]: [one for one in row["changes"] if one["since"] < 1000 * (end - 2 * MINUTE)]
+                for row in found
+            }
+            return {service: changes for service, changes in own.items() if changes}
 
         server.start()
         sender = traffic.Sender(server)
@@ -52,15 +57,15 @@ def test_incidents_are_reported_and_daily_patterns_are_not(tmp_path, scale):
                 counts = service.draw((second - midnight) % DAY / HOUR, end - second)
                 sender.add(service.resource, TEMPLATES, counts, second)
         sender.finish()
-        # The first day is left out: without a day before it, the start of office hours is a change of traffic.
-        hours = range(midnight + DAY, midnight + days * DAY, HOUR)
+        server.await_examined(20 * MINUTE)
+        hours = range(midnight, midnight + days * DAY, HOUR)
         false_reports, last_hour = [report for start in hours for report in changes(start).items()], changes(end - HOUR)
 
     assert len(false_reports) <= MOST_UNUSUAL_SHARE * SERVICES * len(hours), false_reports
     assert last_hour.keys() == {service.name for service in services if service.incident}
     for service in services[-len(INCIDENTS) :]:
         [change], (kind, age, _) = last_hour[service.name], service.incident
-        assert (change["kind"], change["until"]) == (kind, None)
+        assert change["kind"] == kind and (change["until"] or math.inf) >= 1000 * (end - TOLERANCE_SECONDS)
         assert abs(end - age - change["since"] / 1000) <= TOLERANCE_SECONDS
 
 

@@ -4,7 +4,7 @@
 use axum::response::Response;
 use tracing::{Instrument, debug_span};
 use tributary_access::Caller;
-use tributary_explain::{Explanation, Period, Reader};
+use tributary_explain::{Explanation, OverviewRequest, Period, Reader};
 use tributary_model::{METRIC_NAME, Tenant};
 use tributary_proto::DAY_MS;
 use tributary_query::report::{QueryDescription, TARGET};
@@ -29,7 +29,14 @@ pub(crate) async fn services(api: TenantApi, parameters: Parameters) -> Result<R
     let matchers = matchers(&parameters)?;
     let reader = reader(&api, matchers).await?;
     let service = parameters.all("service").next();
-    let overview = Box::pin(tributary_explain::overview(&reader, service, period)).await?;
+    let has_calls = match parameters.get("calls") {
+        None | Some("true") => true,
+        Some("false") => false,
+        Some(_) => return Err(ApiError::bad_parameter("calls", "it has to be true or false")),
+    };
+    let records = &api.storage().rules.incidents(api.tenant());
+    let request = OverviewRequest { period, service, has_calls, records };
+    let overview = tributary_explain::overview(&reader, request).await?;
     success(overview, &reader.into_warnings(), &[])
 }
 
@@ -102,21 +109,13 @@ async fn explain(
         ));
     }
     let reader = reader(api, matchers).await?;
-    let explanation = match (parameters.get("neighbours"), service) {
-        (None | Some("true"), _) => tributary_explain::explain(&reader, service, period, offset_ms),
-        (Some("false"), Some(service)) => {
-            tributary_explain::explain_alone(&reader, service, period, offset_ms)
-        }
-        (Some(_), _) => {
-            let problem = "it has to be true, or false together with a service";
-            return Err(ApiError::bad_parameter("neighbours", problem));
-        }
-    };
-    let explanation = explanation.await?;
+    let records = api.storage().rules.incidents(api.tenant());
+    let explanation =
+        tributary_explain::explain(&reader, service, (period, offset_ms), &records).await?;
     Ok((explanation, reader.into_warnings()))
 }
 
-fn period(api: &TenantApi, parameters: &Parameters) -> Result<Period, ApiError> {
+pub(super) fn period(api: &TenantApi, parameters: &Parameters) -> Result<Period, ApiError> {
     let end_ms =
         parameters.time("end")?.unwrap_or(api.now_ms()).clamp(0, api.now_ms() + MAX_RANGE_MS);
     let start_ms =
@@ -127,7 +126,7 @@ fn period(api: &TenantApi, parameters: &Parameters) -> Result<Period, ApiError> 
     Ok(Period { start_ms, end_ms })
 }
 
-fn matchers(parameters: &Parameters) -> Result<Vec<Matcher>, ApiError> {
+pub(super) fn matchers(parameters: &Parameters) -> Result<Vec<Matcher>, ApiError> {
     let Some(text) = parameters.get("match") else { return Ok(Vec::new()) };
     const EXPECTED: &str = "labels of spans are expected, such as {region=\"eu-1\"}";
     if !text.starts_with('{') {

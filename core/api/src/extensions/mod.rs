@@ -3,6 +3,7 @@
 pub(crate) mod admin;
 pub(crate) mod changes;
 pub(crate) mod cluster;
+pub(crate) mod incidents;
 pub(crate) mod regions;
 pub(crate) mod rejections;
 pub(crate) mod slos;

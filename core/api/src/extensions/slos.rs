@@ -63,7 +63,7 @@ pub(crate) async fn budgets(api: TenantApi, parameters: Parameters) -> Result<Re
         let within = objective.within_ms.map(format_duration);
         if least < most && let Some(within) = &within {
             infos.insert(format!(
-                "the number of requests above {within} is an estimate between badAtLeast and badAtMost: it is exact for a bound of the histogram"
+                "the number of requests above {within} is an estimate, since that time lies inside a bucket of the histogram"
             ));
         }
         ErrorBudget {

@@ -48,6 +48,7 @@ pub(crate) struct ServerSettings<'a> {
     otlp_http_port: u16,
     otlp_grpc_port: u16,
     trace_url: &'a str,
+    logs_url: &'a str,
     names: MetricNames<'a>,
     functions: Vec<&'a str>,
 }
@@ -121,11 +122,13 @@ pub(crate) async fn runtime_info(State(api): State<Api>) -> Result<Response, Api
 pub(crate) async fn page(State(api): State<Api>) -> Result<Response, ApiError> {
     let Naming { calls, latency, unit_ns, service, span_name, kind, status } =
         &api.storage().naming;
-    let WebUiSettings { otlp_http_port, otlp_grpc_port, trace_url } = &api.options().web_ui;
+    let WebUiSettings { otlp_http_port, otlp_grpc_port, trace_url, logs_url } =
+        &api.options().web_ui;
     let data = ServerSettings {
         otlp_http_port: *otlp_http_port,
         otlp_grpc_port: *otlp_grpc_port,
         trace_url,
+        logs_url,
         names: MetricNames {
             prefix: api.storage().naming.prefix(),
             calls,

@@ -39,7 +39,7 @@ impl Recording {
     ) -> bool {
         let Naming { service, kind, status, .. } = Naming::default();
         let is_kept = |label: &str| {
-            [METRIC_NAME, &service, &kind, &status].contains(&label)
+            [METRIC_NAME, &service, &kind, &status, "region"].contains(&label)
                 || Family::Peers.keeps_label(label)
         };
         let has_aggregates = match &request.aggregation {

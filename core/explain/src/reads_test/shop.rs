@@ -15,7 +15,7 @@ use tributary_proto::{
 use tributary_query::span_series::{Options, SpanSeries};
 use tributary_raft::ReplicatedStore;
 
-use crate::history::HOUR_MS;
+use crate::timeline::HOUR_MS;
 
 pub(super) const END_MS: i64 = 480_012 * HOUR_MS;
 const MINUTE_MS: i64 = 60_000;

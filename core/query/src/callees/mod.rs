@@ -17,7 +17,7 @@ use std::ops::Range;
 
 use tributary_model::{Exemplar, Labels, Naming, PEER, PEER_KIND, PeerKind, SpanKind, Tenant};
 
-use self::search::Search;
+use self::search::{Search, any_of};
 use crate::source::{ExemplarSet, SeriesExemplars, SeriesSource, SourceError, TimeMs};
 
 /// The name of the callee of an overflow group, which has no peer.
@@ -55,6 +55,28 @@ impl Callees {
             Err(error) => return Err(error),
         }
         Ok(callees)
+    }
+
+    /// Looks up those of some addresses that have no name yet, in a range of up to two hours.
+    pub async fn add(
+        &mut self,
+        source: &dyn SeriesSource,
+        tenant: &Tenant,
+        naming: &Naming,
+        range: Range<TimeMs>,
+        addresses: BTreeSet<&str>,
+    ) -> Result<(), SourceError> {
+        let unnamed = addresses.into_iter().filter(|address| !self.is_named(address));
+        let unnamed = Vec::from_iter(unnamed.map(String::from));
+        if unnamed.is_empty() {
+            return Ok(());
+        }
+        match (Search { source, tenant, naming }).exemplars(range, any_of(&unnamed)).await {
+            Ok(found) => self.learn(&found, naming),
+            Err(SourceError::TooMuch(reason)) => self.warn(&reason),
+            Err(error) => return Err(error),
+        }
+        Ok(())
     }
 
     /// Joins the exemplars of both ends of calls.
@@ -120,11 +142,6 @@ impl Callees {
             patterns.push(String::new());
         }
         patterns.join("|")
-    }
-
-    /// The addresses at which calls are known to have reached a service.
-    pub fn addresses(&self) -> impl Iterator<Item = &str> {
-        self.reached.keys().map(String::as_str)
     }
 
     /// The caller and the callee of a series of dependencies. A queue is the caller of its

@@ -60,7 +60,7 @@ impl Search<'_> {
         Ok(())
     }
 
-    async fn exemplars(
+    pub(super) async fn exemplars(
         &self,
         Range { start, end }: Range<TimeMs>,
         addresses: Option<Matcher>,
@@ -114,7 +114,7 @@ fn start_of_hour(time_ms: TimeMs) -> TimeMs {
 }
 
 /// `None` if the addresses are too many for a matcher.
-fn any_of(addresses: &[String]) -> Option<Matcher> {
+pub(super) fn any_of(addresses: &[String]) -> Option<Matcher> {
     if addresses.len() > MAX_LISTED {
         return None;
     }

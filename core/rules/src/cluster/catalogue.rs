@@ -12,6 +12,7 @@ use tributary_query::span_series::selects_span_metrics;
 use tributary_store::{MatchOp, Matcher};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::SLO_FILE;
 use super::document::{Key, Kind};
 use crate::definition::{Rule, RuleGroup};
 
@@ -87,6 +88,11 @@ impl Catalogue {
 
     pub(crate) fn get(&self, key: &str) -> Option<&Arc<ScheduledGroup>> {
         self.by_key.get(key).map(|index| &self.groups[*index])
+    }
+
+    /// The tenants that can have services. Each has the file of its objectives.
+    pub(crate) fn tenants(&self) -> impl Iterator<Item = &Tenant> {
+        self.files.iter().filter(|file| file.name == SLO_FILE).map(|file| &file.tenant)
     }
 
     /// The rule groups of a tenant, each after those for which it waits.

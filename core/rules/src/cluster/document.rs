@@ -12,7 +12,7 @@ use tributary_model::Tenant;
 
 pub(crate) type Key = Arc<str>;
 
-/// A value that is stored as a message of `proto/documents.proto`.
+/// A value that is stored as a message of `proto/documents.proto`, or of the crate `explain`.
 pub(crate) trait Document {
     type Message: Message + Default;
 
@@ -37,6 +37,9 @@ pub(crate) enum Kind {
     Backfill,
     /// The position of a target of remote write.
     Target,
+    Incident,
+    /// How far a tenant's data has been examined for incidents. It has no name.
+    Examination,
 }
 
 impl Kind {
@@ -52,12 +55,26 @@ impl Kind {
         })
     }
 
+    /// The documents of this kind that one tenant has.
+    pub(crate) fn of_tenant<'a>(
+        self,
+        documents: &'a Documents,
+        tenant: &Tenant,
+    ) -> impl Iterator<Item = &'a [u8]> {
+        let prefix = self.key(tenant, "");
+        let own =
+            documents.range(prefix.clone()..).take_while(move |(key, _)| key.starts_with(&*prefix));
+        own.map(|(_, document)| &**document)
+    }
+
     fn prefix(self) -> &'static str {
         match self {
             Kind::File => "file/",
             Kind::Group => "group/",
             Kind::Backfill => "backfill/",
             Kind::Target => "target/",
+            Kind::Incident => "incident/",
+            Kind::Examination => "examination/",
         }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! The conversions name every field, so that a new one does not compile until it is stored.
 
+use tributary_explain::{Progress, Record};
 use tributary_model::Labels;
 
 use super::backfill::{Backfill, RuleFilter};
@@ -36,6 +37,30 @@ impl Document for Thresholds {
 
     fn from_message(message: Self::Message) -> Self {
         message.within_ms_by_service
+    }
+}
+
+impl Document for Record {
+    type Message = tributary_explain::proto::Record;
+
+    fn to_message(&self) -> Self::Message {
+        self.to_message()
+    }
+
+    fn from_message(message: Self::Message) -> Self {
+        Record::from_message(message)
+    }
+}
+
+impl Document for Progress {
+    type Message = tributary_explain::proto::Progress;
+
+    fn to_message(&self) -> Self::Message {
+        self.to_message()
+    }
+
+    fn from_message(message: Self::Message) -> Self {
+        Progress::from_message(message)
     }
 }
 

@@ -6,6 +6,7 @@ pub(crate) mod backfill;
 pub(crate) mod catalogue;
 pub(crate) mod document;
 mod encoding;
+pub(crate) mod incidents;
 pub(crate) mod remote_write_target;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -210,7 +211,7 @@ impl Rules {
     pub fn objectives(&self, tenant: &Tenant) -> Result<Objectives, RulesError> {
         let given =
             Objectives::parse(&self.objectives_text(tenant)?).map_err(unreadable_objectives)?;
-        Ok(given.with_thresholds(&self.thresholds(tenant)))
+        Ok(given.with_thresholds(self.thresholds(tenant)))
     }
 
     pub(crate) fn thresholds(&self, tenant: &Tenant) -> Thresholds {
@@ -364,7 +365,7 @@ impl Rules {
             let stored = texts.remove(&key).unwrap_or(Ok(String::new()));
             let rules = stored.and_then(|text| {
                 let thresholds = thresholds(&inputs.files, tenant);
-                let objectives = Objectives::parse(&text)?.with_thresholds(&thresholds);
+                let objectives = Objectives::parse(&text)?.with_thresholds(thresholds);
                 Ok(slo::rule_file(&objectives, &self.options.naming))
             });
             texts.insert(key, rules);

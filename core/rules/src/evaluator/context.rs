@@ -18,6 +18,7 @@ use super::alertmanagers::Alertmanagers;
 use super::metrics::RuleMetrics;
 use super::readiness::Absent;
 use super::role::Role;
+use super::time_share::TimeShare;
 use crate::cluster::Rules;
 use crate::cluster::catalogue::Catalogue;
 use crate::cluster::document::Key;
@@ -47,6 +48,8 @@ pub(super) struct Context {
     pub(super) began_ms: i64,
     /// The number of points that one query may have.
     pub(super) max_points: usize,
+    /// The time in which all tenants together examine late data for incidents.
+    pub(super) replays: TimeShare,
     memory: OwnMemory,
     engine: Engine,
     permits: Arc<Permits>,
@@ -97,6 +100,7 @@ impl Context {
             }),
             memory,
             max_points: max_samples,
+            replays: TimeShare::new(),
             permits: Arc::new(Permits::new(RUNNING_QUERIES)),
             freshness: Mutex::default(),
             rules,

@@ -14,9 +14,9 @@ use tracing::{Instrument, debug_span, error, warn};
 use tributary_metadata::DocumentChanges;
 
 use super::context::{Context, POLL_INTERVAL, Position};
+use super::incidents::link_slo_alerts;
 use super::metrics::GroupMetrics;
 use super::notification::take_due;
-use super::objectives::name_incidents;
 use super::readiness::{Absent, PATIENCE_MS};
 use super::role::{Deposed, RoleCheck};
 use crate::cluster::backfill::{Backfill, RuleFilter};
@@ -181,6 +181,18 @@ impl GroupTask {
         let last_ms = self.evaluation.state.evaluated_ms.unwrap_or(first_ms);
         let span = debug_span!(target: "tributary::rules", "store_samples");
         self.store(first_ms, last_ms).instrument(span).await?;
+        let state = &mut self.evaluation.state;
+        if self.scheduled.file == SLO_FILE
+            && state.rules.values().any(|rule| !rule.alerts.is_empty())
+        {
+            let rules = &self.context.rules;
+            link_slo_alerts(
+                state,
+                &rules.incidents(&self.scheduled.tenant),
+                &rules.options.naming,
+                last_ms,
+            );
+        }
         let is_too_slow = self.skip_if_too_slow();
         let mut states = std::mem::take(&mut self.unsaved);
         states.insert(self.scheduled.key.clone(), Some(self.packed_state()));
@@ -196,10 +208,7 @@ impl GroupTask {
             let is_tenant = |name: &str| {
                 cluster.tenant_registry.tenants.keys().any(|tenant| tenant.as_str() == name)
             };
-            let mut due = take_due(&self.scheduled, &mut self.evaluation.state, is_tenant, now_ms);
-            if self.scheduled.file == SLO_FILE {
-                name_incidents(&self.context, &mut due, last_ms).await;
-            }
+            let due = take_due(&self.scheduled, &mut self.evaluation.state, is_tenant, now_ms);
             let role: Arc<dyn RoleCheck> = Arc::new(self.context.role.clone());
             self.context.alertmanagers.notify(&role, &due);
         }

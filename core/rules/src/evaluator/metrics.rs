@@ -22,9 +22,12 @@ metrics! {
         Counter "tributary_rule_evaluation_failures_total" => pub(super) failures;
         /// Timestamps that rule groups skipped, because they took longer than their interval.
         Counter "tributary_rule_group_iterations_missed_total" => pub(super) missed;
+        /// The time for which the evaluator has searched incidents, in milliseconds.
+        Counter "tributary_incident_search_milliseconds_total" => pub(super) examination_time;
     } and {
         pub(super) groups: Mutex<BTreeMap<Key, GroupMetrics>>,
         pub(super) targets: Mutex<BTreeMap<String, Arc<TargetMetrics>>>,
+        pub(super) examinations: Mutex<BTreeMap<Tenant, ExaminationMetrics>>,
         /// The tenant of each rule file and backfill that cannot be read.
         pub(super) unreadable: Mutex<Vec<Tenant>>,
         /// For each tenant, when a saved state last turned out to be unreadable. The next
@@ -44,6 +47,13 @@ metric_specs! {
     Gauge "tributary_rule_group_behind_seconds" ["tenant", "file", "group"] => BEHIND;
     /// How long the rule group's last evaluation took. Only on the evaluator.
     Gauge "tributary_rule_group_last_duration_seconds" ["tenant", "file", "group"] => LAST_DURATION;
+    /// Incidents that go on. Only on the evaluator.
+    Gauge "tributary_incidents_ongoing" ["tenant"] => ONGOING;
+    /// The age of the latest data that was searched for incidents. Up to a minute is usual. Only on
+    /// the evaluator.
+    Gauge "tributary_incident_search_behind_seconds" ["tenant"] => SEARCH_BEHIND;
+    /// The memory in which the search for incidents keeps the latest steps. Only on the evaluator.
+    Gauge "tributary_incident_search_bytes" ["tenant"] => SEARCH_BYTES;
 }
 
 /// How long an unreadable state is reported, so that an alert can fire.
@@ -55,6 +65,13 @@ pub(super) struct GroupMetrics {
     pub(super) due_ms: i64,
     pub(super) failing: usize,
     pub(super) seconds: f32,
+}
+
+pub(super) struct ExaminationMetrics {
+    /// It is 0 before the first step.
+    pub(super) examined_ms: i64,
+    pub(super) ongoing: usize,
+    pub(super) bytes: usize,
 }
 
 impl RuleMetrics {
@@ -85,6 +102,17 @@ impl RuleMetrics {
                 BEHIND.of(labels, behind),
                 LAST_DURATION.of(labels, f64::from(*seconds)),
             ]);
+        }
+        for (tenant, ExaminationMetrics { examined_ms, ongoing, bytes }) in
+            &*self.examinations.lock()
+        {
+            let labels = &[tenant.as_str()];
+            let behind = (now_ms - examined_ms).max(0) as f64 / 1000.0;
+            all.extend([
+                ONGOING.of(labels, *ongoing as f64),
+                SEARCH_BYTES.of(labels, *bytes as f64),
+            ]);
+            all.extend((*examined_ms > 0).then(|| SEARCH_BEHIND.of(labels, behind)));
         }
         all
     }

@@ -1,16 +1,18 @@
 //! The evaluator: the core that leads the Raft group of the states of rules claims the role, and
-//! runs a task for each rule group.
+//! runs a task for each rule group, and one for the incidents of each tenant.
 
 pub(crate) mod alertmanagers;
 mod backfill_task;
 mod context;
 mod group_task;
+mod incidents;
 pub(crate) mod metrics;
 mod notification;
 mod objectives;
 mod readiness;
 pub(crate) mod remote_write;
 mod role;
+mod time_share;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,6 +29,7 @@ use tributary_query::span_series::SpanSeries;
 pub use self::alertmanagers::Alertmanagers;
 use self::context::Context;
 use self::group_task::GroupTask;
+use self::incidents::{IncidentTask, forget_removed_tenants};
 pub use self::metrics::RuleMetrics;
 use self::remote_write::{TargetTask, forget_removed_targets};
 use self::role::{Deposed, Role, RoleCheck};
@@ -125,6 +128,12 @@ impl Tasks {
                 TargetTask::run(context.clone(), target.clone())
             });
         }
+        for tenant in catalogue.tenants() {
+            self.start(Kind::Examination.key(tenant, ""), || {
+                IncidentTask::run(context.clone(), tenant.clone())
+            });
+        }
+        self.start("removed tenants".into(), || forget_removed_tenants(context.clone()));
         self.start("removed targets".into(), || forget_removed_targets(context.clone()));
         self.start("thresholds".into(), || objectives::keep_thresholds(context.clone()));
         self.start("backfills".into(), || async move {
@@ -150,5 +159,6 @@ impl Drop for Tasks {
         self.context.metrics.groups.lock().clear();
         self.context.metrics.unreadable.lock().clear();
         self.context.metrics.targets.lock().clear();
+        self.context.metrics.examinations.lock().clear();
     }
 }

@@ -11,6 +11,7 @@ use crate::evaluation::{AlertPhase, GroupState};
 const RESEND_MS: i64 = 60_000;
 /// An Alertmanager resolves a firing alert by itself after it has missed so many repetitions.
 const VALID_REPETITIONS: i64 = 4;
+pub(super) const VALID_MS: i64 = VALID_REPETITIONS * RESEND_MS;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Notification {
@@ -75,7 +76,11 @@ pub(super) fn take_due(
 
 /// A label `tenant` of the alert itself is renamed where it could pass the alert off as one of
 /// another tenant.
-fn with_tenant(mut labels: Labels, tenant: &Tenant, is_tenant: impl Fn(&str) -> bool) -> Labels {
+pub(super) fn with_tenant(
+    mut labels: Labels,
+    tenant: &Tenant,
+    is_tenant: impl Fn(&str) -> bool,
+) -> Labels {
     let is_default = *tenant == Tenant::default();
     if (!is_default || labels.get("tenant").is_some_and(is_tenant))
         && let Some(own) = labels.remove("tenant")

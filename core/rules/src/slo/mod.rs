@@ -15,7 +15,7 @@ use thiserror::Error;
 use tributary_proto::DAY_MS;
 
 pub use self::budget::{Budget, PERIOD_MS, budgets};
-pub(crate) use self::rules::{SILENT_GROUP, rule_file};
+pub(crate) use self::rules::{SILENT_GROUP, THRESHOLD_METRIC, rule_file};
 pub(crate) use self::thresholds::{Thresholds, derive_thresholds};
 use crate::definition::{YamlError, read_yaml};
 use crate::duration::{DurationError, parse_duration};
@@ -29,6 +29,8 @@ const USUAL_WITHIN_MS: i64 = 1000;
 pub struct Objectives {
     usual: OfService,
     services: BTreeMap<String, OfService>,
+    thresholds: Thresholds,
+    notify_incidents: bool,
 }
 
 /// Targets are percentages. `None` switches an objective off.
@@ -37,8 +39,6 @@ struct OfService {
     availability: Option<f64>,
     latency: Option<f64>,
     within_ms: Option<i64>,
-    /// The threshold that the service's history suggests. It applies if none is given.
-    derived_within_ms: Option<i64>,
     /// How long the service may be without requests.
     silent_for_ms: Option<i64>,
     notify: bool,
@@ -50,7 +50,9 @@ pub struct Objective {
     pub target: f64,
     /// The time within which a good request ends. `None` for availability.
     pub within_ms: Option<i64>,
-    /// Whether that time was derived from the service's history.
+    /// Whether no time is given, so that the service's history decides.
+    pub is_default: bool,
+    /// Whether that history has made it longer than the usual one.
     pub is_derived: bool,
     pub notify: bool,
 }
@@ -65,8 +67,8 @@ pub enum InvalidObjectives {
     Duration { field: &'static str, mistake: DurationError },
     #[error("silent_for: give a duration from 1m to 12h, or off")]
     SilentForOutOfRange,
-    #[error("it cannot have services")]
-    NestedServices,
+    #[error("it cannot have {0}")]
+    OnlyForAll(&'static str),
     #[error("the service {name}: {mistake}")]
     OfService { name: String, mistake: Box<InvalidObjectives> },
 }
@@ -79,6 +81,7 @@ struct Fields {
     within: Option<String>,
     silent_for: Option<String>,
     notify: Option<bool>,
+    notify_incidents: Option<bool>,
     services: BTreeMap<String, Fields>,
 }
 
@@ -88,7 +91,6 @@ impl Default for OfService {
             availability: Some(99.9),
             latency: Some(99.0),
             within_ms: None,
-            derived_within_ms: None,
             silent_for_ms: None,
             notify: false,
         }
@@ -100,10 +102,12 @@ impl Objectives {
         let fields = read_yaml::<Option<Fields>>(text)?.unwrap_or_default();
         let usual = OfService::default().with(&fields)?;
         let service = |(name, fields): (&String, &Fields)| {
-            let own = if fields.services.is_empty() {
-                usual.with(fields)
+            let own = if !fields.services.is_empty() {
+                Err(InvalidObjectives::OnlyForAll("services"))
+            } else if fields.notify_incidents.is_some() {
+                Err(InvalidObjectives::OnlyForAll("notify_incidents"))
             } else {
-                Err(InvalidObjectives::NestedServices)
+                usual.with(fields)
             };
             let name = name.clone();
             match own {
@@ -114,19 +118,22 @@ impl Objectives {
         Ok(Objectives {
             usual,
             services: fields.services.iter().map(service).collect::<Result<_, _>>()?,
+            thresholds: Thresholds::new(),
+            notify_incidents: fields.notify_incidents.unwrap_or_default(),
         })
     }
 
-    pub(crate) fn with_thresholds(mut self, thresholds: &Thresholds) -> Self {
-        for (service, within_ms) in thresholds {
-            self.services.entry(service.clone()).or_insert(self.usual).derived_within_ms =
-                Some(*within_ms);
-        }
-        self
+    pub(crate) fn with_thresholds(self, thresholds: Thresholds) -> Self {
+        Objectives { thresholds, ..self }
+    }
+
+    pub(crate) fn notifies_incidents(&self) -> bool {
+        self.notify_incidents
     }
 
     fn of(&self, service: &str) -> Vec<Objective> {
-        self.services.get(service).unwrap_or(&self.usual).objectives()
+        let own = self.services.get(service).unwrap_or(&self.usual);
+        own.objectives(self.thresholds.get(service).copied())
     }
 }
 
@@ -156,19 +163,26 @@ impl OfService {
             availability: target("availability", &fields.availability, self.availability)?,
             latency: target("latency", &fields.latency, self.latency)?,
             within_ms: duration("within", &fields.within, self.within_ms)?,
-            derived_within_ms: None,
             silent_for_ms,
             notify: fields.notify.unwrap_or(self.notify),
         })
     }
 
-    fn objectives(&self) -> Vec<Objective> {
+    /// `derived_ms` is the threshold that the service's history suggests. It applies if none is
+    /// given.
+    fn objectives(&self, derived_ms: Option<i64>) -> Vec<Objective> {
         let objective = |(target, within_ms): (Option<f64>, Option<i64>)| {
-            let is_derived =
-                within_ms.is_some() && self.within_ms.is_none() && self.derived_within_ms.is_some();
-            Some(Objective { target: target?, within_ms, is_derived, notify: self.notify })
+            let is_default = within_ms.is_some() && self.within_ms.is_none();
+            let is_derived = is_default && within_ms > Some(USUAL_WITHIN_MS);
+            Some(Objective {
+                target: target?,
+                within_ms,
+                is_default,
+                is_derived,
+                notify: self.notify,
+            })
         };
-        let within_ms = self.within_ms.or(self.derived_within_ms).unwrap_or(USUAL_WITHIN_MS);
+        let within_ms = self.within_ms.or(derived_ms).unwrap_or(USUAL_WITHIN_MS);
         [(self.availability, None), (self.latency, Some(within_ms))]
             .into_iter()
             .filter_map(objective)
@@ -203,7 +217,13 @@ mod tests {
         let objectives = Objectives::parse(text).expect("valid");
         assert_eq!(
             objectives.of("mail"),
-            [Objective { is_derived: false, target: 99.5, within_ms: None, notify: true }]
+            [Objective {
+                is_default: false,
+                is_derived: false,
+                target: 99.5,
+                within_ms: None,
+                notify: true
+            }]
         );
         assert_eq!(
             ["cart", "other"].map(|service| objectives.of(service)[1].within_ms),
@@ -214,6 +234,7 @@ mod tests {
             "latency: 100",
             "within: soon",
             "services: { cart: { target: 99 } }",
+            "services: { cart: { notify_incidents: true } }",
         ] {
             assert!(Objectives::parse(invalid).is_err(), "{invalid}");
         }

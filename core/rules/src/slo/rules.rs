@@ -9,6 +9,10 @@ use crate::duration::format_duration;
 
 /// The rule group of the alerts that send no notifications.
 pub(crate) const SILENT_GROUP: &str = "alerts without notifications";
+/// The default threshold of each service whose history has been examined. The evaluator provides it.
+pub(crate) const THRESHOLD_METRIC: &str = "slo:default_threshold:seconds";
+/// The size of the names that one rule lists for a derived threshold. More get further rules.
+const LISTED_BYTES: usize = 4 << 10;
 
 /// The windows, by the interval at which they are evaluated. Long ones change slowly, and take
 /// longer to read.
@@ -38,10 +42,10 @@ pub(crate) fn rule_file(objectives: &Objectives, naming: &Naming) -> String {
     let silences = classes(objectives, naming, |of| {
         Vec::from_iter(of.silent_for_ms.map(|ms| (ms, of.notify)))
     });
-    let mut classes = classes(objectives, naming, OfService::objectives);
+    let mut classes = classes(objectives, naming, |of| of.objectives(None));
     // Alerts belong to the position of their rule. So a derived threshold, which may appear at any
     // time, must not move the others.
-    classes.sort_by_key(|class| class.objective.is_derived);
+    classes.extend(derived_classes(objectives, naming));
     let mut groups = Vec::new();
     for (name, interval, windows) in WINDOWS {
         let rules = windows.iter().flat_map(|window| recording_rules(&classes, naming, window));
@@ -71,11 +75,6 @@ fn classes<T: Copy + PartialEq>(
     naming: &Naming,
     of: impl Fn(&OfService) -> Vec<T>,
 ) -> Vec<Class<T>> {
-    let matcher = |operator: &str, services: Vec<&String>| {
-        let pattern =
-            Vec::from_iter(services.into_iter().map(|service| regex::escape(service))).join("|");
-        format!("{}{operator}{}", naming.service, Value::from(pattern))
-    };
     let named = Vec::from_iter(objectives.services.iter().map(|(service, own)| (service, of(own))));
     let usual = of(&objectives.usual);
     let mut classes = Vec::<Class<T>>::new();
@@ -91,10 +90,55 @@ fn classes<T: Copy + PartialEq>(
             .map(|(service, _)| *service);
         classes.push(Class {
             objective: *objective,
-            matcher: matcher(if is_usual { "!~" } else { "=~" }, services.collect()),
+            matcher: matcher(naming, if is_usual { "!~" } else { "=~" }, services),
         });
     }
     classes
+}
+
+/// The services whose history has given them a longer threshold.
+fn derived_classes(objectives: &Objectives, naming: &Naming) -> Vec<Class> {
+    let mut lists = Vec::<(Objective, Vec<&String>, usize)>::new();
+    for service in objectives.thresholds.keys() {
+        for objective in objectives.of(service).into_iter().filter(|objective| objective.is_derived)
+        {
+            let has_room = |(other, _, bytes): &&mut (_, _, usize)| {
+                *other == objective && *bytes < LISTED_BYTES
+            };
+            match lists.iter_mut().find(has_room) {
+                Some((_, services, bytes)) => {
+                    services.push(service);
+                    *bytes += service.len();
+                }
+                None => lists.push((objective, vec![service], service.len())),
+            }
+        }
+    }
+    lists.sort_by_key(|(objective, ..)| objective.within_ms);
+    let class =
+        |(objective, services, _)| Class { objective, matcher: matcher(naming, "=~", services) };
+    lists.into_iter().map(class).collect()
+}
+
+fn matcher<'a>(
+    naming: &Naming,
+    operator: &str,
+    services: impl IntoIterator<Item = &'a String>,
+) -> String {
+    let pattern =
+        Vec::from_iter(services.into_iter().map(|service| regex::escape(service))).join("|");
+    format!("{}{operator}{}", naming.service, Value::from(pattern))
+}
+
+/// The end of an expression, which leaves out the services that have another default threshold, or
+/// none yet. Otherwise a service that always waits for a model would alert in its first minutes.
+fn only_with_threshold(objective: &Objective, naming: &Naming) -> String {
+    match objective.within_ms.filter(|_| objective.is_default && !objective.is_derived) {
+        Some(within_ms) => {
+            format!(" and on ({}) {THRESHOLD_METRIC} == {}", naming.service, within_ms / 1000)
+        }
+        None => String::new(),
+    }
 }
 
 fn recording_rules(classes: &[Class], naming: &Naming, window: &str) -> Vec<Value> {
@@ -127,7 +171,8 @@ fn recording_rules(classes: &[Class], naming: &Naming, window: &str) -> Vec<Valu
                 let buckets = format!(r#"{latency}_bucket{{{NESTED}="", {matcher}}}"#);
                 // The comparison drops the NaN of a service without requests.
                 format!(
-                    "histogram_fraction({within}, +Inf, sum by ({service}, le) (rate({buckets}[{window}]))) >= 0"
+                    "histogram_fraction({within}, +Inf, sum by ({service}, le) (rate({buckets}[{window}]))) >= 0{}",
+                    only_with_threshold(objective, naming)
                 )
             }
         };
@@ -153,7 +198,8 @@ fn alerts(Class { objective, matcher }: &Class, naming: &Naming) -> [Value; 2] {
         };
         format!(
             "{long} > {burn_rate} * {allowed} and {short} > {burn_rate} * {allowed} \
-             and on ({service}) round({bad}) >= {LEAST_BAD_REQUESTS}"
+             and on ({service}) round({bad}) >= {LEAST_BAD_REQUESTS}{}",
+            only_with_threshold(objective, naming)
         )
     };
     let bad = objective.within_ms.map_or("fail".into(), |within_ms| {

@@ -1,5 +1,5 @@
-//! Derives the default threshold of a latency objective from a service's own history, for services
-//! that never met the usual one.
+//! Derives the default threshold of a latency objective from a service's own history. It is the
+//! usual one, unless the service has never met that.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use tributary_store::{MatchOp, Matcher};
 
 use super::USUAL_WITHIN_MS;
 
-/// The thresholds that are above the usual one, in milliseconds, by service.
+/// The thresholds of all services whose history has been examined, in milliseconds.
 pub(crate) type Thresholds = BTreeMap<String, i64>;
 
 const HOUR_MS: i64 = 3_600_000;
@@ -25,9 +25,8 @@ const SHORT_STEP_MS: i64 = 300_000;
 const CHOICES_S: [i64; 10] = [1, 2, 5, 10, 20, 60, 120, 300, 900, 3600];
 /// A threshold is at least this many times the usual p99.
 const MARGIN: f64 = 1.5;
-/// The rules list the services by name. These limits keep their patterns small.
-const MAX_SERVICES: usize = 200;
-const MAX_NAME_BYTES: usize = 100;
+/// The size of all names, which the cluster metadata has. Further services get no threshold.
+const MAX_NAMES_BYTES: usize = 512 << 10;
 
 /// Returns the thresholds that the last seven days suggest, given the present ones.
 pub(crate) async fn derive_thresholds(
@@ -36,19 +35,15 @@ pub(crate) async fn derive_thresholds(
     present: &Thresholds,
     now_ms: i64,
 ) -> Result<Thresholds, SourceError> {
-    let history = History { source, tenant, naming, now_ms };
-    let Some(mut p99s_ms) = history.p99s_ms(None, HOUR_MS, HISTORY_HOURS).await? else {
-        return Ok(present.clone());
-    };
+    let mut history = History { source, tenant, naming, now_ms, lacks_data: false };
+    let mut p99s_ms = history.p99s_ms(None, HOUR_MS, HISTORY_HOURS).await?;
     let is_young = |hours: &[f64]| (1..YOUNG_HOURS as usize).contains(&hours.len());
     let young = p99s_ms.iter().filter(|(_, hours)| is_young(hours));
     let young = Vec::from_iter(young.map(|(service, _)| regex::escape(service)));
     if !young.is_empty() {
         // If the names are too many for a matcher, all services are read.
         let matcher = Matcher::new(&naming.service, MatchOp::Regex, young.join("|")).ok();
-        let Some(recent) = history.p99s_ms(matcher, SHORT_STEP_MS, YOUNG_HOURS).await? else {
-            return Ok(present.clone());
-        };
+        let recent = history.p99s_ms(matcher, SHORT_STEP_MS, YOUNG_HOURS).await?;
         for (service, steps) in recent.into_iter().filter(|(_, steps)| !steps.is_empty()) {
             if let Some(hours) = p99s_ms.get_mut(&service).filter(|hours| is_young(hours)) {
                 *hours = steps;
@@ -57,9 +52,19 @@ pub(crate) async fn derive_thresholds(
     }
     let thresholds = p99s_ms.into_iter().filter_map(|(service, p99s_ms)| {
         let threshold_ms = threshold_ms(p99s_ms, present.get(&service).copied())?;
-        (service.len() <= MAX_NAME_BYTES).then_some((service, threshold_ms))
+        Some((service, threshold_ms))
     });
-    Ok(thresholds.take(MAX_SERVICES).collect())
+    let mut thresholds = Thresholds::from_iter(thresholds);
+    if history.lacks_data {
+        // New services still get a threshold, since they would raise no alert without one.
+        thresholds.extend(present.clone());
+    }
+    let mut bytes = 0;
+    let fitting = thresholds.into_iter().filter(|(service, _)| {
+        bytes += service.len();
+        bytes <= MAX_NAMES_BYTES
+    });
+    Ok(fitting.collect())
 }
 
 /// The requests of a tenant up to a time.
@@ -68,17 +73,19 @@ struct History<'a> {
     tenant: &'a Tenant,
     naming: &'a Naming,
     now_ms: i64,
+    /// Whether an edge or a shard was missing in a read.
+    lacks_data: bool,
 }
 
 impl History<'_> {
-    /// The p99 of each service in each step of the last hours in which it had requests. `None` if
-    /// some data is missing. The steps are aligned, so that the shards serve them from summaries.
+    /// The p99 of each service in each step of the last hours in which it had requests. The steps
+    /// are aligned, so that the shards serve them from summaries.
     async fn p99s_ms(
-        &self,
+        &mut self,
         services: Option<Matcher>,
         step_ms: i64,
         hours: i64,
-    ) -> Result<Option<BTreeMap<String, Vec<f64>>>, SourceError> {
+    ) -> Result<BTreeMap<String, Vec<f64>>, SourceError> {
         let naming = self.naming;
         let buckets = naming.metric(&Family::Spans, Metric::Buckets);
         let matchers = [(METRIC_NAME, &*buckets), (NESTED, "")].map(|(name, value)| {
@@ -98,7 +105,8 @@ impl History<'_> {
             only_complete: false,
         };
         let found = self.source.statistic(&request, Statistic::Quantile(0.99)).await?;
-        let Some(found) = found.filter(|found| found.warnings.is_empty()) else { return Ok(None) };
+        self.lacks_data |= found.as_ref().is_none_or(|found| !found.warnings.is_empty());
+        let Some(found) = found else { return Ok(BTreeMap::new()) };
         let steps = (hours * HOUR_MS / step_ms + 1) as usize;
         let rows = found.values.chunks(steps).zip(found.present.chunks(steps));
         let unit_ms = naming.unit_ns as f64 / 1e6;
@@ -109,7 +117,7 @@ impl History<'_> {
                 p99s.iter().zip(present).filter(|(p99, present)| **present && p99.is_finite());
             by_service.insert(service.into(), known.map(|(p99, _)| p99 * unit_ms).collect());
         }
-        Ok(Some(by_service))
+        Ok(by_service)
     }
 }
 
@@ -121,13 +129,11 @@ fn threshold_ms(mut p99s_ms: Vec<f64>, present_ms: Option<i64>) -> Option<i64> {
     // A change restarts the alerts of the objective, so the present threshold stays while it is met
     // and not far too high.
     let present_ms = present_ms.unwrap_or(USUAL_WITHIN_MS);
-    let chosen_ms = if (usual_ms..6.0 * usual_ms).contains(&(present_ms as f64)) {
-        present_ms
-    } else {
-        let mut choices_ms = CHOICES_S.into_iter().map(|seconds| seconds * 1000);
-        choices_ms.clone().find(|ms| *ms as f64 >= MARGIN * usual_ms).or(choices_ms.next_back())?
-    };
-    (chosen_ms > USUAL_WITHIN_MS).then_some(chosen_ms)
+    if (usual_ms..6.0 * usual_ms).contains(&(present_ms as f64)) {
+        return Some(present_ms);
+    }
+    let mut choices_ms = CHOICES_S.into_iter().map(|seconds| seconds * 1000);
+    choices_ms.clone().find(|ms| *ms as f64 >= MARGIN * usual_ms).or(choices_ms.next_back())
 }
 
 #[cfg(test)]
@@ -138,8 +144,8 @@ mod tests {
     fn threshold_follows_the_usual_hours_and_changes_rarely() {
         for (p99s_ms, present_ms, expected) in [
             (&[][..], None, None),
-            (&[900.0], None, None),
-            (&[200.0, 30_000.0, 210.0], None, None),
+            (&[900.0], None, Some(1000)),
+            (&[200.0, 30_000.0, 210.0], None, Some(1000)),
             (&[33_000.0, 35_000.0], None, Some(60_000)),
             (&[45_000.0], Some(60_000), Some(60_000)),
             (&[61_000.0], Some(60_000), Some(120_000)),

@@ -1,5 +1,6 @@
 //! The evaluator over a real store. The simulator has the changes between several cores.
 
+mod incidents;
 mod own_alerts;
 mod remote_write;
 mod world;
@@ -396,26 +397,46 @@ async fn a_slow_service_gets_a_threshold_of_its_own_unless_one_is_given() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn notifications_name_a_silent_service_and_its_incident() {
+async fn default_latency_objectives_alert_only_with_a_threshold_which_every_service_gets() {
+    let mut world = World::with("").await;
+    let tenant = Tenant::default();
+    world
+        .core
+        .rules
+        .apply_objectives(&tenant, "{ notify: true, availability: off }".into())
+        .await
+        .unwrap();
+    let at = |service, end_s, fast, slow| Spans { service, end_s, fast, slow, failed: 0 };
+    let models = (0..300)
+        .map(|number| at(format!("assistant-with-a-long-name-{number}").leak(), -10, 0, 12));
+    let usually_fast = (1..=8).map(|hours| at("cart", -3600 * hours, 50, 0));
+    world.deliver(1, models.chain(usually_fast).chain([at("cart", -10, 0, 50)]), 1000).await;
+    world.until(15).await;
+    assert_eq!(world.notified(), []);
+    world.until(70).await;
+    let notified = world.notified();
+    assert!(notified.len() == 1 && notified[0].2.contains("cart is using up"), "{notified:?}");
+    let objectives = world.core.rules.objectives(&tenant).unwrap();
+    let naming = Naming::default();
+    let (budgets, _) =
+        slo::budgets(&world.core.series, &tenant, &naming, &objectives, None, START_MS)
+            .await
+            .unwrap();
+    assert_eq!(budgets.iter().filter(|budget| budget.objective.is_derived).count(), 300);
+    assert_eq!(world.core.rules.unreadable(&tenant), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_that_is_silent_for_too_long_has_an_alert() {
     let mut world = World::with("").await;
     let objectives = "{ notify: true, silent_for: 5m, services: { job: { silent_for: off } } }";
     world.core.rules.apply_objectives(&Tenant::default(), objectives.into()).await.unwrap();
-    let history =
-        [("pay", -600), ("job", -600), ("cart", 0)].into_iter().flat_map(|(service, last_s)| {
-            (-1800..=last_s).step_by(60).map(move |end_s| Spans {
-                service,
-                end_s,
-                fast: 30,
-                slow: 0,
-                failed: 0,
-            })
-        });
-    world.deliver(1, history, 10).await;
+    let at = |(service, end_s)| Spans { service, end_s, fast: 30, slow: 0, failed: 0 };
+    world.deliver(1, [("pay", -600), ("job", -600), ("cart", 0)].map(at), 10).await;
     world.until(10).await;
     let notified = world.notified();
-    let expected = ["pay: It has served no request since", "pay has served no request for 5m"];
     assert!(
-        notified.len() == 1 && expected.iter().all(|text| notified[0].2.contains(text)),
+        notified.len() == 1 && notified[0].2.contains("pay has served no request for 5m"),
         "{notified:?}"
     );
 }

@@ -1,7 +1,7 @@
 //! A single core in memory with an evaluator, under a paused clock. Its edges are batches that the
 //! test proposes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -48,7 +48,11 @@ pub(crate) struct World {
 /// When each alert that was sent began, when it ended, and its annotations.
 type Notified = Vec<(i64, Option<i64>, String)>;
 
-struct Sent(Mutex<Notified>, Arc<TokioClock>);
+struct Sent {
+    notified: Mutex<Notified>,
+    labels: Mutex<BTreeSet<Labels>>,
+    clock: Arc<TokioClock>,
+}
 
 #[async_trait]
 impl AlertmanagerClient for Sent {
@@ -68,9 +72,10 @@ impl AlertmanagerClient for Sent {
         for alert in serde_json::from_slice::<Vec<PostedAlert>>(&body).expect("a list of alerts") {
             let starts_ms = rfc3339::parse(&alert.starts_at).expect("a time");
             let ends_ms = rfc3339::parse(&alert.ends_at).expect("a time");
-            let ended = (ends_ms <= self.1.now_ms()).then(|| seconds(ends_ms));
+            let ended = (ends_ms <= self.clock.now_ms()).then(|| seconds(ends_ms));
             let notified = (seconds(starts_ms), ended, alert.annotations.to_string());
-            self.0.lock().push(notified);
+            self.notified.lock().push(notified);
+            self.labels.lock().insert(alert.labels);
         }
         Outcome::accepted()
     }
@@ -81,6 +86,7 @@ impl AlertmanagerClient for Sent {
 struct PostedAlert {
     starts_at: String,
     ends_at: String,
+    labels: Labels,
     annotations: Labels,
 }
 
@@ -101,7 +107,11 @@ impl World {
 
     pub(crate) async fn with_options(groups: &str, mut rule_options: Options) -> Self {
         let clock = Arc::new(TokioClock::starting_at_ns(START_MS as u64 * 1_000_000));
-        let sent = Arc::new(Sent(Mutex::default(), clock.clone()));
+        let sent = Arc::new(Sent {
+            notified: Mutex::default(),
+            labels: Mutex::default(),
+            clock: clock.clone(),
+        });
         rule_options.alertmanagers = vec![AlertmanagerTarget {
             url: "http://alertmanager:9093".into(),
             tenants: Vec::new(),
@@ -251,9 +261,14 @@ impl World {
 
     /// The notifications since the last call, without repetitions.
     pub(crate) fn notified(&self) -> Notified {
-        let mut all = std::mem::take(&mut *self.sent.0.lock());
+        let mut all = std::mem::take(&mut *self.sent.notified.lock());
         all.dedup();
         all
+    }
+
+    /// The labels of all alerts that were ever sent.
+    pub(crate) fn alert_labels(&self) -> BTreeSet<Labels> {
+        self.sent.labels.lock().clone()
     }
 }
 

@@ -1,4 +1,4 @@
-//! The section `page`.
+//! The section `web_ui`.
 
 use crate::checks::Checks;
 use crate::yaml::section;
@@ -11,20 +11,25 @@ section! {
         /// {start} and {end} in seconds, {start_ms} and {end_ms}. docs/guides/web-ui.md has the
         /// addresses of other viewers.
         pub trace_url: String = String::new(),
+        /// The URL of a service's logs in the selected range, such as
+        /// `http://localhost:9428/select/vmui/#/?query=service.name:{service}`. Other placeholders:
+        /// {start} and {end} in seconds, {start_ms} and {end_ms}.
+        pub logs_url: String = String::new(),
     }
 }
 
 impl WebUi {
     pub(crate) fn check(&self, checks: &mut Checks) {
-        let url = &self.trace_url;
-        let is_valid =
-            (url.starts_with("http://") || url.starts_with("https://")) && url.contains("{trace}");
-        if !url.is_empty() && !is_valid {
-            checks.invalid(
-                "trace_url",
-                url,
-                "a URL that begins with http:// or https://, and contains the placeholder {trace}",
-            );
+        let urls =
+            [("trace_url", &self.trace_url, "{trace}"), ("logs_url", &self.logs_url, "{service}")];
+        for (name, url, placeholder) in urls {
+            let is_web = url.starts_with("http://") || url.starts_with("https://");
+            if !(url.is_empty() || (is_web && url.contains(placeholder))) {
+                let expected = format!(
+                    "a URL that begins with http:// or https://, and contains the placeholder {placeholder}"
+                );
+                checks.invalid(name, url, &expected);
+            }
         }
     }
 }

@@ -85,7 +85,7 @@ fn cases(route: &Route) -> Vec<Case> {
             ("match[]={service_name='busy'}".into(), Refused),
         ],
         "/api/v1/labels" | "/api/v1/label/{name}/values" => answered("match[]=many"),
-        "/api/v1/services" | "/api/v1/causes" => answered(""),
+        "/api/v1/services" | "/api/v1/causes" | "/api/v1/incidents" => answered(""),
         "/api/v1/heatmap" => answered(&format!("{day}&step=600")),
         "/api/v1/status/tsdb" => answered("limit=10000"),
         "/api/v1/format_query" | "/api/v1/parse_query" => {

@@ -32,6 +32,16 @@ export type ShardSummary = { shard: number, leader: string | null, entries: numb
 
 export type EdgeList = { edges: Array<EdgeSummary>, };
 
+export type IncidentList = {
+/**
+ * Ongoing ones come first, and then the latest. Withdrawn ones are listed too.
+ */
+incidents: Array<Incident>,
+/**
+ * With an id, the changes of that incident, the largest first.
+ */
+changes: Array<Change>, examination: Examination, };
+
 export type Completeness = { now_ms: number, complete_to_ms: number, regions: Array<RegionCompleteness>, };
 
 export type RegionCompleteness = { region: string, complete_to_ms: number, };
@@ -80,7 +90,7 @@ export type MetricNames = {
  */
 prefix: string, calls: string, latency: string, unitMs: number, service: string, spanName: string, kind: string, status: string, };
 
-export type ServerSettings = { otlpHttpPort: number, otlpGrpcPort: number, traceUrl: string, names: MetricNames, functions: Array<string>, };
+export type ServerSettings = { otlpHttpPort: number, otlpGrpcPort: number, traceUrl: string, logsUrl: string, names: MetricNames, functions: Array<string>, };
 
 export type ActiveTarget = { discoveredLabels: { [key in string]: string }, labels: Labels, scrapePool: string, scrapeUrl: string, globalUrl: string, lastError: string, lastScrape: string, lastScrapeDuration: number, health: "up" | "down" | "unknown", scrapeInterval: string, scrapeTimeout: string, };
 
@@ -124,37 +134,35 @@ isEstimated: boolean,
  */
 text: string, };
 
-export type Change = { kind: ChangeKind, since: number,
-/**
- * `None` while the change goes on.
- */
-until: number | null,
-/**
- * Shares of the requests, or for traffic requests per second.
- */
-now: number, usual: number, slowerThanMs?: number, meanMs?: number, usualMeanMs?: number,
-/**
- * How clearly the change exceeds chance.
- */
-score: number, };
-
 export type ChangeKind = "failures" | "slow" | "traffic" | "stopped";
+
+/**
+ * What a change has cost, beyond the usual.
+ */
+export type Impact = { failedRequests: number, addedSeconds: number,
+/**
+ * The requests that usually would have come.
+ */
+missingRequests: number, };
+
+/**
+ * All times are in milliseconds.
+ */
+export type Gap = {
+/**
+ * The region of an edge that was lagging or silent. It is empty if any spans may be missing.
+ */
+region: string, since: number, until: number, };
 
 export type Explanation = {
 /**
- * How far back the earlier period is, in milliseconds. `None` if there is no older data.
+ * How far back the same range has data, in milliseconds: a week, a day or an hour.
  */
 offset: number | null,
 /**
  * All requests in the period.
  */
-requests: number, incidents: Array<Incident>, causes: Array<Cause>,
-/**
- * The calls from and to the service.
- */
-calls: Array<CallSummary>, };
-
-export type CallSummary = { caller: string, callee: string, callerKind: PeerKind, calleeKind: PeerKind, requests: number, failures: number, meanMs: number, peers: Array<string>, changes: Array<Change>, };
+requests: number, incidents: Array<Incident>, causes: Array<Cause>, };
 
 export type Heatmap = {
 /**
@@ -168,21 +176,68 @@ boundsMs: Array<number>,
 counts: Array<Array<number>>, };
 
 /**
+ * The change of a service's requests, or of its calls, that is part of an incident.
+ */
+export type Change = {
+/**
+ * The id of the incident.
+ */
+incident: string, service: string,
+/**
+ * `None` for the service's own requests.
+ */
+callee: string | null,
+/**
+ * `None` stands for all environments, or all regions.
+ */
+environment: string | null, region: string | null, kind: ChangeKind, since: number,
+/**
+ * `None` while it goes on.
+ */
+until: number | null,
+/**
+ * The figure since its start, and before: a share of failures, a mean in milliseconds, or
+ * requests per second.
+ */
+now: number, usual: number, impact: Impact, };
+
+/**
  * All times are in milliseconds.
  */
-export type Incident = {
+export type Incident = { id: string,
 /**
  * The service in which it arises, or at whose calls.
  */
 service: string,
 /**
- * The service, database, queue, model or host that is at fault.
+ * The service, database, queue, model or host that is at fault. For a widespread incident it
+ * is the region, or "many services".
  */
-root: string, kind: ChangeKind, since: number,
+root: string, rootKind: PeerKind, kind: ChangeKind,
+/**
+ * Whether it has built up over hours.
+ */
+isDrift: boolean,
+/**
+ * Whether many services have changed together, without a root among them.
+ */
+isWidespread: boolean, state: IncidentState, since: number,
 /**
  * `None` while it goes on.
  */
 until: number | null,
+/**
+ * The time up to which the data had been examined when it was found.
+ */
+foundAt: number,
+/**
+ * `None` if it shows only in all environments together. Spans without one have the empty name.
+ */
+environment: string | null,
+/**
+ * The regions in which it shows. There are none if it shows only in all together.
+ */
+regions: Array<string>,
 /**
  * All services that it affects.
  */
@@ -190,13 +245,30 @@ services: Array<string>,
 /**
  * The caller and the callee of each call along which it spreads.
  */
-calls: Array<[string, string]>, text: string, };
-
-export type Overview = { start: number, end: number, step: number,
+calls: Array<[string, string]>, impact: Impact, text: string,
 /**
- * How far back the earlier period is. `None` if there is no older data.
+ * What was corrected after it had been found, the latest last.
  */
-offset: number | null, completeTo: number, incidents: Array<Incident>,
+revisions: Array<Revision>, };
+
+export type IncidentState = "ongoing" | "ended" | "normal" | "withdrawn";
+
+export type Revision = { at: number, text: string, };
+
+export type CallSummary = { caller: string, callee: string, callerKind: PeerKind, calleeKind: PeerKind, requests: number, failures: number, meanMs: number,
+/**
+ * The values of the label `peer` that these calls have.
+ */
+peers: Array<string>, changes: Array<Change>, };
+
+/**
+ * All times are in milliseconds.
+ */
+export type Overview = { start: number, end: number, step: number, completeTo: number,
+/**
+ * Those that overlap the range: ongoing ones first, and then by their impact.
+ */
+incidents: Array<Incident>,
 /**
  * Those with a change come first.
  */
@@ -211,7 +283,32 @@ seenSpans: number, failures: number, p95Ms: number | null,
 /**
  * The requests in each step, their failures, and their mean duration.
  */
-counts: Array<number>, failureCounts: Array<number>, meansMs: Array<number | null>, lastSeen: number, changes: Array<Change>, };
+counts: Array<number>, failureCounts: Array<number>, meansMs: Array<number | null>, changes: Array<Change>, };
+
+/**
+ * How far incidents have been searched. All times are in milliseconds.
+ */
+export type Examination = {
+/**
+ * Earlier data was not examined, or its records have expired.
+ */
+examinedFrom: number,
+/**
+ * The time up to which the present has been examined. `None` before the first step.
+ */
+examinedTo: number | null,
+/**
+ * When the last 16 days were last checked for data that has arrived late.
+ */
+checkedAt: number | null,
+/**
+ * The start and the end of each period with such data that is not examined yet.
+ */
+pending: Array<[number, number]>,
+/**
+ * The times in the range in which an edge was lagging or silent.
+ */
+missingData: Array<Gap>, problem: string | null, };
 
 /**
  * A label set in a single allocation, since a query may hold millions of them.

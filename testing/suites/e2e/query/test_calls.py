@@ -65,11 +65,15 @@ def test_the_service_graph_has_every_call_under_the_name_of_its_callee(server, p
 
 
 def test_a_slow_database_is_one_incident_in_the_api_and_in_ctl(server, period):
+    server.await_examined()
     overview = server.api("services", **period)["data"]
     assert {row["service"]: row["requests"] for row in overview["services"]} == {"gateway": 800, "inventory": 800}
     since = time.strftime("%H:%M", time.gmtime(period["end"] - 60 * SLOW_MINUTES))
-    [text] = [incident["text"] for incident in overview["incidents"]]
+    # Both services count as stopped once their spans have ended.
+    [incident] = [incident for incident in overview["incidents"] if incident["kind"] != "stopped"]
+    text = incident["text"]
     assert text.startswith("inventory: `SELECT stock` in postgresql/shop went from 4 ms to 300 ms at ")
     assert text.endswith(f"{since} UTC. It accounts for 100 % of the added latency of gateway.")
     start, end = (time.strftime("%FT%TZ", time.gmtime(second)) for second in period.values())
-    assert server.ctl_text("explain", "--from", start, "--to", end).strip() == text
+    printed = server.ctl_text("explain", "--from", start, "--to", end)
+    assert text in printed and incident["id"] in printed

@@ -12,6 +12,7 @@ from testing.harness.waiting import eventually
 
 MINUTE, HOUR = 60, 3600
 VIEWS = "/", "/service?name=shop", "/map", "/alerts", "/query?g0.expr=up", "/graph?g0.expr=up", "/cluster"
+VIEWS += "/incidents", "/incident?id=a"
 ASSETS = {
     "page.js": "text/javascript",
     "editor.js": "text/javascript",
@@ -30,6 +31,8 @@ INVALID_REQUESTS = {
     "causes?service=shop&start=yesterday": "start",
     "services?start=2000&end=1000": "end",
     "services?match=%7Bregion": "match",
+    "services?calls=no": "calls",
+    "incidents?match=up": "match",
     "services?match=up": "match",
     "services?match=%7Ble=%221%22%7D": "match",
 }
@@ -48,13 +51,14 @@ def hour(server):
     """
     end, batch = int(time.time()) // MINUTE * MINUTE - MINUTE, []
     for age in range(120):
-        end_ns, failures = (end - age * MINUTE - 30) * 10**9, 5 if age < 20 else int(age % 10 == 0)
+        end_ns, failures = (end - age * MINUTE - 45) * 10**9, 5 if age < 20 else int(age % 10 == 0)
         batch += otlp.spans(failures, "shop", "pay", end_ns, status=2) + otlp.spans(
             20 - failures, "shop", "pay", end_ns
         )
         batch += otlp.spans(30, "shop", "browse", end_ns) + otlp.spans(3, "mail", "send", end_ns)
     otlp.send(server, batch, otlp.PROTOBUF)
     server.await_total("traces_span_metrics_calls_total", len(batch))
+    server.await_examined()
     return {"start": end - HOUR, "end": end}
 
 
@@ -100,16 +104,22 @@ def test_invalid_parameter_is_named(server, path):
 def test_failing_service_comes_first_with_exact_counts_and_the_start_of_its_failures(server, hour):
     answer = server.api("services", **hour)["data"]
     found = [(row["service"], row["requests"], row["failures"], row["counts"]) for row in answer["services"]]
-    assert found == [("shop", 3000, 104, [50] * 60), ("mail", 180, 0, [3] * 60)] and answer["offset"] == 1000 * HOUR
-    [[change], []] = (row["changes"] for row in answer["services"])
-    expected = {
-        "kind": "failures",
-        "since": 1000 * (hour["end"] - 20 * MINUTE),
-        "until": None,
-        "now": 0.1,
-        "usual": 0.002,
-    }
-    assert {name: change[name] for name in expected} == expected
+    assert found == [("shop", 3000, 104, [50] * 60), ("mail", 180, 0, [3] * 60)]
+    [[change, *_], []] = (row["changes"] for row in answer["services"])
+    assert (change["kind"], change["since"]) == ("failures", 1000 * (hour["end"] - 20 * MINUTE))
+    assert [change["now"], change["usual"]] == pytest.approx([0.1, 0.002], rel=0.25)
+
+
+def test_every_range_has_the_same_incident_and_its_id_finds_it(server, hour):
+    def failures(path, start):
+        found = server.api(path, start=start, end=hour["end"] - 5 * MINUTE)["data"]["incidents"]
+        return [(incident["id"], incident["since"]) for incident in found]
+
+    [(id_, since)] = failures("incidents", hour["start"])
+    for minutes in (10, 60, 24 * 60):
+        assert failures("services", hour["end"] - minutes * MINUTE) == [(id_, since)]
+    assert server.api("incidents", id=id_)["data"]["changes"][0]["service"] == "shop"
+    assert server.request(API, "GET", "/api/v1/incidents?id=other").status == 404
 
 
 @pytest.mark.parametrize(

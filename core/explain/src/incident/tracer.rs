@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 
 use tributary_model::PeerKind;
 
+use super::graph::{Call, Graph, extra_calls};
 use crate::change::ChangeKind::{self, Failures, Slow, Stopped, Traffic};
-use crate::graph::{Call, Compared, Graph, Window};
+use crate::totals::Compared;
 
 /// The share of a change from which on a call is followed. A service may have several such calls.
 const FOLLOWED_SHARE: f64 = 0.3;
@@ -17,14 +18,17 @@ const FOLLOWED_SHARE: f64 = 0.3;
 const MOST: f64 = 0.5;
 /// The factor from which on there are more requests, or more calls for each request.
 const MORE: f64 = 1.5;
+/// The requests that a caller has to miss, so that it counts as stopped.
+const LEAST_MISSED: f64 = 5.0;
 /// The number of nodes that one change is followed through, which also limits the depth of the
 /// recursion.
 const MAX_VISITS: usize = 100;
 /// The number of roots that the change of one node may have.
 const MAX_ROOTS: usize = 4;
 
+/// The root of a change, as a part of the graph.
 #[derive(Clone, Copy)]
-pub(crate) enum Root<'a> {
+pub(super) enum Origin<'a> {
     /// The change arises in the service itself.
     Service(&'a str, ChangeKind),
     /// The calls are slow or fail, and no spans of the callee explain that. With `Traffic`, the
@@ -33,58 +37,48 @@ pub(crate) enum Root<'a> {
 }
 
 #[derive(Clone)]
-pub(crate) struct Finding<'a> {
-    pub(crate) root: Root<'a>,
+pub(super) struct Finding<'a> {
+    pub(super) origin: Origin<'a>,
     /// The calls between the symptom and the root.
-    pub(crate) path: Vec<&'a Call>,
+    pub(super) path: Vec<&'a Call>,
     /// The share of the symptom that the root accounts for.
-    pub(crate) share: f64,
+    pub(super) share: f64,
 }
 
-pub(crate) struct Tracer<'a, 'w> {
+pub(super) struct Tracer<'a> {
     graph: &'a Graph,
-    window: &'w Window,
     /// The findings for each node that was visited. They are empty while it is being traced, so a
     /// cycle of calls ends.
     visited: BTreeMap<(&'a str, ChangeKind), Vec<Finding<'a>>>,
 }
 
-impl<'a> Root<'a> {
-    /// The node that is at fault.
-    pub(crate) fn node(self) -> &'a str {
-        match self {
-            Root::Service(service, _) => service,
-            Root::Call(call, Traffic) => &call.caller.name,
-            Root::Call(call, _) => &call.callee.name,
-        }
-    }
-
-    pub(crate) fn kind(self) -> ChangeKind {
-        let (Root::Service(_, kind) | Root::Call(_, kind)) = self;
+impl<'a> Origin<'a> {
+    pub(super) fn kind(self) -> ChangeKind {
+        let (Origin::Service(_, kind) | Origin::Call(_, kind)) = self;
         kind
     }
 
     fn is(self, other: Self) -> bool {
         self.kind() == other.kind()
             && match (self, other) {
-                (Root::Service(own, _), Root::Service(other, _)) => own == other,
-                (Root::Call(own, _), Root::Call(other, _)) => std::ptr::eq(own, other),
+                (Origin::Service(own, _), Origin::Service(other, _)) => own == other,
+                (Origin::Call(own, _), Origin::Call(other, _)) => std::ptr::eq(own, other),
                 _ => false,
             }
     }
 
     fn found(self) -> Vec<Finding<'a>> {
-        vec![Finding { root: self, path: Vec::new(), share: 1.0 }]
+        vec![Finding { origin: self, path: Vec::new(), share: 1.0 }]
     }
 }
 
-impl<'a, 'w> Tracer<'a, 'w> {
-    pub(crate) fn new(graph: &'a Graph, window: &'w Window) -> Self {
-        Tracer { graph, window, visited: BTreeMap::new() }
+impl<'a> Tracer<'a> {
+    pub(super) fn new(graph: &'a Graph) -> Self {
+        Tracer { graph, visited: BTreeMap::new() }
     }
 
     /// The roots of a change in the requests of a service.
-    pub(crate) fn service(&mut self, service: &'a str, kind: ChangeKind) -> Vec<Finding<'a>> {
+    pub(super) fn service(&mut self, service: &'a str, kind: ChangeKind) -> Vec<Finding<'a>> {
         self.once(service, kind, |tracer| tracer.in_service(service, kind))
     }
 
@@ -104,7 +98,7 @@ impl<'a, 'w> Tracer<'a, 'w> {
         self.visited.insert((node, kind), Vec::new());
         let mut joined = Vec::<Finding<'a>>::new();
         for finding in trace(self) {
-            let Some(same) = joined.iter_mut().find(|other| other.root.is(finding.root)) else {
+            let Some(same) = joined.iter_mut().find(|other| other.origin.is(finding.origin)) else {
                 joined.push(finding);
                 continue;
             };
@@ -122,7 +116,7 @@ impl<'a, 'w> Tracer<'a, 'w> {
     }
 
     fn in_service(&mut self, service: &'a str, kind: ChangeKind) -> Vec<Finding<'a>> {
-        let own = self.graph.compare(service, self.window);
+        let own = self.graph.compare(service);
         let mut found = match kind {
             Slow | Failures => self.in_dependencies(service, kind, own),
             Traffic if own.added_requests() > 0.0 => self.more_traffic(service, own),
@@ -138,7 +132,7 @@ impl<'a, 'w> Tracer<'a, 'w> {
         let rest = 1.0 - found.iter().map(|finding| finding.share).sum::<f64>();
         if rest > MOST && self.graph.services.contains_key(service) {
             found.push(Finding {
-                root: Root::Service(service, kind),
+                origin: Origin::Service(service, kind),
                 path: Vec::new(),
                 share: rest,
             });
@@ -147,10 +141,10 @@ impl<'a, 'w> Tracer<'a, 'w> {
     }
 
     /// The roots of calls that are slow or fail.
-    pub(crate) fn call(&mut self, call: &'a Call, kind: ChangeKind) -> Vec<Finding<'a>> {
+    pub(super) fn call(&mut self, call: &'a Call, kind: ChangeKind) -> Vec<Finding<'a>> {
         let name = &*call.callee.name;
-        let calls = call.observed.compare(self.window);
-        let callee = self.graph.compare(name, self.window);
+        let calls = call.totals;
+        let callee = self.graph.compare(name);
         let found = match kind {
             Slow if callee.added_ms() > MOST * calls.added_ms().max(0.0) => {
                 self.service(name, Slow)
@@ -165,9 +159,9 @@ impl<'a, 'w> Tracer<'a, 'w> {
             Slow if self.has_change(name, Failures) => self.service(name, Failures),
             _ if self.is_flooded(name) => self.service(name, Traffic),
             Slow if self.is_stalled(&call.caller.name) => {
-                return Root::Service(&call.caller.name, Slow).found();
+                return Origin::Service(&call.caller.name, Slow).found();
             }
-            _ => Root::Call(call, kind).found(),
+            _ => Origin::Call(call, kind).found(),
         };
         through(call, 1.0, found)
     }
@@ -180,7 +174,7 @@ impl<'a, 'w> Tracer<'a, 'w> {
     ) -> Vec<Finding<'a>> {
         let mut found = Vec::new();
         for call in self.graph.calls_of(service).filter(|call| call.callee.name != service) {
-            let calls = call.observed.compare(self.window);
+            let calls = call.totals;
             let is_new = calls.usual.requests == 0.0;
             let slower_ms = if is_new { 0.0 } else { calls.added_ms() };
             let more_ms =
@@ -195,7 +189,7 @@ impl<'a, 'w> Tracer<'a, 'w> {
             let next = if kind == Failures || (more_ms > slower_ms && are_retries(calls, own)) {
                 self.call(call, Failures)
             } else if more_ms > slower_ms {
-                Root::Call(call, Traffic).found()
+                Origin::Call(call, Traffic).found()
             } else {
                 self.call(call, Slow)
             };
@@ -207,8 +201,8 @@ impl<'a, 'w> Tracer<'a, 'w> {
     fn more_traffic(&mut self, node: &'a str, own: Compared) -> Vec<Finding<'a>> {
         let Some(call) = self.main_caller(node, own.added_requests()) else { return Vec::new() };
         let name = &*call.caller.name;
-        let calls = call.observed.compare(self.window);
-        let caller = self.graph.compare(name, self.window);
+        let calls = call.totals;
+        let caller = self.graph.compare(name);
         let found = if call.caller.kind != PeerKind::Service {
             self.once(name, Traffic, |tracer| tracer.more_traffic(name, calls))
         } else if extra_calls(calls, caller) < MOST * calls.added_requests() {
@@ -216,22 +210,21 @@ impl<'a, 'w> Tracer<'a, 'w> {
         } else if are_retries(calls, caller) && !self.is_flooded(node) {
             self.call(call, Failures)
         } else {
-            Root::Call(call, Traffic).found()
+            Origin::Call(call, Traffic).found()
         };
         through(call, 1.0, found)
     }
 
     fn less_traffic(&mut self, node: &'a str, own: Compared) -> Vec<Finding<'a>> {
         let is_refused = |call: &&Call| {
-            call.observed.compare(self.window).added_failures()
-                > -FOLLOWED_SHARE * own.added_requests().min(0.0)
+            call.totals.added_failures() > -FOLLOWED_SHARE * own.added_requests().min(0.0)
         };
         if let Some(call) = self.graph.calls_to(node).find(is_refused) {
             return self.call(call, Failures);
         }
         let Some(call) = self.main_caller(node, own.added_requests()) else { return Vec::new() };
         let name = &*call.caller.name;
-        let calls = call.observed.compare(self.window);
+        let calls = call.totals;
         let found = match [Stopped, Failures, Slow, Traffic]
             .into_iter()
             .find(|kind| self.has_change(name, *kind))
@@ -248,8 +241,7 @@ impl<'a, 'w> Tracer<'a, 'w> {
     /// The calls that account for most of the requests that a node has gained or lost.
     fn main_caller(&self, node: &str, added: f64) -> Option<&'a Call> {
         let calls = self.graph.calls_to(node);
-        let shares =
-            calls.map(|call| (call, call.observed.compare(self.window).added_requests() / added));
+        let shares = calls.map(|call| (call, call.totals.added_requests() / added));
         shares
             .filter(|(_, share)| *share >= FOLLOWED_SHARE)
             .max_by(|a, b| a.1.total_cmp(&b.1))
@@ -259,9 +251,9 @@ impl<'a, 'w> Tracer<'a, 'w> {
     /// Whether the service handles more requests than usual with success. Retries of failures do
     /// not do that.
     fn is_flooded(&self, service: &str) -> bool {
-        let Compared { now, usual } = self.graph.compare(service, self.window);
+        let Compared { now, usual } = self.graph.compare(service);
         let [now, usual] =
-            [now, usual].map(|totals| totals.per_step() * (1.0 - totals.failed_share()));
+            [now, usual].map(|totals| totals.per_second() * (1.0 - totals.failed_share()));
         self.has_change(service, Traffic) && now > MORE * usual
     }
 
@@ -270,12 +262,12 @@ impl<'a, 'w> Tracer<'a, 'w> {
     /// a server.
     fn is_stalled(&self, service: &str) -> bool {
         let calls = self.graph.calls_of(service);
-        let calls = calls.map(|call| (call, call.observed.compare(self.window)));
+        let calls = calls.map(|call| (call, call.totals));
         let calls = Vec::from_iter(
             calls.filter(|(_, calls)| calls.now.requests > 0.0 && calls.usual.requests > 0.0),
         );
         let delayed = Vec::from_iter(calls.iter().filter_map(|(call, Compared { now, usual })| {
-            let callee = self.graph.compare(&call.callee.name, self.window);
+            let callee = self.graph.compare(&call.callee.name);
             let explained_ms = (callee.now.mean_ms() - callee.usual.mean_ms()).max(0.0);
             (now.mean_ms() - explained_ms > 2.0 * usual.mean_ms()).then_some(call.callee.kind)
         }));
@@ -288,9 +280,9 @@ impl<'a, 'w> Tracer<'a, 'w> {
     }
 
     /// The HTTP request of a call to a model often has a span of its own, with the same change.
-    pub(crate) fn is_inside_model_call(&self, call: &Call, kind: ChangeKind) -> bool {
+    pub(super) fn is_inside_model_call(&self, call: &Call, kind: ChangeKind) -> bool {
         let added = |call: &Call| {
-            let calls = call.observed.compare(self.window);
+            let calls = call.totals;
             if kind == Slow { calls.added_ms() } else { calls.added_failures() }
         };
         let models = self
@@ -302,24 +294,20 @@ impl<'a, 'w> Tracer<'a, 'w> {
     }
 
     fn has_change(&self, service: &str, kind: ChangeKind) -> bool {
-        self.graph
-            .services
-            .get(service)
-            .is_some_and(|of| of.change_during(kind, self.window).is_some())
-    }
-}
-
-/// The number of calls beyond those that the caller's requests would usually make.
-fn extra_calls(calls: Compared, caller: Compared) -> f64 {
-    if caller.usual.requests > 0.0 {
-        calls.now.requests - calls.usual.per_step() / caller.usual.per_step() * caller.now.requests
-    } else {
-        calls.added_requests()
+        let totals @ Compared { now, usual } = self.graph.compare(service);
+        match kind {
+            Failures => totals.fails_more(),
+            Slow => totals.is_slower(),
+            Traffic => totals.is_busier() || totals.is_quieter(),
+            Stopped => {
+                now.requests == 0.0 && -totals.added_requests() * usual.seen_share() >= LEAST_MISSED
+            }
+        }
     }
 }
 
 /// Whether the caller makes more calls, and about one for each that has failed.
-pub(crate) fn are_retries(calls: Compared, caller: Compared) -> bool {
+pub(super) fn are_retries(calls: Compared, caller: Compared) -> bool {
     let extra = extra_calls(calls, caller);
     calls.now.requests > MORE * (calls.now.requests - extra)
         && extra <= MORE * calls.added_failures()
@@ -333,3 +321,7 @@ fn through<'a>(call: &'a Call, share: f64, mut found: Vec<Finding<'a>>) -> Vec<F
     }
     found
 }
+
+#[cfg(test)]
+#[path = "tracer_test.rs"]
+mod tests;

@@ -1,13 +1,10 @@
-use std::collections::BTreeSet;
-
 use tributary_query::Node;
 
 use super::*;
-use crate::change::Detector;
-use crate::change::tests::hour;
-use crate::graph::Observed;
-use crate::history::{HOUR_MS, Timeline};
-use crate::reader::Period;
+use crate::change::Change;
+use crate::incident::{SliceNames, Symptom, Tracing, groups};
+use crate::subject::{Slice, Subject, Target};
+use crate::totals::Totals;
 
 /// The requests and failures in each minute, and their mean in milliseconds.
 type Counts = [u32; 3];
@@ -33,54 +30,61 @@ fn texts(changed: &[(&str, Counts)]) -> Vec<String> {
     texts_in(&USUAL, changed)
 }
 
+/// A callee that begins with a digit is a new address.
 fn texts_in(all: &[(&str, Counts)], changed: &[(&str, Counts)]) -> Vec<String> {
-    let timeline = Timeline::covering(Period { start_ms: 0, end_ms: HOUR_MS }, HOUR_MS);
-    let mut graph = Graph {
-        timeline,
-        offset_ms: None,
-        services: BTreeMap::new(),
-        former_services: BTreeSet::new(),
-        calls: Vec::new(),
-        by_callee: Vec::new(),
-    };
+    let mut services = BTreeMap::new();
+    let mut calls = Vec::new();
+    let mut changes = Vec::new();
     for &(name, usual) in all {
         let later =
             changed.iter().find(|(other, _)| *other == name).map_or(usual, |(_, counts)| *counts);
-        let counts = |minute| if minute < 40 { usual } else { later };
-        let mut now = hour(|minute| {
-            [counts(minute)[0], counts(minute)[1], counts(minute)[2] * 1000 / 148, 100]
-        });
-        now.sums_ms =
-            (0..60).map(|minute| f64::from(counts(minute)[0] * counts(minute)[2])).collect();
-        let detector = Detector { timeline, now: &now, earlier: None };
-        let changes =
-            if name.contains('>') { detector.changes_of_requests() } else { detector.changes() };
-        let observed = Observed { now, earlier: None, changes };
-        let node = |name: &str| Node {
-            name: name.into(),
-            kind: match name {
-                "postgres" => PeerKind::Database,
-                "queue" => PeerKind::Queue,
-                _ => PeerKind::Service,
-            },
+        let totals = Compared { now: totals(later, 20), usual: totals(usual, 40) };
+        let target = match name.split_once('>').map(|(caller, callee)| (node(caller), node(callee)))
+        {
+            Some((caller, callee)) => {
+                let is_new = callee.kind == PeerKind::Host;
+                calls.push((
+                    Call { caller: caller.clone(), callee: callee.clone(), totals },
+                    is_new,
+                ));
+                Target::Calls { caller, callee }
+            }
+            None => {
+                services.insert(name.to_owned(), totals);
+                Target::Service(name.into())
+            }
         };
-        match name.split_once('>') {
-            Some((caller, callee)) => graph.calls.push(Call {
-                caller: node(caller),
-                callee: node(callee),
-                peers: BTreeSet::new(),
-                observed,
-            }),
-            None => _ = graph.services.insert(name.into(), observed),
+        let has_stopped = target.is_service() && later[0] == 0;
+        let kinds =
+            [(Failures, totals.fails_more()), (Slow, totals.is_slower()), (Stopped, has_stopped)];
+        for (kind, _) in kinds.into_iter().filter(|(_, has_changed)| *has_changed) {
+            let subject = Subject { slice: Slice::default(), target: target.clone() };
+            changes.push((subject, Change::new(kind, 40 * 60_000, 60 * 60_000, totals)));
         }
     }
-    graph.index_calls();
-    let text = |symptoms: Vec<_>| {
-        let mut incident = Incident::of(&symptoms);
-        incident.write(&graph, &symptoms, &descriptions(&graph, &symptoms));
-        incident.text
+    let graph = Graph::new(services, calls);
+    let slice_names = SliceNames::default();
+    let tracing = Tracing { graph: &graph, others: &[], slice_names, found_ms: 0 };
+    let symptoms: Vec<Symptom> =
+        changes.iter().flat_map(|(subject, change)| tracing.symptoms(subject, change)).collect();
+    groups(&symptoms, slice_names).iter().map(|group| group.draft().incident.text).collect()
+}
+
+fn totals(counts: Counts, minutes: i64) -> Totals {
+    let [requests, failures, mean_ms] = counts.map(f64::from);
+    let of_minute =
+        Totals::of(requests - failures, mean_ms, false) + Totals::of(failures, mean_ms, true);
+    of_minute.scaled(minutes as f64).lasting(minutes * 60_000)
+}
+
+fn node(name: &str) -> Node {
+    let kind = match name {
+        "postgres" => PeerKind::Database,
+        "queue" => PeerKind::Queue,
+        _ if name.starts_with(|first: char| first.is_ascii_digit()) => PeerKind::Host,
+        _ => PeerKind::Service,
     };
-    joined(&graph).into_iter().map(text).collect()
+    Node { name: name.into(), kind }
 }
 
 const SLOW_DATABASE: [(&str, Counts); 6] = [
@@ -123,7 +127,7 @@ fn a_callee_that_fails_is_told_from_a_caller_that_floods_it() {
     assert_eq!(
         retried,
         [
-            "payment: Requests began to fail at 00:40 UTC: 71 % of 32,300, before 0 %. orders retries its calls to payment: it makes 1.7 for each request, before 0.5."
+            "payment: Requests began to fail at 00:40 UTC: 71 % of the first 34,000, before 0 %. orders retries its calls to payment: it makes 1.7 for each request, before 0.5."
         ]
     );
     let flooded = texts(&[("orders>payment", [5000, 2000, 22]), ("payment", [5000, 2000, 20])]);
@@ -140,7 +144,7 @@ fn more_queries_for_each_request_come_with_the_latency_that_they_cause() {
     assert_eq!(
         texts(&[("inventory>postgres", [20_000, 0, 4]), ("inventory", [1000, 0, 86])]),
         [
-            "inventory: Its calls to postgres went from 17 to 333 per second at 00:40 UTC: it makes 20 for each request, before 1. Requests went from 10 ms to 86 ms at 00:40 UTC."
+            "inventory: Its calls to postgres went from 17 to 333 per second at 00:40 UTC: it makes 20 for each request, before 1. Its requests went from 10 ms to 86 ms."
         ]
     );
 }
@@ -152,7 +156,7 @@ fn a_dead_callee_also_explains_the_silence_behind_a_queue() {
     assert_eq!(
         texts(&[&stopped[..], &failing].concat()),
         [
-            "payment: Calls from orders began to fail at 00:40 UTC: 100 % of 9,500, before 0 %. Its own spans have stopped, so it is down or unreachable. It accounts for 100 % of the added failures of orders."
+            "payment: Calls from orders began to fail at 00:40 UTC: 100 % of the first 10,000, before 0 %. Its own spans have stopped, so it is down or unreachable. It accounts for 100 % of the added failures of orders."
         ]
     );
 }
@@ -163,7 +167,7 @@ fn two_incidents_at_once_are_two() {
     let texts = texts(&[&SLOW_DATABASE[..], &failing].concat());
     assert_eq!(
         Vec::from_iter(texts.iter().filter_map(|text| text.split(':').next())),
-        ["inventory", "worker"]
+        ["worker", "inventory"]
     );
 }
 
@@ -196,9 +200,26 @@ fn a_service_whose_calls_are_all_late_is_the_root_itself() {
 #[test]
 fn a_ring_of_many_failing_services_is_traced_within_limits() {
     let names = Vec::from_iter(
-        (0..1000).flat_map(|at| [format!("s{at}"), format!("s{at}>s{}", (at + 1) % 1000)]),
+        (0..200).flat_map(|at| [format!("s{at}"), format!("s{at}>s{}", (at + 1) % 200)]),
     );
     let [usual, failing] = [0, 500]
         .map(|failures| Vec::from_iter(names.iter().map(|name| (&**name, [1000, failures, 10]))));
-    assert!((1..=MAX_TRACED).contains(&texts_in(&usual, &failing).len()));
+    assert_eq!(texts_in(&usual, &failing).len(), 1);
+}
+
+#[test]
+fn the_pods_of_a_new_version_need_no_names_yet() {
+    let all = [&USUAL[..], &[("orders>10.0.0.7:80", [0; 3])]].concat();
+    let changed = [
+        ("orders>payment", [0; 3]),
+        ("orders>10.0.0.7:80", [500, 250, 22]),
+        ("payment", [500, 250, 20]),
+        ("orders", [1000, 250, 34]),
+    ];
+    assert_eq!(
+        texts_in(&all, &changed),
+        [
+            "payment: Requests began to fail at 00:40 UTC: 50 % of the first 10,000, before 0 %. It accounts for 100 % of the added failures of orders."
+        ]
+    );
 }

@@ -1,0 +1,62 @@
+//! `incidents`: the records of a tenant's incidents, and how far its data has been examined.
+
+use axum::response::Response;
+use serde::Serialize;
+use tributary_explain::{ChangeSummary, Examination, Incident, Period};
+use ts_rs::TS;
+
+use super::changes::{matchers, period};
+use crate::request::envelope::success;
+use crate::request::error::{ApiError, ApiErrorKind};
+use crate::request::params::Parameters;
+use crate::request::tenant_api::TenantApi;
+
+#[derive(Serialize, TS)]
+pub(crate) struct IncidentList {
+    /// Ongoing ones come first, and then the latest. Withdrawn ones are listed too.
+    incidents: Vec<Incident>,
+    /// With an id, the changes of that incident, the largest first.
+    changes: Vec<ChangeSummary>,
+    examination: Examination,
+}
+
+/// Without a start, the list has all incidents.
+pub(crate) async fn list(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
+    let mut period = period(&api, &parameters)?;
+    if parameters.get("start").is_none() {
+        period.start_ms = 0;
+    }
+    let matchers = matchers(&parameters)?;
+    let rules = &api.storage().rules;
+    let mut records = rules.incidents(api.tenant());
+    let mut changes = Vec::new();
+    if let Some(id) = parameters.get("id") {
+        records.retain(|record| record.incident.id == id);
+        let Some(record) = records.first() else {
+            let problem = format!("there is no incident {id:?}: it may have expired");
+            return Err(ApiError::new(ApiErrorKind::NotFound, problem));
+        };
+        changes = record.changes(&[]);
+        period = Period {
+            start_ms: record.incident.since,
+            end_ms: record.incident.until.unwrap_or(i64::MAX),
+        };
+    } else {
+        let node = parameters.all("service").next();
+        records.retain(|record| {
+            record.overlaps(period)
+                && record.is_selected(&matchers)
+                && node.is_none_or(|node| record.involves(node))
+        });
+    }
+    records.sort_by(|a, b| {
+        if a.is_ongoing() || b.is_ongoing() {
+            a.order(b)
+        } else {
+            b.incident.since.cmp(&a.incident.since)
+        }
+    });
+    let incidents = records.into_iter().map(|record| record.incident).collect();
+    let examination = rules.progress(api.tenant()).examination(period);
+    success(IncidentList { incidents, changes, examination }, &[], &[])
+}

@@ -1,0 +1,261 @@
+//! The interface through which incidents are searched, and its implementation for the shards.
+
+use std::collections::BTreeSet;
+
+use async_trait::async_trait;
+use tributary_model::{Family, PEER, PEER_KIND, PeerKind, SpanKind};
+use tributary_query::source::SourceError;
+use tributary_query::{Callees, HistogramSeries, Node, Steps};
+use tributary_store::MatchOp;
+
+use crate::causes::{Cause, Question};
+use crate::reader::{FAILED, Period, Reader, Scope, by};
+use crate::subject::{ENVIRONMENTS, REGION, Slice, Subject, Target};
+use crate::timeline::HOUR_MS;
+use crate::totals::Totals;
+
+/// Beyond so many names, the services that have no requests at present are forgotten.
+const MAX_SERVICES: usize = 10_000;
+
+/// The counts of a tenant. Tests and benchmarks generate them, to examine weeks within minutes.
+#[async_trait]
+pub trait Aggregates: Sync {
+    /// Passes the rows to `visit`. Several of them may have the same subject.
+    async fn read(
+        &self,
+        query: Query<'_>,
+        names: &mut Names,
+        visit: &mut (dyn for<'r> FnMut(Row<'r>) + Send),
+    ) -> Result<(), SourceError>;
+
+    /// The requests of all services in each step. The period is a whole number of steps.
+    async fn requests(&self, period: Period, step_ms: i64) -> Result<Vec<f64>, SourceError>;
+
+    /// Searches the labels that account for a change.
+    async fn cause(
+        &self,
+        _subject: &Subject,
+        _question: Question,
+        _names: &Names,
+    ) -> Result<Option<Cause>, SourceError> {
+        Ok(None)
+    }
+}
+
+/// A request for `steps` ranges of time, which begin `step_ms` apart.
+#[derive(Clone, Copy, Debug)]
+pub struct Query<'a> {
+    pub targets: Targets<'a>,
+    pub start_ms: i64,
+    pub steps: usize,
+    pub step_ms: i64,
+    pub range_ms: i64,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Targets<'a> {
+    All,
+    /// All services, and the calls to databases, queues and models, whose names last.
+    Lasting,
+    /// The totals of one target need no squares and logarithms.
+    One(&'a Target),
+}
+
+pub struct Row<'a> {
+    /// It has one environment and one region.
+    pub slice: &'a Slice,
+    pub target: &'a Target,
+    /// The steps that have requests, in ascending order. The totals have no duration.
+    pub steps: &'a [(usize, Totals)],
+}
+
+/// What earlier reads have learned about the names of callees.
+#[derive(Default)]
+pub struct Names {
+    callees: Callees,
+    /// The hour for which they were read last. Those of later pods were added since.
+    hour: Option<i64>,
+    services: BTreeSet<String>,
+}
+
+/// Converts series to totals.
+#[derive(Default)]
+pub(crate) struct TotalsReader<'a> {
+    /// The bounds of the latest series, and the totals of one request in each of their buckets.
+    bounds: &'a [f64],
+    of_buckets: Vec<Totals>,
+    steps: Vec<(usize, Totals)>,
+}
+
+#[async_trait]
+impl Aggregates for Reader<'_> {
+    async fn read(
+        &self,
+        query: Query<'_>,
+        names: &mut Names,
+        visit: &mut (dyn for<'r> FnMut(Row<'r>) + Send),
+    ) -> Result<(), SourceError> {
+        let service = &self.naming.service;
+        let requests = Scope::requests(Family::Spans);
+        let calls = Scope::of(Family::Dependencies);
+        let scopes = match query.targets {
+            Targets::All => vec![requests, calls],
+            Targets::Lasting => {
+                vec![requests, calls.with_pattern(PEER_KIND, MatchOp::NotEqual, String::new())]
+            }
+            Targets::One(Target::Service(name)) => vec![requests.with(service, name)],
+            Targets::One(target) => vec![calls.with(service, target.service())],
+        };
+        for scope in scopes {
+            let all = self.read_scope(&scope, query).await?;
+            if !scope.has_calls() {
+                if names.services.len() > MAX_SERVICES && matches!(query.targets, Targets::All) {
+                    names.services.clear();
+                }
+                names.services.extend(all.iter().map(|series| self.service_of(&series.labels)));
+            } else if matches!(query.targets, Targets::All) {
+                names.learn(self, &all, query).await?;
+            }
+            let mut totals = TotalsReader::default();
+            for series in &all {
+                let target = if scope.has_calls() {
+                    let is_service = |name: &str| names.services.contains(name);
+                    let [caller, callee] = nodes(self, &names.callees, series, is_service);
+                    Target::Calls { caller, callee }
+                } else {
+                    Target::Service(self.service_of(&series.labels))
+                };
+                if !matches!(query.targets, Targets::One(wanted) if *wanted != target) {
+                    let steps = totals.steps(self, series);
+                    visit(Row { slice: &Slice::of(&series.labels), target: &target, steps });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn requests(&self, period: Period, step_ms: i64) -> Result<Vec<f64>, SourceError> {
+        let mut found =
+            self.count(&Scope::requests(Family::Spans), by(&[]), period, step_ms).await?;
+        Ok(found.pop().map(|(_, counts)| counts).unwrap_or_default())
+    }
+
+    async fn cause(
+        &self,
+        Subject { slice, target }: &Subject,
+        question: Question,
+        names: &Names,
+    ) -> Result<Option<Cause>, SourceError> {
+        let Target::Calls { caller, callee } = target else {
+            return question.ask_service(self, target.service(), slice).await;
+        };
+        let is_consumed = caller.kind != PeerKind::Service;
+        let peer = if is_consumed { caller } else { callee };
+        let op = if is_consumed { MatchOp::Regex } else { MatchOp::NotRegex };
+        let peers = names.callees.peer_pattern(&BTreeSet::from([peer.name.clone()]));
+        let scope = Scope::of(Family::Dependencies)
+            .with(&self.naming.service, target.service())
+            .with_any(&self.naming.kind, op, [SpanKind::Consumer.name()])
+            .with_pattern(PEER, MatchOp::Regex, peers);
+        question.ask(self, &scope.within(slice)).await
+    }
+}
+
+impl Reader<'_> {
+    async fn read_scope(
+        &self,
+        scope: &Scope,
+        Query { targets, start_ms, steps, step_ms, range_ms }: Query<'_>,
+    ) -> Result<Vec<HistogramSeries>, SourceError> {
+        let mut labels = vec![&*self.naming.service, &self.naming.status, REGION];
+        labels.extend(ENVIRONMENTS);
+        if scope.has_calls() {
+            labels.extend([&*self.naming.kind, PEER, PEER_KIND]);
+        }
+        let start = start_ms + range_ms;
+        let steps = Steps { start, end: start + (steps as i64 - 1) * step_ms, step: step_ms };
+        let needs_buckets = !matches!(targets, Targets::One(_));
+        self.histograms(scope, by(&labels), (steps, range_ms), needs_buckets).await
+    }
+}
+
+impl Names {
+    /// Reads all names once an hour, since addresses are used again. In between, it looks up only
+    /// those that are new.
+    async fn learn(
+        &mut self,
+        reader: &Reader<'_>,
+        calls: &[HistogramSeries],
+        query: Query<'_>,
+    ) -> Result<(), SourceError> {
+        let Reader { source, tenant, naming, .. } = *reader;
+        let range = query.start_ms..query.start_ms + query.steps as i64 * query.step_ms;
+        let hour = Some(range.end.div_euclid(HOUR_MS));
+        let addresses = calls.iter().filter(|series| series.labels.get(PEER_KIND).is_none());
+        let addresses = BTreeSet::from_iter(addresses.filter_map(|series| series.labels.get(PEER)));
+        if addresses.is_empty() {
+            return Ok(());
+        }
+        if self.hour == hour {
+            return self.callees.add(source, tenant, naming, range, addresses).await;
+        }
+        self.callees = Callees::read(source, tenant, naming, range).await?;
+        self.hour = hour;
+        Ok(())
+    }
+}
+
+impl<'a> TotalsReader<'a> {
+    /// The steps that have requests. A series has only failures, or none.
+    pub(crate) fn steps(
+        &mut self,
+        reader: &Reader<'_>,
+        series: &'a HistogramSeries,
+    ) -> &[(usize, Totals)] {
+        let unit_ms = reader.unit_ms();
+        if self.of_buckets.is_empty() || !std::ptr::eq(self.bounds, series.bounds()) {
+            self.bounds = series.bounds();
+            // This is about the middle of each bucket.
+            let of_bucket = |bound: &f64| Totals::of(1.0, 0.96 * bound * unit_ms, false);
+            self.of_buckets = self.bounds.iter().chain(self.bounds.last()).map(of_bucket).collect();
+        }
+        let failed = f64::from(series.labels.get(&reader.naming.status) == Some(FAILED));
+        self.steps.clear();
+        let mut step = 0;
+        series.each_step(|buckets| {
+            let requests = series.calls[step];
+            if requests > 0.0 {
+                let of_bucket =
+                    |(bucket, units): &(usize, u64)| self.of_buckets[*bucket].scaled(*units as f64);
+                let spread: Totals = buckets.iter().map(of_bucket).sum();
+                // If a step is shorter than a rollup, its requests are a share of the histogram.
+                let spread = spread.scaled(requests / spread.requests.max(1.0));
+                let seen = series.seen[step];
+                let sum_ms = series.sums[step] * unit_ms;
+                let failures = failed * requests;
+                let seen_failures = failed * seen;
+                let totals = Totals { requests, failures, seen, seen_failures, sum_ms, ..spread };
+                self.steps.push((step, totals));
+            }
+            step += 1;
+        });
+        &self.steps
+    }
+}
+
+/// The caller and the callee of a series. A name stands for one node, also if a span calls a
+/// service a database.
+pub(crate) fn nodes(
+    reader: &Reader<'_>,
+    callees: &Callees,
+    series: &HistogramSeries,
+    is_service: impl Fn(&str) -> bool,
+) -> [Node; 2] {
+    callees.ends(&series.labels, reader.naming).map(|node| {
+        if node.kind != PeerKind::Service && is_service(&node.name) {
+            Node { kind: PeerKind::Service, ..node }
+        } else {
+            node
+        }
+    })
+}

@@ -1,0 +1,152 @@
+//! Finds **drifts**: latencies and shares of failures that rise so slowly that the time just before
+//! always looks the same. Each hour is compared with the same hour of the last seven days.
+
+use std::collections::BTreeMap;
+
+use tributary_proto::DAY_MS;
+use tributary_query::source::SourceError;
+
+use super::past::{Past, unless_too_much};
+use crate::aggregates::{Aggregates, Names, Query, Row, Targets};
+use crate::change::{Change, ChangeKind};
+use crate::subject::{Subject, Target};
+use crate::timeline::HOUR_MS;
+use crate::totals::{Compared, LEAST_FACTOR, Totals};
+
+const EARLIER_DAYS: usize = 7;
+/// The spans that an hour needs to be compared, and the number of such earlier days.
+const LEAST_SPANS: f64 = 100.0;
+const LEAST_DAYS: usize = 2;
+/// An hour has to exceed that of every earlier day by this factor. A drift also began where it
+/// first exceeded the usual one by this factor.
+const NEW_HIGH: f64 = 1.2;
+/// A drift goes on while it exceeds the usual by this factor. It has to do so for some hours.
+const GOES_ON: f64 = 1.5;
+const LEAST_HOURS: i64 = 4;
+const MAX_HOURS: i64 = 4 * 24;
+
+/// The same hour of a subject on each earlier day, and then of today.
+pub(super) struct SameHours([Totals; EARLIER_DAYS + 1]);
+
+/// Reads the hour that ends at `end_ms`, for all regions of each environment together.
+pub(super) async fn read_hours(
+    aggregates: &dyn Aggregates,
+    names: &mut Names,
+    end_ms: i64,
+) -> Result<BTreeMap<Subject, SameHours>, SourceError> {
+    let query = Query {
+        targets: Targets::Lasting,
+        start_ms: end_ms - HOUR_MS - EARLIER_DAYS as i64 * DAY_MS,
+        steps: EARLIER_DAYS + 1,
+        step_ms: DAY_MS,
+        range_ms: HOUR_MS,
+    };
+    let mut all = BTreeMap::new();
+    let mut add = |Row { slice, target, steps }: Row<'_>| {
+        let subject = Subject { slice: slice.with_all_regions(), target: target.clone() };
+        let empty = || SameHours([Totals::default().lasting(HOUR_MS); EARLIER_DAYS + 1]);
+        let SameHours(hours) = all.entry(subject).or_insert_with(empty);
+        steps.iter().for_each(|(day, totals)| hours[*day] += *totals);
+    };
+    unless_too_much(aggregates.read(query, names, &mut add).await)?;
+    Ok(all)
+}
+
+impl SameHours {
+    fn of(past: &Past, end_ms: i64) -> Self {
+        SameHours(std::array::from_fn(|day| {
+            let end_ms = end_ms - (EARLIER_DAYS - day) as i64 * DAY_MS;
+            past.totals(end_ms - HOUR_MS, end_ms)
+        }))
+    }
+
+    /// Today's hour beside the median of the earlier ones, which an incident does not move.
+    pub(super) fn compared(&self, kind: ChangeKind) -> Option<Compared> {
+        let mut earlier = Vec::from_iter(self.earlier());
+        earlier.sort_by(|a, b| figure(kind, *a).total_cmp(&figure(kind, *b)));
+        let now = self.0[EARLIER_DAYS];
+        (earlier.len() >= LEAST_DAYS).then(|| Compared { now, usual: earlier[earlier.len() / 2] })
+    }
+
+    pub(super) fn exceeds(&self, kind: ChangeKind, factor: f64) -> bool {
+        self.compared(kind)
+            .is_some_and(|Compared { now, usual }| figure(kind, now) > factor * figure(kind, usual))
+    }
+
+    pub(super) fn goes_on(&self, kind: ChangeKind) -> bool {
+        self.exceeds(kind, GOES_ON)
+    }
+
+    /// The change of this one hour, if it may be the end of a drift.
+    pub(super) fn suspect(&self, kind: ChangeKind, end_ms: i64) -> Option<Change> {
+        let totals = self.compared(kind).filter(|_| self.exceeds(kind, LEAST_FACTOR))?;
+        let is_lower = |earlier| NEW_HIGH * figure(kind, earlier) < figure(kind, totals.now);
+        let change = Change::new(kind, end_ms - HOUR_MS, end_ms, totals);
+        (self.earlier().all(is_lower) && change.is_worth_an_incident()).then_some(change)
+    }
+
+    fn earlier(&self) -> impl Iterator<Item = Totals> {
+        self.0[..EARLIER_DAYS].iter().copied().filter(|hour| hour.seen >= LEAST_SPANS)
+    }
+}
+
+/// Extends the change of one hour back to the start of its drift. `None` if it is too short for
+/// one. The drift begins after any incident of the subject.
+pub(super) fn with_start(
+    mut change: Change,
+    past: &Past,
+    had_incident: impl Fn(i64, i64) -> bool,
+) -> Option<Change> {
+    for hours in 1..MAX_HOURS {
+        let end_ms = change.since_ms;
+        let same_hours = SameHours::of(past, end_ms);
+        let factor = if hours < LEAST_HOURS { GOES_ON } else { NEW_HIGH };
+        if !same_hours.exceeds(change.kind, factor) || had_incident(end_ms - HOUR_MS, end_ms) {
+            return (hours >= LEAST_HOURS).then_some(change);
+        }
+        change.since_ms -= HOUR_MS;
+        change.totals.now += same_hours.0[EARLIER_DAYS];
+    }
+    Some(change)
+}
+
+/// Follows a drift to the dependency that has added most, for as long as one drifts too. Returns
+/// that target, and the calls on the way to it.
+pub(super) fn root(
+    subject: &Subject,
+    kind: ChangeKind,
+    hours: &BTreeMap<Subject, SameHours>,
+    calls_of: impl Fn(&str) -> Vec<Target>,
+) -> (Subject, Vec<[String; 2]>) {
+    let added = |target: &Target| {
+        let same_hours =
+            hours.get(&Subject { slice: subject.slice.clone(), target: target.clone() });
+        let totals =
+            same_hours.filter(|hours| hours.goes_on(kind)).and_then(|hours| hours.compared(kind));
+        totals.map_or(0.0, |totals| Change::new(kind, 0, 0, totals).impact().weight())
+    };
+    let mut root = subject.target.clone();
+    let mut path = Vec::<[String; 2]>::new();
+    while let Target::Service(service) = &root {
+        let next = calls_of(service).into_iter().filter_map(|calls| {
+            let Target::Calls { callee, .. } = &calls else { return None };
+            let callee = callee.name.clone();
+            let own = Target::Service(callee.clone());
+            let target = if added(&own) > 0.0 { own } else { calls };
+            let is_new = callee != *service && path.iter().all(|[caller, _]| *caller != callee);
+            is_new.then(|| (added(&target), callee, target))
+        });
+        match next.max_by(|a, b| a.0.total_cmp(&b.0)) {
+            Some((weight, callee, target)) if 2.0 * weight > added(&root) => {
+                path.push([service.clone(), callee]);
+                root = target;
+            }
+            _ => break,
+        }
+    }
+    (Subject { slice: subject.slice.clone(), target: root }, path)
+}
+
+fn figure(kind: ChangeKind, totals: Totals) -> f64 {
+    if kind == ChangeKind::Slow { totals.mean_ms() } else { totals.failed_share() }
+}

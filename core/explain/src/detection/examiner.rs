@@ -1,0 +1,420 @@
+//! Examines the steps of a tenant in order, and keeps the changes that are part of incidents.
+
+use std::collections::BTreeMap;
+
+use tributary_query::source::SourceError;
+
+use super::drift;
+use super::gap::Gap;
+use super::habit::is_habit;
+use super::past::{Past, unless_too_much};
+use super::track::{Candidate, NORMAL_AFTER_MS, RECENT_MS};
+use super::tracks::{MAX_DELAY_MS, Tracks};
+use crate::aggregates::{Aggregates, Names, Query, Row, Targets};
+use crate::change::{Change, ChangeKind, Phase, STEP_MS};
+use crate::incident::{Graph, Group, Record, Root, SliceNames, Symptom, Tracing, groups};
+use crate::subject::{Slice, Subject, Target};
+use crate::timeline::HOUR_MS;
+
+/// The time from which an examiner learns what is usual, before it reports anything.
+pub(crate) const WARM_UP_MS: i64 = 3 * HOUR_MS / 2;
+/// The steps that are read at once: at first, and at most.
+const FIRST_BLOCK_STEPS: usize = 10;
+const MAX_BLOCK_STEPS: usize = 240;
+/// The changes that are followed to their roots in one step, and those whose last two weeks are
+/// read. The others wait, by their impact.
+const TRACED_PER_STEP: usize = 500;
+const PASTS_PER_STEP: usize = 16;
+/// The labels of at most so many roots are searched after each block.
+const SEARCHES_PER_BLOCK: usize = 8;
+const MAX_SYMPTOMS: usize = 10_000;
+/// A change is judged again whenever its impact has grown by this factor, and traced again when its
+/// age has.
+const GROWTH: f64 = 1.5;
+/// Once so many changes have begun together and were no habit, the others are none either.
+const MASS_CHANGES: usize = 10;
+
+pub(crate) struct Examiner {
+    /// The start of the next step.
+    pub(crate) position_ms: i64,
+    /// Changes that have ended before this time are not reported.
+    reports_from_ms: i64,
+    /// The start of the next read. Near the present it is before the position, for late spans.
+    read_from_ms: i64,
+    block_steps: usize,
+    max_points: usize,
+    tracks: Tracks,
+    names: Names,
+    symptoms: Vec<Symptom>,
+}
+
+/// What an examiner needs besides its own state.
+#[derive(Clone, Copy)]
+pub(crate) struct Surroundings<'a> {
+    pub(crate) aggregates: &'a dyn Aggregates,
+    /// The end of the latest step that may be read.
+    pub(crate) present_ms: i64,
+    pub(crate) gaps: &'a [Gap],
+    pub(crate) records: &'a BTreeMap<String, Record>,
+    /// The memory that its tracks may take.
+    pub(crate) max_bytes: usize,
+    /// In a replay, the examiner that follows the present.
+    pub(crate) live: Option<&'a Examiner>,
+}
+
+impl Examiner {
+    /// The examiner continues the changes of `earlier` incidents. One read may have `max_points`.
+    pub(crate) fn new<'a>(
+        reports_from_ms: i64,
+        earlier: impl Iterator<Item = &'a Record>,
+        max_points: usize,
+    ) -> Self {
+        let mut tracks = Tracks::new();
+        let symptoms = earlier.flat_map(|record| &record.symptoms);
+        let symptoms =
+            Vec::from_iter(symptoms.map(|of| Symptom { is_resumed: true, ..of.clone() }));
+        for symptom in symptoms.iter().filter(|symptom| !symptom.is_drift) {
+            tracks.resume(&symptom.subject, symptom.change.clone());
+        }
+        let position_ms = reports_from_ms - WARM_UP_MS;
+        Examiner {
+            position_ms,
+            reports_from_ms,
+            read_from_ms: position_ms,
+            block_steps: FIRST_BLOCK_STEPS,
+            max_points,
+            tracks,
+            names: Names::default(),
+            symptoms,
+        }
+    }
+
+    /// Reads and examines the next steps. After an error, or if the future is dropped, the next
+    /// call goes on where this one has ended.
+    pub(crate) async fn examine_block(
+        &mut self,
+        around: Surroundings<'_>,
+    ) -> Result<(), SourceError> {
+        let end_ms = around.present_ms.min(self.position_ms + self.block_steps as i64 * STEP_MS);
+        let start_ms = self.read_from_ms;
+        self.tracks.limit(around.max_bytes);
+        self.load(around.aggregates, start_ms, end_ms).await?;
+        if let Some(live) = around.live {
+            self.tracks.adopt_delays(&live.tracks);
+        }
+        if end_ms == around.present_ms {
+            self.tracks.measure_delays(end_ms);
+        }
+        for step_ms in (start_ms..end_ms).step_by(STEP_MS as usize) {
+            self.tracks.add_step(step_ms, around.present_ms, around.gaps);
+            self.update_symptoms();
+            let now_ms = step_ms + STEP_MS;
+            if now_ms <= self.position_ms {
+                continue;
+            }
+            if now_ms > self.reports_from_ms {
+                self.judge_changes(around, now_ms).await?;
+                if now_ms % HOUR_MS == 0 {
+                    self.follow_drifts(around, now_ms).await?;
+                }
+            }
+            self.position_ms = now_ms;
+            self.read_from_ms = now_ms.min(around.present_ms - MAX_DELAY_MS).max(start_ms);
+        }
+        self.tracks.tidy(end_ms);
+        self.search_labels(around.aggregates).await
+    }
+
+    /// Returns the incidents that it has, and forgets those that no later change can continue. The
+    /// flag tells which these are.
+    pub(crate) fn take_drafts(&mut self) -> Vec<(Record, bool)> {
+        let mut is_kept = vec![true; self.symptoms.len()];
+        let mut drafts = Vec::new();
+        for group in self.groups() {
+            let is_final = group.is_final(self.position_ms - MAX_DELAY_MS);
+            group.indexes().for_each(|at| is_kept[at] = !is_final);
+            drafts.push((group.draft(), is_final));
+        }
+        let mut is_kept = is_kept.into_iter();
+        self.symptoms.retain(|_| is_kept.next() == Some(true));
+        drafts
+    }
+
+    /// Removes the numbers of requests that it has examined before a time, by the start of their
+    /// step.
+    pub(crate) fn take_requests(&mut self, before_ms: i64) -> BTreeMap<i64, f64> {
+        let later = self.tracks.requests.split_off(&before_ms);
+        std::mem::replace(&mut self.tracks.requests, later)
+    }
+
+    /// Whether the tenant has more subjects than fit into memory.
+    pub(crate) fn is_full(&self) -> bool {
+        self.tracks.is_full
+    }
+
+    pub(crate) fn heap_bytes(&self) -> usize {
+        self.tracks.heap_bytes() + self.symptoms.capacity() * size_of::<Symptom>()
+    }
+
+    async fn load(
+        &mut self,
+        aggregates: &dyn Aggregates,
+        start_ms: i64,
+        end_ms: i64,
+    ) -> Result<(), SourceError> {
+        let steps = ((end_ms - start_ms) / STEP_MS) as usize;
+        let query =
+            Query { targets: Targets::All, start_ms, steps, step_ms: STEP_MS, range_ms: STEP_MS };
+        // This stays if the read takes too much memory.
+        self.block_steps = self.block_steps.div_ceil(2);
+        loop {
+            self.tracks.tidy(start_ms);
+            let kinds = self.tracks.kinds_of_slices();
+            let mut rows = 0;
+            let mut load = |row: Row<'_>| {
+                rows += 1;
+                self.tracks.load(start_ms, row);
+            };
+            aggregates.read(query, &mut self.names, &mut load).await?;
+            // A second region or environment brings wider slices, which the first rows have missed.
+            if self.tracks.kinds_of_slices() == kinds {
+                let fitting = self.max_points / 2 / rows.max(1);
+                self.block_steps = fitting.min(4 * self.block_steps).clamp(1, MAX_BLOCK_STEPS);
+                return Ok(());
+            }
+        }
+    }
+
+    /// Copies the changes from their tracks, and drops those that narrower slices now explain.
+    fn update_symptoms(&mut self) {
+        let tracks = &mut self.tracks;
+        self.symptoms.retain_mut(|Symptom { subject, change, is_drift, .. }| {
+            if *is_drift || !change.is_open() {
+                return true;
+            }
+            let is_explained = tracks.is_explained(subject, change, |other| other.is_symptom);
+            match tracks.find(subject, change) {
+                Some((track, at)) => {
+                    track.changes[at].is_symptom = !is_explained;
+                    change.clone_from(&track.changes[at].change);
+                }
+                None => change.phase = Phase::Ended,
+            }
+            !is_explained
+        });
+    }
+
+    /// Makes symptoms of the changes that have become worth an incident, and traces young ones
+    /// again.
+    async fn judge_changes(
+        &mut self,
+        around: Surroundings<'_>,
+        now_ms: i64,
+    ) -> Result<(), SourceError> {
+        let is_worth = |candidate: &Candidate| candidate.change.is_worth_an_incident();
+        let mut due = self.tracks.candidates(|candidate| {
+            !candidate.is_symptom
+                && candidate.change.impact().weight() > GROWTH * candidate.dismissed_at
+                && is_worth(candidate)
+        });
+        due.retain(|(subject, change)| !self.tracks.is_explained(subject, change, is_worth));
+        due.sort_by(|a, b| b.1.impact().weight().total_cmp(&a.1.impact().weight()));
+        due.truncate(TRACED_PER_STEP.min(MAX_SYMPTOMS.saturating_sub(self.symptoms.len())));
+        let mut graphs = Graphs::default();
+        let mut pasts_left = PASTS_PER_STEP;
+        for (subject, change) in due {
+            let Some((track, at)) = self.tracks.find(&subject, &change) else { continue };
+            track.correct_start(at);
+            let change = track.changes[at].change.clone();
+            let graph = graphs.of(&self.tracks, &subject.slice, &change);
+            let found = self.tracing(graph, now_ms).symptoms(&subject, &change);
+            let mut is_symptom = !found.is_empty() && change.is_worth_an_incident();
+            if is_symptom && !self.joins_an_incident(&found[0]) {
+                let Some(left) = pasts_left.checked_sub(1) else { continue };
+                pasts_left = left;
+                for (subject, change) in found[0].with_callee(graph) {
+                    let past =
+                        Past::read(around.aggregates, &mut self.names, &subject, now_ms).await?;
+                    if is_habit(
+                        &change,
+                        &past,
+                        had_incident(around.records, &subject.target, now_ms),
+                    ) {
+                        is_symptom = false;
+                        break;
+                    }
+                }
+            }
+            let Some((track, at)) = self.tracks.find(&subject, &change) else { continue };
+            track.changes[at].is_symptom = is_symptom;
+            if is_symptom {
+                self.symptoms.extend(found);
+            } else {
+                track.changes[at].dismissed_at = change.impact().weight();
+            }
+        }
+        self.trace_again(&mut graphs, now_ms);
+        Ok(())
+    }
+
+    /// The roots of a change become clearer in its first minutes. After them they stay.
+    fn trace_again(&mut self, graphs: &mut Graphs, now_ms: i64) {
+        let is_due = |symptom: &&Symptom| {
+            let [age_ms, traced_age_ms] =
+                [symptom.change.last_ms, symptom.traced_ms].map(|ms| ms - symptom.change.since_ms);
+            !symptom.is_resumed
+                && !symptom.is_drift
+                && age_ms <= RECENT_MS
+                && age_ms as f64 >= GROWTH * traced_age_ms as f64
+        };
+        let due = self.symptoms.iter().filter(is_due).take(TRACED_PER_STEP);
+        let mut due = Vec::from_iter(due.cloned());
+        due.dedup_by(|a, b| a.is_of(&b.subject, &b.change));
+        for Symptom { subject, change, found_ms, .. } in due {
+            let graph = graphs.of(&self.tracks, &subject.slice, &change);
+            let found = self.tracing(graph, found_ms).symptoms(&subject, &change);
+            if found.is_empty() {
+                let own =
+                    self.symptoms.iter_mut().filter(|symptom| symptom.is_of(&subject, &change));
+                own.for_each(|symptom| symptom.traced_ms = now_ms);
+            } else {
+                self.symptoms.retain(|symptom| !symptom.is_of(&subject, &change));
+                self.symptoms.extend(found);
+            }
+        }
+    }
+
+    fn tracing<'a>(&'a self, graph: &'a Graph, found_ms: i64) -> Tracing<'a> {
+        Tracing { graph, others: &self.symptoms, slice_names: self.slice_names(), found_ms }
+    }
+
+    fn slice_names(&self) -> SliceNames {
+        SliceNames {
+            has_environments: self.tracks.has_environments,
+            has_regions: self.tracks.has_regions,
+        }
+    }
+
+    fn groups(&self) -> Vec<Group<'_>> {
+        groups(&self.symptoms, self.slice_names())
+    }
+
+    fn joins_an_incident(&self, new: &Symptom) -> bool {
+        let mut open =
+            self.symptoms.iter().filter(|other| other.change.is_open() && !other.is_drift);
+        let together = open.clone().filter(|other| {
+            other.subject.slice == new.subject.slice
+                && other.change.kind == new.change.kind
+                && other.began_with(new)
+        });
+        together.count() >= MASS_CHANGES || open.any(|other| other.has_root_of(new))
+    }
+
+    async fn follow_drifts(
+        &mut self,
+        around: Surroundings<'_>,
+        now_ms: i64,
+    ) -> Result<(), SourceError> {
+        let hours = drift::read_hours(around.aggregates, &mut self.names, now_ms).await?;
+        let slice_names = self.slice_names();
+        let drifts = self.symptoms.iter_mut().filter(|symptom| symptom.is_drift);
+        for Symptom { subject, change, found_ms, .. } in drifts {
+            if !change.is_open() || change.last_ms >= now_ms {
+                continue;
+            }
+            let same_hours = hours.get(subject).filter(|hours| hours.goes_on(change.kind));
+            let Some(hour) = same_hours.and_then(|hours| hours.compared(change.kind)) else {
+                change.phase = Phase::Ended;
+                continue;
+            };
+            change.totals.now += hour.now;
+            change.last_ms = now_ms;
+            if now_ms - *found_ms >= NORMAL_AFTER_MS {
+                change.phase = Phase::Accepted;
+            }
+        }
+        let services = hours.iter().filter(|(subject, _)| subject.target.is_service());
+        let suspects = services.flat_map(|(subject, same_hours)| {
+            let kinds = [ChangeKind::Failures, ChangeKind::Slow].into_iter();
+            kinds.filter_map(move |kind| Some((subject, same_hours.suspect(kind, now_ms)?)))
+        });
+        let mut suspects = Vec::from_iter(suspects.filter(|(subject, change)| {
+            let is_known = |other: &Symptom| {
+                other.subject.target == subject.target && other.change.last_ms > change.since_ms
+            };
+            !self.tracks.has_changes(&subject.target) && !self.symptoms.iter().any(is_known)
+        }));
+        suspects.sort_by(|a, b| b.1.impact().weight().total_cmp(&a.1.impact().weight()));
+        for (subject, change) in suspects.into_iter().take(PASTS_PER_STEP) {
+            let past = Past::read(around.aggregates, &mut self.names, subject, now_ms).await?;
+            let had_incident = had_incident(around.records, &subject.target, now_ms);
+            let Some(change) = drift::with_start(change, &past, had_incident) else { continue };
+            let calls_of = |service: &str| self.tracks.calls_of(service).cloned().collect();
+            let (Subject { slice, target }, path) =
+                drift::root(subject, change.kind, &hours, calls_of);
+            let at_root = hours.get(&Subject { slice, target: target.clone() });
+            let totals = at_root.and_then(|hours| hours.compared(change.kind)).unwrap_or_default();
+            let root = Root { target, kind: change.kind };
+            self.symptoms.push(Symptom::of_drift(
+                subject.clone(),
+                change,
+                (root, totals),
+                path,
+                slice_names,
+            ));
+        }
+        Ok(())
+    }
+
+    /// Names the labels at the roots of the largest incidents that were traced since the last time.
+    async fn search_labels(&mut self, aggregates: &dyn Aggregates) -> Result<(), SourceError> {
+        if self.symptoms.iter().all(|symptom| symptom.description.is_none()) {
+            return Ok(());
+        }
+        let groups = self.groups();
+        let described = groups.iter().flat_map(Group::described);
+        let described = described.filter(|at| self.symptoms[*at].description.is_some());
+        for at in Vec::from_iter(described.take(SEARCHES_PER_BLOCK)) {
+            let symptom = &mut self.symptoms[at];
+            let Some(description) = symptom.description.take() else { continue };
+            let Some(question) = description.question() else { continue };
+            let target = symptom.root.target.clone();
+            let subject = Subject { slice: symptom.subject.slice.clone(), target };
+            let cause = unless_too_much(aggregates.cause(&subject, question, &self.names).await)?;
+            symptom.sentence = description.sentence(cause.as_ref());
+        }
+        Ok(())
+    }
+}
+
+/// The graphs of the latest changes. Changes that begin together have the same one.
+#[derive(Default)]
+struct Graphs(BTreeMap<(Slice, i64, i64), Graph>);
+
+impl Graphs {
+    const MAX: usize = 8;
+
+    fn of(&mut self, tracks: &Tracks, slice: &Slice, change: &Change) -> &Graph {
+        let key = (slice.clone(), change.since_ms, change.last_ms);
+        if self.0.len() >= Self::MAX && !self.0.contains_key(&key) {
+            self.0.pop_first();
+        }
+        self.0.entry(key).or_insert_with(|| tracks.graph(slice, change.since_ms, change.last_ms))
+    }
+}
+
+/// Tells whether a target was part of an incident within a time range.
+fn had_incident(
+    records: &BTreeMap<String, Record>,
+    target: &Target,
+    now_ms: i64,
+) -> impl Fn(i64, i64) -> bool + use<> {
+    let valid = records.values().filter(|record| !record.is_withdrawn());
+    let own = valid.flat_map(|record| &record.symptoms).filter(|of| of.subject.target == *target);
+    // A replay has to find a drift again, although it has a record.
+    let own = own.filter(|of| !of.is_drift || of.change.last_ms < now_ms);
+    let periods = Vec::from_iter(own.map(|of| (of.change.since_ms, of.change.last_ms)));
+    move |start_ms, end_ms| {
+        periods.iter().any(|(since_ms, last_ms)| *since_ms < end_ms && start_ms < *last_ms)
+    }
+}

@@ -1,0 +1,126 @@
+//! Finds the step at which a change has most likely begun, and tests the change from there. No IO.
+
+use crate::change::{Change, ChangeKind, STEP_MS};
+use crate::statistics::Share;
+use crate::totals::{Compared, LEAST_ADDED_MS, LEAST_FACTOR, Totals};
+
+/// The spans that have to show what is usual.
+const LEAST_USUAL_SPANS: f64 = 10.0;
+/// The steps in which requests have to be slow. One pause of a process delays all its requests, and
+/// is no change.
+const LEAST_SLOW_STEPS: usize = 3;
+
+/// A step with requests.
+pub(super) struct Step {
+    pub(super) start_ms: i64,
+    pub(super) totals: Totals,
+    /// Whether it shows what is usual for a change that begins after it.
+    pub(super) is_usual: bool,
+}
+
+/// Finds more failures or slower requests, which go on until `end_ms`. `usual` is of the time
+/// before the steps.
+pub(super) fn find(kind: ChangeKind, usual: Totals, steps: &[Step], end_ms: i64) -> Option<Change> {
+    let likeliest = |likelihood: fn(Compared) -> f64| {
+        let (first, mut totals) = likeliest_start(usual, steps, likelihood)?;
+        let since_ms = steps[first].start_ms;
+        totals.now = totals.now.lasting(end_ms - since_ms);
+        Some((Change::new(kind, since_ms, end_ms, totals), &steps[first..]))
+    };
+    if kind == ChangeKind::Failures {
+        let (change, _) = likeliest(of_failures)?;
+        return change.totals.fails_more().then_some(change);
+    }
+    [of_geometric_mean, of_mean].into_iter().find_map(|likelihood| {
+        let (change, steps) = likeliest(likelihood)?;
+        let slow = steps.iter().filter(|step| change.shows_in(step.totals)).count();
+        let lasts = slow >= LEAST_SLOW_STEPS && 2 * slow >= steps.len();
+        (lasts && change.totals.is_slower()).then_some(change)
+    })
+}
+
+/// Finds a sudden fall of the traffic, with so many steady steps on both sides. Traffic also falls
+/// every evening, but slowly. `steps` has those without requests too.
+pub(super) fn find_drop(
+    earlier: Totals,
+    steps: &[Totals],
+    steady: usize,
+    end_ms: i64,
+) -> Option<Change> {
+    if steps.len() < 2 * steady {
+        return None;
+    }
+    let all: f64 = steps.iter().map(|step| step.requests).sum();
+    let mut before = 0.0;
+    let likelihoods = (1..steps.len()).map(|first| {
+        before += steps[first - 1].requests;
+        let after = Share { count: all - before, of: (steps.len() - first) as f64 };
+        (first, Share { count: before, of: first as f64 }.exceeds(after, 1.0))
+    });
+    let (first, _) = likelihoods.max_by(|a, b| a.1.total_cmp(&b.1))?;
+    let (before, after) = steps.split_at(first);
+    let just_before = &before[before.len().checked_sub(steady)?..];
+    let sum = |steps: &[Totals]| steps.iter().copied().sum::<Totals>();
+    let sudden = Compared { now: sum(after), usual: sum(just_before) };
+    let halfway = (sudden.now.per_second() + sudden.usual.per_second()) / 2.0;
+    let low = |steps: &[Totals]| steps.iter().filter(|step| step.per_second() < halfway).count();
+    let is_steady = after.len() >= steady
+        && 4 * low(after) >= 3 * after.len()
+        && 4 * low(just_before) <= steady;
+    let is_quieter = Compared { usual: earlier + sum(before), ..sudden }.is_quieter();
+    let since_ms = end_ms - after.len() as i64 * STEP_MS;
+    (is_steady && is_quieter && sudden.is_quieter())
+        .then(|| Change::new(ChangeKind::Traffic, since_ms, end_ms, sudden))
+}
+
+/// Returns the index of the first step, and the totals from there on beside the usual ones.
+fn likeliest_start(
+    usual: Totals,
+    steps: &[Step],
+    likelihood: fn(Compared) -> f64,
+) -> Option<(usize, Compared)> {
+    let mut totals = Compared { now: steps.iter().map(|step| step.totals).sum(), usual };
+    let mut best = None;
+    let mut best_likelihood = 0.0;
+    for (first, step) in steps.iter().enumerate() {
+        let is_known = totals.usual.seen >= LEAST_USUAL_SPANS
+            && totals.usual.duration_ms >= 2.0 * STEP_MS as f64;
+        let likelihood = if is_known { likelihood(totals) } else { 0.0 };
+        if likelihood > best_likelihood {
+            best = Some((first, totals));
+            best_likelihood = likelihood;
+        }
+        totals.now = totals.now - step.totals;
+        if step.is_usual {
+            totals.usual += step.totals;
+        }
+    }
+    best
+}
+
+fn of_failures(totals: Compared) -> f64 {
+    let is_higher = totals.now.failed_share() > LEAST_FACTOR * totals.usual.failed_share();
+    if is_higher { totals.failures_exceed(1.0) } else { 0.0 }
+}
+
+/// The log-likelihood ratio if latencies were distributed exponentially.
+fn of_mean(totals @ Compared { now, usual }: Compared) -> f64 {
+    if !may_be_slower(totals) {
+        return 0.0;
+    }
+    let [now, usual] = [now, usual].map(|of| Share { count: of.requests, of: of.sum_ms });
+    usual.exceeds(now, 1.0)
+}
+
+/// The same if they were distributed log-normally, up to a constant factor.
+fn of_geometric_mean(totals @ Compared { now, usual }: Compared) -> f64 {
+    if !may_be_slower(totals) {
+        return 0.0;
+    }
+    let difference = now.logarithms / now.requests - usual.logarithms / usual.requests;
+    difference.max(0.0).powi(2) / (1.0 / now.requests + 1.0 / usual.requests)
+}
+
+fn may_be_slower(Compared { now, usual }: Compared) -> bool {
+    now.mean_ms() > usual.mean_ms() + LEAST_ADDED_MS.max(usual.mean_ms() / 10.0)
+}

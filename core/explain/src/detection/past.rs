@@ -1,0 +1,62 @@
+//! The last two weeks of one subject, in steps of five minutes.
+
+use tributary_proto::DAY_MS;
+use tributary_query::source::SourceError;
+
+use crate::aggregates::{Aggregates, Names, Query, Row, Targets};
+use crate::subject::Subject;
+use crate::timeline::HOUR_MS;
+use crate::totals::Totals;
+
+/// The shards have summaries of this length.
+pub(super) const PAST_STEP_MS: i64 = 5 * 60_000;
+const PAST_MS: i64 = 14 * DAY_MS + 2 * HOUR_MS;
+
+pub(super) struct Past {
+    start_ms: i64,
+    /// For each step and for the end, the totals of all steps before.
+    sums: Vec<Totals>,
+}
+
+impl Past {
+    /// Reads the time up to `end_ms`. It has no requests if the subject is too large to be read.
+    pub(super) async fn read(
+        aggregates: &dyn Aggregates,
+        names: &mut Names,
+        subject: &Subject,
+        end_ms: i64,
+    ) -> Result<Self, SourceError> {
+        let start_ms = end_ms.div_euclid(PAST_STEP_MS) * PAST_STEP_MS - PAST_MS;
+        let steps = (PAST_MS / PAST_STEP_MS) as usize;
+        let targets = Targets::One(&subject.target);
+        let query =
+            Query { targets, start_ms, steps, step_ms: PAST_STEP_MS, range_ms: PAST_STEP_MS };
+        let mut sums = vec![Totals::default(); steps + 1];
+        let mut add = |row: Row<'_>| {
+            if subject.slice.contains(row.slice) {
+                row.steps.iter().for_each(|(step, totals)| sums[step + 1] += *totals);
+            }
+        };
+        unless_too_much(aggregates.read(query, names, &mut add).await)?;
+        for step in 0..steps {
+            sums[step + 1] = sums[step + 1] + sums[step];
+        }
+        Ok(Past { start_ms, sums })
+    }
+
+    /// The totals of the steps that begin in a time range, whose ends are rounded down.
+    pub(super) fn totals(&self, start_ms: i64, end_ms: i64) -> Totals {
+        let last = self.sums.len() as i64 - 1;
+        let [start, end] = [start_ms, end_ms]
+            .map(|time_ms| (time_ms - self.start_ms).div_euclid(PAST_STEP_MS).clamp(0, last));
+        (self.sums[end as usize] - self.sums[start as usize]).lasting((end - start) * PAST_STEP_MS)
+    }
+}
+
+/// A read that only adds to an incident must not stop the examination if it is too large.
+pub(super) fn unless_too_much<T: Default>(read: Result<T, SourceError>) -> Result<T, SourceError> {
+    match read {
+        Err(SourceError::TooMuch(_)) => Ok(T::default()),
+        other => other,
+    }
+}

@@ -1,0 +1,350 @@
+//! What is known about one subject: its latest steps, the time before them, and its changes. No IO.
+
+use std::collections::VecDeque;
+
+use tributary_proto::DAY_MS;
+
+use super::onset::{self, Step};
+use crate::change::{Change, ChangeKind, Phase, STEP_MS};
+use crate::timeline::HOUR_MS;
+use crate::totals::{Compared, LEAST_ADDED_MS, MISSED_REQUESTS, Totals};
+
+/// A change that is part of an incident counts as normal after this time.
+pub(super) const NORMAL_AFTER_MS: i64 = DAY_MS;
+/// The same for any other change.
+const IGNORED_NORMAL_AFTER_MS: i64 = HOUR_MS;
+/// The number of steps with requests that are kept one by one. A change is found within them.
+const RECENT_STEPS: usize = 32;
+pub(super) const RECENT_MS: i64 = RECENT_STEPS as i64 * STEP_MS;
+/// Earlier steps fade with this time constant, as long as so many spans remain.
+const MEMORY_MS: f64 = 30.0 * 60_000.0;
+const KEPT_SPANS: f64 = 100.0;
+/// The time for which a service must have had requests before it can stop, or lose them.
+const STEADY_MS: i64 = 5 * 60_000;
+/// A service has stopped only after so many times its longest recent pause.
+const PAUSES_UNTIL_STOPPED: f64 = 3.0;
+/// The factor by which that pause fades with each step that has requests.
+const PAUSE_FADING: f64 = 0.998;
+/// A change starts anew at a step from which on its figure is this many times as high.
+const ESCALATION: f64 = 3.0;
+
+#[derive(Default)]
+pub(super) struct Track {
+    recent: VecDeque<Cell>,
+    /// For each aspect, the steps that have left `recent` and show what is usual.
+    earlier: [Totals; 3],
+    pub(super) changes: Vec<Candidate>,
+    /// The start of the first step with requests, and the end of the last one.
+    pub(super) first_ms: i64,
+    pub(super) last_ms: i64,
+    /// The time since which all spans have arrived, and the traffic has had no change.
+    steady_ms: i64,
+    longest_pause_ms: f64,
+}
+
+/// A change, with what the examiner has decided about it.
+pub(super) struct Candidate {
+    pub(super) change: Change,
+    pub(super) is_symptom: bool,
+    /// The weight of its impact when it was last found to be no symptom.
+    pub(super) dismissed_at: f64,
+}
+
+/// The totals of a step in half their usual size, since there are a million of them.
+#[derive(Clone, Copy)]
+pub(super) struct Cell {
+    pub(super) start_ms: i64,
+    fields: [f32; Totals::FIELDS],
+    /// A bit for each aspect that has changed in this step.
+    changed: u8,
+}
+
+/// What can change independently.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Aspect {
+    Failures,
+    Latency,
+    Traffic,
+}
+
+impl Track {
+    /// Continues a change that an earlier examiner has found. Its steps are not counted again.
+    pub(super) fn resume(&mut self, change: Change) {
+        let is_known = |known: &Candidate| {
+            known.change.kind == change.kind && known.change.since_ms == change.since_ms
+        };
+        if change.phase != Phase::Accepted && !self.changes.iter().any(is_known) {
+            self.earlier[Aspect::of(change.kind) as usize] = change.totals.usual;
+            self.changes.push(Candidate { change, is_symptom: true, dismissed_at: 0.0 });
+        }
+    }
+
+    /// Adds the step after the last one. Only the requests of services are watched for less
+    /// traffic, and only while `is_complete`.
+    pub(super) fn add_step(
+        &mut self,
+        start_ms: i64,
+        totals: Totals,
+        is_complete: bool,
+        is_service: bool,
+    ) {
+        let end_ms = start_ms + STEP_MS;
+        self.changes.retain(|known| known.change.is_open() || known.change.last_ms > start_ms);
+        let has_traffic_change = self.has_change(Aspect::Traffic);
+        if has_traffic_change || !is_complete {
+            self.steady_ms = end_ms;
+        }
+        if totals.requests > 0.0 {
+            self.push(start_ms, totals, is_complete);
+        }
+        for at in 0..self.changes.len() {
+            self.follow(at, totals.lasting(STEP_MS), end_ms, is_complete);
+        }
+        if totals.requests > 0.0 {
+            for aspect in [Aspect::Failures, Aspect::Latency] {
+                if !self.has_change(aspect) && self.is_suspicious(aspect, totals) {
+                    self.open(self.find_onset(aspect, end_ms));
+                }
+            }
+        }
+        let has_stopped = self.changes.iter().any(|known| known.change.kind == ChangeKind::Stopped);
+        if is_service && is_complete && !has_stopped {
+            if totals.requests == 0.0 {
+                self.open(self.find_stop(end_ms));
+            } else if !has_traffic_change {
+                self.open(self.find_drop(totals, end_ms));
+            }
+        }
+    }
+
+    /// Compares a period with the time before it.
+    pub(super) fn compare(&self, since_ms: i64, end_ms: i64) -> Compared {
+        let first = self.recent.partition_point(|cell| cell.start_ms < since_ms);
+        let mut now: Totals = self
+            .recent
+            .range(first..)
+            .filter(|cell| cell.start_ms < end_ms)
+            .map(Cell::totals)
+            .sum();
+        if first == 0 && self.recent.len() == RECENT_STEPS && now.requests > 0.0 {
+            now =
+                now.scaled((end_ms - since_ms) as f64 / (end_ms - self.recent[0].start_ms) as f64);
+        }
+        let [failures, latency, traffic] = Aspect::ALL.map(|aspect| self.usual(aspect, first));
+        let mut usual = latency;
+        usual.failures = failures.failed_share() * usual.requests;
+        usual.seen_failures = failures.seen_share_of_failures() * usual.failures;
+        if traffic.per_second() > 0.0 {
+            usual.duration_ms = 1000.0 * usual.requests / traffic.per_second();
+        }
+        Compared { now: now.lasting(end_ms - since_ms), usual }
+    }
+
+    /// Moves the start of a change to where a much larger one has followed it.
+    pub(super) fn correct_start(&mut self, at: usize) {
+        let change = &self.changes[at].change;
+        if change.is_of_traffic() {
+            return;
+        }
+        let Compared { now: whole, usual } = change.totals;
+        let is_inside = |cell: &&Cell| (change.since_ms..change.last_ms).contains(&cell.start_ms);
+        let steps =
+            Vec::from_iter(self.recent.iter().filter(is_inside).map(|cell| cell.step(false)));
+        let Some(later) = onset::find(change.kind, usual, &steps, change.last_ms) else { return };
+        let before = whole - later.totals.now;
+        if later.since_ms > change.since_ms
+            && later.figure(later.totals.now) >= ESCALATION * later.figure(before)
+        {
+            self.changes[at].change = later;
+        }
+    }
+
+    /// The usual number of requests in a step. It is 0 in the first minutes.
+    pub(super) fn usual_per_step(&self) -> f64 {
+        self.earlier[Aspect::Traffic as usize].per_second() * (STEP_MS / 1000) as f64
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        self.recent.capacity() * size_of::<Cell>()
+            + self.changes.capacity() * size_of::<Candidate>()
+    }
+
+    fn push(&mut self, start_ms: i64, totals: Totals, is_complete: bool) {
+        if self.recent.is_empty() {
+            self.first_ms = start_ms;
+            self.last_ms = start_ms;
+        }
+        let pause_ms = (start_ms - self.last_ms.max(self.steady_ms)).max(0);
+        self.longest_pause_ms = (PAUSE_FADING * self.longest_pause_ms).max(pause_ms as f64);
+        self.last_ms = start_ms + STEP_MS;
+        if self.recent.len() == RECENT_STEPS
+            && let Some(oldest) = self.recent.pop_front()
+        {
+            self.remember(oldest);
+        }
+        let mut cell = Cell::new(start_ms, totals.lasting(pause_ms + STEP_MS));
+        let begun = self.changes.iter().filter(|known| known.change.since_ms <= start_ms);
+        begun.for_each(|known| cell.mark(Aspect::of(known.change.kind), true));
+        if !is_complete {
+            cell.mark(Aspect::Traffic, true);
+        }
+        self.recent.push_back(cell);
+    }
+
+    fn remember(&mut self, cell: Cell) {
+        let totals = cell.totals();
+        let fading = 1.0 - (totals.duration_ms / MEMORY_MS).min(0.5);
+        for aspect in Aspect::ALL.into_iter().filter(|aspect| cell.is_usual(*aspect)) {
+            let earlier = &mut self.earlier[aspect as usize];
+            *earlier =
+                earlier.scaled(if earlier.seen > KEPT_SPANS { fading } else { 1.0 }) + totals;
+        }
+    }
+
+    fn follow(&mut self, at: usize, step: Totals, end_ms: i64, is_complete: bool) {
+        let Candidate { change, is_symptom, .. } = &mut self.changes[at];
+        if !change.is_open() || end_ms <= change.last_ms {
+            return;
+        }
+        let lifetime_ms = if *is_symptom { NORMAL_AFTER_MS } else { IGNORED_NORMAL_AFTER_MS };
+        // Incomplete data can show that the traffic is back, but not that it is missing.
+        let seems_missing =
+            step.requests == 0.0 || (change.is_of_traffic() && change.shows_in(step));
+        if end_ms - change.last_ms >= lifetime_ms {
+            change.phase = Phase::Ended;
+        } else if is_complete || !seems_missing {
+            change.follow(step, end_ms);
+        }
+        let aspect = Aspect::of(change.kind);
+        let usual_from_ms = if change.phase == Phase::Ended {
+            change.last_ms
+        } else if change.last_ms - change.since_ms >= lifetime_ms {
+            change.phase = Phase::Accepted;
+            self.earlier[aspect as usize] = Totals::default();
+            self.recent.iter_mut().for_each(|cell| cell.mark(aspect, true));
+            change.since_ms
+        } else {
+            return;
+        };
+        let cells = self.recent.iter_mut().filter(|cell| cell.start_ms >= usual_from_ms);
+        cells.for_each(|cell| cell.mark(aspect, false));
+    }
+
+    fn open(&mut self, change: Option<Change>) {
+        let Some(change) = change else { return };
+        let cells = self.recent.iter_mut().filter(|cell| cell.start_ms >= change.since_ms);
+        cells.for_each(|cell| cell.mark(Aspect::of(change.kind), true));
+        self.changes.push(Candidate { change, is_symptom: false, dismissed_at: 0.0 });
+    }
+
+    fn has_change(&self, aspect: Aspect) -> bool {
+        self.changes.iter().any(|known| Aspect::of(known.change.kind) == aspect)
+    }
+
+    /// What is usual before one of the recent steps.
+    fn usual(&self, aspect: Aspect, before: usize) -> Totals {
+        let usual = self.recent.range(..before).filter(|cell| cell.is_usual(aspect));
+        self.earlier[aspect as usize] + usual.map(Cell::totals).sum()
+    }
+
+    /// Whether the latest step can be part of a change. This spares most steps the search.
+    fn is_suspicious(&self, aspect: Aspect, latest: Totals) -> bool {
+        let earlier = self.earlier[aspect as usize];
+        match aspect {
+            Aspect::Failures => latest.failed_share() > earlier.failed_share(),
+            _ => {
+                latest.mean_ms()
+                    > earlier.mean_ms() + LEAST_ADDED_MS.max(earlier.mean_ms() / 5.0) / 2.0
+            }
+        }
+    }
+
+    fn find_onset(&self, aspect: Aspect, end_ms: i64) -> Option<Change> {
+        let first = self.recent.iter().rposition(|cell| cell.has_changed(aspect));
+        let first = first.map_or(0, |last_changed| last_changed + 1);
+        let steps = self.recent.range(first..).map(|cell| cell.step(cell.is_usual(aspect)));
+        let kind = if aspect == Aspect::Failures { ChangeKind::Failures } else { ChangeKind::Slow };
+        onset::find(kind, self.usual(aspect, first), &Vec::from_iter(steps), end_ms)
+    }
+
+    fn find_stop(&self, end_ms: i64) -> Option<Change> {
+        // While the traffic is only lower, the time without requests counts all the same.
+        let has_dropped = self.has_change(Aspect::Traffic);
+        let since_ms = if has_dropped { self.last_ms } else { self.last_ms.max(self.steady_ms) };
+        let silent_ms = end_ms - since_ms;
+        if silent_ms < 2 * STEP_MS
+            || (silent_ms as f64) < PAUSES_UNTIL_STOPPED * self.longest_pause_ms
+        {
+            return None;
+        }
+        let usual = self.usual(Aspect::Traffic, self.recent.len());
+        let latest = self.recent.iter().rev().take((STEADY_MS / STEP_MS) as usize);
+        let latest: Totals = latest.map(Cell::totals).sum();
+        let per_second = usual.per_second().min(latest.per_second());
+        let missed = usual.seen_share() * per_second * silent_ms as f64 / 1000.0;
+        let now = Totals::default().lasting(silent_ms);
+        (missed >= MISSED_REQUESTS && usual.duration_ms >= STEADY_MS as f64)
+            .then(|| Change::new(ChangeKind::Stopped, since_ms, end_ms, Compared { now, usual }))
+    }
+
+    fn find_drop(&self, latest: Totals, end_ms: i64) -> Option<Change> {
+        let usual_per_step = self.usual_per_step();
+        if usual_per_step > 0.0 && latest.requests > usual_per_step / 2.0 {
+            return None;
+        }
+        // A service begins somewhere within its first step.
+        let start_ms = (end_ms - RECENT_MS).max(self.steady_ms).max(self.first_ms + STEP_MS);
+        let count = ((end_ms - start_ms) / STEP_MS) as usize;
+        let mut steps = vec![Totals::default().lasting(STEP_MS); count];
+        let first = self.recent.partition_point(|cell| cell.start_ms < start_ms);
+        for cell in self.recent.range(first..) {
+            steps[((cell.start_ms - start_ms) / STEP_MS) as usize] = cell.totals().lasting(STEP_MS);
+        }
+        let steady_steps = (STEADY_MS / STEP_MS) as usize;
+        onset::find_drop(self.usual(Aspect::Traffic, first), &steps, steady_steps, end_ms)
+    }
+}
+
+impl Cell {
+    pub(super) fn new(start_ms: i64, totals: Totals) -> Self {
+        Cell { start_ms, fields: totals.to_array().map(|field| field as f32), changed: 0 }
+    }
+
+    pub(super) fn totals(&self) -> Totals {
+        Totals::from_array(self.fields.map(f64::from))
+    }
+
+    fn step(&self, is_usual: bool) -> Step {
+        Step { start_ms: self.start_ms, totals: self.totals(), is_usual }
+    }
+
+    fn has_changed(&self, aspect: Aspect) -> bool {
+        self.changed & 1 << aspect as u8 != 0
+    }
+
+    /// Requests that fail may be much faster than usual.
+    fn is_usual(&self, aspect: Aspect) -> bool {
+        !(self.has_changed(aspect)
+            || (aspect == Aspect::Latency && self.has_changed(Aspect::Failures)))
+    }
+
+    fn mark(&mut self, aspect: Aspect, has_changed: bool) {
+        self.changed = self.changed & !(1 << aspect as u8) | u8::from(has_changed) << aspect as u8;
+    }
+}
+
+impl Aspect {
+    const ALL: [Aspect; 3] = [Aspect::Failures, Aspect::Latency, Aspect::Traffic];
+
+    fn of(kind: ChangeKind) -> Self {
+        match kind {
+            ChangeKind::Failures => Aspect::Failures,
+            ChangeKind::Slow => Aspect::Latency,
+            ChangeKind::Traffic | ChangeKind::Stopped => Aspect::Traffic,
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "track_test.rs"]
+mod tests;

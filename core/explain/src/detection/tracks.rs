@@ -1,0 +1,334 @@
+//! The tracks of all subjects of a tenant, and the steps that were read for them. No IO.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tributary_model::PeerKind;
+
+use super::gap::Gap;
+use super::track::{Candidate, Cell, Track};
+use crate::aggregates::Row;
+use crate::change::{Change, STEP_MS};
+use crate::incident::{Call, Graph};
+use crate::subject::{Slice, Subject, Target};
+use crate::timeline::HOUR_MS;
+use crate::totals::Totals;
+
+/// The longest time for which a subject's steps wait because its spans are always late, as they are
+/// behind a Collector that samples whole traces.
+pub(crate) const MAX_DELAY_MS: i64 = 6 * STEP_MS;
+/// A step has arrived if it has this share of the usual requests.
+const ARRIVED_SHARE: f64 = 2.0 / 3.0;
+/// A subject without requests is forgotten after this time.
+const IDLE_MS: i64 = 3 * HOUR_MS;
+/// The address of a new pod has got its name within this time, or belongs to a foreign host.
+const NAMING_MS: i64 = HOUR_MS / 2;
+/// A change adds nothing if those of narrower slices have this share of its impact.
+const EXPLAINED_SHARE: f64 = 2.0 / 3.0;
+const TRACK_BYTES: usize = 2048;
+
+pub(super) struct Tracks {
+    by_target: BTreeMap<Target, Vec<Sliced>>,
+    count: usize,
+    max_count: usize,
+    /// Whether a subject was left out since `max_count` was set.
+    pub(super) is_full: bool,
+    /// The narrowest slices, each with the end of its latest step with requests.
+    slices: BTreeMap<Slice, i64>,
+    /// Whether there are several. Otherwise the slices of all together would repeat the others.
+    pub(super) has_environments: bool,
+    pub(super) has_regions: bool,
+    /// The requests of all services that were added to their tracks, by the start of their step.
+    pub(super) requests: BTreeMap<i64, f64>,
+}
+
+/// The track of a target in one slice.
+struct Sliced {
+    slice: Slice,
+    track: Track,
+    /// The steps that were read and not yet added, the latest first.
+    waiting: Vec<Cell>,
+    /// The start of the step that is added next.
+    next_ms: i64,
+    /// How far that stays behind the present: the shortest delay with which a step has arrived.
+    delay_ms: i64,
+}
+
+impl Tracks {
+    pub(super) fn new() -> Self {
+        Tracks {
+            by_target: BTreeMap::new(),
+            count: 0,
+            max_count: usize::MAX,
+            is_full: false,
+            slices: BTreeMap::new(),
+            has_environments: false,
+            has_regions: false,
+            requests: BTreeMap::new(),
+        }
+    }
+
+    /// Beyond about this memory, new subjects are left out.
+    pub(super) fn limit(&mut self, max_bytes: usize) {
+        self.max_count = max_bytes / TRACK_BYTES;
+        self.is_full = false;
+    }
+
+    pub(super) fn resume(&mut self, Subject { slice, target }: &Subject, change: Change) {
+        self.note_slice(slice, change.last_ms);
+        let all = self.by_target.entry(target.clone()).or_default();
+        if !all.iter().any(|sliced| sliced.slice == *slice) {
+            all.push(Sliced::new(slice.clone()));
+            self.count += 1;
+        }
+        let own = all.iter_mut().filter(|sliced| sliced.slice == *slice);
+        own.for_each(|sliced| sliced.track.resume(change.clone()));
+    }
+
+    /// Drops the steps that were not added, and forgets the subjects that have ended.
+    pub(super) fn tidy(&mut self, now_ms: i64) {
+        self.by_target.retain(|_, all| {
+            all.retain_mut(|Sliced { track, waiting, .. }| {
+                *waiting = Vec::new();
+                !track.changes.is_empty() || track.last_ms > now_ms - IDLE_MS
+            });
+            !all.is_empty()
+        });
+        self.slices.retain(|_, last_ms| *last_ms > now_ms - IDLE_MS);
+        self.count = self.by_target.values().map(Vec::len).sum();
+    }
+
+    /// Keeps a row's steps until they are added. Its first step begins at `start_ms`.
+    pub(super) fn load(&mut self, start_ms: i64, Row { slice, target, steps }: Row<'_>) {
+        let Some((last, _)) = steps.last() else { return };
+        self.note_slice(slice, start_ms + (*last as i64 + 1) * STEP_MS);
+        if !self.by_target.contains_key(target) {
+            self.by_target.insert(target.clone(), Vec::new());
+        }
+        let all = self.by_target.get_mut(target).expect("it was inserted");
+        let wanted = 1 + usize::from(self.has_regions) + usize::from(self.has_environments);
+        if all.iter().filter(|sliced| sliced.slice.contains(slice)).count() < wanted {
+            let of_environment = self.has_regions.then(|| slice.with_all_regions());
+            let of_all = self.has_environments.then(Slice::default);
+            for slice in [Some(slice.clone()), of_environment, of_all].into_iter().flatten() {
+                if all.iter().any(|sliced| sliced.slice == slice) {
+                    continue;
+                }
+                if self.count < self.max_count {
+                    all.push(Sliced::new(slice));
+                    self.count += 1;
+                } else {
+                    self.is_full = true;
+                }
+            }
+        }
+        for sliced in all.iter_mut().filter(|sliced| sliced.slice.contains(slice)) {
+            sliced.load(start_ms, steps);
+        }
+    }
+
+    /// Learns from the loaded steps how late the spans of each subject are.
+    pub(super) fn measure_delays(&mut self, present_ms: i64) {
+        for Sliced { track, waiting, delay_ms, .. } in self.by_target.values_mut().flatten() {
+            let least = ARRIVED_SHARE * track.usual_per_step();
+            if let Some(cell) = waiting.iter().find(|cell| cell.totals().requests >= least) {
+                *delay_ms = (present_ms - cell.start_ms - STEP_MS).min(*delay_ms);
+            }
+        }
+    }
+
+    /// Takes the delays that other tracks have measured for longer. A service that has just stopped
+    /// would otherwise seem to be one whose spans are always late.
+    pub(super) fn adopt_delays(&mut self, others: &Tracks) {
+        for (target, all) in &mut self.by_target {
+            for other in others.by_target.get(target).into_iter().flatten() {
+                if let Some(own) = all.iter_mut().find(|own| own.slice == other.slice) {
+                    own.delay_ms = own.delay_ms.min(other.delay_ms);
+                }
+            }
+        }
+    }
+
+    /// Adds one step to each track that needs it, and that need not wait for it.
+    pub(super) fn add_step(&mut self, start_ms: i64, present_ms: i64, gaps: &[Gap]) {
+        let end_ms = start_ms + STEP_MS;
+        let gaps = Vec::from_iter(gaps.iter().filter(|gap| gap.overlaps(start_ms, end_ms)));
+        let lacks_spans = |slice: &&Slice| {
+            gaps.iter().any(|gap| slice.region.as_ref().is_some_and(|region| gap.affects(region)))
+        };
+        let incomplete = Vec::from_iter(self.slices.keys().filter(lacks_spans));
+        let mut requests = 0.0;
+        for (target, all) in &mut self.by_target {
+            for Sliced { slice, track, waiting, next_ms, delay_ms } in all {
+                if start_ms < *next_ms || end_ms + *delay_ms > present_ms {
+                    continue;
+                }
+                *next_ms = end_ms;
+                let cell = waiting.pop_if(|cell| cell.start_ms == start_ms);
+                let mut totals = cell.as_ref().map(Cell::totals).unwrap_or_default();
+                let is_complete = !incomplete.iter().any(|other| slice.contains(other));
+                if slice.region.is_some() {
+                    requests += if target.is_service() { totals.requests } else { 0.0 };
+                } else if !is_complete {
+                    // The other regions may be slower than the missing one, and have own tracks.
+                    totals = Totals::default();
+                }
+                track.add_step(start_ms, totals, is_complete, target.is_service());
+            }
+        }
+        *self.requests.entry(start_ms).or_default() += requests;
+    }
+
+    /// The open changes that `is_wanted` accepts, with their subjects.
+    pub(super) fn candidates(
+        &self,
+        is_wanted: impl Fn(&Candidate) -> bool,
+    ) -> Vec<(Subject, Change)> {
+        let mut found = Vec::new();
+        for (target, all) in &self.by_target {
+            for Sliced { slice, track, .. } in all {
+                for candidate in &track.changes {
+                    if candidate.change.is_open() && is_wanted(candidate) {
+                        let subject = Subject { slice: slice.clone(), target: target.clone() };
+                        found.push((subject, candidate.change.clone()));
+                    }
+                }
+            }
+        }
+        found
+    }
+
+    /// The track of a change, and its index there.
+    pub(super) fn find(
+        &mut self,
+        subject: &Subject,
+        change: &Change,
+    ) -> Option<(&mut Track, usize)> {
+        let all = self.by_target.get_mut(&subject.target)?;
+        let track = &mut all.iter_mut().find(|sliced| sliced.slice == subject.slice)?.track;
+        let at = track.changes.iter().position(|known| {
+            known.change.kind == change.kind && known.change.since_ms == change.since_ms
+        })?;
+        Some((track, at))
+    }
+
+    /// Whether a change only repeats those of narrower slices that `counts` accepts.
+    pub(super) fn is_explained(
+        &self,
+        Subject { slice, target }: &Subject,
+        change: &Change,
+        counts: impl Fn(&Candidate) -> bool,
+    ) -> bool {
+        // Regions and whole environments overlap, so each kind of slice has a sum of its own.
+        let mut weights = [0.0; 2];
+        let all = self.by_target.get(target).into_iter().flatten();
+        for narrower in all.filter(|other| other.slice != *slice && slice.contains(&other.slice)) {
+            let alike = narrower.track.changes.iter().filter(|other| {
+                other.change.kind == change.kind
+                    || (other.change.is_of_traffic() && change.is_of_traffic())
+            });
+            let weight =
+                alike.filter(|other| counts(other)).map(|other| other.change.impact().weight());
+            weights[usize::from(narrower.slice.region.is_some())] += weight.sum::<f64>();
+        }
+        weights.iter().any(|weight| *weight > EXPLAINED_SHARE * change.impact().weight())
+    }
+
+    pub(super) fn has_changes(&self, target: &Target) -> bool {
+        self.by_target
+            .get(target)
+            .into_iter()
+            .flatten()
+            .any(|sliced| !sliced.track.changes.is_empty())
+    }
+
+    /// The targets that are calls of a service.
+    pub(super) fn calls_of(&self, service: &str) -> impl Iterator<Item = &Target> {
+        self.by_target.keys().filter(
+            move |target| matches!(target, Target::Calls { caller, .. } if caller.name == service),
+        )
+    }
+
+    /// Compares all services and calls of a slice with the time before `since_ms`. A service that
+    /// runs only in other slices is taken from the widest one, so that calls to it can be followed.
+    pub(super) fn graph(&self, slice: &Slice, since_ms: i64, end_ms: i64) -> Graph {
+        let mut services = BTreeMap::new();
+        let mut foreign = BTreeSet::new();
+        let mut calls = Vec::new();
+        // Services sort before calls.
+        for (target, all) in &self.by_target {
+            let own = all.iter().find(|sliced| sliced.slice == *slice);
+            let is_foreign =
+                own.is_none() && (target.is_service() || foreign.contains(target.service()));
+            let wider = all.iter().filter(|sliced| is_foreign && sliced.slice.contains(slice));
+            let Some(Sliced { track, .. }) = own.or(wider.max_by_key(|sliced| &sliced.slice))
+            else {
+                continue;
+            };
+            let totals = track.compare(since_ms, end_ms);
+            match target.clone() {
+                Target::Service(service) => {
+                    foreign.extend(is_foreign.then(|| target.service()));
+                    services.insert(service, totals);
+                }
+                Target::Calls { caller, callee } => {
+                    let is_new_address = callee.kind == PeerKind::Host
+                        && callee
+                            .name
+                            .starts_with(|first: char| first.is_ascii_digit() || first == '[')
+                        && track.first_ms > since_ms - NAMING_MS;
+                    calls.push((Call { caller, callee, totals }, is_new_address));
+                }
+            }
+        }
+        Graph::new(services, calls)
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        /// About the size of a target or a slice with its names.
+        const NAMES_BYTES: usize = 128;
+        let of_target = |all: &Vec<Sliced>| {
+            let tracks: usize = all.iter().map(|sliced| sliced.track.heap_bytes()).sum();
+            NAMES_BYTES + all.capacity() * size_of::<Sliced>() + tracks
+        };
+        self.by_target.values().map(of_target).sum()
+    }
+
+    fn note_slice(&mut self, slice: &Slice, last_ms: i64) {
+        if let Some(known_ms) = self.slices.get_mut(slice) {
+            *known_ms = last_ms.max(*known_ms);
+        } else if slice.region.is_some() && self.slices.len() < self.max_count {
+            if let Some(other) = self.slices.keys().next() {
+                self.has_environments |= other.environment != slice.environment;
+                self.has_regions |= other.region != slice.region;
+            }
+            self.slices.insert(slice.clone(), last_ms);
+        }
+    }
+
+    /// Whether there are slices of all environments, and of all regions.
+    pub(super) fn kinds_of_slices(&self) -> (bool, bool) {
+        (self.has_environments, self.has_regions)
+    }
+}
+
+impl Sliced {
+    fn new(slice: Slice) -> Self {
+        let track = Track::default();
+        Sliced { slice, track, waiting: Vec::new(), next_ms: i64::MIN, delay_ms: MAX_DELAY_MS }
+    }
+
+    fn load(&mut self, start_ms: i64, steps: &[(usize, Totals)]) {
+        let mut at = 0;
+        for (step, totals) in steps.iter().rev() {
+            let start_ms = start_ms + *step as i64 * STEP_MS;
+            if start_ms < self.next_ms {
+                break;
+            }
+            at += self.waiting[at..].iter().take_while(|cell| cell.start_ms > start_ms).count();
+            match self.waiting.get_mut(at).filter(|cell| cell.start_ms == start_ms) {
+                Some(cell) => *cell = Cell::new(start_ms, cell.totals() + *totals),
+                None => self.waiting.insert(at, Cell::new(start_ms, *totals)),
+            }
+        }
+    }
+}

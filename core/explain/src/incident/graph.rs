@@ -1,0 +1,93 @@
+//! The services of a slice and the calls between them, in one period and in the time before it.
+
+use std::collections::BTreeMap;
+
+use tributary_model::PeerKind;
+use tributary_query::Node;
+
+use crate::totals::Compared;
+
+pub(crate) struct Graph {
+    pub(crate) services: BTreeMap<String, Compared>,
+    /// They are sorted by the caller's name.
+    calls: Vec<Call>,
+    /// The indexes of the calls, sorted by the callee's name.
+    by_callee: Vec<usize>,
+}
+
+/// All calls from one node to another.
+pub(crate) struct Call {
+    pub(crate) caller: Node,
+    pub(crate) callee: Node,
+    pub(crate) totals: Compared,
+}
+
+impl Graph {
+    /// The flag of a call says that its callee is an address which may still get a name.
+    pub(crate) fn new(services: BTreeMap<String, Compared>, calls: Vec<(Call, bool)>) -> Self {
+        let (new, mut calls): (Vec<_>, Vec<_>) = calls.into_iter().partition(|(_, is_new)| *is_new);
+        calls.sort_by(|a, b| a.0.caller.name.cmp(&b.0.caller.name));
+        let calls = calls.into_iter().map(|(call, _)| call).collect();
+        let mut graph = Graph { services, calls, by_callee: Vec::new() };
+        let unnamed = new.into_iter().filter_map(|(call, _)| graph.add_to_likely_callee(call));
+        let unnamed = Vec::from_iter(unnamed);
+        graph.calls.extend(unnamed);
+        graph.calls.sort_by(|a, b| a.caller.name.cmp(&b.caller.name));
+        graph.by_callee = (0..graph.calls.len()).collect();
+        graph.by_callee.sort_by_key(|at| &graph.calls[*at].callee.name);
+        graph
+    }
+
+    pub(crate) fn calls_to(&self, callee: &str) -> impl Iterator<Item = &Call> + use<'_> {
+        let name = |at: &usize| &*self.calls[*at].callee.name;
+        let start = self.by_callee.partition_point(|at| name(at) < callee);
+        let end = self.by_callee.partition_point(|at| name(at) <= callee);
+        self.by_callee[start..end].iter().map(|at| &self.calls[*at])
+    }
+
+    pub(crate) fn calls_of(&self, caller: &str) -> impl Iterator<Item = &Call> + use<'_> {
+        self.calls[self.range_of(caller)].iter()
+    }
+
+    /// The totals of a service, which are zero if it has no requests.
+    pub(crate) fn compare(&self, service: &str) -> Compared {
+        self.services.get(service).copied().unwrap_or_default()
+    }
+
+    fn range_of(&self, caller: &str) -> std::ops::Range<usize> {
+        let start = self.calls.partition_point(|call| *call.caller.name < *caller);
+        start..self.calls.partition_point(|call| *call.caller.name <= *caller)
+    }
+
+    /// The pods of a new version get their names only within minutes. Until then, their calls count
+    /// for the service that the caller calls that much less. Returns the call if there is none.
+    fn add_to_likely_callee(&mut self, new: Call) -> Option<Call> {
+        let caller = self.compare(&new.caller.name);
+        let range = self.range_of(&new.caller.name);
+        let lost = |call: &Call| -extra_calls(call.totals, caller);
+        let named =
+            self.calls[range].iter_mut().filter(|call| call.callee.kind == PeerKind::Service);
+        let likely = named.max_by(|a, b| lost(a).total_cmp(&lost(b)));
+        match likely.filter(|call| 2.0 * lost(call) > new.totals.now.requests) {
+            Some(call) => call.totals.now += new.totals.now.lasting(0),
+            None => return Some(new),
+        }
+        None
+    }
+}
+
+impl Call {
+    pub(super) fn names(&self) -> [String; 2] {
+        [self.caller.name.clone(), self.callee.name.clone()]
+    }
+}
+
+/// The number of calls beyond those that the caller's requests would usually make.
+pub(super) fn extra_calls(calls: Compared, caller: Compared) -> f64 {
+    if caller.usual.requests > 0.0 {
+        calls.now.requests
+            - calls.usual.per_second() / caller.usual.per_second() * caller.now.requests
+    } else {
+        calls.added_requests()
+    }
+}

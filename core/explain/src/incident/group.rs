@@ -1,0 +1,351 @@
+//! Joins the symptoms that have the same root at the same time.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use tributary_model::{Labels, PeerKind};
+
+use super::record::{Incident, IncidentState, Record};
+use super::sentence::SliceNames;
+use super::symptom::{Symptom, TOGETHER_MS};
+use crate::change::{ChangeKind, Impact, Phase, STEP_MS};
+use crate::subject::{Slice, Target};
+use crate::text::{self, percent};
+
+/// A change of the same kind continues an incident if it begins within this time after its end.
+const REOPENED_WITHIN_MS: i64 = 5 * 60_000;
+/// An incident is **widespread** if its services have no root in common, but changed together:
+/// this many of them, or fewer that have half of all requests.
+const MANY_ROOTS: usize = 10;
+const SEVERAL_ROOTS: usize = 5;
+/// These suffice in one of several regions.
+const FEW_ROOTS: usize = 3;
+/// Services with few requests belong to it even if their change seems to begin this much later.
+const SPREADING_MS: i64 = 15 * 60_000;
+/// The times of an incident are those of the symptoms with at least this share of the largest
+/// impact. The others have too few requests for exact times.
+const MAJOR_SHARE: f64 = 0.25;
+/// A record has at most so many symptoms, names of services, calls and regions.
+pub(crate) const MAX_KEPT_SYMPTOMS: usize = 100;
+const MAX_SERVICES: usize = 1000;
+const MAX_CALLS: usize = 200;
+const MAX_REGIONS: usize = 200;
+
+pub(crate) struct Group<'a> {
+    /// The symptoms with their indexes, the earliest first.
+    members: Vec<(usize, &'a Symptom)>,
+    environment: Option<&'a str>,
+    last_ms: i64,
+    is_widespread: bool,
+    slice_names: SliceNames,
+}
+
+/// The group with the largest impact comes first.
+pub(crate) fn groups(symptoms: &[Symptom], slice_names: SliceNames) -> Vec<Group<'_>> {
+    let mut sorted = Vec::from_iter(symptoms.iter().enumerate());
+    sorted.sort_by_key(|(_, symptom)| symptom.change.since_ms);
+    let mut by_root = BTreeMap::<(&str, bool), Vec<Group<'_>>>::new();
+    for member @ (_, symptom) in sorted {
+        let of_root = by_root.entry((symptom.root.name(), symptom.is_drift)).or_default();
+        match of_root.iter_mut().rfind(|group| group.is_continued_by(symptom)) {
+            Some(group) => group.add(member),
+            None => of_root.push(Group::new(member, slice_names)),
+        }
+    }
+    let mut all = join_widespread(by_root.into_values().flatten().collect());
+    all.sort_by_cached_key(|group| Reverse(group.impact().weight() as u64));
+    all
+}
+
+fn join_widespread(mut groups: Vec<Group<'_>>) -> Vec<Group<'_>> {
+    groups.sort_by_key(|group| Reverse(group.first().change.since_ms));
+    let mut joined = Vec::new();
+    while let Some(mut first) = groups.pop() {
+        let since_ms = first.first().change.since_ms;
+        let within =
+            |time_ms| move |group: &Group<'_>| group.first().change.since_ms - since_ms <= time_ms;
+        let together = groups.iter().rev().take_while(|group| within(TOGETHER_MS)(group));
+        let slices = widespread_slices(together.chain([&first]));
+        let is_inside = |group: &Group<'_>| {
+            let overlaps =
+                |own: &Slice| slices.iter().any(|slice| slice.contains(own) || own.contains(slice));
+            group.symptoms().all(|symptom| !symptom.is_drift && overlaps(&symptom.subject.slice))
+        };
+        if is_inside(&first) {
+            let later =
+                groups.extract_if(.., |group| within(SPREADING_MS)(group) && is_inside(group));
+            for group in later {
+                first.is_widespread = true;
+                group.members.into_iter().for_each(|member| first.add(member));
+            }
+        }
+        joined.push(first);
+    }
+    joined
+}
+
+/// The slices in which enough of these groups have their roots in services.
+fn widespread_slices<'a: 'b, 'b>(groups: impl Iterator<Item = &'b Group<'a>>) -> Vec<Slice> {
+    let mut slices = BTreeMap::<&Slice, (BTreeSet<&str>, BTreeMap<&Target, f64>, bool)>::new();
+    for group in groups {
+        for symptom in group.symptoms().filter(|of| of.root.target.is_service() && !of.is_drift) {
+            let (roots, shares, is_region) = slices.entry(&symptom.subject.slice).or_default();
+            roots.insert(symptom.root.name());
+            shares.insert(&symptom.subject.target, symptom.share_of_slice);
+            *is_region = group.slice_names.has_regions && symptom.subject.slice.region.is_some();
+        }
+    }
+    slices.retain(|_, (roots, shares, is_region)| {
+        let least = if *is_region { FEW_ROOTS } else { SEVERAL_ROOTS };
+        roots.len() >= MANY_ROOTS || (roots.len() >= least && shares.values().sum::<f64>() >= 0.5)
+    });
+    slices.into_keys().cloned().collect()
+}
+
+impl<'a> Group<'a> {
+    pub(crate) fn indexes(&self) -> impl Iterator<Item = usize> {
+        self.members.iter().map(|(at, _)| *at)
+    }
+
+    /// Whether no change that is found after a time can belong to it.
+    pub(crate) fn is_final(&self, time_ms: i64) -> bool {
+        !self.is_open() && self.last_ms + REOPENED_WITHIN_MS + SPREADING_MS < time_ms
+    }
+
+    /// The indexes of the symptoms whose sentences describe it: the first root, and its latency too
+    /// if it fails.
+    pub(crate) fn described(&self) -> Vec<usize> {
+        Vec::from_iter(self.described_members().map(|(at, _)| at))
+    }
+
+    /// The record of the incident, without an id.
+    pub(crate) fn draft(&self) -> Record {
+        let mut symptoms = Vec::from_iter(self.symptoms());
+        symptoms.sort_by(|a, b| b.impact().weight().total_cmp(&a.impact().weight()));
+        let described = Vec::from_iter(self.described_members().map(|(_, symptom)| symptom));
+        let main = described.first().unwrap_or(&symptoms[0]);
+        let mut largest = BTreeMap::new();
+        let major = Vec::from_iter(symptoms.iter().filter(|symptom| {
+            let weight = symptom.impact().weight();
+            weight >= MAJOR_SHARE * *largest.entry(symptom.change.kind).or_insert(weight)
+        }));
+        let last_ms = major.iter().map(|symptom| symptom.change.last_ms).max();
+        let state = if self.is_open() {
+            IncidentState::Ongoing
+        } else if major.iter().any(|symptom| symptom.change.phase == Phase::Accepted) {
+            IncidentState::Normal
+        } else {
+            IncidentState::Ended
+        };
+        let calls = symptoms.iter().flat_map(|symptom| &symptom.path);
+        let services = symptoms.iter().map(|symptom| symptom.subject.target.service());
+        let regions = symptoms.iter().filter_map(|symptom| symptom.subject.slice.region.clone());
+        let mut incident = Incident {
+            id: String::new(),
+            service: main.root.service().into(),
+            root: main.root.name().into(),
+            root_kind: main.root.node_kind(),
+            kind: main.root.kind,
+            is_drift: main.is_drift,
+            is_widespread: self.is_widespread,
+            state,
+            since: major.iter().map(|symptom| symptom.change.since_ms).min().unwrap_or_default(),
+            until: last_ms.filter(|_| state != IncidentState::Ongoing),
+            found_at: symptoms.iter().map(|symptom| symptom.found_ms).min().unwrap_or_default(),
+            environment: self.environment.map(Into::into),
+            regions: distinct(regions, MAX_REGIONS),
+            services: distinct(
+                [main.root.service()].into_iter().chain(services).map(Into::into),
+                MAX_SERVICES,
+            ),
+            calls: distinct(calls.cloned(), MAX_CALLS),
+            impact: self.impact(),
+            text: String::new(),
+            revisions: Vec::new(),
+        };
+        if self.is_widespread {
+            incident.root_kind = PeerKind::Service;
+            incident.root = match Vec::from_iter(&incident.regions)[..] {
+                [region] if self.slice_names.has_regions && !region.is_empty() => region.clone(),
+                _ => "many services".into(),
+            };
+        }
+        incident.text = self.text(&incident, &described);
+        // Those that describe it have to be among the kept ones.
+        symptoms
+            .sort_by_key(|symptom| !described.iter().any(|other| std::ptr::eq(*other, *symptom)));
+        let kept = symptoms.into_iter().take(MAX_KEPT_SYMPTOMS);
+        let symptoms =
+            kept.map(|symptom| Symptom { description: None, ..symptom.clone() }).collect();
+        Record { incident, symptoms, alert_labels: Labels::default() }
+    }
+
+    fn new(member: (usize, &'a Symptom), slice_names: SliceNames) -> Self {
+        let mut group = Group {
+            members: Vec::new(),
+            environment: None,
+            last_ms: 0,
+            is_widespread: false,
+            slice_names,
+        };
+        group.add(member);
+        group
+    }
+
+    fn add(&mut self, member @ (_, symptom): (usize, &'a Symptom)) {
+        self.members.push(member);
+        self.environment = self.environment.or(symptom.subject.slice.environment.as_deref());
+        self.last_ms = self.last_ms.max(symptom.change.last_ms);
+    }
+
+    fn first(&self) -> &'a Symptom {
+        self.members[0].1
+    }
+
+    fn symptoms(&self) -> impl Iterator<Item = &'a Symptom> + Clone {
+        self.members.iter().map(|(_, symptom)| *symptom)
+    }
+
+    fn is_open(&self) -> bool {
+        self.symptoms().any(|symptom| symptom.change.is_open())
+    }
+
+    /// A service that stops after it was slow has a second incident, with its own start.
+    fn is_continued_by(&self, symptom: &Symptom) -> bool {
+        let since_ms = symptom.change.since_ms;
+        let overlaps = since_ms + STEP_MS < self.last_ms || symptom.change.last_ms <= self.last_ms;
+        let is_repeated = || {
+            since_ms <= self.last_ms + REOPENED_WITHIN_MS
+                && self.symptoms().any(|other| other.root.kind == symptom.root.kind)
+        };
+        let environments = self.environment.zip(symptom.subject.slice.environment.as_deref());
+        environments.is_none_or(|(own, other)| own == other)
+            && (overlaps || self.first().began_with(symptom) || is_repeated())
+    }
+
+    fn described_members(&self) -> impl Iterator<Item = (usize, &'a Symptom)> {
+        let mut all = self.members.clone();
+        all.retain(|(_, symptom)| !symptom.sentence.is_empty());
+        let since_ms = self.first().change.since_ms;
+        all.sort_by_cached_key(|(_, symptom)| {
+            let rank = (!self.is_widespread).then(|| symptom.root.rank());
+            let is_later = symptom.change.since_ms > since_ms + TOGETHER_MS;
+            let is_indirect = symptom.subject.target != symptom.root.target;
+            (rank, is_later, is_indirect, Reverse(symptom.impact().weight() as u64))
+        });
+        let first = all.first().copied();
+        let failing =
+            first.map(|(_, first)| &first.root).filter(|root| root.kind == ChangeKind::Failures);
+        let slow = all.into_iter().find(|(_, Symptom { root, .. })| {
+            failing.is_some_and(|failing| failing.target == root.target)
+                && root.kind == ChangeKind::Slow
+        });
+        first.into_iter().chain(slow)
+    }
+
+    /// The impact on each target. Slices overlap, so only those of one kind are added up.
+    fn impacts(&self) -> BTreeMap<&'a Target, Impact> {
+        let mut sums = BTreeMap::<&Target, [Impact; 3]>::new();
+        for symptom in self.symptoms() {
+            let Slice { environment, region } = &symptom.subject.slice;
+            let kind = usize::from(environment.is_some()) + usize::from(region.is_some());
+            let sum = &mut sums.entry(&symptom.subject.target).or_default()[kind];
+            *sum = sum.combine(symptom.impact(), |sum, more| sum + more);
+        }
+        let largest = |[a, b, c]: [Impact; 3]| a.combine(b, f64::max).combine(c, f64::max);
+        sums.into_iter().map(|(target, sums)| (target, largest(sums))).collect()
+    }
+
+    /// One failure passes through several services, and counts once: the impact is that of all
+    /// calls to the root, or of the service that is hit hardest.
+    fn impact(&self) -> Impact {
+        let root = self.first().root.name();
+        let mut at_root = Impact::default();
+        let mut largest = Impact::default();
+        for (target, impact) in self.impacts() {
+            let is_at_root = match target {
+                Target::Service(_) => self.is_widespread,
+                Target::Calls { callee, .. } => !self.is_widespread && callee.name == root,
+            };
+            if is_at_root {
+                at_root = at_root.combine(impact, |sum, more| sum + more);
+            }
+            largest = largest.combine(impact, f64::max);
+        }
+        at_root.combine(largest, f64::max).map(f64::round)
+    }
+
+    fn text(&self, incident: &Incident, described: &[&Symptom]) -> String {
+        let Incident { service, root, regions, services, since, .. } = incident;
+        let mut sentences =
+            Vec::from_iter(described.iter().map(|symptom| symptom.sentence.clone()));
+        let mut text = format!("{service}: ");
+        if self.is_widespread {
+            let what = match incident.kind {
+                ChangeKind::Failures => "began to fail",
+                ChangeKind::Slow => "got slower",
+                ChangeKind::Traffic => "lost most of their requests",
+                ChangeKind::Stopped => "stopped serving requests",
+            };
+            let place = if regions.contains(root) { format!("{root}: ") } else { String::new() };
+            let at = text::time_of_day(*since);
+            text = format!(
+                "{place}{} services {what} at {at}. The largest change is in {text}",
+                services.len()
+            );
+        } else {
+            sentences.extend(
+                [ChangeKind::Failures, ChangeKind::Slow].map(|kind| self.spread(incident, kind)),
+            );
+            sentences
+                .extend(self.symptoms().map(|of| of.retries.clone()).find(|text| !text.is_empty()));
+            let named = described.first().and_then(|symptom| symptom.subject.slice.region.as_ref());
+            let others =
+                regions.iter().filter(|region| Some(*region) != named && !region.is_empty());
+            let others = Vec::from_iter(others.map(String::as_str));
+            if self.slice_names.has_regions && named.is_some() && !others.is_empty() {
+                sentences.push(format!("It also affects {}.", text::list(&others, "regions")));
+            }
+        }
+        if incident.state == IncidentState::Normal {
+            sentences.push("It has lasted for 24 hours, and counts as normal from then on.".into());
+        }
+        sentences.retain(|sentence| !sentence.is_empty());
+        text + &sentences.join(" ")
+    }
+
+    /// A sentence about the other services that have this kind of change. It may be empty.
+    fn spread(&self, incident: &Incident, kind: ChangeKind) -> String {
+        let mut others = Vec::from_iter(self.symptoms().filter(|symptom| {
+            let is_other =
+                matches!(&symptom.subject.target, Target::Service(name) if *name != incident.root);
+            is_other && symptom.change.kind == kind && !symptom.sentence.is_empty()
+        }));
+        let is_first = |symptom: &&Symptom| symptom.subject.target.service() == incident.service;
+        if !others.iter().all(is_first) {
+            others.retain(|symptom| !is_first(symptom));
+        }
+        let part: f64 = others.iter().map(|symptom| symptom.impact().weight()).sum();
+        let whole: f64 = others.iter().map(|symptom| symptom.change.impact().weight()).sum();
+        if whole == 0.0 {
+            return String::new();
+        }
+        let names =
+            BTreeSet::from_iter(others.iter().map(|symptom| symptom.subject.target.service()));
+        let names = text::list(&Vec::from_iter(names), "services");
+        let what = if kind == ChangeKind::Slow { "latency" } else { "failures" };
+        format!("It accounts for {} of the added {what} of {names}.", percent(part / whole))
+    }
+}
+
+/// The first items that differ.
+fn distinct<T: Ord>(items: impl Iterator<Item = T>, limit: usize) -> BTreeSet<T> {
+    let mut found = BTreeSet::new();
+    for item in items {
+        if found.len() == limit {
+            break;
+        }
+        found.insert(item);
+    }
+    found
+}

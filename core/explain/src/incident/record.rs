@@ -1,0 +1,183 @@
+//! An incident as it is stored, and as the API shows it.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+use tributary_model::{Labels, PeerKind};
+use tributary_store::Matcher;
+use ts_rs::TS;
+
+use super::symptom::Symptom;
+use crate::change::{ChangeKind, Impact};
+use crate::reader::Period;
+use crate::subject::{ENVIRONMENTS, REGION, Slice, Target};
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Record {
+    pub incident: Incident,
+    /// The labels of its alert, which never change. They are empty until it has been sent.
+    pub alert_labels: Labels,
+    pub(crate) symptoms: Vec<Symptom>,
+}
+
+/// All times are in milliseconds.
+#[derive(Clone, Debug, PartialEq, Serialize, TS)]
+#[serde(rename_all = "camelCase")]
+pub struct Incident {
+    pub id: String,
+    /// The service in which it arises, or at whose calls.
+    pub service: String,
+    /// The service, database, queue, model or host that is at fault. For a widespread incident it
+    /// is the region, or "many services".
+    pub root: String,
+    pub root_kind: PeerKind,
+    pub kind: ChangeKind,
+    /// Whether it has built up over hours.
+    pub is_drift: bool,
+    /// Whether many services have changed together, without a root among them.
+    pub is_widespread: bool,
+    pub state: IncidentState,
+    pub since: i64,
+    /// `None` while it goes on.
+    pub until: Option<i64>,
+    /// The time up to which the data had been examined when it was found.
+    pub found_at: i64,
+    /// `None` if it shows only in all environments together. Spans without one have the empty name.
+    pub environment: Option<String>,
+    /// The regions in which it shows. There are none if it shows only in all together.
+    pub regions: BTreeSet<String>,
+    /// All services that it affects.
+    pub services: BTreeSet<String>,
+    /// The caller and the callee of each call along which it spreads.
+    pub calls: BTreeSet<[String; 2]>,
+    pub impact: Impact,
+    pub text: String,
+    /// What was corrected after it had been found, the latest last.
+    pub revisions: Vec<Revision>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, TS)]
+#[serde(rename_all = "lowercase")]
+pub enum IncidentState {
+    Ongoing,
+    Ended,
+    /// It has lasted for so long that it counts as normal.
+    Normal,
+    /// It was a mistake, or is part of another incident. Its last revision says which.
+    Withdrawn,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, TS)]
+pub struct Revision {
+    pub at: i64,
+    pub text: String,
+}
+
+/// The change of a service's requests, or of its calls, that is part of an incident.
+#[derive(Clone, Debug, PartialEq, Serialize, TS)]
+#[ts(rename = "Change")]
+pub struct ChangeSummary {
+    /// The id of the incident.
+    pub incident: String,
+    pub service: String,
+    /// `None` for the service's own requests.
+    pub callee: Option<String>,
+    /// `None` stands for all environments, or all regions.
+    pub environment: Option<String>,
+    pub region: Option<String>,
+    pub kind: ChangeKind,
+    pub since: i64,
+    /// `None` while it goes on.
+    pub until: Option<i64>,
+    /// The figure since its start, and before: a share of failures, a mean in milliseconds, or
+    /// requests per second.
+    pub now: f64,
+    pub usual: f64,
+    pub impact: Impact,
+}
+
+impl Record {
+    pub fn is_ongoing(&self) -> bool {
+        self.incident.state == IncidentState::Ongoing
+    }
+
+    pub fn is_withdrawn(&self) -> bool {
+        self.incident.state == IncidentState::Withdrawn
+    }
+
+    /// The end of the latest step that had a change.
+    pub fn last_ms(&self) -> i64 {
+        let ends_ms = self.symptoms.iter().map(|symptom| symptom.change.last_ms);
+        ends_ms.max().unwrap_or(self.incident.since)
+    }
+
+    pub fn overlaps(&self, Period { start_ms, end_ms }: Period) -> bool {
+        self.incident.since < end_ms && self.incident.until.is_none_or(|until| until > start_ms)
+    }
+
+    /// Whether a node is its root, is affected by it, or passes it on.
+    pub fn involves(&self, node: &str) -> bool {
+        let Incident { root, services, calls, .. } = &self.incident;
+        root == node || services.contains(node) || calls.iter().flatten().any(|name| name == node)
+    }
+
+    /// Whether the matchers on environments and regions select it. Others are ignored.
+    pub fn is_selected(&self, matchers: &[Matcher]) -> bool {
+        self.symptoms.iter().any(|symptom| selects(matchers, &symptom.subject.slice))
+    }
+
+    /// Orders ongoing incidents first, and then the largest impact.
+    pub fn order(&self, other: &Record) -> std::cmp::Ordering {
+        let weight = |record: &Record| record.incident.impact.weight();
+        other.is_ongoing().cmp(&self.is_ongoing()).then(weight(other).total_cmp(&weight(self)))
+    }
+
+    /// Its changes in the selected environments and regions, the largest first.
+    pub fn changes(&self, matchers: &[Matcher]) -> Vec<ChangeSummary> {
+        let selected = self.symptoms.iter().filter(|of| selects(matchers, &of.subject.slice));
+        let mut changes = Vec::from_iter(selected.map(|symptom| self.summary(symptom)));
+        changes.sort_by(|a, b| b.impact.weight().total_cmp(&a.impact.weight()));
+        changes
+    }
+
+    fn summary(&self, symptom @ Symptom { subject, change, .. }: &Symptom) -> ChangeSummary {
+        let figure = |totals: crate::totals::Totals| match change.kind {
+            ChangeKind::Slow => totals.mean_ms(),
+            _ => change.figure(totals),
+        };
+        let is_open = change.is_open() && self.is_ongoing();
+        ChangeSummary {
+            incident: self.incident.id.clone(),
+            service: subject.target.service().into(),
+            callee: match &subject.target {
+                Target::Service(_) => None,
+                Target::Calls { callee, .. } => Some(callee.name.clone()),
+            },
+            environment: subject.slice.environment.clone(),
+            region: subject.slice.region.clone(),
+            kind: change.kind,
+            since: change.since_ms,
+            until: (!is_open).then_some(change.last_ms),
+            now: figure(change.totals.now),
+            usual: figure(change.totals.usual),
+            impact: symptom.impact().map(f64::round),
+        }
+    }
+}
+
+impl ChangeSummary {
+    pub(crate) fn overlaps(&self, Period { start_ms, end_ms }: Period) -> bool {
+        self.since < end_ms && self.until.is_none_or(|until| until > start_ms)
+    }
+}
+
+fn selects(matchers: &[Matcher], slice: &Slice) -> bool {
+    matchers.iter().all(|matcher| {
+        let name = match matcher.name() {
+            REGION => &slice.region,
+            label if ENVIRONMENTS.contains(&label) => &slice.environment,
+            _ => &None,
+        };
+        name.as_ref().is_none_or(|name| matcher.matches(name))
+    })
+}

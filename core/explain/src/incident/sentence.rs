@@ -1,0 +1,206 @@
+//! Says what happened at the root of an incident, with the figures that were tested.
+
+use tributary_model::PeerKind;
+use tributary_query::Node;
+
+use super::graph::{Call, Graph};
+use super::symptom::Root;
+use super::tracer::{Origin, are_retries};
+use crate::causes::{Cause, Question};
+use crate::change::ChangeKind::{Failures, Slow, Stopped, Traffic};
+use crate::change::{Change, is_geometric};
+use crate::reader::Period;
+use crate::subject::{Slice, Target};
+use crate::text::{self, count, duration, number, percent};
+use crate::totals::{Compared, Totals};
+
+/// Whether a tenant has several environments and regions, so that sentences have to name them.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct SliceNames {
+    pub(crate) has_environments: bool,
+    pub(crate) has_regions: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Description {
+    root: Root,
+    /// The slice, as in " in eu-1".
+    place: String,
+    period: Period,
+    pub(super) totals: Compared,
+    /// For calls, the requests of the node that is at fault, if it sends spans.
+    requests: Option<Compared>,
+}
+
+impl SliceNames {
+    pub(super) fn text(self, Slice { environment, region }: &Slice) -> String {
+        let names = [(self.has_environments, environment), (self.has_regions, region)];
+        let names =
+            names.into_iter().filter_map(|(is_needed, name)| name.as_deref().filter(|_| is_needed));
+        let names = Vec::from_iter(names.filter(|name| !name.is_empty()));
+        if names.is_empty() { String::new() } else { format!(" in {}", names.join(", ")) }
+    }
+}
+
+impl Description {
+    /// The change is that of a symptom. The root's own may be too small to be found.
+    pub(super) fn new(
+        graph: &Graph,
+        origin: Origin<'_>,
+        root: Root,
+        place: String,
+        change: &Change,
+    ) -> Self {
+        let (totals, requests) = match origin {
+            Origin::Service(service, _) => (graph.compare(service), None),
+            Origin::Call(call, _) => (call.totals, graph.services.get(root.name()).copied()),
+        };
+        let period = Period { start_ms: change.since_ms, end_ms: change.last_ms };
+        Description { root, place, period, totals, requests }
+    }
+
+    /// The question whose answer names the labels of the change.
+    pub(crate) fn question(&self) -> Option<Question> {
+        let kind = self.root.kind;
+        matches!(kind, Slow | Failures).then(|| Question::of_change(kind, self.period, self.totals))
+    }
+
+    pub(crate) fn sentence(&self, cause: Option<&Cause>) -> String {
+        let at = text::time_of_day(self.period.start_ms);
+        let Compared { now, usual } = self.totals;
+        let only_operation = cause.and_then(|cause| cause.only_operation.as_deref());
+        let subject = subject(&self.root, only_operation, &self.place);
+        let place = &self.place;
+        let [rate, usual_rate] = [now, usual].map(|totals| number(totals.per_second()));
+        match (&self.root.target, self.root.kind) {
+            (_, Slow) => {
+                let is_geometric = is_geometric(self.totals);
+                let figure = if is_geometric { Totals::geometric_mean_ms } else { Totals::mean_ms };
+                let [before, after] = [usual, now].map(|totals| duration(figure(totals)));
+                let measure = if is_geometric { " (geometric mean)" } else { "" };
+                let rest = self.location() + &labels(cause);
+                format!("{subject} went from {before} to {after}{measure} at {at}{rest}")
+            }
+            (_, Failures) => {
+                let outcome =
+                    cause.map(|cause| &cause.outcome).filter(|outcome| !outcome.is_empty());
+                let outcome = outcome
+                    .map_or(String::new(), |outcome| format!(" ({})", text::labels([outcome])));
+                let [share, before] = [now, usual].map(|totals| percent(totals.failed_share()));
+                let all = count(now.requests);
+                let rest = self.location() + &labels(cause);
+                format!(
+                    "{subject} began to fail at {at}{outcome}: {share} of the first {all}, before {before}{rest}"
+                )
+            }
+            (Target::Service(_), Traffic) => {
+                format!("{subject} went from {usual_rate} to {rate} per second at {at}.")
+            }
+            (Target::Service(_), Stopped) => format!(
+                "It has served no request{place} since {at}, and usually serves {usual_rate} per second."
+            ),
+            (Target::Calls { callee, .. }, Traffic | Stopped) => {
+                let callee = name(callee);
+                let caller = self.requests.unwrap_or_default();
+                let per_request = per_request(self.totals, caller);
+                let per_request =
+                    per_request.map_or(String::new(), |text| format!(": it makes {text}"));
+                let mut text = format!(
+                    "Its calls to {callee}{place} went from {usual_rate} to {rate} per second at {at}{per_request}."
+                );
+                if caller.is_slower() {
+                    let [before, after] =
+                        [caller.usual, caller.now].map(|of| duration(of.mean_ms()));
+                    text += &format!(" Its requests went from {before} to {after}.");
+                }
+                text
+            }
+        }
+    }
+
+    /// Where the time is lost or the failures arise. It ends the first sentence.
+    fn location(&self) -> String {
+        let Some(Compared { now, usual }) = self.requests else {
+            let is_own_time = self.root.target.is_service() && self.root.kind == Slow;
+            return if is_own_time { ", in the service itself." } else { "." }.into();
+        };
+        if now.per_second() <= usual.per_second() / 5.0 {
+            ". Its own spans have stopped, so it is down or unreachable.".into()
+        } else if self.root.kind == Slow {
+            format!(
+                ". Its own spans take {}, so the time is lost in the network, in a proxy, or before it accepts a request.",
+                duration(now.mean_ms())
+            )
+        } else {
+            ". Its own spans show no such failures, so the calls do not reach it, time out, or get a status of 4xx.".into()
+        }
+    }
+}
+
+/// `totals` are those of the root in the latest hour.
+pub(super) fn drift(
+    root: &Root,
+    place: &str,
+    Compared { now, usual }: Compared,
+    change: &Change,
+) -> String {
+    let subject = subject(root, None, place);
+    let since = text::date_and_time(change.since_ms);
+    if root.kind == Slow {
+        let [before, after] = [usual, now].map(|totals| duration(totals.mean_ms()));
+        format!("{subject} have drifted from {before} to {after} since {since}.")
+    } else {
+        let [before, after] = [usual, now].map(|totals| percent(totals.failed_share()));
+        format!("{subject} have drifted from {before} to {after} of failures since {since}.")
+    }
+}
+
+pub(super) fn retries(graph: &Graph, call: &Call) -> Option<String> {
+    let caller = graph.compare(&call.caller.name);
+    let per_request =
+        per_request(call.totals, caller).filter(|_| are_retries(call.totals, caller))?;
+    let callee = name(&call.callee);
+    Some(format!("{} retries its calls to {callee}: it makes {per_request}.", call.caller.name))
+}
+
+/// The requests or calls that have changed.
+fn subject(root: &Root, only_operation: Option<&str>, place: &str) -> String {
+    match (&root.target, only_operation) {
+        (Target::Service(_), _) => format!("Requests{place}"),
+        (Target::Calls { caller, callee }, _) if callee.kind == PeerKind::Service => {
+            format!("Calls from {}{place}", caller.name)
+        }
+        (Target::Calls { callee, .. }, Some(operation)) if callee.kind == PeerKind::Database => {
+            format!("`{operation}` in {}{place}", callee.name)
+        }
+        (Target::Calls { callee, .. }, _) => format!("Calls to {}{place}", name(callee)),
+    }
+}
+
+/// A sentence about the requests that account for the change, if not all do.
+fn labels(cause: Option<&Cause>) -> String {
+    let Some(cause) = cause.filter(|cause| !cause.selection.is_empty()) else {
+        return String::new();
+    };
+    let figures = match cause.earlier_mean_ms.zip(cause.mean_ms) {
+        Some((before, after)) => format!("from {} to {}", duration(before), duration(after)),
+        None => format!("{} of them fail", percent(cause.count / cause.requests)),
+    };
+    format!(" {} of the change is in {}: {figures}.", percent(cause.share), cause.selection)
+}
+
+fn per_request(calls: Compared, caller: Compared) -> Option<String> {
+    let now = calls.now.requests / caller.now.requests;
+    let usual = calls.usual.per_second() / caller.usual.per_second();
+    (now.is_finite() && usual.is_finite())
+        .then(|| format!("{} for each request, before {}", number(now), number(usual)))
+}
+
+fn name(callee: &Node) -> String {
+    match callee.kind {
+        kind @ (PeerKind::Model | PeerKind::Queue) => {
+            format!("the {} {}", kind.name(), callee.name)
+        }
+        _ => callee.name.clone(),
+    }
+}

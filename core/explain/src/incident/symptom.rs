@@ -1,0 +1,265 @@
+//! A change that is part of an incident, with one of its roots.
+
+use tributary_model::PeerKind;
+use tributary_query::Node;
+
+use super::graph::{Call, Graph};
+use super::sentence::{self, Description, SliceNames};
+use super::tracer::{Finding, Origin, Tracer};
+use crate::change::{Change, ChangeKind, Impact};
+use crate::subject::{Subject, Target};
+use crate::totals::Compared;
+
+/// Changes have begun together if their starts differ by at most this time.
+pub(super) const TOGETHER_MS: i64 = 2 * 60_000;
+/// Slow calls are not reported while they add less than this share to the latency of their caller.
+const LEAST_ADDED_LATENCY: f64 = 0.2;
+/// Calls are reported anyway if they take this many times as long as usual, and at least
+/// `NOTICED_MS`. The caller's mean may be that of other routes, which wait for a model.
+const FAR_SLOWER: f64 = 10.0;
+const NOTICED_MS: f64 = 100.0;
+/// A change is a side effect of one next to it that has this many times its impact.
+const SIDE_EFFECT_FACTOR: f64 = 5.0;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Symptom {
+    pub(crate) subject: Subject,
+    pub(crate) change: Change,
+    pub(crate) is_drift: bool,
+    pub(crate) root: Root,
+    /// The share of the change that the root accounts for.
+    pub(crate) share: f64,
+    /// The caller and the callee of each call between the subject and the root.
+    pub(crate) path: Vec<[String; 2]>,
+    /// The share of its slice's requests that the subject usually has. It is 0 for calls.
+    pub(crate) share_of_slice: f64,
+    /// The end of the step in which it was found.
+    pub(crate) found_ms: i64,
+    /// What has happened at the root. It is empty for a side effect.
+    pub(crate) sentence: String,
+    /// A sentence about a caller that retries on the way to the root, if there is one.
+    pub(crate) retries: String,
+    /// The fields from here on are not stored. This is the end of the period that was traced.
+    pub(crate) traced_ms: i64,
+    /// It stays until the labels at the root have been searched.
+    pub(crate) description: Option<Box<Description>>,
+    /// Whether an earlier examiner has found it.
+    pub(crate) is_resumed: bool,
+}
+
+/// Where a change arises. For calls with `Traffic`, the caller makes more of them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Root {
+    pub(crate) target: Target,
+    pub(crate) kind: ChangeKind,
+}
+
+/// Makes the symptoms of changes that have the graph's period.
+pub(crate) struct Tracing<'a> {
+    pub(crate) graph: &'a Graph,
+    pub(crate) others: &'a [Symptom],
+    pub(crate) slice_names: SliceNames,
+    pub(crate) found_ms: i64,
+}
+
+impl Symptom {
+    /// `totals` are those of the root in the latest hour.
+    pub(crate) fn of_drift(
+        subject: Subject,
+        change: Change,
+        (root, totals): (Root, Compared),
+        path: Vec<[String; 2]>,
+        slice_names: SliceNames,
+    ) -> Self {
+        let sentence = sentence::drift(&root, &slice_names.text(&subject.slice), totals, &change);
+        Symptom { is_drift: true, path, sentence, ..Symptom::new(subject, change, root) }
+    }
+
+    pub(crate) fn new(subject: Subject, change: Change, root: Root) -> Self {
+        Symptom {
+            subject,
+            is_drift: false,
+            root,
+            share: 1.0,
+            path: Vec::new(),
+            share_of_slice: 0.0,
+            found_ms: change.last_ms,
+            sentence: String::new(),
+            retries: String::new(),
+            traced_ms: change.last_ms,
+            description: None,
+            is_resumed: false,
+            change,
+        }
+    }
+
+    pub(crate) fn is_of(&self, subject: &Subject, change: &Change) -> bool {
+        self.change.since_ms == change.since_ms
+            && self.change.kind == change.kind
+            && self.subject == *subject
+    }
+
+    pub(crate) fn began_with(&self, other: &Symptom) -> bool {
+        (self.change.since_ms - other.change.since_ms).abs() <= TOGETHER_MS
+    }
+
+    pub(crate) fn has_root_of(&self, other: &Symptom) -> bool {
+        self.root.name() == other.root.name()
+            && self.subject.slice.shares_environment(&other.subject.slice)
+    }
+
+    /// The part of the change's impact that its root accounts for.
+    pub(crate) fn impact(&self) -> Impact {
+        self.change.impact().map(|whole| self.share * whole)
+    }
+
+    /// Its change, and that of the callee if it leads there. Calls have no past if the callee had
+    /// other addresses then.
+    pub(crate) fn with_callee(&self, graph: &Graph) -> Vec<(Subject, Change)> {
+        let mut all = vec![(self.subject.clone(), self.change.clone())];
+        if let Target::Calls { callee, .. } = &self.subject.target
+            && self.root.target != self.subject.target
+            && let Some(totals) = graph.services.get(&callee.name)
+        {
+            let Change { kind, since_ms, last_ms, .. } = self.change;
+            let target = Target::Service(callee.name.clone());
+            let subject = Subject { slice: self.subject.slice.clone(), target };
+            all.push((subject, Change::new(kind, since_ms, last_ms, *totals)));
+        }
+        all
+    }
+}
+
+impl Root {
+    /// The service, database, queue, model or host that is at fault.
+    pub(crate) fn name(&self) -> &str {
+        self.node().map_or(self.target.service(), |node| &node.name)
+    }
+
+    pub(crate) fn node_kind(&self) -> PeerKind {
+        self.node().map_or(PeerKind::Service, |node| node.kind)
+    }
+
+    /// The service in which the change arises, or at whose calls.
+    pub(crate) fn service(&self) -> &str {
+        if self.node_kind() == PeerKind::Service { self.name() } else { self.target.service() }
+    }
+
+    /// The lowest rank describes an incident best. A node's own spans say more than what its
+    /// callers see.
+    pub(crate) fn rank(&self) -> (u8, ChangeKind) {
+        match (&self.target, self.kind) {
+            (Target::Calls { .. }, ChangeKind::Traffic) => (0, self.kind),
+            (Target::Service(_), ChangeKind::Traffic) => (3, self.kind),
+            (Target::Service(_), _) => (1, self.kind),
+            (Target::Calls { .. }, _) => (2, self.kind),
+        }
+    }
+
+    fn node(&self) -> Option<&Node> {
+        match &self.target {
+            Target::Service(_) => None,
+            Target::Calls { caller, .. } if self.kind == ChangeKind::Traffic => Some(caller),
+            Target::Calls { callee, .. } => Some(callee),
+        }
+    }
+}
+
+impl Tracing<'_> {
+    /// One symptom for each root, the largest first. There are none for calls that do not matter.
+    pub(crate) fn symptoms(&self, subject: &Subject, change: &Change) -> Vec<Symptom> {
+        let graph = self.graph;
+        let mut tracer = Tracer::new(graph);
+        let mut share_of_slice = 0.0;
+        let mut found = match &subject.target {
+            Target::Service(service) => {
+                let Some((service, own)) = graph.services.get_key_value(service) else {
+                    return Vec::new();
+                };
+                let all: f64 = graph.services.values().map(|other| other.usual.per_second()).sum();
+                share_of_slice = own.usual.per_second() / all.max(f64::MIN_POSITIVE);
+                tracer.service(service, change.kind)
+            }
+            Target::Calls { caller, callee } => {
+                let call = graph.calls_of(&caller.name).find(|call| call.callee == *callee);
+                let call = call.filter(|call| {
+                    self.matters(call, change) && !tracer.is_inside_model_call(call, change.kind)
+                });
+                call.map(|call| tracer.call(call, change.kind)).unwrap_or_default()
+            }
+        };
+        found.sort_by(|a, b| b.share.total_cmp(&a.share));
+        let symptom =
+            |finding| Symptom { share_of_slice, ..self.symptom(subject, change, finding) };
+        found.into_iter().map(symptom).map(|symptom| self.unless_side_effect(symptom)).collect()
+    }
+
+    fn symptom(&self, subject: &Subject, change: &Change, finding: Finding<'_>) -> Symptom {
+        let Finding { origin, path, share } = finding;
+        let target = match origin {
+            Origin::Service(service, _) => Target::Service(service.into()),
+            Origin::Call(call, _) => {
+                Target::Calls { caller: call.caller.clone(), callee: call.callee.clone() }
+            }
+        };
+        let root = Root { target, kind: origin.kind() };
+        let is_own = root.target == subject.target && root.kind == change.kind;
+        let place = self.slice_names.text(&subject.slice);
+        let mut description = Description::new(self.graph, origin, root.clone(), place, change);
+        if is_own {
+            description.totals = change.totals;
+        }
+        let retries = path.iter().find_map(|call| sentence::retries(self.graph, call));
+        Symptom {
+            share,
+            path: path.iter().map(|call| call.names()).collect(),
+            found_ms: self.found_ms,
+            sentence: description.sentence(None),
+            retries: retries.unwrap_or_default(),
+            description: Some(Box::new(description)),
+            ..Symptom::new(subject.clone(), change.clone(), root)
+        }
+    }
+
+    /// Calls that fail matter even if their caller copes. Those of a queue are the requests of its
+    /// consumer.
+    fn matters(&self, call: &Call, change: &Change) -> bool {
+        let caller = self.graph.compare(&call.caller.name);
+        let calls = change.totals;
+        let adds_latency =
+            calls.added_ms() >= LEAST_ADDED_LATENCY * caller.usual.mean_ms() * caller.now.requests;
+        let is_far_slower =
+            calls.now.mean_ms() >= NOTICED_MS.max(FAR_SLOWER * calls.usual.mean_ms());
+        call.caller.kind == PeerKind::Service
+            && (change.kind != ChangeKind::Slow || adds_latency || is_far_slower)
+    }
+
+    /// A service that takes all CPU time of a machine also delays its neighbours a little.
+    fn unless_side_effect(&self, mut symptom: Symptom) -> Symptom {
+        let least_weight = SIDE_EFFECT_FACTOR * symptom.impact().weight();
+        let larger = self.others.iter().filter(|other| {
+            other.change.kind == symptom.change.kind
+                && other.began_with(&symptom)
+                && !other.is_drift
+                && other.subject.slice.shares_environment(&symptom.subject.slice)
+                && other.impact().weight() >= least_weight
+        });
+        let own = symptom.root.name();
+        if larger.clone().any(|other| other.root.name() == own) {
+            return symptom;
+        }
+        let next_to_it = larger.into_iter().find_map(|other| {
+            let name = other.root.name();
+            let mut calls = self.graph.calls_of(own).chain(self.graph.calls_to(own));
+            let call = calls.find(|call| call.caller.name == name || call.callee.name == name)?;
+            Some((other.root.clone(), call.names()))
+        });
+        if let Some((root, call)) = next_to_it {
+            symptom.root = root;
+            symptom.path.push(call);
+            symptom.sentence.clear();
+            symptom.description = None;
+        }
+        symptom
+    }
+}

@@ -1,0 +1,271 @@
+//! The records of a tenant. It gives each draft the id of the record that it continues. No IO.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prost::Message;
+use tributary_proto::DAY_MS;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::incident::{Incident, IncidentState, MAX_KEPT_SYMPTOMS, Record, Revision, Symptom};
+use crate::text;
+
+/// A record expires this long after its end.
+const RETENTION_MS: i64 = 90 * DAY_MS;
+/// Beyond this number or size, withdrawn records expire early, and then the oldest ones.
+const MAX_RECORDS: usize = 1000;
+const MAX_BYTES: usize = 4 << 20;
+/// While so many incidents go on, further ones get no record.
+const MAX_ONGOING: usize = 100;
+const MAX_REVISIONS: usize = 10;
+/// An incident that has ended stays as it is, unless a time or its impact moves by more than this.
+const REVISED_MS: i64 = 2 * 60_000;
+const REVISED_SHARE: f64 = 0.2;
+
+#[derive(Default)]
+pub(super) struct Ledger {
+    pub(super) records: BTreeMap<String, Record>,
+    /// The ids of the records that were changed or removed, and are not saved yet.
+    pub(super) unsaved: BTreeSet<String>,
+}
+
+/// The result of an examination.
+pub(super) struct Findings<F> {
+    /// The largest impact comes first.
+    pub(super) drafts: Vec<Record>,
+    /// Whether a record would be among the drafts if it were right.
+    pub(super) covers: F,
+    pub(super) is_of_late_data: bool,
+    pub(super) now_ms: i64,
+}
+
+impl Ledger {
+    pub(super) fn reconcile(&mut self, findings: Findings<impl Fn(&Record) -> bool>) {
+        let Findings { drafts, covers, is_of_late_data, now_ms } = findings;
+        let related = self.related(&drafts);
+        let mut ids = vec![None; drafts.len()];
+        let mut continued = BTreeSet::new();
+        for (at, id) in &related {
+            if ids[*at].is_none() && continued.insert(id.clone()) {
+                ids[*at] = Some(id.clone());
+            }
+        }
+        let lost = self.records.iter().filter(|(id, record)| {
+            let is_related = || related.iter().any(|(_, other)| other == *id);
+            let is_expected = covers(record) || (record.is_ongoing() && is_related());
+            !continued.contains(*id) && !record.is_withdrawn() && is_expected
+        });
+        let lost = Vec::from_iter(lost.map(|(id, _)| id.clone()));
+        for (draft, id) in drafts.into_iter().zip(&mut ids) {
+            match id {
+                Some(id) => self.revise(id, draft, is_of_late_data, now_ms),
+                None => *id = self.add(draft),
+            }
+        }
+        for id in lost {
+            let successor = related.iter().find(|(_, other)| *other == id);
+            let reason = match successor.and_then(|(at, _)| ids[*at].as_ref()) {
+                Some(successor) => format!("It is part of the incident {successor}."),
+                None => {
+                    "It is withdrawn: with the data that has arrived since, it was no incident."
+                        .into()
+                }
+            };
+            self.withdraw(&id, reason, now_ms);
+        }
+    }
+
+    /// Removes old records, and those beyond the limits. Returns the time before which incidents may
+    /// now lack theirs.
+    pub(super) fn expire(&mut self, now_ms: i64) -> i64 {
+        let has_expired = |_: &String, record: &mut Record| {
+            record.incident.until.is_some_and(|until| until < now_ms - RETENTION_MS)
+        };
+        self.unsaved.extend(self.records.extract_if(.., has_expired).map(|(id, _)| id));
+        self.keep_within_limits().unwrap_or(now_ms - RETENTION_MS)
+    }
+
+    /// The pairs of a draft's index and a record's id that may be the same incident, the likeliest
+    /// first.
+    fn related(&self, drafts: &[Record]) -> Vec<(usize, String)> {
+        let mut pairs = Vec::new();
+        for (at, draft) in drafts.iter().enumerate() {
+            let own = &draft.incident;
+            for (id, record) in self.records.iter().filter(|(_, record)| may_be_same(draft, record))
+            {
+                let has_same_root = record.incident.root == own.root;
+                let has_same_change = draft.symptoms.iter().any(|symptom| {
+                    record.symptoms.iter().any(|other| is_same_change(symptom, other))
+                });
+                if has_same_root || has_same_change {
+                    let is_notified = !record.alert_labels.is_empty();
+                    let merits =
+                        [!record.is_withdrawn(), has_same_root, has_same_change, is_notified];
+                    pairs.push((
+                        merits.map(|merit| !merit),
+                        record.incident.found_at,
+                        at,
+                        id.clone(),
+                    ));
+                }
+            }
+        }
+        pairs.sort();
+        pairs.into_iter().map(|(.., at, id)| (at, id)).collect()
+    }
+
+    /// The id follows from the content, so an incident that is found again after a restore has the
+    /// same one.
+    fn add(&mut self, mut draft: Record) -> Option<String> {
+        let ongoing = self.records.values().filter(|record| record.is_ongoing());
+        if draft.is_ongoing() && ongoing.count() >= MAX_ONGOING {
+            return None;
+        }
+        let Incident { root, environment, since, .. } = &draft.incident;
+        let content = format!("{root:?} {environment:?} {since}");
+        let ids =
+            (0..).map(|seed| format!("{:010x}", xxh3_64_with_seed(content.as_bytes(), seed) >> 24));
+        let id = ids.into_iter().find(|id| !self.records.contains_key(id))?;
+        draft.incident.id = id.clone();
+        self.records.insert(id.clone(), draft);
+        self.unsaved.insert(id.clone());
+        Some(id)
+    }
+
+    fn revise(&mut self, id: &str, mut draft: Record, is_of_late_data: bool, now_ms: i64) {
+        let Some(record) = self.records.get_mut(id) else { return };
+        let [old, new] = [&mut record.incident, &mut draft.incident];
+        // An examiner has resumed only the symptoms that the record keeps.
+        if record.symptoms.len() == MAX_KEPT_SYMPTOMS
+            && draft.symptoms.iter().any(|of| of.is_resumed)
+        {
+            new.services.clone_from(&old.services);
+            new.impact = new.impact.combine(old.impact, f64::max);
+        }
+        let corrections = corrections(old, new);
+        if corrections.is_empty() && old.until.is_some() && old.state == new.state {
+            return;
+        }
+        new.id.clone_from(&old.id);
+        new.found_at = old.found_at;
+        new.revisions.clone_from(&old.revisions);
+        if !corrections.is_empty() {
+            let reason = if is_of_late_data { "Data has arrived late. " } else { "" };
+            add_revision(new, format!("{reason}{}", corrections.join(" ")), now_ms);
+        }
+        draft.alert_labels.clone_from(&record.alert_labels);
+        if *record != draft {
+            *record = draft;
+            self.unsaved.insert(id.into());
+        }
+    }
+
+    fn withdraw(&mut self, id: &str, reason: String, now_ms: i64) {
+        let Some(record) = self.records.get_mut(id) else { return };
+        record.incident.state = IncidentState::Withdrawn;
+        record.incident.until = record.incident.until.or(Some(record.last_ms()));
+        add_revision(&mut record.incident, reason, now_ms);
+        self.unsaved.insert(id.into());
+    }
+
+    /// Returns the latest end of an incident whose record it has removed.
+    fn keep_within_limits(&mut self) -> Option<i64> {
+        let mut removed_ms = None;
+        let size = |record: &Record| record.to_message().encoded_len();
+        let mut bytes: usize = self.records.values().map(size).sum();
+        while self.records.len() > MAX_RECORDS || bytes > MAX_BYTES {
+            let ended = self.records.iter().filter(|(_, record)| !record.is_ongoing());
+            let first =
+                ended.min_by_key(|(_, record)| (!record.is_withdrawn(), record.incident.until));
+            let Some((id, record)) = first else { break };
+            removed_ms = record.incident.until.filter(|_| !record.is_withdrawn());
+            bytes -= size(record);
+            let id = id.clone();
+            self.records.remove(&id);
+            self.unsaved.insert(id);
+        }
+        removed_ms
+    }
+}
+
+fn may_be_same(draft: &Record, record: &Record) -> bool {
+    let [own, other] = [&draft.incident, &record.incident];
+    let environments = own.environment.as_ref().zip(other.environment.as_ref());
+    own.is_drift == other.is_drift
+        && environments.is_none_or(|(own, other)| own == other)
+        && other.until.is_none_or(|until| own.since < until)
+        && own.until.is_none_or(|until| other.since < until)
+        && own.since < record.last_ms()
+}
+
+fn is_same_change(own: &Symptom, other: &Symptom) -> bool {
+    own.change.kind == other.change.kind
+        && own.change.since_ms < other.change.last_ms
+        && other.change.since_ms < own.change.last_ms
+        && own.subject.target == other.subject.target
+}
+
+/// A sentence for each difference that somebody who has read the old record should know.
+fn corrections(old: &Incident, new: &Incident) -> Vec<String> {
+    let mut all = Vec::new();
+    if old.state == IncidentState::Withdrawn {
+        all.push("It was found again.".into());
+    } else if old.until.is_some() && new.until.is_none() {
+        all.push("It has begun again.".into());
+    }
+    if old.root != new.root {
+        all.push(format!("The root changed from {} to {}.", old.root, new.root));
+    }
+    let ends = old.until.zip(new.until).filter(|_| old.state != IncidentState::Withdrawn);
+    for (what, times_ms) in [("start", Some((old.since, new.since))), ("end", ends)] {
+        if let Some((old_ms, new_ms)) = times_ms.filter(|(old, new)| (old - new).abs() > REVISED_MS)
+        {
+            let [old, new] = [old_ms, new_ms].map(text::time_of_day);
+            all.push(format!("The {what} moved from {old} to {new}."));
+        }
+    }
+    let [old_weight, new_weight] = [old, new].map(|incident| incident.impact.weight());
+    if ends.is_some() && (new_weight - old_weight).abs() > REVISED_SHARE * old_weight {
+        let direction = if new_weight > old_weight { "larger" } else { "smaller" };
+        all.push(format!("The impact is {direction} than it seemed."));
+    }
+    all
+}
+
+fn add_revision(incident: &mut Incident, text: String, at: i64) {
+    if incident.revisions.len() == MAX_REVISIONS {
+        incident.revisions.remove(0);
+    }
+    incident.revisions.push(Revision { at, text });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::proto;
+
+    /// Adds incidents that last for a millisecond each, or go on.
+    fn ledger_with(count: i64, state: IncidentState, text_bytes: usize) -> Ledger {
+        let draft = |since: i64| {
+            let mut record = Record::from_message(proto::Record::default());
+            let until = (state != IncidentState::Ongoing).then_some(since + 1);
+            let text = "x".repeat(text_bytes);
+            record.incident = Incident { state, since, until, text, ..record.incident };
+            record
+        };
+        let drafts = (0..count).map(draft).collect();
+        let mut ledger = Ledger::default();
+        let covers = Record::is_ongoing;
+        ledger.reconcile(Findings { drafts, covers, is_of_late_data: false, now_ms: count });
+        ledger
+    }
+
+    #[test]
+    fn the_oldest_records_make_room_and_the_ledger_says_up_to_when() {
+        for (count, text_bytes, kept) in [(1200, 10, 1000), (50, 100_000, 41)] {
+            let mut ledger = ledger_with(count, IncidentState::Ended, text_bytes);
+            assert_eq!(ledger.expire(count), count - kept);
+            assert_eq!(ledger.records.len(), kept as usize);
+        }
+        assert_eq!(ledger_with(150, IncidentState::Ongoing, 10).records.len(), 100);
+    }
+}

@@ -1,0 +1,64 @@
+//! Examines some hours again, because data has arrived for them late.
+
+use std::collections::BTreeMap;
+
+use crate::detection::{Examiner, WARM_UP_MS};
+use crate::incident::Record;
+use crate::reader::Period;
+use crate::timeline::HOUR_MS;
+
+/// The hours of one replay at most. Its findings are stored when it ends.
+const MAX_HOURS: i64 = 12;
+/// Late data also changes what is usual in this time after it.
+const AFTERMATH_MS: i64 = HOUR_MS;
+/// An incident is examined again from its start if that is at most this long before the late data.
+const MAX_LEAD_MS: i64 = 3 * HOUR_MS;
+/// Late data of this age is examined before any older data.
+pub(super) const RECENT_MS: i64 = 3 * HOUR_MS;
+
+pub(super) struct Replay {
+    pub(super) examiner: Examiner,
+    /// The requests that have arrived late, by the start of their hour.
+    pub(super) late: BTreeMap<i64, f64>,
+    /// It decides about the incidents that begin in this period.
+    pub(super) covered: Period,
+    /// The incidents that the examiner has finished with.
+    pub(super) drafts: Vec<Record>,
+}
+
+impl Replay {
+    /// Takes the recent hours of `late`, or else the oldest ones. So the earlier incidents of a
+    /// service are known when its later days are examined.
+    pub(super) fn begin(
+        late: &BTreeMap<i64, f64>,
+        records: &BTreeMap<String, Record>,
+        present_ms: i64,
+        max_points: usize,
+    ) -> Option<Self> {
+        let (first_ms, _) =
+            late.range(present_ms - RECENT_MS..).next().or(late.first_key_value())?;
+        let hours = late.range(first_ms..&(first_ms + MAX_HOURS * HOUR_MS));
+        let late = BTreeMap::from_iter(hours.map(|(hour_ms, requests)| (*hour_ms, *requests)));
+        let end_ms = late.last_key_value()?.0 + HOUR_MS + AFTERMATH_MS;
+        let valid = records.values().filter(|record| !record.is_withdrawn());
+        let reaching_into =
+            valid.clone().filter(|of| of.overlaps(Period { start_ms: *first_ms, end_ms }));
+        let starts_ms = reaching_into.map(|record| record.incident.since);
+        let start_ms = starts_ms
+            .filter(|since_ms| *since_ms >= first_ms - MAX_LEAD_MS)
+            .fold(*first_ms, i64::min);
+        let warm_up = Period { start_ms: start_ms - WARM_UP_MS, end_ms: start_ms };
+        let examiner = Examiner::new(start_ms, valid.filter(|of| of.overlaps(warm_up)), max_points);
+        Some(Replay { examiner, late, covered: Period { start_ms, end_ms }, drafts: Vec::new() })
+    }
+
+    pub(super) fn covers(&self, record: &Record) -> bool {
+        (self.covered.start_ms..self.covered.end_ms).contains(&record.incident.since)
+    }
+
+    /// Whether a draft is the replay's own finding. Earlier incidents only show it which steps are
+    /// not usual.
+    pub(super) fn has_found(draft: &Record) -> bool {
+        draft.symptoms.iter().all(|symptom| !symptom.is_resumed)
+    }
+}

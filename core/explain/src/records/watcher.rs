@@ -1,0 +1,296 @@
+//! Follows the present of one tenant, and examines again what arrives late. Its caller decides when,
+//! and stores the results.
+
+use std::collections::BTreeMap;
+
+use tributary_model::Labels;
+use tributary_query::source::SourceError;
+
+use super::ledger::{Findings, Ledger};
+use super::progress::{HISTORY_MS, Progress, start_of_hour};
+use super::replay::{RECENT_MS, Replay};
+use crate::aggregates::Aggregates;
+use crate::detection::{Examiner, Gap, MAX_DELAY_MS, Surroundings, WARM_UP_MS};
+use crate::incident::Record;
+use crate::reader::Period;
+use crate::timeline::HOUR_MS;
+
+/// A new examiner catches up by at most this time. A replay examines the rest, so that the present
+/// does not wait.
+const MAX_CATCH_UP_MS: i64 = HOUR_MS;
+/// If nothing was examined for this long, the cores were down, and spans may be lost.
+const DOWNTIME_MS: i64 = 2 * 60_000;
+/// The live examiner keeps an incident for less than this time after its end. A replay that ends
+/// within it takes its place.
+const HANDOVER_MS: i64 = HOUR_MS / 2;
+/// Late data is examined once it grows by less than this share between two checks, or has been
+/// arriving for this time.
+const SETTLED_GROWTH: f64 = 0.01;
+const MAX_SETTLING_MS: i64 = 10 * 60_000;
+/// A few spans are always late. While they are less than this share of a recent hour, it is
+/// examined again only at this interval.
+const FEW_LATE: f64 = 0.005;
+const FEW_LATE_INTERVAL_MS: i64 = 15 * 60_000;
+const TOO_MANY_SUBJECTS: &str =
+    "some services and calls are not examined, because they do not fit: raise the setting memory";
+
+pub struct Watcher {
+    ledger: Ledger,
+    progress: Progress,
+    live: Option<Examiner>,
+    replay: Option<Replay>,
+    /// The requests that have arrived late, by the start of their hour.
+    late: BTreeMap<i64, f64>,
+    /// Since when they have been growing. `None` if they can be examined.
+    growing_since_ms: Option<i64>,
+    /// When a replay of recent hours has ended last.
+    replayed_ms: i64,
+    max_points: usize,
+    max_bytes: usize,
+}
+
+/// The data that can be examined now.
+#[derive(Clone, Debug, Default)]
+pub struct Present {
+    /// The end of the latest step. It is a multiple of [`STEP_MS`](crate::STEP_MS).
+    pub end_ms: i64,
+    /// The regions whose data ends earlier.
+    pub gaps: Vec<Gap>,
+}
+
+impl Watcher {
+    /// Continues from what an earlier watcher has stored. One read may have `max_points`.
+    pub fn new(records: Vec<Record>, progress: Progress, max_points: usize) -> Self {
+        let records =
+            records.into_iter().map(|record| (record.incident.id.clone(), record)).collect();
+        Watcher {
+            ledger: Ledger { records, ..Ledger::default() },
+            progress,
+            live: None,
+            replay: None,
+            late: BTreeMap::new(),
+            growing_since_ms: None,
+            replayed_ms: 0,
+            max_points,
+            max_bytes: usize::MAX,
+        }
+    }
+
+    /// Sets the memory beyond which each of its two examiners leaves new services and calls out.
+    pub fn limit_memory(&mut self, max_bytes: usize) {
+        self.max_bytes = max_bytes;
+    }
+
+    pub fn records(&self) -> impl Iterator<Item = &Record> + Clone {
+        self.ledger.records.values()
+    }
+
+    pub fn progress(&self) -> &Progress {
+        &self.progress
+    }
+
+    /// The records that have changed since the last call, by their ids. `None` removes one.
+    pub fn take_unsaved(&mut self) -> Vec<(String, Option<&Record>)> {
+        let ids = std::mem::take(&mut self.ledger.unsaved).into_iter();
+        ids.map(|id| (id.clone(), self.ledger.records.get(&id))).collect()
+    }
+
+    pub fn set_alert_labels(&mut self, id: &str, labels: Labels) {
+        if let Some(record) = self.ledger.records.get_mut(id) {
+            record.alert_labels = labels;
+            self.ledger.unsaved.insert(id.into());
+        }
+    }
+
+    pub fn has_reached(&self, present: &Present) -> bool {
+        let position_ms = self.live.as_ref().map(|live| live.position_ms);
+        position_ms
+            .is_some_and(|ms| (present.end_ms..=present.end_ms + MAX_CATCH_UP_MS).contains(&ms))
+    }
+
+    /// Examines the next steps towards the present.
+    pub async fn follow(
+        &mut self,
+        aggregates: &dyn Aggregates,
+        present: &Present,
+    ) -> Result<(), SourceError> {
+        present.gaps.iter().for_each(|gap| self.progress.add_gap(gap.clone()));
+        // The clock may have been set.
+        let reachable = present.end_ms - MAX_CATCH_UP_MS - 2 * WARM_UP_MS..present.end_ms;
+        if self.live.as_ref().is_none_or(|live| !reachable.contains(&live.position_ms)) {
+            self.begin(present.end_ms);
+        }
+        let Watcher { ledger, progress, live: Some(live), .. } = self else { return Ok(()) };
+        let present_ms = present.end_ms;
+        let around = Surroundings {
+            aggregates,
+            present_ms,
+            gaps: &progress.gaps,
+            records: &ledger.records,
+            max_bytes: self.max_bytes,
+            live: None,
+        };
+        live.examine_block(around).await?;
+        let now_ms = live.position_ms;
+        if now_ms <= progress.counted_ms {
+            return Ok(());
+        }
+        let counted_ms = now_ms.min(present_ms - MAX_DELAY_MS);
+        progress.count(live.take_requests(counted_ms), counted_ms);
+        progress.examined_ms = now_ms;
+        progress.problem = if live.is_full() { TOO_MANY_SUBJECTS.into() } else { String::new() };
+        let drafts = live.take_drafts().into_iter().map(|(draft, _)| draft).collect();
+        ledger.reconcile(Findings {
+            drafts,
+            covers: Record::is_ongoing,
+            is_of_late_data: false,
+            now_ms,
+        });
+        progress.first_ms = progress.first_ms.max(ledger.expire(now_ms));
+        Ok(())
+    }
+
+    /// Finds the hours in which the shards have more requests than were examined.
+    pub async fn check_history(
+        &mut self,
+        aggregates: &dyn Aggregates,
+        now_ms: i64,
+    ) -> Result<(), SourceError> {
+        let counted_ms = self.progress.counted_ms;
+        let hour_ms = start_of_hour(counted_ms);
+        let start_ms = hour_ms - HISTORY_MS;
+        let mut counts = aggregates.requests(Period { start_ms, end_ms: hour_ms }, HOUR_MS).await?;
+        counts.resize((HISTORY_MS / HOUR_MS) as usize, 0.0);
+        if counted_ms > hour_ms {
+            let last = Period { start_ms: hour_ms, end_ms: counted_ms };
+            counts.extend(aggregates.requests(last, last.length_ms()).await?);
+        }
+        let waits_for_more = now_ms - self.replayed_ms < FEW_LATE_INTERVAL_MS;
+        let mut late = BTreeMap::new();
+        for (hour_ms, stored) in (start_ms..).step_by(HOUR_MS as usize).zip(counts) {
+            let examined = self.progress.requests.get_mut(&hour_ms);
+            let more = stored - examined.as_deref().unwrap_or(&0.0);
+            let is_few = more < FEW_LATE * stored && hour_ms >= now_ms - RECENT_MS;
+            // Examiners count with seven digits. Data that was deleted or has expired revises nothing.
+            if more > 1e-6 * stored && !(is_few && waits_for_more) {
+                late.insert(hour_ms, more);
+            } else if let Some(examined) = examined {
+                *examined = examined.min(stored);
+            }
+        }
+        let [before, after] = [&self.late, &late].map(|late| late.values().sum::<f64>());
+        let since_ms = self.growing_since_ms.unwrap_or(now_ms);
+        let is_growing =
+            after > (1.0 + SETTLED_GROWTH) * before && now_ms - since_ms < MAX_SETTLING_MS;
+        self.growing_since_ms = is_growing.then_some(since_ms);
+        self.progress.pending = late.keys().copied().collect();
+        self.progress.checked_ms = now_ms;
+        self.late = late;
+        Ok(())
+    }
+
+    /// Whether late data is still arriving, so that the next check should come soon.
+    pub fn is_history_growing(&self) -> bool {
+        self.growing_since_ms.is_some()
+    }
+
+    pub fn can_replay(&self) -> bool {
+        self.replay.is_some() || (!self.late.is_empty() && !self.is_history_growing())
+    }
+
+    /// Examines the next steps of the hours with late data. The watcher must have reached the
+    /// present.
+    pub async fn replay(&mut self, aggregates: &dyn Aggregates) -> Result<(), SourceError> {
+        let Watcher { ledger, progress, late, replay, max_points, .. } = self;
+        let present_ms = progress.examined_ms;
+        if replay.is_none() {
+            *replay = Replay::begin(late, &ledger.records, present_ms, *max_points);
+        }
+        let Some(running) = replay else { return Ok(()) };
+        let around = Surroundings {
+            aggregates,
+            present_ms,
+            gaps: &progress.gaps,
+            records: &ledger.records,
+            max_bytes: self.max_bytes,
+            live: self.live.as_ref(),
+        };
+        running.examiner.examine_block(around).await?;
+        running.examiner.take_requests(progress.counted_ms);
+        let position_ms = running.examiner.position_ms;
+        let (finished, held): (Vec<_>, Vec<_>) =
+            running.examiner.take_drafts().into_iter().partition(|(_, is_final)| *is_final);
+        running
+            .drafts
+            .extend(finished.into_iter().map(|(draft, _)| draft).filter(Replay::has_found));
+        let held = Vec::from_iter(held.into_iter().map(|(draft, _)| draft));
+        let goes_on =
+            |record: &Record| record.incident.until.is_none_or(|until| until > position_ms);
+        let is_undecided =
+            held.iter().chain(ledger.records.values()).any(|of| running.covers(of) && goes_on(of));
+        let has_ended = (running.covered.end_ms..present_ms - HANDOVER_MS).contains(&position_ms)
+            && !is_undecided;
+        if let Some(ended) = replay.take_if(|_| has_ended || position_ms == present_ms) {
+            self.finish(ended, held);
+        }
+        Ok(())
+    }
+
+    /// The memory of its examiners, in bytes.
+    pub fn heap_bytes(&self) -> usize {
+        let examiners = self.live.iter().chain(self.replay.as_ref().map(|replay| &replay.examiner));
+        examiners.map(Examiner::heap_bytes).sum()
+    }
+
+    fn begin(&mut self, present_ms: i64) {
+        let Progress { examined_ms, counted_ms, .. } = self.progress;
+        let latest_ms = present_ms - MAX_DELAY_MS;
+        let mut from_ms = latest_ms;
+        if self.progress.has_data() {
+            from_ms = counted_ms.clamp(present_ms - MAX_CATCH_UP_MS, latest_ms);
+            if present_ms - examined_ms > DOWNTIME_MS {
+                let gap =
+                    Gap { region: String::new(), since_ms: examined_ms, until_ms: present_ms };
+                self.progress.add_gap(gap);
+            }
+        }
+        if present_ms - examined_ms > HISTORY_MS {
+            self.progress.first_ms = present_ms - HISTORY_MS;
+        }
+        self.progress.counted_ms = from_ms;
+        let lately = Period { start_ms: from_ms - WARM_UP_MS, end_ms: i64::MAX };
+        let earlier =
+            self.records().filter(|record| !record.is_withdrawn() && record.overlaps(lately));
+        self.live = Some(Examiner::new(from_ms, earlier, self.max_points));
+        self.replay = None;
+    }
+
+    /// `held` are the incidents that the replay's examiner still has.
+    fn finish(&mut self, mut replay: Replay, held: Vec<Record>) {
+        let now_ms = self.progress.examined_ms;
+        let takes_over = replay.examiner.position_ms == now_ms;
+        if takes_over {
+            replay.covered.end_ms = i64::MAX;
+            self.replayed_ms = now_ms;
+        }
+        let mut drafts = std::mem::take(&mut replay.drafts);
+        drafts.extend(held.into_iter().filter(|draft| takes_over || Replay::has_found(draft)));
+        drafts.retain(|draft| draft.incident.since < replay.covered.end_ms);
+        let covers = |record: &Record| replay.covers(record);
+        self.ledger.reconcile(Findings { drafts, covers, is_of_late_data: true, now_ms });
+        for (hour_ms, requests) in &replay.late {
+            *self.progress.requests.entry(*hour_ms).or_default() += requests;
+            // More may have arrived during the replay.
+            if self.late.remove(hour_ms).is_none_or(|latest| latest <= *requests) {
+                self.progress.pending.remove(hour_ms);
+            }
+        }
+        if takes_over {
+            self.live = Some(replay.examiner);
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "watcher_test/mod.rs"]
+mod tests;

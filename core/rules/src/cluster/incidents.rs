@@ -1,0 +1,76 @@
+//! The incidents that the evaluator has recorded, as any core reads them.
+
+use std::sync::Arc;
+
+use tributary_explain::{Progress, Record};
+use tributary_model::{Labels, Tenant};
+use tributary_query::span_series::{Episode, EpisodeSources};
+
+use super::Rules;
+use super::document::{Kind, unpack};
+use crate::slo::THRESHOLD_METRIC;
+
+/// It is 1 while an incident goes on.
+pub(crate) const INCIDENTS: &str = "INCIDENTS";
+
+impl Rules {
+    /// The records of a tenant, withdrawn ones included. One that cannot be read is left out.
+    pub fn incidents(&self, tenant: &Tenant) -> Vec<Record> {
+        let book = self.cluster.rule_states();
+        let records = Kind::Incident.of_tenant(&book.states, tenant);
+        records.filter_map(|record| unpack(record).ok()).collect()
+    }
+
+    /// How far a tenant's data has been examined for incidents.
+    pub fn progress(&self, tenant: &Tenant) -> Progress {
+        let book = self.cluster.rule_states();
+        let saved = book.states.get(&Kind::Examination.key(tenant, ""));
+        saved.and_then(|progress| unpack(progress).ok()).unwrap_or_default()
+    }
+
+    /// The metrics that are computed from what the evaluator has stored.
+    pub fn episodes(self: &Arc<Self>) -> EpisodeSources {
+        let mut sources = EpisodeSources::new();
+        let rules = self.clone();
+        sources.insert(INCIDENTS, Arc::new(move |tenant| rules.incident_episodes(tenant)));
+        let rules = self.clone();
+        sources.insert(THRESHOLD_METRIC, Arc::new(move |tenant| rules.threshold_episodes(tenant)));
+        sources
+    }
+
+    /// There is one for each service that an incident affects, so that a dashboard can select those
+    /// of its service.
+    fn incident_episodes(&self, tenant: &Tenant) -> Vec<Episode> {
+        let records = self.incidents(tenant).into_iter().filter(|record| !record.is_withdrawn());
+        let mut episodes = Vec::new();
+        for incident in records.map(|record| record.incident) {
+            for service in &incident.services {
+                let labels = Labels::from_pairs([
+                    ("incident", &*incident.id),
+                    ("root", &incident.root),
+                    ("kind", incident.kind.name()),
+                    ("environment", incident.environment.as_deref().unwrap_or_default()),
+                    (&self.options.naming.service, service),
+                ]);
+                episodes.push(Episode {
+                    labels,
+                    value: 1.0,
+                    start_ms: incident.since,
+                    end_ms: incident.until,
+                });
+            }
+        }
+        episodes
+    }
+
+    /// The present thresholds hold for all times, as the present rules do in a backfill.
+    fn threshold_episodes(&self, tenant: &Tenant) -> Vec<Episode> {
+        let episode = |(service, within_ms): (String, i64)| Episode {
+            labels: Labels::from_pairs([(&self.options.naming.service, service)]),
+            value: within_ms as f64 / 1000.0,
+            start_ms: 0,
+            end_ms: None,
+        };
+        self.thresholds(tenant).into_iter().map(episode).collect()
+    }
+}

@@ -1,0 +1,107 @@
+//! The alert of an incident, and the incident of an SLO's alert. No IO.
+
+use tributary_explain::{ChangeKind, Incident, IncidentState, Record};
+use tributary_model::{Labels, Naming, Tenant};
+
+use crate::cluster::incidents::INCIDENTS;
+use crate::evaluation::GroupState;
+use crate::evaluator::notification::{Notification, VALID_MS, with_tenant};
+
+/// An SLO's alert fires for as long as its shorter window has the incident.
+const SLO_WINDOW_MS: i64 = 6 * 3_600_000;
+
+/// The services of one incident get slow enough for a record one after the other, and their records
+/// are then merged. So only an outage is sent before this time has passed.
+const MERGING_MS: i64 = 2 * 60_000;
+
+/// Whether the first alert of an incident that goes on can be sent.
+pub(super) fn is_due(incident: &Incident, now_ms: i64) -> bool {
+    is_outage(incident) || now_ms >= incident.found_at + MERGING_MS
+}
+
+fn is_outage(incident: &Incident) -> bool {
+    matches!(incident.kind, ChangeKind::Failures | ChangeKind::Stopped) && !incident.is_drift
+}
+
+/// An Alertmanager knows an alert by its labels. So they have nothing that a revision may change,
+/// and stay as they are when the incident gets worse.
+pub(super) fn alert_labels(incident: &Incident) -> Labels {
+    Labels::from_pairs([
+        ("alertname", "Incident"),
+        ("incident", &incident.id),
+        ("severity", if is_outage(incident) { "critical" } else { "warning" }),
+        ("environment", incident.environment.as_deref().unwrap_or_default()),
+    ])
+}
+
+/// `url` is that of the web UI.
+pub(super) fn notification(
+    record: &Record,
+    tenant: &Tenant,
+    url: &str,
+    now_ms: i64,
+) -> Notification {
+    let Incident { id, root, text, since, until, state, revisions, impact, .. } = &record.incident;
+    let list = |names: &std::collections::BTreeSet<String>| {
+        Vec::from_iter(names.iter().map(String::as_str)).join(", ")
+    };
+    let withdrawal = revisions.last().filter(|_| *state == IncidentState::Withdrawn);
+    let annotations = Labels::from_pairs([
+        ("summary", text.clone()),
+        (
+            "description",
+            withdrawal.map_or_else(|| impact.to_string(), |revision| revision.text.clone()),
+        ),
+        ("root", root.clone()),
+        ("services", list(&record.incident.services)),
+        ("regions", list(&record.incident.regions)),
+        ("url", format!("{url}/incident?id={id}")),
+    ]);
+    Notification {
+        tenant: tenant.clone(),
+        labels: with_tenant(record.alert_labels.clone(), tenant, |_| false),
+        annotations,
+        starts_ms: *since,
+        ends_ms: until.unwrap_or(now_ms + VALID_MS),
+        query: format!("{INCIDENTS}{{incident=\"{id}\"}}"),
+    }
+}
+
+/// Gives each active alert the annotations `incident_id` and `incident`, if its service is part of
+/// an incident that explains it.
+pub(in crate::evaluator) fn link_slo_alerts(
+    state: &mut GroupState,
+    records: &[Record],
+    naming: &Naming,
+    now_ms: i64,
+) {
+    let is_recent = |record: &&Record| {
+        !record.is_withdrawn()
+            && record.incident.until.is_none_or(|until| until > now_ms - SLO_WINDOW_MS)
+    };
+    let mut records = Vec::from_iter(records.iter().filter(is_recent));
+    records.sort_by(|a, b| a.order(b));
+    let changes = Vec::from_iter(records.iter().flat_map(|record| record.changes(&[])));
+    for alert in state
+        .rules
+        .values_mut()
+        .flat_map(|rule| &mut rule.alerts)
+        .filter(|alert| alert.state().is_some())
+    {
+        let service = alert.labels.get(&naming.service).unwrap_or_default();
+        let kind = match alert.labels.get("slo") {
+            Some("availability") => ChangeKind::Failures,
+            Some(_) => ChangeKind::Slow,
+            None => ChangeKind::Stopped,
+        };
+        let own = changes.iter().find(|change| change.service == service && change.kind == kind);
+        let record = records.iter().find(|record| match own {
+            Some(change) => record.incident.id == change.incident,
+            None => record.is_ongoing() && record.incident.services.contains(service),
+        });
+        if let Some(Record { incident, .. }) = record {
+            alert.annotations.set("incident_id", &incident.id);
+            alert.annotations.set("incident", &incident.text);
+        }
+    }
+}

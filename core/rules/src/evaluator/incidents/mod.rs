@@ -1,0 +1,9 @@
+//! The evaluator's search for incidents. The crate `explain` decides what an incident is. This
+//! module decides when it is searched, stores the records, and notifies.
+
+mod alerts;
+mod present;
+mod task;
+
+pub(super) use self::alerts::link_slo_alerts;
+pub(super) use self::task::{IncidentTask, forget_removed_tenants};

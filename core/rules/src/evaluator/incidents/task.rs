@@ -1,0 +1,283 @@
+//! Searches the incidents of one tenant. The present comes first. Late data is examined in between,
+//! with a small share of the evaluator's time.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use tokio::time::{Instant, sleep, sleep_until};
+use tracing::{info, warn};
+use tributary_explain::{Present, Progress, Reader, STEP_MS, Watcher};
+use tributary_metadata::DocumentChanges;
+use tributary_model::Tenant;
+use tributary_proto::poll_off_runtime;
+use tributary_query::source::SourceError;
+
+use super::alerts::{alert_labels, is_due, notification};
+use super::present::{SETTLE_MS, present};
+use crate::cluster::document::{Kind, pack};
+use crate::evaluator::context::Context;
+use crate::evaluator::metrics::ExaminationMetrics;
+use crate::evaluator::notification::VALID_MS;
+use crate::evaluator::role::{Deposed, RoleCheck};
+
+/// The interval at which the task looks whether a step that is due has arrived.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The backoff after a read has failed.
+const RETRY_BACKOFF: Duration = Duration::from_secs(5);
+/// The intervals of the checks for late data: while some is arriving, and otherwise. A check that
+/// takes long is followed by a pause of so many times its duration.
+const QUICK_CHECK_INTERVAL: Duration = Duration::from_secs(3);
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+const CHECK_PAUSE_FACTOR: u32 = 200;
+/// In its first minute, the task checks at the quick interval, since a new node often gets history.
+const YOUNG: Duration = Duration::from_secs(60);
+/// An alert is repeated for this long after it was last known to fire: as resolved, in case an
+/// Alertmanager was unreachable, or as firing, while the search fails.
+const REPEATED_MS: i64 = 15 * 60_000;
+/// The memory of all tenants' tracks, in bytes for each point that a rule's query may have. That is
+/// half of `query.memory`, and 800 MB at most.
+const TRACK_BYTES_PER_POINT: usize = 64;
+
+pub(in crate::evaluator) struct IncidentTask {
+    context: Arc<Context>,
+    tenant: Tenant,
+    watcher: Watcher,
+    /// The progress as it was saved last.
+    saved: Progress,
+    /// The error of the last read, if it has failed.
+    error: Option<String>,
+    /// The incidents whose alerts have fired lately, with the time at which they last did.
+    firing_ms: BTreeMap<String, i64>,
+    /// An incident fires only if it shows after this time. After a downtime or a restore, the
+    /// Alertmanagers have resolved all alerts, and a record may only seem to go on.
+    shown_after_ms: i64,
+    /// Whether all shards could be read a moment ago.
+    has_all_shards: bool,
+}
+
+#[derive(Clone, Copy)]
+enum Work<'a> {
+    Follow(&'a Present),
+    CheckHistory,
+    Replay,
+}
+
+impl IncidentTask {
+    /// Ends when the tenant has been removed.
+    pub(in crate::evaluator) async fn run(
+        context: Arc<Context>,
+        tenant: Tenant,
+    ) -> Result<(), Deposed> {
+        let rules = &context.rules;
+        let saved = rules.progress(&tenant);
+        let watcher = Watcher::new(rules.incidents(&tenant), saved.clone(), context.max_points);
+        let firing = watcher
+            .records()
+            .filter(|record| record.is_ongoing() && !record.alert_labels.is_empty());
+        let firing_ms =
+            firing.map(|record| (record.incident.id.clone(), context.now_ms())).collect();
+        let were_resolved = context.now_ms() - saved.examined_ms > VALID_MS;
+        let shown_after_ms = if were_resolved { context.now_ms() - 2 * STEP_MS } else { i64::MIN };
+        let mut task = IncidentTask {
+            context,
+            tenant,
+            watcher,
+            saved,
+            error: None,
+            firing_ms,
+            shown_after_ms,
+            has_all_shards: false,
+        };
+        let began = Instant::now();
+        let mut check_at = began;
+        while task.context.catalogue.borrow().tenants().any(|other| *other == task.tenant) {
+            let Some(present) = task.present().await else {
+                task.send_alerts();
+                sleep(RETRY_BACKOFF).await;
+                continue;
+            };
+            let now = Instant::now();
+            let replay_at = task.watcher.can_replay().then(|| task.context.replays.free_at(now));
+            if !task.watcher.has_reached(&present) {
+                task.work(Work::Follow(&present)).await?;
+                // While the task catches up, it does not know which incidents go on.
+                if task.watcher.has_reached(&present) {
+                    task.fire().await?;
+                }
+                task.send_alerts();
+            } else if !task.has_all_shards {
+                sleep(RETRY_BACKOFF).await;
+            } else if now >= check_at {
+                let duration = task.work(Work::CheckHistory).await?;
+                let is_quick = task.watcher.is_history_growing() || began.elapsed() < YOUNG;
+                let interval = if is_quick { QUICK_CHECK_INTERVAL } else { CHECK_INTERVAL };
+                let factor = if task.watcher.is_history_growing() { 1 } else { CHECK_PAUSE_FACTOR };
+                check_at = Instant::now() + interval.max(factor * duration);
+            } else if replay_at.is_some_and(|replay_at| now >= replay_at) {
+                let duration = task.work(Work::Replay).await?;
+                task.context.replays.spend(duration);
+            } else {
+                let until_due_ms = present.end_ms + STEP_MS + SETTLE_MS - task.context.now_ms();
+                let due_at =
+                    now + POLL_INTERVAL.max(Duration::from_millis(until_due_ms.max(0) as u64));
+                sleep_until(due_at.min(check_at).min(replay_at.unwrap_or(due_at))).await;
+            }
+        }
+        task.context.metrics.examinations.lock().remove(&task.tenant);
+        Ok(())
+    }
+
+    /// `None` while no shard can be read.
+    async fn present(&mut self) -> Option<Present> {
+        let freshness = self.context.freshness().await;
+        let metadata = self.context.rules.cluster.metadata();
+        self.has_all_shards = freshness.has_all_shards;
+        let is_read = freshness.has_all_shards || !freshness.edges.is_empty();
+        is_read.then(|| present(&freshness, &metadata.edges, self.context.now_ms()))
+    }
+
+    /// Does one piece of work, and saves its results. Returns how long it has read and computed.
+    async fn work(&mut self, work: Work<'_>) -> Result<Duration, Deposed> {
+        self.watcher.limit_memory(self.memory_share_bytes());
+        let IncidentTask { context, tenant, watcher, .. } = self;
+        let now_ms = context.now_ms();
+        let mut source = context.source.clone();
+        // Without a gap, the services of a shard that has been lost since would seem to have stopped.
+        if self.has_all_shards {
+            source = source.needing_all_shards();
+        }
+        let reader = Reader {
+            source: &source,
+            tenant,
+            naming: &context.rules.options.naming,
+            matchers: Vec::new(),
+            complete_to_ms: now_ms,
+            warnings: Default::default(),
+        };
+        let (origin, reads): (_, BoxFuture<'_, Result<(), SourceError>>) = match work {
+            Work::Follow(present) => ("incidents", Box::pin(watcher.follow(&reader, present))),
+            Work::CheckHistory => {
+                ("late data for incidents", Box::pin(watcher.check_history(&reader, now_ms)))
+            }
+            Work::Replay => ("incidents in late data", Box::pin(watcher.replay(&reader))),
+        };
+        let mut duration = Duration::ZERO;
+        let timed = Box::pin(async {
+            let began = Instant::now();
+            let outcome = poll_off_runtime(reads).await;
+            duration = began.elapsed();
+            outcome
+        });
+        let error = context.read(tenant, origin, timed).await.err().map(|error| error.to_string());
+        if let Some(error) = error.as_ref().filter(|_| self.error.is_none()) {
+            warn!(tenant = %self.tenant, error, "the search for incidents has failed, and is tried again");
+        }
+        self.error = error;
+        self.context.metrics.examination_time.add(duration.as_millis() as u64);
+        self.save().await?;
+        if self.error.is_some() {
+            sleep(RETRY_BACKOFF).await;
+        }
+        Ok(duration)
+    }
+
+    /// A tenant may take the memory that the others leave, and at least an equal share.
+    fn memory_share_bytes(&self) -> usize {
+        let budget = self.context.max_points.saturating_mul(TRACK_BYTES_PER_POINT);
+        let all = self.context.metrics.examinations.lock();
+        let others = all.iter().filter(|(tenant, _)| **tenant != self.tenant);
+        let used = others.map(|(_, other)| other.bytes).sum();
+        budget.saturating_sub(used).max(budget / all.len().max(1))
+    }
+
+    async fn save(&mut self) -> Result<(), Deposed> {
+        let IncidentTask { context, tenant, watcher, .. } = self;
+        let mut states = DocumentChanges::new();
+        for (id, record) in watcher.take_unsaved() {
+            let key = Kind::Incident.key(tenant, &id);
+            if let Some(new) =
+                record.filter(|_| !context.rules.cluster.rule_states().states.contains_key(&key))
+            {
+                info!(%tenant, id, "an incident was found: {}", new.incident.text);
+            }
+            states.insert(key, record.map(pack));
+        }
+        let mut progress = watcher.progress().clone();
+        if let Some(error) = &self.error {
+            progress.problem = format!("the search for incidents fails: {error}");
+        }
+        let metrics = ExaminationMetrics {
+            examined_ms: progress.examined_ms,
+            ongoing: watcher.records().filter(|record| record.is_ongoing()).count(),
+            bytes: watcher.heap_bytes(),
+        };
+        context.metrics.examinations.lock().insert(tenant.clone(), metrics);
+        // Most tenants of some clusters send no spans.
+        let is_news =
+            progress.has_data() || self.saved.has_data() || progress.problem != self.saved.problem;
+        if is_news && progress != self.saved {
+            states.insert(Kind::Examination.key(tenant, ""), Some(pack(&progress)));
+            self.saved = progress;
+        }
+        if states.is_empty() { Ok(()) } else { context.role.save(states).await }
+    }
+
+    /// Lets the alerts of the incidents that go on fire.
+    async fn fire(&mut self) -> Result<(), Deposed> {
+        let now_ms = self.context.now_ms();
+        let objectives = self.context.rules.objectives(&self.tenant);
+        let notifies = objectives.is_ok_and(|objectives| objectives.notifies_incidents());
+        let mut new = Vec::new();
+        for record in self.watcher.records().filter(|record| record.is_ongoing()) {
+            let incident = &record.incident;
+            let is_new = record.alert_labels.is_empty();
+            if !notifies {
+                self.firing_ms.remove(&incident.id);
+            } else if record.last_ms() > self.shown_after_ms
+                && (!is_new || is_due(incident, now_ms))
+            {
+                self.firing_ms.insert(incident.id.clone(), now_ms);
+                new.extend(is_new.then(|| (incident.id.clone(), alert_labels(incident))));
+            }
+        }
+        new.into_iter().for_each(|(id, labels)| self.watcher.set_alert_labels(&id, labels));
+        // The next evaluator has to send the same labels.
+        self.save().await
+    }
+
+    /// Sends the alerts that fire, and the ends of those that did.
+    fn send_alerts(&mut self) {
+        let now_ms = self.context.now_ms();
+        self.firing_ms.retain(|_, firing_ms| now_ms - *firing_ms < REPEATED_MS);
+        let url = &self.context.rules.options.external.url;
+        let due = self.watcher.records().filter(|record| {
+            self.firing_ms.contains_key(&record.incident.id)
+                && (!record.is_ongoing() || record.last_ms() > self.shown_after_ms)
+        });
+        let due = Vec::from_iter(due.map(|record| notification(record, &self.tenant, url, now_ms)));
+        let role: Arc<dyn RoleCheck> = Arc::new(self.context.role.clone());
+        self.context.alertmanagers.notify(&role, &due);
+    }
+}
+
+/// Deletes the incidents of tenants that no longer exist.
+pub(in crate::evaluator) async fn forget_removed_tenants(
+    context: Arc<Context>,
+) -> Result<(), Deposed> {
+    loop {
+        let catalogue = context.rules.catalogue();
+        let tenants = BTreeSet::from_iter(catalogue.tenants());
+        let book = context.rules.cluster.rule_states();
+        let removed = [Kind::Incident, Kind::Examination].into_iter().flat_map(|kind| {
+            let removed = kind.all(&book.states).filter(|(tenant, ..)| !tenants.contains(tenant));
+            removed.map(move |(tenant, name, _)| (kind.key(&tenant, name), None))
+        });
+        let removed = DocumentChanges::from_iter(removed);
+        if !removed.is_empty() {
+            context.role.save(removed).await?;
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}

@@ -1,0 +1,51 @@
+//! Limits work that can wait to a share of the time.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// Work of one second is followed by a pause of so many. A read may keep two threads busy, so this
+/// is about a twentieth of a CPU.
+const PAUSE_FACTOR: u32 = 40;
+/// The work that may be done at once after a long pause.
+const BURST: Duration = Duration::from_secs(15);
+
+pub(super) struct TimeShare {
+    /// The time at which all work so far has been paid for.
+    paid_at: Mutex<Instant>,
+}
+
+impl TimeShare {
+    pub(super) fn new() -> Self {
+        TimeShare { paid_at: Mutex::new(Instant::now()) }
+    }
+
+    /// The time from which on more work may be done.
+    pub(super) fn free_at(&self, now: Instant) -> Instant {
+        now + self
+            .paid_at
+            .lock()
+            .saturating_duration_since(now)
+            .saturating_sub(PAUSE_FACTOR * BURST)
+    }
+
+    pub(super) fn spend(&self, work: Duration) {
+        let mut paid_at = self.paid_at.lock();
+        *paid_at = Instant::now().max(*paid_at) + PAUSE_FACTOR * work;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn work_beyond_a_burst_is_followed_by_a_pause() {
+        let share = TimeShare::new();
+        share.spend(BURST);
+        assert_eq!(share.free_at(Instant::now()), Instant::now());
+        share.spend(Duration::from_secs(1));
+        assert_eq!(share.free_at(Instant::now()), Instant::now() + Duration::from_secs(40));
+    }
+}
