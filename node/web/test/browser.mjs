@@ -75,7 +75,7 @@ export async function assertAccessible() {
 export function rewrite(path, change) {
   return page.route(`**/api/v1/${path}`, async (route) => {
     const json = await (await route.fetch()).json();
-    change(json.data);
+    change(json.data, new URL(route.request().url()).searchParams);
     await route.fulfill({ json });
   });
 }

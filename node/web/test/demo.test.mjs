@@ -15,7 +15,13 @@ const search = (parameters) => `?${new URLSearchParams(parameters)}`;
 const parameter = (url, name) => new URL(url).searchParams.get(name);
 
 const server = await startServer(
-  { web_ui: { trace_url: "http://traces.test/trace/{trace}?uiFind={span}" }, query: { log_slower_than: "1ns" } },
+  {
+    web_ui: {
+      trace_url: "http://traces.test/trace/{trace}?uiFind={span}",
+      logs_url: "http://logs.test/?service={service}&from={start_ms}&to={end}",
+    },
+    query: { log_slower_than: "1ns" },
+  },
   "--demo",
 );
 after(() => server.stop());
@@ -24,11 +30,11 @@ await until("the past hour has arrived", async () => {
   const { data } = await (await fetch(`${server.url}api/v1/query${search({ query })}`)).json();
   return data?.result.length;
 });
-// The demo sends the latest minutes first, and the callers' changes show only against the earlier ones.
-await until("the incident has reached the callers", async () => {
-  const end = Math.floor(Date.now() / 1000);
-  const { data } = await (await fetch(`${server.url}api/v1/services${search({ start: end - 3600, end })}`)).json();
-  return data?.incidents[0]?.services.length === 3;
+let incident;
+await until("the past hour has been examined, and the incident has reached the callers", async () => {
+  const { data } = await (await fetch(`${server.url}api/v1/incidents`)).json();
+  incident = data?.incidents[0];
+  return incident?.services.length === 3 && !data.examination.pending.length;
 });
 
 const open = (path = "") => page.goto(server.url + path);
@@ -86,6 +92,25 @@ test("the demo's incident runs through three services to payment", async () => {
   assert.deepEqual(await page.locator(".map-node strong").allInnerTexts(), ["frontend", "checkout", "payment"]);
 });
 
+test("an incident's page has its impact, graphs, path and changes, and links to the logs of its time", async () => {
+  await open(`incident?id=${incident.id}`);
+  assert.match(await page.innerText(".incident-facts"), /Root\s+payment\s+Total impact\s+[\d.,k]+ failed requests/);
+  await page.getByRole("region", { name: "Graphs of payment" }).locator(".of-incident").first().waitFor();
+  assert.match(
+    await page.innerText(".incident-path"),
+    /^payment is called by checkout\s+checkout is called by frontend$/,
+  );
+  const changes = await page.getByRole("group", { name: "Changes of the incident" }).innerText();
+  assert.match(changes, /payment\s+[\d.]+\s% → [\d.]+\s% failed\s+requests\s.*eu-west-1\s+since/);
+
+  const logs = await page.getByRole("link", { name: "Logs of payment" }).getAttribute("href");
+  assert.equal(parameter(logs, "service"), "payment");
+  assert.ok(parameter(logs, "from") < incident.since && incident.since < parameter(logs, "to") * 1000, logs);
+  await page.getByRole("link", { name: "Open payment" }).click();
+  assert.match(await page.innerText(".service-changes:has(.bad)"), /% of requests in .*eu-west-1 failed since/);
+  assert.match(await page.getAttribute(".service-head .external", "href"), /^http:\/\/logs\.test\/\?service=payment&/);
+});
+
 test("a service's client spans are its dependencies, and not its requests", async () => {
   await open("service?name=checkout");
   const calls = page.getByRole("group", { name: "Calls to dependencies by operation" });
@@ -95,15 +120,16 @@ test("a service's client spans are its dependencies, and not its requests", asyn
 });
 
 test("a filter recomputes the causes", async () => {
-  await open("service?name=payment&is.region=us-east-1");
-  await page.locator(".filtered-causes").getByText("do not differ").waitFor();
+  await rewrite("causes*", (data, query) => {
+    const [cause] = data.causes;
+    if (query.get("match")?.includes("eu-west-1")) data.causes = [{ ...cause, labels: { instance: "payment-7" } }];
+  });
+  await open("service?name=payment&is.region=eu-west-1");
+  assert.match(await page.innerText(".filtered-causes"), /instance payment-7/);
   await page.locator("a.cause", { hasText: "eu-west-1" }).first().waitFor();
-  await open("service?name=payment&is.service_version=2.4.0&is.region=eu-west-1");
-  // The version and the region explain the change equally well, so either may be the cause's label.
-  await page.getByText("No further label explains it.").waitFor();
 });
 
-test("a cause without labels has no share, and an instance does not become a filter", async () => {
+test("a cause without labels is left out, and an instance does not become a filter", async () => {
   await rewrite("causes*", (data) => {
     const cause = { ...data.causes[0], implied: {}, outcome: {}, share: 1 };
     data.causes = [
@@ -112,28 +138,38 @@ test("a cause without labels has no share, and an instance does not become a fil
     ];
   });
   await open("service?name=payment");
-  const text = await page.innerText(".cause.unexplained");
-  assert.match(text, /^No label explains the additional slow requests\.\s+mean latency from 12\sms to 40\sms/);
+  await loaded(".cause");
+  assert.equal(await page.locator(".cause").count(), 1);
   assert.match(await page.getAttribute("a.cause", "href"), /^service\?name=payment&is\.region=eu-west-1$/);
 });
 
 for (const [view, path, selector] of [
   ["start", "", PAYMENT],
   ["service", "service?name=payment", "a.graph-point"],
+  ["incident", `incident?id=${incident.id}`, "a.graph-point"],
   ["map", "map", ".map-node.root"],
   ["alerts", "alerts", ".card"],
   ["query", `query${search({ "g0.expr": RATE, "g1.expr": "up" })}`, ".cm-content"],
   ["cluster", "cluster", "canvas"],
 ]) {
-  test(`axe-core finds nothing in the view "${view}"`, async () => {
+  test(`axe-core finds nothing in the view "${view}", and its text has no field name`, async () => {
     await open(path);
     await loaded(selector);
+    assert.doesNotMatch(await page.innerText("main"), /\b[a-z]+[A-Z][a-z]+\w*|undefined|NaN/);
     await assertAccessible();
   });
 }
 
-test("the cluster's view shows the memory by consumer, beside the budgets", async () => {
+test("the cluster's view shows the ingest rate, the disk, and the memory by consumer", async () => {
   await open("cluster");
+  const usage = (name) => page.getByRole("group", { name, exact: true });
+  await usage("Ingest rate")
+    .getByText(/\dk? spans\/s/)
+    .waitFor();
+  for (const name of ["Memory", "Disk"])
+    await usage(name)
+      .getByText(/\d\s[MGT]iB of [\d,.]+\s[MGT]iB/)
+      .waitFor();
   const memory = page.getByRole("region", { name: "Memory" });
   const row = memory.getByRole("row", { name: /RocksDB's block cache/ });
   assert.match(await row.first().innerText(), /\d\s%\s+[\d,.]+\s[MG]iB$/);
@@ -269,6 +305,6 @@ test("a lagging region is named, and sums end instead of dropping", async () => 
   await graph.getByRole("button", { name: /^Table/ }).click();
   assert.equal(await graph.locator("td").first().innerText(), "missing");
 
-  await page.getByRole("combobox", { name: "Region" }).selectOption("us-east-1");
+  await page.getByRole("combobox", { name: "Region" }).selectOption({ label: "us-east-1" });
   await page.waitForFunction(() => !document.querySelector(".late, .graph-missing"));
 });

@@ -3,12 +3,15 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { after, test } from "node:test";
 import { assertAccessible, loaded, page } from "./browser.mjs";
-import { sendSpans, startServer } from "./server.mjs";
+import { sendSpans, startServer, until } from "./server.mjs";
 
 const SERVICE = `<img src=x onerror=alert(1)>"} or {a="\\&b=#`;
 const OPERATION = `</script><img src=x>'.*(\${1}`;
 
-const server = await startServer({ names: "otel" });
+const server = await startServer({
+  names: "otel",
+  edge: { dimensions: ["deployment.environment.name", "service.namespace"] },
+});
 after(() => server.stop());
 
 test("the web UI reports a rejected request and the first span, and then shows its service", async () => {
@@ -51,6 +54,31 @@ test("hostile names stay text, in all views and with the Collector's names", asy
   await assertShownAsText(page.getByRole("textbox").getByText("traces_span_metrics_calls_total"));
   await page.getByText("1 series").waitFor();
   assert.doesNotMatch(page.url(), /llm_/);
+});
+
+test("an environment or a namespace can be chosen once there is a choice", async () => {
+  const ends = [Date.now() - 60_000];
+  await sendSpans(server, "cart", "GET", ends, {
+    "deployment.environment.name": "production",
+    "service.namespace": "shop",
+  });
+  await sendSpans(server, "mail", "GET", ends, { "deployment.environment.name": "production" });
+  await sendSpans(server, "trial", "GET", ends, { "deployment.environment.name": "staging" });
+  await until("the spans have arrived", async () =>
+    (await (await fetch(`${server.url}api/v1/services`)).text()).includes("trial"),
+  );
+  async function assertServicesAfter(selector, option, names) {
+    await page.getByRole("combobox", { name: selector }).selectOption(option);
+    await page.getByRole("region", { name: "All services" }).getByText(option).waitFor();
+    await loaded(".services");
+    assert.deepEqual(await page.locator(".services tbody th").allInnerTexts(), names);
+  }
+  // The choices of the last hour are still cached.
+  await page.goto(`${server.url}?from=now-15m`);
+  await assertServicesAfter("Environment", "production", ["cart", "mail"]);
+  await assertServicesAfter("Namespace", "shop", ["cart"]);
+  await assertAccessible();
+  assert.match(await page.getAttribute(".services a", "href"), /environment_name=production&service_namespace=shop/);
 });
 
 test("rejected OTLP logs are named, and the verdict does not say Healthy", async () => {

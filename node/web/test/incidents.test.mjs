@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { assertAccessible, loaded, page, rewrite, tabTo } from "./browser.mjs";
-import { SHOP, SLOW_DATABASE, invent } from "./invented.mjs";
+import { MINUTE, SHOP, SLOW_DATABASE, endedIncident, invent } from "./invented.mjs";
 import { startServer } from "./server.mjs";
 
 const server = await startServer({});
@@ -12,6 +12,20 @@ const open = (path = "") => page.goto(server.url + path);
 const nodeNames = () => page.locator(".map-node strong").allInnerTexts();
 const focusedName = () => page.locator(".map-node:focus strong").innerText();
 const callRows = () => page.getByRole("group", { name: "Calls on the map" }).locator("tbody tr");
+
+const verdict = () => page.innerText(".verdict strong");
+const serviceRow = (name) => page.locator(".services tbody tr", { has: page.getByRole("link", { name, exact: true }) });
+
+/** Each alert is the service, the severity and the annotations of a burning error budget. */
+function inventAlerts(...all) {
+  const rules = all.map(([service, severity, annotations], i) => {
+    const labels = { alertname: "ErrorBudgetBurn", service_name: service, slo: "latency", severity };
+    annotations = { summary: `${service} is using up its error budget`, ...annotations };
+    const alerts = [{ state: "firing", labels, annotations, activeAt: new Date().toISOString(), value: "0.2" }];
+    return { type: "alerting", name: "ErrorBudgetBurn", query: String(i), health: "ok", alerts };
+  });
+  return rewrite("rules*", (data) => (data.groups = [{ rules }]));
+}
 
 async function boxesOfNodes() {
   await loaded(".map-node");
@@ -27,18 +41,110 @@ async function boxesOfNodes() {
   return Object.fromEntries(boxes);
 }
 
-test("ongoing incidents come first, with code as code and times in the zone of the graphs", async () => {
-  const ended = { ...SLOW_DATABASE, until: SLOW_DATABASE.since + 600_000, text: "It began at 2026-02-27 23:50 UTC." };
-  await invent(SHOP, [ended, SLOW_DATABASE]);
+test("an incident has code as code, and times in the zone of the graphs", async () => {
+  await invent(SHOP, [SLOW_DATABASE, endedIncident("b2", 30)]);
   await open();
-  await page.getByRole("status").getByText("1 incident").waitFor();
+  assert.equal(await verdict(), "1 ongoing incident, 1 ended incident");
   const [first, second] = await page.locator(".sentence strong").allInnerTexts();
   assert.match(first, /310\sms at Mar 1, 20:02\.$/);
-  assert.equal(second, "It began at Feb 28, 05:20.");
+  assert.equal(second, "assistant: Requests began to fail at Feb 28, 05:20.");
   assert.equal(await page.innerText(".sentence code"), "SELECT <b>stock</b>, '09:00 UTC'");
 
   await open("?tz=utc");
   assert.match(await page.innerText(".sentence strong"), /at Mar 1, 14:32\.$/);
+});
+
+test("the overview has rates and the means of its sparklines, and does not ask for calls", async () => {
+  await invent(SHOP, [SLOW_DATABASE]);
+  const [request] = await Promise.all([page.waitForRequest("**/api/v1/services*"), open()]);
+  assert.equal(new URL(request.url()).searchParams.get("calls"), "false");
+  await loaded(".services");
+  const cells = await serviceRow("worker").locator("td:has(.sparkline)").allInnerTexts();
+  assert.match(cells.join("|"), /^2(\.\d+)?\/s\|0\s%\|12\sms$/);
+  assert.equal(await page.getAttribute('.incident a[title="database"]', "href"), "map?focus=postgresql%2Fshop");
+  assert.equal(await page.locator("header select").count(), 0);
+});
+
+test("a past range has the colours of its incidents, and not those of present alerts", async () => {
+  await inventAlerts(["orders", "critical"]);
+  await invent(SHOP, [endedIncident("b2", 150)]);
+  await open("?from=now-3h&to=now-2h");
+  assert.equal(await verdict(), "1 incident");
+  assert.equal(await page.locator(".verdict .dot.bad:not(.over)").count(), 1);
+  assert.deepEqual(await page.locator(".services th:has(.dot.bad)").allInnerTexts(), ["gateway", "assistant"]);
+  await page.getByRole("link", { name: "Map", exact: true }).click();
+  assert.equal(await page.innerText(".map-node.root.bad strong"), "assistant");
+
+  await open("?from=now-2h&to=now-1h");
+  assert.equal(await verdict(), "Healthy");
+  assert.equal(await page.locator(".dot.bad, .alert").count(), 0);
+});
+
+test("a range is not healthy until all of its data has arrived and been examined", async () => {
+  const ago = (minutes) => Date.now() - minutes * MINUTE;
+  const unexamined = "Not fully examined for incidents";
+  for (const [examination, headline, notice] of [
+    [{ examinedTo: null }, unexamined, /has not been examined/],
+    [{ examinedTo: ago(20) }, unexamined, /only up to/],
+    [{ pending: [[ago(90), ago(30)]] }, unexamined, /is still being examined/],
+    [{ problem: "the search fails" }, unexamined, /may be missing: the search fails\./],
+    [
+      { missingData: [{ region: "eu-1", since: ago(20), until: ago(10) }] },
+      "No incident found, but data is missing",
+      /Data from eu-1 was missing from/,
+    ],
+    [{ pending: [[ago(300), ago(240)]] }, "Healthy", /^$/],
+  ]) {
+    await invent(SHOP, [], examination);
+    await open();
+    assert.equal(await verdict(), headline);
+    assert.match((await page.locator("main > .message").allInnerTexts()).join(), notice);
+  }
+});
+
+test("past incidents are listed, and a withdrawn one says why on its page", async () => {
+  const revisions = [{ at: Date.now(), text: "It is withdrawn: it was no incident." }];
+  const widespread = { isWidespread: true, root: "eu-1", text: "eu-1: 2 services began to fail." };
+  const withdrawn = endedIncident("c3", 3000, { state: "withdrawn", revisions });
+  await invent(SHOP, [SLOW_DATABASE, endedIncident("b2", 2000, widespread), withdrawn]);
+  await open("?from=now-5m");
+  await page.getByRole("link", { name: "Incidents", exact: true }).click();
+  await loaded(".recorded");
+  assert.deepEqual(await page.locator(".recorded .state").allInnerTexts(), ["ongoing", "ended", "withdrawn"]);
+  await assertAccessible();
+
+  await page.getByRole("link", { name: /Incident c3/ }).click();
+  await page.locator(".message", { hasText: "it was no incident" }).waitFor();
+  assert.match(await page.getByRole("group", { name: "Revisions of the incident" }).innerText(), /no incident/);
+  const [from, to] = ["from", "to"].map((name) => Date.parse(new URL(page.url()).searchParams.get(name)));
+  assert.ok(from < withdrawn.since && withdrawn.until < to && to - from < 60 * MINUTE, page.url());
+
+  await page.goBack();
+  await page.getByRole("link", { name: /Incident b2/ }).click();
+  const root = page.locator(".incident-facts div", { hasText: "Root" });
+  assert.match(await root.innerText(), /eu-1$/);
+  assert.equal(await root.getByRole("link").count(), 0);
+});
+
+test("alerts are listed under their incident", async () => {
+  const linked = { incident_id: SLOW_DATABASE.id, incident: SLOW_DATABASE.text };
+  await inventAlerts(["orders", "critical", linked], ["gateway", "warning", linked], ["worker", "warning"]);
+  await invent(SHOP, [SLOW_DATABASE]);
+  async function assertAlertsOf(selector, ...services) {
+    await loaded(selector);
+    const titles = await page.locator(`${selector} .alert > div > a`).allInnerTexts();
+    assert.deepEqual(
+      titles.map((title) => title.split(" ")[0]),
+      services,
+    );
+  }
+  await open();
+  await assertAlertsOf(".incident", "orders", "gateway");
+  await assertAlertsOf('[aria-label="Alerts and budgets"]', "worker");
+  await page.getByRole("link", { name: "Alerts", exact: true }).click();
+  await assertAlertsOf('[aria-label^="Alerts of incident"]', "orders", "gateway");
+  await page.getByRole("link", { name: `Incident ${SLOW_DATABASE.id}` }).click();
+  await assertAlertsOf('section[aria-label="Alerts"]', "orders", "gateway");
 });
 
 test("an incident leads to its path on the map, and to its services", async () => {
@@ -79,6 +185,17 @@ test("the map has callers left of their callees despite a cycle, and its table h
   await assertAccessible();
 });
 
+test("the map cuts off no name and no figure", async () => {
+  const long = "WWW-customer-notification-preferences-synchronisation-worker";
+  await invent([...SHOP, ["gateway", long], [long, "inventory"], [`${long}-2`, `${long}-2`]], [SLOW_DATABASE]);
+  await open("map");
+  assert.ok(long in (await boxesOfNodes()));
+  const cutOff = await page.$$eval(".map-node :is(strong, small)", (all) =>
+    all.filter((text) => text.scrollWidth > text.clientWidth).map((text) => text.textContent),
+  );
+  assert.deepEqual(cutOff, []);
+});
+
 test("the keyboard moves through the map, and shows the neighbours of a node", async () => {
   await invent(SHOP);
   await open("map?search=or");
@@ -112,13 +229,7 @@ test("a map of 200 services begins with the incident, thins out its lines, and c
 });
 
 test("a burning budget is one row with its window, and colours the dot of its service", async () => {
-  const burn = (severity, window) => {
-    const labels = { alertname: "ErrorBudgetBurn", service_name: "orders", slo: "latency", severity };
-    const annotations = { summary: "orders is using up its error budget", window };
-    const alerts = [{ state: "firing", labels, annotations, activeAt: new Date().toISOString(), value: "0.2" }];
-    return { type: "alerting", name: "ErrorBudgetBurn", query: severity, health: "ok", alerts };
-  };
-  await rewrite("rules*", (data) => (data.groups = [{ rules: [burn("warning", "1d"), burn("critical", "1h")] }]));
+  await inventAlerts(["orders", "warning", { window: "1d" }], ["orders", "critical", { window: "1h" }]);
   await invent(SHOP);
   await open();
   await loaded(".services .dot.bad");

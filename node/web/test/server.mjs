@@ -46,8 +46,8 @@ export async function startServer(config, ...flags) {
   throw new Error(`The server does not start:\n${log}`);
 }
 
-/** Sends one failed span for each time. */
-export async function sendSpans(server, service, name, endsMs) {
+/** Sends one failed span for each time. Their resource has the further attributes. */
+export async function sendSpans(server, service, name, endsMs, attributes = {}) {
   const spans = endsMs.map((endMs) => ({
     traceId: randomBytes(16).toString("hex"),
     spanId: randomBytes(8).toString("hex"),
@@ -57,7 +57,8 @@ export async function sendSpans(server, service, name, endsMs) {
     startTimeUnixNano: `${endMs - 120}000000`,
     endTimeUnixNano: `${endMs}000000`,
   }));
-  const resource = { attributes: [{ key: "service.name", value: { stringValue: service } }] };
+  const pairs = Object.entries({ "service.name": service, ...attributes });
+  const resource = { attributes: pairs.map(([key, stringValue]) => ({ key, value: { stringValue } })) };
   const body = JSON.stringify({ resourceSpans: [{ resource, scopeSpans: [{ spans }] }] });
   const reply = await fetch(server.otlpUrl, { method: "POST", headers: { "Content-Type": "application/json" }, body });
   if (!reply.ok) throw new Error(await reply.text());

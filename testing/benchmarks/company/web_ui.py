@@ -13,6 +13,7 @@ from testing.harness.traffic import HOUR, MINUTE
 PREFIX = CALLS.removesuffix("calls_total")
 FAILED = 'status_code="STATUS_CODE_ERROR"'
 STEPS = 10, 30, 60, 120, 300, 600, 1800, 3600
+SELECTOR_LABELS = "deployment_environment_name, deployment_environment, service_namespace, k8s_namespace_name"
 MAX_STEPS = 200
 MANY_OPERATIONS = 30
 
@@ -29,7 +30,12 @@ class Page:
 
     def open(self):
         together(partial(self.get, "status/page"), partial(self.get, "status/regions"))
-        self.load()
+        together(self.load_selectors, self.load)
+
+    def load_selectors(self):
+        start, end = floor_to(self.start, MINUTE), floor_to(self.now, MINUTE) + MINUTE
+        requests = f'increase({CALLS}{{span_nested=""}}[{end - start}s])'
+        self.get("query", query=f"sum by ({SELECTOR_LABELS}) ({requests}) > 0", time=end)
 
     def instant(self, query):
         return self.get("query", query=query, time=self.now)["result"]
@@ -42,11 +48,12 @@ class Page:
 
 
 class Overview(Page):
-    """The map and the page of alerts each make some of these requests, and no others."""
+    """The pages of incidents and of alerts each make some of these requests. The map asks for the calls too."""
 
     def load(self):
         together(
-            partial(self.get, "services", **self.period),
+            partial(self.get, "services", calls="false", **self.period),
+            partial(self.get, "incidents", **self.period),
             partial(self.get, "rules", type="alert"),
             partial(self.get, "slos"),
             partial(self.get, "status/rejections"),
@@ -74,7 +81,7 @@ class Service(Page):
             self.load_instances,
             partial(self.get, "rules", type="alert"),
             partial(self.get, "slos", service=self.service),
-            partial(self.get, "causes", service=self.service, neighbours="false", **self.period),
+            partial(self.get, "causes", service=self.service, **self.period),
         )
         if causes["offset"]:
             together(*(partial(self.chart, query, causes["offset"] // 1000) for query in self.main_lines()))

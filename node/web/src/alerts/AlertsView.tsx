@@ -1,12 +1,13 @@
 import { useState } from "preact/hooks";
 import { count, number, plural } from "../core/format";
 import type { RuleSummary } from "../core/responses";
-import { queryHref, serviceHref } from "../core/url";
+import { incidentHref, queryHref, serviceHref } from "../core/url";
+import { headlineOf } from "../incidents/Sentence";
 import { Card, Problem } from "../ui/Card";
 import { Pager, Search, rowsOfPage, searchText } from "../ui/list";
 import { AlertList } from "./AlertList";
-import { type Alert, useAlerts } from "./alerts";
-import { BudgetMeter, goalOf, shareLeft, useBudgets } from "./budgets";
+import { type Alert, incidentOf, useAlerts } from "./alerts";
+import { BudgetMeter, budgetPeriod, goalOf, shareLeft, useBudgets } from "./budgets";
 
 const ALERTS_AT_ONCE = 50;
 
@@ -25,14 +26,36 @@ export function AlertsView() {
 
 function Alerts({ title, alerts }: { title: string; alerts: Alert[] }) {
   const [shown, setShown] = useState(ALERTS_AT_ONCE);
+  const ids = [...new Set(alerts.flatMap((alert) => incidentOf(alert) ?? []))];
+  const ofIncident = (all: Alert[], id?: string) => all.filter((alert) => incidentOf(alert) === id);
+  const visible = [...ids, undefined].flatMap((id) => ofIncident(alerts, id)).slice(0, shown);
+  const others = ofIncident(visible);
   return (
     <Card
       title={title}
-      note={alerts.length ? plural(alerts.length, "alert") : <span class="good">No alert is firing.</span>}
+      note={alerts.length ? `${plural(alerts.length, "alert")} now` : <span class="good">No alert is firing.</span>}
     >
-      {alerts.length > 0 && <AlertList alerts={alerts.slice(0, shown)} isDetailed />}
+      {ids.map((id) => (
+        <IncidentAlerts id={id} alerts={ofIncident(visible, id)} />
+      ))}
+      {ids.length > 0 && others.length > 0 && <h3>Without an incident</h3>}
+      {others.length > 0 && <AlertList alerts={others} isDetailed />}
       {alerts.length > shown && <button onClick={() => setShown(shown + ALERTS_AT_ONCE)}>Show more</button>}
     </Card>
+  );
+}
+
+function IncidentAlerts({ id, alerts }: { id: string; alerts: Alert[] }) {
+  if (!alerts.length) return null;
+  const [{ annotations, activeAt }] = alerts;
+  return (
+    <div role="group" aria-label={`Alerts of incident ${id}`}>
+      <h3 class="sentence">
+        <a href={incidentHref(id)}>Incident {id}</a>{" "}
+        {headlineOf({ text: annotations.incident ?? "", since: Date.parse(activeAt), until: null })}
+      </h3>
+      <AlertList alerts={alerts} isDetailed />
+    </div>
   );
 }
 
@@ -42,7 +65,11 @@ function Budgets() {
   const budgets = (data?.budgets ?? []).filter(({ service }) => service.toLowerCase().includes(wanted));
   budgets.sort((a, b) => shareLeft(a) - shareLeft(b));
   return (
-    <Card title="Error budgets" note="of the last 30 days, over all regions" tools={<Search label="Search services" />}>
+    <Card
+      title="Error budgets"
+      note={`of ${budgetPeriod()}, over all environments and regions`}
+      tools={<Search label="Search services" />}
+    >
       <Problem error={error} />
       <table class="budgets">
         <thead>

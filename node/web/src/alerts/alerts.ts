@@ -34,6 +34,7 @@ export function useAlerts() {
 
 export const isCritical = (alert: Alert) => alert.labels.severity === "critical";
 export const serviceOf = (alert: Alert): string | undefined => alert.labels[settings.names.service];
+export const incidentOf = (alert: Alert): string | undefined => alert.annotations?.incident_id;
 
 /** A budget that burns fast fires both its critical alert and its warning. Only the first of them is kept. */
 function oncePerBudget(alerts: Alert[]): Alert[] {

@@ -1,17 +1,21 @@
 import { api } from "../core/api";
-import { count, millis, number, percent } from "../core/format";
+import { clock, count, millis, number, percent } from "../core/format";
 import { useLoad } from "../core/load";
 import type { ErrorBudget, ErrorBudgets } from "../core/responses";
-import { parseDuration } from "../core/time";
+import { isLive, parseDuration, period } from "../core/time";
 import { describeSampling } from "../start/services";
 
-/** The budgets of one service, or of all. */
+/** The budgets of one service, or of all, at the end of the range. */
 export function useBudgets(service?: string) {
   return useLoad(["budgets", service], async (signal) => {
-    const { data, infos = [] } = await api<ErrorBudgets>("slos", { service }, { signal, maxAge: 60 });
+    const time = isLive.value ? undefined : period.value.end;
+    const { data, infos = [] } = await api<ErrorBudgets>("slos", { service, time }, { signal, maxAge: 60 });
     return { budgets: data.objectives, infos };
   });
 }
+
+export const budgetPeriod = () =>
+  isLive.value ? "the last 30 days" : `the 30 days up to ${clock(period.value.end * 1000)}`;
 
 export const isExhausted = ({ bad, remaining }: ErrorBudget) => bad > 0 && remaining <= 0;
 export const shareLeft = ({ budget, remaining }: ErrorBudget) => (budget > 0 ? remaining / budget : 1);
@@ -28,7 +32,7 @@ export function BudgetMeter({ budget }: { budget: ErrorBudget }) {
   const range = badAtLeast < badAtMost ? ` (at least ${count(badAtLeast)}, at most ${count(badAtMost)})` : "";
   const details = [
     `Objective: ${goalOf(budget)}.`,
-    `In the last 30 days, ${count(bad)}${range} of ${count(budget.requests)} did not.`,
+    `In ${budgetPeriod()}, ${count(bad)}${range} of ${count(budget.requests)} did not.`,
     `The budget is ${number(budget.budget)} requests, and ${number(budget.remaining)} remain.`,
     describeSampling(budget) ?? "",
   ]

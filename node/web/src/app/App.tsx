@@ -6,6 +6,8 @@ import { changeKey, hasKey, keyRefusal } from "../core/api";
 import { clock } from "../core/format";
 import { completeness, now, statusError } from "../core/status";
 import { parameters, view } from "../core/url";
+import { IncidentView } from "../incidents/IncidentView";
+import { IncidentsView } from "../incidents/IncidentsView";
 import { MapView } from "../map/MapView";
 import { QueryView } from "../query/QueryView";
 import { ServiceView } from "../service/ServiceView";
@@ -17,6 +19,8 @@ import { LateRegions } from "./LateRegions";
 const VIEWS: Record<string, [title: string, FunctionComponent]> = {
   "": ["Services", StartView],
   service: ["Service", ServiceView],
+  incidents: ["Incidents", IncidentsView],
+  incident: ["Incident", IncidentView],
   map: ["Map", MapView],
   alerts: ["Alerts", AlertsView],
   query: ["Query", QueryView],
@@ -26,7 +30,9 @@ const VIEWS: Record<string, [title: string, FunctionComponent]> = {
 
 export function App() {
   const [viewTitle, View] = VIEWS[view.value] ?? VIEWS[""];
-  const title = (View === ServiceView && parameters.value.name) || viewTitle;
+  const { name, id = "" } = parameters.value;
+  const title = View === IncidentView ? `${viewTitle} ${id}` : (View === ServiceView && name) || viewTitle;
+  const hasOwnHeading = View === ServiceView || View === IncidentView;
   const isReady = completeness.value !== undefined && !keyRefusal.value;
   const main = useRef<HTMLElement>(null);
   const previousTitle = useRef(title);
@@ -43,7 +49,7 @@ export function App() {
     <>
       <Header isReady={isReady} />
       <main ref={main} tabIndex={-1}>
-        {!(isReady && View === ServiceView) && <h1 class="unseen">{title}</h1>}
+        {!(isReady && hasOwnHeading) && <h1 class="unseen">{title}</h1>}
         {statusError.value && (
           <p class="message bad" role="alert">
             {statusError.value} {isReady && `The data shown is from ${clock(now.value, true)}.`}

@@ -1,11 +1,12 @@
-import { completeness } from "../core/status";
 import { period, toIso } from "../core/time";
-import { href, hrefWith, region, update, view } from "../core/url";
+import { href, hrefWith, incidentsHref, view } from "../core/url";
 import { CopyButton } from "../ui/Copy";
 import { RangePicker } from "./RangePicker";
+import { Selectors } from "./Selectors";
 
 const TABS = {
   Services: ["", "service"],
+  Incidents: ["incidents", "incident"],
   Map: ["map"],
   Alerts: ["alerts"],
   Query: ["query", "graph"],
@@ -23,37 +24,22 @@ export function Header({ isReady }: { isReady: boolean }) {
       </a>
       <nav aria-label="Views">
         {Object.entries(TABS).map(([title, views]) => (
-          <a href={href(views[0])} aria-current={views.includes(view.value) ? "page" : undefined}>
+          <a
+            href={views[0] === "incidents" ? incidentsHref() : href(views[0])}
+            aria-current={views.includes(view.value) ? "page" : undefined}
+          >
             {title}
           </a>
         ))}
       </nav>
+      {isReady && <Selectors />}
       {isReady && (
         <div class="tools">
-          <RegionPicker />
           <RangePicker />
           <CopyButton caption="Copy link" text={lastingLink()} />
         </div>
       )}
     </header>
-  );
-}
-
-function RegionPicker() {
-  const names = new Set(completeness.value!.regions.map(({ region }) => region));
-  if (region.value) names.add(region.value);
-  if (!names.size) return null;
-  return (
-    <select
-      aria-label="Region"
-      value={region.value ?? ""}
-      onChange={(event) => update({ region: event.currentTarget.value || undefined })}
-    >
-      <option value="">All regions</option>
-      {[...names].map((name) => (
-        <option value={name}>{name}</option>
-      ))}
-    </select>
   );
 }
 

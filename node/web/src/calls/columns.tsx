@@ -1,6 +1,6 @@
 import { millis, perSecond, percent } from "../core/format";
 import type { CallSummary, Overview } from "../core/responses";
-import { describeChange, isOngoing, toneOf } from "../start/changes";
+import { describeChange, toneOf } from "../start/changes";
 import { secondsWithData } from "../start/services";
 import type { Column } from "../ui/Table";
 
@@ -18,11 +18,11 @@ export function CallChanges({ call }: { call: CallSummary }) {
   return (
     <>
       {call.changes.map((change) => (
-        <div class={`note ${isOngoing(change) ? toneOf([change]) : ""}`}>{describeChange(change, "calls")}</div>
+        <div class={`note ${toneOf([change])}`}>{describeChange(change)}</div>
       ))}
     </>
   );
 }
 
 export const changedAndBusiestFirst = (a: CallSummary, b: CallSummary) =>
-  Number(b.changes.some(isOngoing)) - Number(a.changes.some(isOngoing)) || b.requests - a.requests;
+  Math.sign(b.changes.length) - Math.sign(a.changes.length) || b.requests - a.requests;

@@ -6,6 +6,7 @@ import { Destinations } from "./Destinations";
 import { EdgeGraphs } from "./EdgeGraphs";
 import { LargestServices } from "./LargestServices";
 import { Memory } from "./Memory";
+import { Usage } from "./Usage";
 import { findProblems } from "./problems";
 import { type ClusterState, loadState } from "./state";
 import { Cores, EdgeTable, Regions, Targets } from "./tables";
@@ -26,6 +27,7 @@ export function ClusterView() {
     <>
       <Problem error={error} />
       <Verdict {...state} />
+      <Usage />
       <Card title="Edges" note="edges count spans, and buffer the counts until the cores have stored them">
         {state.edges.length > 0 && <EdgeTable edges={state.edges} />}
         <EdgeGraphs />
@@ -76,7 +78,7 @@ function Verdict(state: ClusterState) {
   return (
     <Card
       title={problems.length ? `The cluster has ${plural(problems.length, "problem")}` : "The cluster is healthy"}
-      note={parts.join(" · ")}
+      note={`now: ${parts.join(" · ")}`}
     >
       {problems.map(({ level, text, detail, steps }) => (
         <div class={`cluster-problem ${level}`}>

@@ -1,11 +1,7 @@
-import type { Labels } from "../core/api";
-import { type Format, compact, number } from "../core/format";
-import { useLoad } from "../core/load";
+import { compact, number } from "../core/format";
 import { rateRange } from "../core/promql";
-import { Graph } from "../graph/Graph";
-import { loadChart } from "../graph/chart";
+import { MetricGraph } from "./MetricGraph";
 
-/** Graphs of the cluster's own metrics. An operator key reads the tenant that has them. */
 export function EdgeGraphs() {
   const peak = (aggregation: string, metric: string) =>
     `${aggregation} by (edge) (max_over_time(${metric}[${rateRange()}]))`;
@@ -14,8 +10,8 @@ export function EdgeGraphs() {
   const backlog = peak("max", "tributary_edge_outbox_bytes");
   return (
     <div class="graphs">
-      <EdgeGraph title="Delay" note="of the oldest counts" query={delay} format={(value) => `${number(value)} s`} />
-      <EdgeGraph
+      <MetricGraph title="Delay" note="of the oldest counts" query={delay} format={(value) => `${number(value)} s`} />
+      <MetricGraph
         title="Backlog"
         note="an unreachable edge reports its backlog after it reconnects"
         query={backlog}
@@ -23,10 +19,4 @@ export function EdgeGraphs() {
       />
     </div>
   );
-}
-
-function EdgeGraph({ query, ...props }: { title: string; note: string; query: string; format: Format }) {
-  const name = (labels: Labels) => labels.edge;
-  const loaded = useLoad(query, (signal) => loadChart(query, { signal, name, ofSpans: false }));
-  return <Graph {...props} loaded={loaded} queries={[query]} />;
 }

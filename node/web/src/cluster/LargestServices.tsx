@@ -1,7 +1,7 @@
 import { hasKey, instant } from "../core/api";
 import { count, percent } from "../core/format";
 import { useLoad } from "../core/load";
-import { regionMatchers, selector } from "../core/promql";
+import { selectedMatchers, selector } from "../core/promql";
 import { settings } from "../core/status";
 import { period } from "../core/time";
 import { serviceHref } from "../core/url";
@@ -12,7 +12,7 @@ const MAX_SERVICES = 10;
 
 export function LargestServices({ isOperator }: { isOperator: boolean }) {
   const { calls, service } = settings.names;
-  const query = `count by (${service}) (${selector(calls, regionMatchers())})`;
+  const query = `count by (${service}) (${selector(calls, selectedMatchers())})`;
   const { data, error, isStale } = useLoad(query, (signal) => instant(query, period.value.end * 1000, { signal }));
   const total = data?.reduce((sum, row) => sum + row.value, 0) ?? 0;
   const rows = data?.map(({ labels, value }) => ({ name: labels[service] ?? "", value })) ?? [];

@@ -4,10 +4,9 @@ import { bytes, compact, percent } from "../core/format";
 import { useLoad } from "../core/load";
 import { equal, rateRange, selector } from "../core/promql";
 import { period } from "../core/time";
-import { Graph } from "../graph/Graph";
-import { loadChart } from "../graph/chart";
 import { Card, Problem } from "../ui/Card";
 import { Table } from "../ui/Table";
+import { MetricGraph } from "./MetricGraph";
 
 /** By the label `consumer` of docs/guides/memory.md. */
 const CONSUMERS: Record<string, string> = {
@@ -19,6 +18,7 @@ const CONSUMERS: Record<string, string> = {
   head: "Head (recent data)",
   active_series: "Active series",
   index_cache: "Index cache",
+  incidents: "Search for incidents",
   block_cache: "RocksDB's block cache",
   write_buffers: "RocksDB's write buffers",
   native: "The rest of RocksDB and C libraries",
@@ -93,6 +93,5 @@ export function Memory() {
 function MemoryGraph({ instance }: { instance: string }) {
   const series = selector("tributary_memory_bytes", equal({ instance }));
   const query = `max by (consumer) (max_over_time(${series}[${rateRange()}]))`;
-  const loaded = useLoad(query, (signal) => loadChart(query, { signal, name: consumerName, ofSpans: false }));
-  return <Graph title="By consumer" loaded={loaded} queries={[query]} format={(value) => `${compact(value)}B`} />;
+  return <MetricGraph title="By consumer" query={query} name={consumerName} format={(value) => `${compact(value)}B`} />;
 }

@@ -1,7 +1,7 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { ApiError } from "./api";
 import { from, refreshedAt, to } from "./time";
-import { region } from "./url";
+import { selectedLabels } from "./url";
 
 /** What is slow to load is refreshed less often, so that an open tab does not keep the server busy. */
 const REST_FACTOR = 5;
@@ -10,16 +10,16 @@ const MAX_REST_MS = 60_000;
 export interface Loaded<T> {
   data?: T;
   error?: ApiError;
-  /** Whether the data or error still belongs to an earlier key, time range or region, or there is none yet. */
+  /** Whether the data or error still belongs to an earlier key, time range or selection, or there is none yet. */
   isStale: boolean;
 }
 
 /**
- * Loads data when the key, the time range or the region changes, and at each refresh. The earlier data stays until the
+ * Loads data when the key, the time range or a selector changes, and at each refresh. The earlier data stays until the
  * new data has arrived. Nothing is loaded while the key is `undefined`.
  */
 export function useLoad<T>(key: unknown, load: (signal: AbortSignal) => Promise<T>): Loaded<T> {
-  const id = JSON.stringify([key, from.value, to.value, region.value]);
+  const id = JSON.stringify([key, from.value, to.value, selectedLabels.value]);
   const [state, setState] = useState<{ id?: string; data?: T; error?: ApiError }>({});
   const running = useRef<AbortController | undefined>(undefined);
   const restsUntil = useRef(0);

@@ -1,7 +1,7 @@
 // Clients choose the names of their spans, so every name enters a query through these functions.
 import type { Labels } from "./api";
 import { MINUTE, range, toDuration } from "./time";
-import { region } from "./url";
+import { selectedLabels } from "./url";
 
 /** The server limits the size of a regular expression, so longer values are compared by their beginning. */
 const MAX_PATTERN_CHARACTERS = 100;
@@ -29,7 +29,7 @@ export function anyOf(label: string, values: string[]): string {
 
 export const selector = (metric: string, matchers: string[]) =>
   metric + (matchers.length ? `{${matchers.join(", ")}}` : "");
-export const regionMatchers = () => (region.value === undefined ? [] : equal({ region: region.value }));
+export const selectedMatchers = () => equal(selectedLabels.value);
 
 /** The range for `rate()` in a graph: its step, or several steps if they are short. */
 export function rateRange(): string {
@@ -37,5 +37,5 @@ export function rateRange(): string {
   return toDuration(Math.max(step, Math.min(3 * step, MINUTE)));
 }
 
-/** The parameter `match` that selects the chosen region. */
-export const regionMatch = () => (region.value === undefined ? undefined : selector("", regionMatchers()));
+/** The parameter `match` for the chosen environment, namespace and region. */
+export const selectedMatch = () => selector("", selectedMatchers()) || undefined;

@@ -1,6 +1,6 @@
 import { computed } from "@preact/signals";
 import { REFRESH_MS, now } from "./status";
-import { parameters, update } from "./url";
+import { parameters, update, view } from "./url";
 
 /** A time range in milliseconds. Both ends are multiples of the step. */
 export interface Range {
@@ -15,7 +15,7 @@ const STEPS = "10s 30s 1m 2m 5m 10m 30m 1h 2h 6h 12h 1d 1w".split(" ").map((text
 const MAX_STEPS = 200;
 
 export const isUtc = computed(() => parameters.value.tz === "utc");
-export const from = computed(() => parameters.value.from ?? "now-1h");
+export const from = computed(() => parameters.value.from ?? (view.value === "incidents" ? "now-30d" : "now-1h"));
 export const to = computed(() => parameters.value.to ?? "now");
 
 /** The range of graphs. */
@@ -29,11 +29,13 @@ export const range = computed<Range>(() => {
 /** The time of the last refresh. Long ranges change slowly, and are loaded less often. */
 export const refreshedAt = computed(() => floorTo(now.value, range.value.step <= MINUTE ? REFRESH_MS : MINUTE));
 
+/** Whether the range reaches up to the present. Only then do firing alerts belong to it. */
+export const isLive = computed(() => range.value.end + range.value.step > now.value);
+
 /** The range in seconds, as the API takes it. It includes the last step, which is not yet full. */
 export const period = computed(() => {
-  const { start, end, step } = range.value;
-  const isLive = end + step > now.value;
-  return { start: start / 1000, end: (isLive ? Math.max(end, refreshedAt.value) : end) / 1000 };
+  const { start, end } = range.value;
+  return { start: start / 1000, end: (isLive.value ? Math.max(end, refreshedAt.value) : end) / 1000 };
 });
 
 export function zoomTo(start: number, end: number) {

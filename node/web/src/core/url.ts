@@ -1,9 +1,14 @@
 // The URL holds all that is on the screen. Links are relative, so that a proxy may add a path prefix.
 import { computed, signal } from "@preact/signals";
-import { type Parameters, toSearch } from "./api";
+import { type Labels, type Parameters, toSearch } from "./api";
 
-const VIEWS = ["", "service", "map", "alerts", "query", "graph", "cluster"];
-const SHARED_PARAMETERS = ["from", "to", "region", "tz"];
+/** The labels that the selectors in the header choose. Each is also the name of a parameter. */
+export const ENVIRONMENT_LABELS = ["deployment_environment_name", "deployment_environment"];
+export const NAMESPACE_LABELS = ["service_namespace", "k8s_namespace_name"];
+const SELECTOR_LABELS = [...ENVIRONMENT_LABELS, ...NAMESPACE_LABELS, "region"];
+
+const VIEWS = ["", "service", "incidents", "incident", "map", "alerts", "query", "graph", "cluster"];
+const SHARED_PARAMETERS = ["from", "to", ...SELECTOR_LABELS, "tz"];
 
 const url = signal(new URL(location.href));
 
@@ -13,8 +18,13 @@ export const parameters = computed<Record<string, string | undefined>>(() =>
   Object.fromEntries(url.value.searchParams),
 );
 export const region = computed(() => parameters.value.region);
+/** The chosen environment, namespace and region. */
+export const selectedLabels = computed<Labels>(
+  () =>
+    Object.fromEntries(Object.entries(parameters.value).filter(([name]) => SELECTOR_LABELS.includes(name))) as Labels,
+);
 
-/** A link to a view, with the present time range and region. */
+/** A link to a view, with the present time range, environment, namespace and region. */
 export function href(target: string, own: Parameters = {}): string {
   const shared = Object.fromEntries(SHARED_PARAMETERS.map((name) => [name, parameters.value[name]]));
   const search = toSearch({ ...own, ...shared, ...own });
@@ -25,6 +35,10 @@ export function href(target: string, own: Parameters = {}): string {
 export const hrefWith = (changes: Parameters) => href(view.value, { ...parameters.value, ...changes });
 
 export const serviceHref = (name: string) => href("service", { name });
+
+/** The views of incidents choose their own time range. */
+export const incidentHref = (id: string) => href("incident", { id, from: undefined, to: undefined });
+export const incidentsHref = () => href("incidents", { from: undefined, to: undefined });
 
 export function queryHref(...queries: string[]): string {
   return href("query", Object.fromEntries(queries.map((query, i) => [`g${i}.expr`, query])));

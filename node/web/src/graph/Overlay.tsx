@@ -17,6 +17,8 @@ export interface Point {
 export interface Mark {
   time: number;
   text: string;
+  /** Its text stands lower, since an incident often begins with a version. */
+  isOfIncident?: boolean;
 }
 
 const share = (value: number, low: number, high: number) =>
@@ -40,8 +42,8 @@ export function Overlay({ chart, ticks, points = [], marks = [] }: Props) {
           <span class="unseen">Data is missing at the end of this graph.</span>
         </div>
       )}
-      {marks.filter(isInside).map(({ time, text }) => (
-        <div class="graph-mark" style={{ left: positionOf(chart, time) }}>
+      {marks.filter(isInside).map(({ time, text, isOfIncident }) => (
+        <div class={`graph-mark ${isOfIncident ? "of-incident" : ""}`} style={{ left: positionOf(chart, time) }}>
           <span class="clip">{text}</span>
         </div>
       ))}

@@ -1,30 +1,39 @@
 import { useState } from "preact/hooks";
-import { NodeLink } from "../calls/NodeLink";
-import { kindOf } from "../calls/calls";
-import type { CallSummary, Incident } from "../core/responses";
-import { describeTime, isOngoing, toneOf } from "../start/changes";
+import { AlertList } from "../alerts/AlertList";
+import { type Alert, incidentOf } from "../alerts/alerts";
+import { plural } from "../core/format";
+import type { Incident } from "../core/responses";
+import { incidentHref, incidentsHref } from "../core/url";
+import { areOver, describeTime } from "../start/changes";
 import { Card } from "../ui/Card";
 import { Sentence } from "./Sentence";
-import { pathHref } from "./incidents";
-import "./incidents.css";
+import { affectedBy, describeImpact, pathHref } from "./incidents";
+import { Affected, Root, StateBadge } from "./parts";
 
 const INCIDENTS_AT_ONCE = 5;
-const MAX_AFFECTED = 6;
+const MAX_AFFECTED = 4;
+const MAX_ALERTS = 5;
 
 interface Props {
   incidents: Incident[];
-  calls: CallSummary[];
+  /** Each is listed under its incident. */
+  alerts?: Alert[];
   isStale: boolean;
 }
 
-export function IncidentList({ incidents, calls, isStale }: Props) {
+export function IncidentList({ incidents, alerts = [], isStale }: Props) {
   const [shown, setShown] = useState(INCIDENTS_AT_ONCE);
   if (!incidents.length) return null;
   return (
-    <Card title="Incidents" isStale={isStale}>
+    <Card title="Incidents" tools={<a href={incidentsHref()}>Past incidents</a>} isStale={isStale}>
       <ul class="rows">
         {incidents.slice(0, shown).map((incident) => (
-          <IncidentRow incident={incident} calls={calls} />
+          <IncidentRow
+            key={incident.id}
+            incident={incident}
+            alerts={alerts.filter((alert) => incidentOf(alert) === incident.id)}
+            isAlone={incidents.length === 1}
+          />
         ))}
       </ul>
       {incidents.length > shown && (
@@ -34,27 +43,38 @@ export function IncidentList({ incidents, calls, isStale }: Props) {
   );
 }
 
-function IncidentRow({ incident, calls }: { incident: Incident; calls: CallSummary[] }) {
-  const { root, service, services, kind } = incident;
-  const affected = [...new Set([service, ...services])].filter((name) => name !== root);
+function IncidentRow({ incident, alerts, isAlone }: { incident: Incident; alerts: Alert[]; isAlone: boolean }) {
+  const { id, impact, revisions } = incident;
   return (
-    <li class={`incident ${isOngoing(incident) ? "" : "ended"}`}>
-      <span class={`badge ${toneOf([incident])}`}>{isOngoing(incident) ? kind : "ended"}</span>
+    <li class={`incident ${areOver([incident]) ? "over" : ""}`}>
+      <StateBadge incident={incident} />
       <div>
         <Sentence incident={incident} />
         <div class="incident-links">
           <span>
-            <span class="muted">Root</span> <NodeLink name={root} kind={kindOf(root, calls)} />
+            <a href={incidentHref(id)}>Incident {id}</a>
+            {revisions.length > 0 && <span class="muted"> (revised)</span>}
           </span>
-          {affected.length > 0 && (
+          <span>
+            <span class="muted">Root</span> <Root incident={incident} />
+          </span>
+          {affectedBy(incident).length > 0 && (
             <span>
-              <span class="muted">Affected</span>
-              {affected.slice(0, MAX_AFFECTED).map((name) => [" ", <NodeLink name={name} kind="service" />])}
-              {affected.length > MAX_AFFECTED && ` and ${affected.length - MAX_AFFECTED} more`}
+              <span class="muted">Affected</span> <Affected incident={incident} limit={MAX_AFFECTED} />
             </span>
           )}
+          <span>
+            <span class="muted">Total impact</span> {describeImpact(impact)}
+          </span>
           <a href={pathHref(incident)}>Show on the map</a>
         </div>
+        {alerts.length > 0 && (
+          <details class="incident-alerts" open={isAlone}>
+            <summary>{plural(alerts.length, "alert")} firing</summary>
+            <AlertList alerts={alerts.slice(0, MAX_ALERTS)} />
+            {alerts.length > MAX_ALERTS && <a href={incidentHref(id)}>All {alerts.length} alerts</a>}
+          </details>
+        )}
       </div>
       <span class="note">{describeTime(incident)}</span>
     </li>

@@ -8,24 +8,30 @@ const FIRST_SENTENCE = /^(?:`[^`]*`|"[^"]*"|[^`"])*?\.(?= )/;
 const SPACE_BEFORE_UNIT = /(\d) (?=%|m?s\b)/g;
 const UTC_TIME = /(?:(\d{4}-\d\d-\d\d) )?(\d\d:\d\d) UTC/g;
 
+type Described = Pick<Incident, "text" | "since" | "until">;
+
 /** The server's description of an incident, with its times in the time zone of the graphs. */
-export function Sentence({ incident }: { incident: Incident }) {
-  const { text } = incident;
-  const first = FIRST_SENTENCE.exec(text)?.[0] ?? text;
-  const render = (text: string) =>
-    text
-      .split(CODE)
-      .map((part, i) =>
-        i % 2 ? <code>{part}</code> : localize(part, incident).replace(SPACE_BEFORE_UNIT, "$1\u00a0"),
-      );
+export function Sentence({ incident }: { incident: Described }) {
+  const rest = incident.text.slice(firstSentence(incident.text).length).trim();
   return (
     <p class="sentence">
-      <strong>{render(first)}</strong> {render(text.slice(first.length).trim())}
+      <strong>{headlineOf(incident)}</strong> {renderText(rest, incident)}
     </p>
   );
 }
 
-function localize(text: string, { since, until }: Incident): string {
+export const headlineOf = (incident: Described) => renderText(firstSentence(incident.text), incident);
+
+/** Any text of the server about an incident. */
+export function renderText(text: string, incident: Described) {
+  return text
+    .split(CODE)
+    .map((part, i) => (i % 2 ? <code>{part}</code> : localize(part, incident).replace(SPACE_BEFORE_UNIT, "$1\u00a0")));
+}
+
+const firstSentence = (text: string) => FIRST_SENTENCE.exec(text)?.[0] ?? text;
+
+function localize(text: string, { since, until }: Described): string {
   return text.replace(UTC_TIME, (original, date: string | undefined, time: string) => {
     const parsed = Date.parse(`${date ?? "1970-01-01"}T${time}Z`);
     if (Number.isNaN(parsed)) return original;

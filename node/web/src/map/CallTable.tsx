@@ -1,6 +1,7 @@
 import { NodeLink } from "../calls/NodeLink";
 import { callId } from "../calls/calls";
 import { CallChanges, changedAndBusiestFirst, figureColumns } from "../calls/columns";
+import { describeCoverage } from "../core/coverage";
 import type { CallSummary, Overview } from "../core/responses";
 import { Card } from "../ui/Card";
 import { type Column, Table } from "../ui/Table";
@@ -28,7 +29,7 @@ export function CallTable({ overview, selection, isStale }: Props) {
     ["Change", (call) => <CallChanges call={call} />, "nowrap"],
   ];
   return (
-    <Card title="Calls" note="in the whole range" isStale={isStale}>
+    <Card title="Calls" note={`Rate, failures and latency cover all calls ${describeCoverage()}.`} isStale={isStale}>
       <Table
         label="Calls on the map"
         rows={rowsOfPage(calls)}

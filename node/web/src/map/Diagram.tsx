@@ -3,9 +3,10 @@ import { callId } from "../calls/calls";
 import { count, millis, perSecond, percent } from "../core/format";
 import type { CallSummary } from "../core/responses";
 import { parameters } from "../core/url";
+import { nodesOf } from "../incidents/incidents";
 import { toneOf } from "../start/changes";
 import { Legend } from "./Legend";
-import { NodeBox } from "./NodeBox";
+import { NodeBox, widthOf } from "./NodeBox";
 import { Viewport } from "./Viewport";
 import { curveOf } from "./curve";
 import { nextNode } from "./keyboard";
@@ -32,14 +33,18 @@ export function Diagram({ choice, selection, nodes, seconds }: Props) {
   const [pointedName, setPointed] = useState<string>();
   const pointed = names.find((name) => name === pointedName);
   const detail = names.length > MAX_DETAILED_NODES ? "compact" : "detailed";
-  const { path, drawn, layout } = useMemo(() => {
+  const { path, drawn, layout, involved } = useMemo(() => {
     const path = pathOf(incidents);
     const isMarked = ({ caller, callee }: CallSummary) => path.has(callId(caller, callee));
     const isComplete = calls.length <= MAX_LINES || selection.kind === "focus";
     const drawn = new Set(isComplete ? calls : [...busiestCalls(calls), ...calls.filter(isMarked)]);
     // The API's order changes with the traffic, and the nodes must not move with it.
     const edges = [...drawn].sort(byNames);
-    return { path, drawn, layout: layOut([...names].sort(), edges, NODE_HEIGHTS[detail]) };
+    const widths = new Map(
+      names.toSorted().map((name) => [name, widthOf(nodes.get(name)!, seconds, incidents, detail === "detailed")]),
+    );
+    const involved = incidents.map((incident) => new Set(nodesOf(incident)));
+    return { path, drawn, involved, layout: layOut(widths, edges, NODE_HEIGHTS[detail]) };
   }, [selection]);
 
   const isPointed = ({ caller, callee }: CallSummary) => caller === pointed || callee === pointed;
@@ -90,7 +95,7 @@ export function Diagram({ choice, selection, nodes, seconds }: Props) {
               height={layout.nodeHeight}
               isTabStop={name === tabStop}
               seconds={seconds}
-              incidents={incidents}
+              incidents={incidents.filter((_, i) => involved[i].has(name))}
               isDimmed={pointed !== undefined && !neighbours.has(name)}
               onPoint={setPointed}
             />

@@ -17,6 +17,7 @@ export function Legend() {
       <span>
         <i class="marked" /> path of an incident
       </span>
+      <span>Figures cover the whole range, or before → during a change.</span>
     </div>
   );
 }

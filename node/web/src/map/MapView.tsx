@@ -1,17 +1,17 @@
 import { useEffect, useMemo } from "preact/hooks";
 import { kindOf } from "../calls/calls";
-import { count, plural } from "../core/format";
+import { describeCoverage } from "../core/coverage";
+import { clock, count, plural } from "../core/format";
 import type { Overview } from "../core/responses";
 import { parameters, serviceHref, update } from "../core/url";
 import { IncidentList } from "../incidents/IncidentList";
-import { isOngoing } from "../start/changes";
 import { secondsWithData, useOverview } from "../start/services";
 import { Card, Problem, Warnings } from "../ui/Card";
 import { Search, searchText } from "../ui/list";
 import { CallTable } from "./CallTable";
 import { Diagram } from "./Diagram";
 import { nodesByName } from "./nodes";
-import { NO_SELECTION, type Selection, select } from "./selection";
+import { NO_SELECTION, type Selection, select, showsOnlyOngoing } from "./selection";
 import "./map.css";
 
 export function MapView() {
@@ -27,16 +27,16 @@ export function MapView() {
 }
 
 function ServiceMap({ overview, isStale }: { overview: Overview; isStale: boolean }) {
-  const { focus, root, show } = parameters.value;
-  const choice = JSON.stringify([searchText(), focus, root, show]);
+  const { focus, incident, show } = parameters.value;
+  const choice = JSON.stringify([searchText(), focus, incident, show]);
   const nodes = useMemo(() => nodesByName(overview), [overview]);
   const selection = useMemo(() => select(overview, [...nodes.keys()]), [overview, choice]);
   // Links below the map select parts of it too.
-  useEffect(() => void scrollTo(0, 0), [focus, root]);
+  useEffect(() => void scrollTo(0, 0), [focus, incident]);
   if (!nodes.size) return <p class="message">There are no spans in this range.</p>;
 
   const { kind, names, calls, incidents } = selection;
-  const note = `${kind === "all" ? "" : `${count(names.length)} of `}${plural(nodes.size, "node")}, ${plural(calls.length, "call")}. Click a node to see its neighbours.`;
+  const note = `${kind === "all" ? "" : `${count(names.length)} of `}${plural(nodes.size, "node")}, ${plural(calls.length, "call")} ${describeCoverage()}. Click a node to see its neighbours.`;
   const tools = (
     <>
       {kind === "focus" && kindOf(focus!, calls) === "service" && (
@@ -57,7 +57,7 @@ function ServiceMap({ overview, isStale }: { overview: Overview; isStale: boolea
           <p class="muted">No service or callee in this range has such a name.</p>
         )}
       </Card>
-      <IncidentList incidents={incidents} calls={overview.calls} isStale={isStale} />
+      <IncidentList incidents={incidents} isStale={isStale} />
       <CallTable overview={overview} selection={selection} isStale={isStale} />
     </>
   );
@@ -70,14 +70,20 @@ function SelectionPicker({
   overview: Overview;
   selection: Selection;
 }) {
-  const { focus, root, search } = parameters.value;
+  const { focus, incident, search } = parameters.value;
   const choices = [
     { title: "Everything", isChosen: kind === "all", change: { show: "all" } as Record<string, string | undefined> },
   ];
-  if (incidents.some(isOngoing))
-    choices.push({ title: "Ongoing incidents", isChosen: kind === "incidents", change: { show: "incidents" } });
-  for (const name of new Set(incidents.map((incident) => incident.root)))
-    choices.push({ title: `Incident of ${name}`, isChosen: kind === "root" && name === root, change: { root: name } });
+  if (incidents.length)
+    choices.push({
+      title: showsOnlyOngoing(incidents) ? "Ongoing incidents" : "All incidents",
+      isChosen: kind === "incidents",
+      change: { show: "incidents" },
+    });
+  for (const { id, root, since } of incidents) {
+    const isChosen = kind === "incident" && id === incident;
+    choices.push({ title: `Incident of ${root}, ${clock(since)}`, isChosen, change: { incident: id } });
+  }
   if (kind === "focus") choices.push({ title: `Neighbours of ${focus}`, isChosen: true, change: { focus } });
   if (kind === "search") choices.push({ title: "Search results", isChosen: true, change: { search } });
   return (

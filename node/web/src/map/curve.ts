@@ -1,4 +1,4 @@
-import { type Edge, type Layout, NODE_WIDTH, type Point } from "./layout";
+import { type Edge, type Layout, type Place, type Point } from "./layout";
 
 const MIN_BEND = 26;
 const ARROW = { length: 8, halfWidth: 4.5 };
@@ -9,7 +9,7 @@ export function curveOf(edge: Edge, { places, waypoints, nodeHeight }: Layout): 
   const direction = to.x > from.x ? 1 : -1;
   // An edge from right to left is attached lower, so that it does not hide its opposite.
   const shift = direction > 0 ? 0 : nodeHeight / 4;
-  const side = ({ x, y }: Point, sign: number) => ({ x: x + (sign > 0 ? NODE_WIDTH : 0), y: y + shift });
+  const side = ({ x, y, width }: Place, sign: number) => ({ x: x + (sign > 0 ? width : 0), y: y + shift });
   // Within one layer, an edge leaves and arrives on the right side.
   const leaving = to.x === from.x ? 1 : direction;
   const tip = side(to, -direction);

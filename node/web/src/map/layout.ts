@@ -1,11 +1,10 @@
 // Arranges a directed graph in layers from left to right, after Sugiyama: it reverses the edges that close cycles, puts
 // each node to the right of its callers, and moves it towards the height of its neighbours.
 
-export const NODE_WIDTH = 184;
 /** The gaps between the layers grow until the drawing has this width. */
 const PREFERRED_WIDTH = 1300;
 const MIN_COLUMNS = 4;
-const MIN_LAYER_GAP = 48;
+const [MIN_LAYER_GAP, MAX_LAYER_GAP] = [48, 180];
 const NODE_GAP = 14;
 const MARGIN = 20;
 const SWEEPS = 4;
@@ -13,6 +12,11 @@ const SWEEPS = 4;
 export interface Point {
   x: number;
   y: number;
+}
+
+/** The middle of the left side of a box, and its width. All boxes of a layer are as wide as the widest needs. */
+export interface Place extends Point {
+  width: number;
 }
 
 export interface Edge {
@@ -24,21 +28,23 @@ export interface Layout {
   width: number;
   height: number;
   nodeHeight: number;
-  /** The middle of each node's left side, in reading order: layer by layer, from top to bottom. */
-  places: Map<string, Point>;
+  /** The nodes in reading order: layer by layer, from top to bottom. */
+  places: Map<string, Place>;
   /** Where an edge passes the layers between its ends, from left to right. */
-  waypoints: Map<Edge, Point[]>;
+  waypoints: Map<Edge, Place[]>;
 }
 
 /** A node, or the room that edges need to pass a layer. */
-interface Slot extends Point {
+interface Slot extends Place {
   name?: string;
   height: number;
   left: Slot[];
   right: Slot[];
 }
 
-export function layOut(names: string[], edges: Edge[], nodeHeight: number): Layout {
+/** `widths` has all nodes, with the width that each needs. */
+export function layOut(widths: Map<string, number>, edges: Edge[], nodeHeight: number): Layout {
+  const names = [...widths.keys()];
   const rankOf = topologicalRanks(names, edges);
   const forward = edges
     .filter(({ caller, callee }) => caller !== callee)
@@ -52,8 +58,16 @@ export function layOut(names: string[], edges: Edge[], nodeHeight: number): Layo
 
   const layers: Slot[][] = Array.from({ length: Math.max(0, ...layerOf.values()) + 1 }, () => []);
   const columns = Math.max(MIN_COLUMNS, layers.length);
-  const spare = (PREFERRED_WIDTH - columns * NODE_WIDTH) / (columns - 1);
-  const xOf = (layer: number) => MARGIN + layer * (NODE_WIDTH + Math.round(Math.max(MIN_LAYER_GAP, spare)));
+  const hasEdges = new Set(forward.flatMap(({ from, to }) => [from, to]));
+  // Nodes without edges fill the columns below the others.
+  const withoutEdges = names.filter((name) => !hasEdges.has(name));
+  withoutEdges.forEach((name, i) => layerOf.set(name, i % columns));
+  const layerWidths = Array<number>(columns).fill(0);
+  for (const [name, layer] of layerOf) layerWidths[layer] = Math.max(layerWidths[layer], widths.get(name)!);
+  const widthBefore = (layer: number) => layerWidths.slice(0, layer).reduce((sum, width) => sum + width, 0);
+  const spare = Math.round((PREFERRED_WIDTH - widthBefore(columns)) / (columns - 1));
+  const gap = Math.max(MIN_LAYER_GAP, Math.min(MAX_LAYER_GAP, spare));
+  const columnOf = (layer: number) => ({ x: MARGIN + widthBefore(layer) + layer * gap, width: layerWidths[layer] });
   const rowHeight = nodeHeight + NODE_GAP;
 
   const slots = new Map<string, Slot>();
@@ -62,13 +76,13 @@ export function layOut(names: string[], edges: Edge[], nodeHeight: number): Layo
     const id = `${layer} ${name}`;
     if (!slots.has(id)) {
       const own = layer === layerOf.get(name) ? { name, height: nodeHeight } : { height: 0 };
-      slots.set(id, { ...own, x: xOf(layer), y: 0, left: [], right: [] });
+      slots.set(id, { ...own, ...columnOf(layer), y: 0, left: [], right: [] });
       layers[layer].push(slots.get(id)!);
     }
     return slots.get(id)!;
   }
 
-  const waypoints = new Map<Edge, Point[]>();
+  const waypoints = new Map<Edge, Place[]>();
   for (const { edge, from, to } of forward) {
     const chain = [slotOf(from, layerOf.get(from)!)];
     for (let layer = layerOf.get(from)! + 1; layer <= layerOf.get(to)!; layer++) {
@@ -92,15 +106,14 @@ export function layOut(names: string[], edges: Edge[], nodeHeight: number): Layo
   const connected = layers.flat();
   const top = Math.min(...connected.map(({ y, height }) => y - height / 2));
   for (const slot of connected) slot.y += MARGIN - top;
-  const places = new Map(connected.flatMap((slot) => (slot.name === undefined ? [] : [[slot.name, slot as Point]])));
+  const places = new Map(connected.flatMap((slot) => (slot.name === undefined ? [] : [[slot.name, slot as Place]])));
   const bottom = Math.max(0, ...connected.map(({ y, height }) => y + height / 2));
-  const withoutEdges = names.filter((name) => !places.has(name));
   withoutEdges.forEach((name, i) =>
-    places.set(name, { x: xOf(i % columns), y: bottom + MARGIN + (Math.floor(i / columns) + 0.5) * rowHeight }),
+    places.set(name, { ...columnOf(i % columns), y: bottom + MARGIN + (Math.floor(i / columns) + 0.5) * rowHeight }),
   );
   const all = [...places.values()];
   return {
-    width: Math.max(0, ...all.map(({ x }) => x + NODE_WIDTH)) + MARGIN,
+    width: Math.max(0, ...all.map(({ x, width }) => x + width)) + MARGIN,
     height: Math.max(bottom, ...all.map(({ y }) => y + nodeHeight / 2)) + MARGIN,
     nodeHeight,
     places,

@@ -1,4 +1,5 @@
 import type { CallSummary, Change, Overview, PeerKind } from "../core/responses";
+import { meanMsOf } from "../start/services";
 
 export interface MapNode {
   name: string;
@@ -12,8 +13,9 @@ export interface MapNode {
 /** All nodes by name. Services are measured by their own spans, and other callees by those of their callers. */
 export function nodesByName({ services, calls }: Overview): Map<string, MapNode> {
   const nodes = new Map<string, MapNode>();
-  for (const { service: name, requests, failures, counts, meansMs, changes } of services) {
-    const totalMs = counts.reduce((sum, count, i) => sum + count * (meansMs[i] ?? 0), 0);
+  for (const row of services) {
+    const { service: name, requests, failures, changes } = row;
+    const totalMs = requests && requests * meanMsOf(row);
     nodes.set(name, { name, kind: "service", requests, failures, totalMs, changes });
   }
   const measured = new Set(nodes.keys());

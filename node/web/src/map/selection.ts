@@ -1,16 +1,17 @@
-// The part of the map that the URL selects: by `search`, by `focus` on a node, or by the `root` of an incident.
+// The part of the map that the URL selects: by `search`, by `focus` on a node, or by the id of an `incident`.
 import { callId } from "../calls/calls";
 import type { CallSummary, Incident, Overview } from "../core/responses";
+import { isLive } from "../core/time";
 import { parameters } from "../core/url";
 import { nodesOf } from "../incidents/incidents";
 import { isOngoing } from "../start/changes";
 import { searchText } from "../ui/list";
 
-/** A map with more nodes begins with the paths of the ongoing incidents, if there are any. */
+/** A map with more nodes begins with the paths of the incidents, if there are any. */
 const MAX_NODES_AT_FIRST = 40;
 
 export interface Selection {
-  kind: "search" | "focus" | "root" | "incidents" | "all";
+  kind: "search" | "focus" | "incident" | "incidents" | "all";
   names: string[];
   calls: CallSummary[];
   /** The incidents whose paths are marked. */
@@ -18,17 +19,23 @@ export interface Selection {
 }
 
 /** The changes of the URL that remove any selection. */
-export const NO_SELECTION = { search: undefined, focus: undefined, root: undefined, show: undefined, page: undefined };
+export const NO_SELECTION = {
+  search: undefined,
+  focus: undefined,
+  incident: undefined,
+  show: undefined,
+  page: undefined,
+};
 
 export function select({ calls, incidents }: Overview, names: string[]): Selection {
-  const { focus, root, show } = parameters.value;
-  const ongoing = incidents.filter(isOngoing);
+  const { focus, incident: id, show } = parameters.value;
 
   function around(kind: Selection["kind"], isWanted: (name: string) => boolean): Selection {
     const own = calls.filter(({ caller, callee }) => isWanted(caller) || isWanted(callee));
     const ends = new Set(own.flatMap(({ caller, callee }) => [caller, callee]));
     const shown = names.filter((name) => isWanted(name) || ends.has(name));
-    const related = ongoing.filter((incident) => nodesOf(incident).some((name) => shown.includes(name)));
+    const isShown = new Set(shown);
+    const related = incidents.filter((incident) => nodesOf(incident).some((name) => isShown.has(name)));
     return { kind, names: shown, calls: own, incidents: related };
   }
   function along(kind: Selection["kind"], incidents: Incident[]): Selection {
@@ -38,14 +45,18 @@ export function select({ calls, incidents }: Overview, names: string[]): Selecti
   }
 
   const wanted = searchText().toLowerCase();
-  const ofRoot = incidents.filter((incident) => incident.root === root);
+  const chosen = incidents.filter((incident) => incident.id === id);
   if (wanted) return around("search", (name) => name.toLowerCase().includes(wanted));
   if (focus !== undefined) return around("focus", (name) => name === focus);
-  if (ofRoot.length) return along("root", ofRoot);
+  if (chosen.length) return along("incident", chosen);
   const prefersIncidents = show === undefined ? names.length > MAX_NODES_AT_FIRST : show === "incidents";
-  if (prefersIncidents && ongoing.length) return along("incidents", ongoing);
-  return { kind: "all", names, calls, incidents: ongoing };
+  if (prefersIncidents && incidents.length)
+    return along("incidents", showsOnlyOngoing(incidents) ? incidents.filter(isOngoing) : incidents);
+  return { kind: "all", names, calls, incidents };
 }
+
+/** Up to the present, the paths of ended incidents would hide those of the ongoing ones. */
+export const showsOnlyOngoing = (incidents: Incident[]) => isLive.value && incidents.some(isOngoing);
 
 /** The incidents that run through each call, by the call's id. */
 export function pathOf(incidents: Incident[]): Map<string, Incident[]> {

@@ -2,7 +2,7 @@ import { useSignal } from "@preact/signals";
 import { useEffect, useLayoutEffect, useState } from "preact/hooks";
 import { api } from "../core/api";
 import { useLoad } from "../core/load";
-import { regionMatchers } from "../core/promql";
+import { selectedMatchers } from "../core/promql";
 import { parameters } from "../core/url";
 import { Card } from "../ui/Card";
 import { QueryInput } from "./QueryInput";
@@ -69,7 +69,8 @@ export function QueryView() {
         </div>
         {!asked.every(isNarrowed) && (
           <p class="note">
-            The chosen region does not change a query. Add <code>{regionMatchers()}</code> to its selectors.
+            The chosen environment, namespace and region do not change a query. Add{" "}
+            <code>{selectedMatchers().join(", ")}</code> to its selectors.
           </p>
         )}
       </Card>

@@ -1,4 +1,4 @@
-import { IS_REQUEST, rateRange, regionMatchers, selector } from "../core/promql";
+import { IS_REQUEST, rateRange, selectedMatchers, selector } from "../core/promql";
 import { settings } from "../core/status";
 import { queryHref } from "../core/url";
 import { Card } from "../ui/Card";
@@ -41,7 +41,7 @@ export function Suggestions() {
 function examples() {
   const { calls, latency, service, status } = settings.names;
   const sum = (labels: string, metric: string, ...matchers: string[]) =>
-    `sum by (${labels}) (rate(${selector(metric, [IS_REQUEST, ...matchers, ...regionMatchers()])}[${rateRange()}]))`;
+    `sum by (${labels}) (rate(${selector(metric, [IS_REQUEST, ...matchers, ...selectedMatchers()])}[${rateRange()}]))`;
   return {
     "Requests per second": sum(service, calls),
     "Share of failures": `${sum(service, calls, `${status}="STATUS_CODE_ERROR"`)}\n  / ${sum(service, calls)}`,

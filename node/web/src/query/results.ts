@@ -1,6 +1,6 @@
 import { type Answer, type HistogramSample, type Labels, type Parameters, type RequestOptions, api } from "../core/api";
 import { seriesName } from "../core/format";
-import { regionMatchers } from "../core/promql";
+import { selectedMatchers } from "../core/promql";
 import type { QueryReport } from "../core/responses";
 import { settings } from "../core/status";
 import { period } from "../core/time";
@@ -40,7 +40,7 @@ export interface Results {
 }
 
 export const letterOf = (index: number) => String.fromCharCode(65 + (index % 26));
-export const isNarrowed = (query: string) => regionMatchers().every((matcher) => query.includes(matcher));
+export const isNarrowed = (query: string) => selectedMatchers().every((matcher) => query.includes(matcher));
 
 export async function loadResults(queries: string[], asTable: boolean, options: RequestOptions): Promise<Results> {
   const began = performance.now();

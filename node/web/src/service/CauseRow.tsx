@@ -15,10 +15,8 @@ export function CauseRow({ cause, isFiltered }: { cause: Cause; isFiltered: bool
   );
   if (!Object.keys(cause.labels).length) {
     return (
-      <div class="cause row-link unexplained">
-        No {isFiltered && "further "}label explains the {describeKind(cause)}.
-        {outcome.length > 0 && ` They have ${outcome.join(", ")}.`}
-        {details}
+      <div class="cause row-link outcome">
+        The {describeKind(cause)} have {outcome.join(", ")}.{details}
       </div>
     );
   }

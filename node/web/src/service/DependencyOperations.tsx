@@ -1,6 +1,6 @@
 import { NodeLink } from "../calls/NodeLink";
 import { useLoad } from "../core/load";
-import { anyOf, regionMatchers } from "../core/promql";
+import { anyOf, selectedMatchers } from "../core/promql";
 import type { CallSummary } from "../core/responses";
 import { settings } from "../core/status";
 import { Card, Problem } from "../ui/Card";
@@ -74,7 +74,7 @@ export function DependencyOperations({ service, calls, comparison }: Props) {
 async function loadRows(service: string, comparison: Comparison, signal: AbortSignal): Promise<Row[]> {
   const { spanName, kind } = settings.names;
   const [metrics, by] = [metricsOf("dependency"), [spanName, "peer"]];
-  const matchers = [...serviceMatchers(service), ...regionMatchers(), `${kind}!="SPAN_KIND_CONSUMER"`];
+  const matchers = [...serviceMatchers(service), ...selectedMatchers(), `${kind}!="SPAN_KIND_CONSUMER"`];
   const busiest = await total(`topk(${MAX_OPERATIONS}, ${sum(metrics.calls, matchers, by, true)} > 0)`, signal);
   if (!busiest.length) return [];
   const names = busiest.map(({ labels }) => labels[spanName] ?? "");

@@ -1,3 +1,5 @@
+import type { Labels } from "../core/api";
+import { describeCoverage } from "../core/coverage";
 import { useLoad } from "../core/load";
 import { anyOf, equal } from "../core/promql";
 import { parameters, update } from "../core/url";
@@ -18,7 +20,11 @@ const MAX_LINES_WITH_EARLIER = 3;
 const MAX_MARKS = 6;
 
 interface Props {
+  title?: string;
   scope: Scope;
+  /** What narrows the scope, besides the selectors and the filters. */
+  place?: Labels;
+  marks?: Mark[];
   /** The distance to the earlier period. */
   offset?: number;
   exemplars: Exemplar[];
@@ -30,7 +36,7 @@ interface Split {
   hasMore: boolean;
 }
 
-export function Graphs({ scope, offset, exemplars }: Props) {
+export function Graphs({ title = "Graphs", scope, place, marks: givenMarks = [], offset, exemplars }: Props) {
   const { by } = parameters.value;
   const loaded = useLoad(by && [by, scope], async (signal) => ({
     label: by!,
@@ -38,12 +44,16 @@ export function Graphs({ scope, offset, exemplars }: Props) {
   }));
   const split = by ? loaded.data : undefined;
   const earlier = (split?.values.length ?? 0) <= MAX_LINES_WITH_EARLIER ? offset : undefined;
-  const marks = useVersionMarks(scope);
+  const marks = [...(useVersionMarks(scope) ?? []), ...givenMarks];
   const common = { scope, split, offset: earlier, marks, isWaiting: Boolean(by) && loaded.isStale };
   const failed = exemplars.filter(({ isFailed }) => isFailed);
 
   return (
-    <Card title="Graphs" note={<Filters />} tools={<SplitPicker dimensions={scope.dimensions} />}>
+    <Card
+      title={title}
+      note={<Filters coverage={describeCoverage(place)} />}
+      tools={<SplitPicker dimensions={scope.dimensions} />}
+    >
       {by && <Problem error={loaded.error} />}
       <div class="graphs two-columns">
         <MeasureGraph {...common} measure={MEASURES.failures} points={failed.map((exemplar) => toPoint(exemplar))} />
@@ -138,10 +148,11 @@ function useVersionMarks({ service, dimensions, regions }: Scope): Mark[] | unde
   }).data;
 }
 
-function Filters() {
+function Filters({ coverage }: { coverage: string }) {
   const entries = Object.entries(filters());
   return (
     <span class="tools">
+      requests {coverage}
       {entries.map(([name, value]) => (
         <a class="button filter" href={filterHref(Object.fromEntries(entries.filter(([other]) => other !== name)))}>
           <span class="unseen">Remove the filter </span>

@@ -1,3 +1,4 @@
+import { describeCoverage } from "../core/coverage";
 import { count, millis, percent } from "../core/format";
 import { useLoad } from "../core/load";
 import { Card, Problem } from "../ui/Card";
@@ -22,7 +23,7 @@ export function Instances({ matchers }: { matchers: string[] }) {
       ? `The ${MAX_INSTANCES} most unusual of ${count(rows.length)}`
       : "The most unusual first";
   return (
-    <Card title="Instances" note={`${shown}, with all their operations.`} isStale={isStale}>
+    <Card title="Instances" note={`${shown}, with all their requests ${describeCoverage()}.`} isStale={isStale}>
       <Problem error={error} />
       <Table
         label="Requests by instance"

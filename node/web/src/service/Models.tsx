@@ -1,3 +1,4 @@
+import { describeCoverage } from "../core/coverage";
 import { compact, count, millis, perSecond, percent } from "../core/format";
 import { useLoad } from "../core/load";
 import { settings } from "../core/status";
@@ -29,7 +30,8 @@ export function Models({ matchers, regions }: { matchers: string[]; regions?: st
     "number",
   ];
   const common = { regions, models: rows.map(({ labels }) => labels[MODEL]).sort() };
-  const note = rows.length > MAX_MODELS && `The ${MAX_MODELS} of ${count(rows.length)} with the most calls.`;
+  const limit = rows.length > MAX_MODELS ? ` The ${MAX_MODELS} of ${count(rows.length)} with the most calls.` : "";
+  const note = `All calls ${describeCoverage()}.${limit}`;
   return (
     <Card title="Language models" note={note} isStale={isStale}>
       <Problem error={error} />

@@ -2,6 +2,7 @@ import { useState } from "preact/hooks";
 import { NodeLink } from "../calls/NodeLink";
 import { focusHref } from "../calls/calls";
 import { CallChanges, changedAndBusiestFirst, figureColumns } from "../calls/columns";
+import { describeCoverage } from "../core/coverage";
 import type { CallSummary, Overview } from "../core/responses";
 import { Card } from "../ui/Card";
 import { Table } from "../ui/Table";
@@ -38,7 +39,7 @@ function Side(props: Props & { title: string; other: "caller" | "callee"; calls:
   );
   const tools = other === "callee" && <a href={focusHref(service)}>Show on the map</a>;
   return (
-    <Card title={title} note={calls.length > 0 && "in the whole range"} tools={tools} isStale={isStale}>
+    <Card title={title} note={calls.length > 0 && `all calls ${describeCoverage()}`} tools={tools} isStale={isStale}>
       {calls.length ? (
         <Table
           label={`${title} of the service`}

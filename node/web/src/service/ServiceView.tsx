@@ -1,11 +1,11 @@
 import { AlertList } from "../alerts/AlertList";
-import { serviceOf, useAlerts } from "../alerts/alerts";
-import { BudgetMeter, goalOf, useBudgets } from "../alerts/budgets";
-import { regionMatchers } from "../core/promql";
+import { incidentOf, serviceOf, useAlerts } from "../alerts/alerts";
+import { BudgetMeter, budgetPeriod, goalOf, useBudgets } from "../alerts/budgets";
+import { selectedMatchers } from "../core/promql";
 import type { Service } from "../core/responses";
+import { isLive } from "../core/time";
 import { parameters } from "../core/url";
 import { IncidentList } from "../incidents/IncidentList";
-import { nodesOf } from "../incidents/incidents";
 import { describeChange, ongoingFirst, toneOf } from "../start/changes";
 import { describeSampling, useOverview } from "../start/services";
 import { Card, Problem } from "../ui/Card";
@@ -13,6 +13,7 @@ import { Causes } from "./Causes";
 import { DependencyOperations } from "./DependencyOperations";
 import { Graphs } from "./Graphs";
 import { Instances } from "./Instances";
+import { LogsLink } from "./LogsLink";
 import { Models } from "./Models";
 import { Neighbours } from "./Neighbours";
 import { Operations } from "./Operations";
@@ -33,19 +34,16 @@ export function ServiceView() {
   const causes = useExplanation(service);
   const exemplars = useExemplars(scope);
   const offset = causes.data?.offset ?? undefined;
-  const { data: overview, error: overviewError, isStale } = useOverview(service);
+  const { data: overview, error: overviewError, isStale } = useOverview({ service });
   const comparison = overview ? comparisonOf(service, overview) : undefined;
+  const firing = useAlerts().data?.firing ?? [];
+  const alerts = isLive.value ? firing.filter((alert) => serviceOf(alert) === service) : [];
+  const otherAlerts = alerts.filter((alert) => !overview?.incidents.some(({ id }) => id === incidentOf(alert)));
   return (
     <>
       <Heading service={service} row={overview?.services.find((row) => row.service === service)} />
       <Problem error={error ?? overviewError} />
-      {overview && (
-        <IncidentList
-          incidents={overview.incidents.filter((incident) => nodesOf(incident).includes(service))}
-          calls={overview.calls}
-          isStale={isStale}
-        />
-      )}
+      {overview && <IncidentList incidents={overview.incidents} alerts={alerts} isStale={isStale} />}
       <div class="explanation">
         <Causes service={service} loaded={causes} />
         <Traces loaded={exemplars} />
@@ -60,9 +58,13 @@ export function ServiceView() {
         <Regions scope={scope} offset={offset} suggested={causes.data?.causes[0]?.kind} />
       )}
       {/* Tokens and instances lack the labels by which the graphs are filtered. */}
-      {scope && <Models matchers={[...serviceMatchers(service), ...regionMatchers()]} regions={scope.regions} />}
-      <Instances matchers={[...requestMatchers(service), ...regionMatchers()]} />
-      <Alerts service={service} />
+      {scope && <Models matchers={[...serviceMatchers(service), ...selectedMatchers()]} regions={scope.regions} />}
+      <Instances matchers={[...requestMatchers(service), ...selectedMatchers()]} />
+      {otherAlerts.length > 0 && (
+        <Card title="Firing">
+          <AlertList alerts={otherAlerts.slice(0, MAX_ALERTS)} isDetailed />
+        </Card>
+      )}
     </>
   );
 }
@@ -72,7 +74,8 @@ function Heading({ service, row }: { service: string; row?: Service }) {
   return (
     <div class="service-head">
       <h1>{service || "(no name)"}</h1>
-      <div>
+      <LogsLink service={service} />
+      <div class="service-changes">
         {[...(row?.changes ?? [])]
           .sort(ongoingFirst)
           .slice(0, MAX_CHANGES)
@@ -84,7 +87,7 @@ function Heading({ service, row }: { service: string; row?: Service }) {
       {budgets.length > 0 && (
         <div class="service-budgets">
           <div class="tools">
-            <span class="note wide-only">Error budget left:</span>
+            <span class="note wide-only">Error budget left, of {budgetPeriod()}:</span>
             {budgets.map((budget) => (
               <BudgetMeter budget={budget} />
             ))}
@@ -98,13 +101,4 @@ function Heading({ service, row }: { service: string; row?: Service }) {
       )}
     </div>
   );
-}
-
-function Alerts({ service }: { service: string }) {
-  const alerts = useAlerts().data?.firing.filter((alert) => serviceOf(alert) === service) ?? [];
-  return alerts.length ? (
-    <Card title="Firing">
-      <AlertList alerts={alerts.slice(0, MAX_ALERTS)} isDetailed />
-    </Card>
-  ) : null;
 }

@@ -1,8 +1,10 @@
 // The periods before and after a service's change, and the figures of its operations in each.
 import { type Labels, instant } from "../core/api";
+import { describePlace } from "../core/coverage";
 import { clock } from "../core/format";
 import type { Change, Overview } from "../core/responses";
-import { period } from "../core/time";
+import { MINUTE, period } from "../core/time";
+import { selectedLabels } from "../core/url";
 import { ongoingFirst } from "../start/changes";
 import { inMillis, increase, onlyFailed, quantile } from "./measures";
 
@@ -30,13 +32,11 @@ export interface ComparedFigures {
   after: Figures;
 }
 
+const TIME_BEFORE_MS = 30 * MINUTE;
 const NO_REQUESTS: Figures = { rate: 0, failed: NaN, mean: NaN, p95: NaN };
 
 /** Compares the service's most important change, or that of a call from it, with the undisturbed time before. */
-export function comparisonOf(
-  service: string,
-  { services, calls, start, step, offset, completeTo }: Overview,
-): Comparison {
+export function comparisonOf(service: string, { services, calls, start, step, completeTo }: Overview): Comparison {
   const row = services.find((row) => row.service === service);
   const changes: Change[] = [row ?? [], calls.filter(({ caller }) => caller === service)]
     .flat()
@@ -46,21 +46,23 @@ export function comparisonOf(
   const [change] = changes.sort(ongoingFirst);
   if (!change) return { after: { start: Math.min(firstStep, now - step), end: now } };
 
-  const end = Math.min(change.until ?? now, completeTo ?? now);
+  const end = Math.min(change.until ?? now, now, completeTo);
   const after = { start: change.since, end: Math.max(end, change.since + step) };
   // The steps in which the data and the change begin are each only partly like the others.
   const ends = changes.flatMap(({ until }) => (until !== null && until < change.since ? until : []));
   const before = { start: Math.max(firstStep + step, ...ends), end: change.since - step };
   if (before.start < before.end) return { before, after };
-  return offset ? { before: { start: after.start - offset, end: after.end - offset }, after } : { after };
+  // The range has no undisturbed time before the change.
+  return { before: { start: before.end - TIME_BEFORE_MS, end: before.end }, after };
 }
 
 /** A key for `useLoad` that stays the same while the periods only grow, or move with the range. */
 export const keyOf = ({ before, after }: Comparison) => (before ? after.start : null);
 
-export function describeComparison({ before, after }: Comparison): string | undefined {
+export function describeComparison({ before, after }: Comparison): string {
   const times = ({ start, end }: Period) => `${clock(start)}–${clock(end)}`;
-  return before && `before the change (${times(before)}) → after it (${times(after)})`;
+  const place = describePlace(Object.values(selectedLabels.value));
+  return (before ? `before the change (${times(before)}) → after it (${times(after)})` : times(after)) + place;
 }
 
 /** Loads the figures of both periods, and returns a function that finds those of a label set. */

@@ -5,6 +5,7 @@ import { anyOf, selector } from "../core/promql";
 import { settings } from "../core/status";
 import { MINUTE, period } from "../core/time";
 import { update } from "../core/url";
+import { fillUrl } from "../core/viewers";
 import type { Point } from "../graph/Overlay";
 import { FAILED, leadingValues } from "./measures";
 import type { Scope } from "./scope";
@@ -62,17 +63,8 @@ export function useExemplars(scope?: Scope) {
 
 /** The URL of the trace in the configured viewer. */
 export function traceHref({ trace, span, labels, time }: Exemplar): string | undefined {
-  const [start, end] = [time - TRACE_SEARCH_MS, time + TRACE_SEARCH_MS];
-  const places: Record<string, string | number> = {
-    trace,
-    span,
-    service: labels[settings.names.service],
-    start: Math.floor(start / 1000),
-    end: Math.ceil(end / 1000),
-    start_ms: start,
-    end_ms: end,
-  };
-  return settings.traceUrl.replace(/\{(\w+)\}/g, (_, name) => encodeURIComponent(places[name] ?? "")) || undefined;
+  const names = { trace, span, service: labels[settings.names.service] };
+  return fillUrl(settings.traceUrl, time - TRACE_SEARCH_MS, time + TRACE_SEARCH_MS, names);
 }
 
 export function toPoint(exemplar: Exemplar, value?: number): Point {

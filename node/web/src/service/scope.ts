@@ -2,7 +2,7 @@
 import { type Labels, api } from "../core/api";
 import { completeTo } from "../core/completeness";
 import { useLoad } from "../core/load";
-import { IS_REQUEST, equal, regionMatchers, selector } from "../core/promql";
+import { IS_REQUEST, equal, selectedMatchers, selector } from "../core/promql";
 import { settings } from "../core/status";
 import { HOUR, MINUTE, floorTo, range } from "../core/time";
 import { hrefWith, parameters, region } from "../core/url";
@@ -57,7 +57,7 @@ export function useScope(service: string): { scope?: Scope; error?: Error } {
   const chosenRegion = filters().region ?? region.value;
   const scope = {
     service,
-    matchers: [...requestMatchers(service), ...regionMatchers(), ...equal(filters())],
+    matchers: [...requestMatchers(service), ...selectedMatchers(), ...equal(filters())],
     regions: chosenRegion === undefined ? regions : [chosenRegion],
     dimensions: labels.filter((label) => label !== "__name__" && label !== settings.names.service),
     hasManyOperations: operations.length === MANY_OPERATIONS && !(spanName in filters()),
@@ -76,6 +76,9 @@ export function labelTitle(label: string): string {
       [VERSION, "version"],
       [MODEL, "model"],
       ["deployment_environment_name", "environment"],
+      ["deployment_environment", "environment"],
+      ["service_namespace", "namespace"],
+      ["k8s_namespace_name", "Kubernetes namespace"],
       ["error_type", "error type"],
     ]).get(label) ?? label
   );

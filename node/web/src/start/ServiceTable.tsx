@@ -1,13 +1,14 @@
 import { type Alert, isCritical, serviceOf } from "../alerts/alerts";
 import { BudgetMeter } from "../alerts/budgets";
-import { count, millis, percent } from "../core/format";
+import { describeCoverage } from "../core/coverage";
+import { millis, perSecond, percent } from "../core/format";
 import type { ErrorBudget, Overview, Service } from "../core/responses";
 import { parameters, serviceHref } from "../core/url";
 import { Card } from "../ui/Card";
 import { Pager, Search, SortHeader, isReversed, rowsOfPage, searchText } from "../ui/list";
 import { Sparkline } from "./Sparkline";
-import { describeChange, isOngoing, toneOf } from "./changes";
-import { describeSampling } from "./services";
+import { areOver, describeChange, toneOf } from "./changes";
+import { describeSampling, meanMsOf, secondsWithData } from "./services";
 
 /** The sparkline of failures reaches its full height at this share, or at a higher one. */
 const FAILURES_TOP = 0.05;
@@ -18,6 +19,7 @@ const ORDERS = new Map<string | undefined, (a: Service, b: Service) => number>([
   ["name", (a, b) => (a.service < b.service ? -1 : 1)],
   ["requests", (a, b) => b.requests - a.requests],
   ["failures", (a, b) => (failureShare(b) || 0) - (failureShare(a) || 0)],
+  ["mean", (a, b) => (meanMsOf(b) || 0) - (meanMsOf(a) || 0)],
   ["latency", (a, b) => (b.p95Ms ?? 0) - (a.p95Ms ?? 0)],
 ]);
 
@@ -34,11 +36,13 @@ export function ServiceTable({ overview, alerts, budgets, isStale }: Props) {
   const services = overview.services.filter(({ service }) => service.toLowerCase().includes(wanted));
   if (ORDERS.has(sort)) services.sort(ORDERS.get(sort));
   if (isReversed()) services.reverse();
+  const seconds = secondsWithData(overview);
+  const estimates = services.some(describeSampling) ? " ≈ marks estimates from sampled spans." : "";
 
   return (
     <Card
       title="All services"
-      note={services.some(describeSampling) && "≈ marks estimates from sampled spans."}
+      note={`All requests ${describeCoverage()}.${estimates}`}
       tools={<Search label="Search services" />}
       isStale={isStale}
     >
@@ -47,49 +51,43 @@ export function ServiceTable({ overview, alerts, budgets, isStale }: Props) {
           <tr>
             <SortHeader title="Service" column="name" sort={sort} />
             <SortHeader title="Requests" column="requests" sort={sort} />
-            <th scope="col" class="trend wide-only">
-              Traffic
-            </th>
             <SortHeader title="Failed" column="failures" sort={sort} />
-            <th scope="col" class="trend wide-only">
-              Failures
-            </th>
+            <SortHeader title="Mean latency" column="mean" sort={sort} />
             <SortHeader title="p95" column="latency" sort={sort} />
-            <th scope="col" class="trend wide-only">
-              Mean latency
-            </th>
             <th scope="col" class="budget-column">
-              Error budget left
+              Error budget left, of 30 days
             </th>
           </tr>
         </thead>
         <tbody>
           {rowsOfPage(services).map((row) => (
             <tr key={row.service}>
-              <th scope="row" class="clip" title={row.service}>
+              <th scope="row">
                 <StatusDot row={row} alerts={alerts.filter((alert) => serviceOf(alert) === row.service)} />
                 <a href={serviceHref(row.service)}>{row.service || "(no name)"}</a>
               </th>
               <td class="number" title={describeSampling(row)}>
-                {describeSampling(row) && "≈ "}
-                {count(row.requests)}
+                <Sparkline overview={overview} values={row.counts} color="var(--series-0)">
+                  {describeSampling(row) && "≈ "}
+                  {perSecond(row.requests / seconds)}
+                </Sparkline>
               </td>
-              <td class="wide-only">
-                <Sparkline overview={overview} values={row.counts} color="var(--series-0)" />
-              </td>
-              <td class={`number ${row.failures ? "" : "muted"}`}>{percent(failureShare(row))}</td>
-              <td class="wide-only">
+              <td class={`number ${row.failures ? "" : "muted"}`}>
                 <Sparkline
                   overview={overview}
                   values={row.counts.map((all, i) => (all ? row.failureCounts[i] / all : null))}
                   color={row.changes.some(({ kind }) => kind === "failures") ? "var(--bad)" : "var(--series-7)"}
                   top={FAILURES_TOP}
-                />
+                >
+                  {percent(failureShare(row))}
+                </Sparkline>
+              </td>
+              <td class="number">
+                <Sparkline overview={overview} values={row.meansMs} color="var(--series-3)">
+                  {millis(meanMsOf(row))}
+                </Sparkline>
               </td>
               <td class="number">{millis(row.p95Ms ?? NaN)}</td>
-              <td class="wide-only">
-                <Sparkline overview={overview} values={row.meansMs} color="var(--series-3)" />
-              </td>
               <td class="budget-column">
                 {budgets
                   .filter(({ service }) => service === row.service)
@@ -106,19 +104,20 @@ export function ServiceTable({ overview, alerts, budgets, isStale }: Props) {
   );
 }
 
-/** Has the colour of the service's worst firing alert or ongoing change. */
+/** Has the colour of the service's worst alert or change. It is a ring if all of that is over. */
 function StatusDot({ row: { changes }, alerts }: { row: Service; alerts: Alert[] }) {
   const reasons = [
     ...alerts.map(({ annotations, rule }) => annotations?.summary ?? rule.name),
-    ...changes.filter(isOngoing).map((change) => describeChange(change)),
+    ...changes.map(describeChange),
   ];
   if (!reasons.length) return <i class="dot usual" />;
   const tone = alerts.some(isCritical) || toneOf(changes) === "bad" ? "bad" : "warn";
+  const isOver = !alerts.length && areOver(changes);
   return (
     <i
-      class={`dot ${tone}`}
+      class={`dot ${tone} ${isOver ? "over" : ""}`}
       role="img"
-      aria-label={tone === "bad" ? "Critical:" : "Warning:"}
+      aria-label={`${tone === "bad" ? "Critical" : "Warning"}${isOver ? ", ended" : ""}:`}
       title={reasons.join("\n")}
     />
   );

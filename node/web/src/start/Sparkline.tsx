@@ -1,3 +1,4 @@
+import type { ComponentChildren } from "preact";
 import { isBehind } from "../core/completeness";
 import type { Overview } from "../core/responses";
 
@@ -8,10 +9,12 @@ interface Props {
   color: string;
   /** The height stands for at least this value, so that noise stays flat. */
   top?: number;
+  /** The same figure for the whole range. */
+  children: ComponentChildren;
 }
 
-/** A small graph without axes. It leaves out incomplete steps, which would look like a drop. */
-export function Sparkline({ overview, values, color, top = 0 }: Props) {
+/** A figure with a small graph of it. It leaves out incomplete steps, which would look like a drop. */
+export function Sparkline({ overview, values, color, top = 0, children }: Props) {
   const { start, step } = overview;
   const completeTo = overview.completeTo ?? Infinity;
   const complete = values.filter((_, i) => start + (i + 1) * step <= completeTo);
@@ -21,12 +24,15 @@ export function Sparkline({ overview, values, color, top = 0 }: Props) {
   );
   const line = points.map(({ x, y }) => `${x},${y}`).join(" ");
   return (
-    <div class="sparkline" style={{ color }}>
-      <svg viewBox={`0 0 ${values.length} 20`} preserveAspectRatio="none" aria-hidden="true">
-        {points.length > 0 && <polygon points={`${points[0].x},20 ${line} ${points.at(-1)!.x},20`} />}
-        <polyline points={line} />
-      </svg>
-      {isBehind(completeTo) && <i style={{ left: `${(100 * complete.length) / values.length}%` }} />}
+    <div class="trend">
+      <div class="sparkline wide-only" style={{ color }}>
+        <svg viewBox={`0 0 ${values.length} 20`} preserveAspectRatio="none" aria-hidden="true">
+          {points.length > 0 && <polygon points={`${points[0].x},20 ${line} ${points.at(-1)!.x},20`} />}
+          <polyline points={line} />
+        </svg>
+        {isBehind(completeTo) && <i style={{ left: `${(100 * complete.length) / values.length}%` }} />}
+      </div>
+      <span>{children}</span>
     </div>
   );
 }

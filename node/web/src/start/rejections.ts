@@ -20,13 +20,17 @@ function describe(reason: string, count: number): string {
     case "request_unavailable":
       return `${plural(count, "request")} rejected because a node could not take them. Clients retry, but only for a while.`;
     case "request_denied":
+      return `${plural(count, "whole request")} rejected for lack of an API key with the write scope. The log of the node says more.`;
     case "request_invalid":
+      return `${plural(count, "whole request")} rejected as invalid. The log of the node says more.`;
     case "request_too_large":
-      return `${plural(count, "whole request")} rejected for the reason ${reason}. The log of the node says more.`;
+      return `${plural(count, "whole request")} rejected as too large. The log of the node says more.`;
     case "span_invalid":
+      return `${plural(count, "invalid span")} not counted.`;
     case "span_too_old":
+      return `${plural(count, "span")} not counted because of an end time too far in the past.`;
     case "span_too_far_ahead":
-      return `${plural(count, "span")} not counted for the reason ${reason}, which docs/reference/limits.md explains.`;
+      return `${plural(count, "span")} not counted because of an end time too far in the future.`;
     default:
       if (reason.startsWith("forward_")) {
         return `${plural(count, "item")} not forwarded to a destination for the reason ${reason}, which docs/reference/limits.md explains.`;

@@ -1,20 +1,23 @@
 import { api } from "../core/api";
 import { count, percent } from "../core/format";
 import { useLoad } from "../core/load";
-import { regionMatch } from "../core/promql";
+import { selectedMatch } from "../core/promql";
 import type { Overview, Service } from "../core/responses";
 import { now } from "../core/status";
 import { DAY, HOUR, period } from "../core/time";
-import { ongoingFirst } from "./changes";
 
-/** With a service, the overview has only that service, its neighbours and its incidents. */
-export function useOverview(service?: string) {
-  return useLoad(["services", service], async (signal) => {
-    const parameters = { service, ...period.value, match: regionMatch() };
+/** With a service, the overview has only that service, its calls and its incidents. Calls are slow to load. */
+export function useOverview(request: { service?: string; calls?: "false" } = {}) {
+  return useLoad(["services", request], async (signal) => {
+    const parameters = { ...request, ...period.value, match: selectedMatch() };
     const { data, warnings } = await api<Overview>("services", parameters, { signal });
-    return { ...data, incidents: data.incidents.sort(ongoingFirst), warnings };
+    return { ...data, warnings };
   });
 }
+
+/** The mean duration of a service's requests in the whole range. */
+export const meanMsOf = ({ requests, counts, meansMs }: Service) =>
+  counts.reduce((sum, count, i) => sum + count * (meansMs[i] ?? 0), 0) / requests;
 
 /** The seconds from the first step with a request to the end of the range. Rates are averages over this time. */
 export function secondsWithData({ services, start, end, step }: Overview): number {
