@@ -5,7 +5,9 @@ import type * as stat from 'panels/stat/panelcfg/x/StatPanelCfg_types.gen';
 import type * as table from 'panels/table/panelcfg/x/TablePanelCfg_types.gen';
 import type * as timeseries from 'panels/timeseries/panelcfg/x/TimeSeriesPanelCfg_types.gen';
 
-export type Dashboard = Json<Omit<grafana.Dashboard, 'panels'> & { panels: AnyPanel[] }>;
+export type Dashboard = Json<
+  Omit<grafana.Dashboard, 'panels' | 'annotations'> & { panels: AnyPanel[]; annotations?: { list: PrometheusAnnotation[] } }
+>;
 
 type AnyPanel =
   | grafana.RowPanel
@@ -40,6 +42,14 @@ interface PrometheusQuery extends grafana.DataQuery {
   instant?: boolean;
   range?: boolean;
   exemplar?: boolean;
+}
+
+interface PrometheusAnnotation extends grafana.AnnotationQuery {
+  expr: string;
+  step: string;
+  titleFormat: string;
+  textFormat: string;
+  tagKeys: string;
 }
 
 /** A type as JSON has it, with strings in place of the members of enums. */

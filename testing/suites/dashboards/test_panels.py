@@ -58,6 +58,16 @@ def test_each_variable_and_panel_has_data(core, file):
             await_data(core, target | {"expr": grafana.filled(target["expr"], variables)})
 
 
+@pytest.mark.parametrize("name", ["service", "services", "regions"])
+def test_annotations_show_the_incident_of_the_demo_and_the_deployment_that_caused_it(core, name):
+    [file] = (file for file in grafana.FILES if file.stem == name)
+    variables = {"__interval": "1m", "service": "payment", "services": ".*"}
+    for annotation in json.loads(file.read_text())["annotations"]["list"]:
+        expr, now = grafana.filled(annotation["expr"], variables), int(time.time())
+        found = eventually(lambda expr=expr, now=now: core.query_range(expr, now - 45 * 60, now, 60), 180, every=1)
+        assert any("payment" in dict(labels).values() for labels in found), found
+
+
 def await_values(core, query):
     """Waits until the query of a variable has results. For `label_values`, returns the last one."""
     if found := grafana.label_values(query):
