@@ -15,7 +15,7 @@ peers          the Collector, the SDKs, VictoriaMetrics and Prometheus 3
 traffic        millions of spans, with random counts
 faults         network partitions, lost responses, paused processes and full disks
 buckets        a folder, MinIO, Azurite and fake-gcs-server as the bucket of a backup
-alerts         rule groups, and a stand-in for an Alertmanager
+alerts         rule groups, a real Alertmanager, and a stand-in for one
 ports          the standard ports, and port offsets that no other test uses
 processes      other programs, in the foreground and in the background
 tools          installs other projects' programs into the cache folder

@@ -1,10 +1,15 @@
-"""Rule groups, and a server that records the alerts that are sent to it."""
+"""Rule groups, a real Alertmanager, and a server that records the alerts that are sent to it."""
 
+import contextlib
 import datetime
 import http.server
 import json
 import threading
 import time
+
+from testing.harness import ports, processes, tools, write_file
+from testing.harness.client import Client
+from testing.harness.waiting import eventually
 
 
 def rule_group(name, interval, *rules):
@@ -14,6 +19,26 @@ def rule_group(name, interval, *rules):
 def seconds_of(text):
     """The Unix time of an RFC 3339 timestamp."""
     return datetime.datetime.fromisoformat(text).timestamp()
+
+
+@contextlib.contextmanager
+def alertmanager(directory, client=None):
+    """Yields the URL of an Alertmanager, and the webhook to which it passes each alert within a second.
+
+    It listens at the API port of `client`, or at a free one.
+    """
+    tools.require("prometheus-alertmanager")
+    home, client = directory / "alertmanager", client or Client(ports.free_offset())
+    address = f"127.0.0.1:{client.port(ports.API)}"
+    with AlertRecorder() as webhook:
+        route = {"receiver": "webhook", "group_by": ["..."], "group_wait": "0s", "group_interval": "1s"}
+        receivers = [{"name": "webhook", "webhook_configs": [{"url": webhook.url}]}]
+        config = write_file(home, "config.yml", {"route": route, "receivers": receivers})
+        command = ["prometheus-alertmanager", f"--config.file={config}", f"--storage.path={home}"]
+        command += ["--cluster.listen-address=", f"--web.listen-address={address}"]
+        with processes.background(command, home / "server.log"):
+            eventually(client.is_up)
+            yield f"http://{address}", webhook
 
 
 class AlertRecorder(http.server.ThreadingHTTPServer):

@@ -6,12 +6,12 @@ import time
 import pytest
 
 from testing.harness import ROOT, faults, ports, processes, write_file
-from testing.harness.alerts import AlertRecorder, rule_group
+from testing.harness.alerts import AlertRecorder, alertmanager, rule_group
 from testing.harness.cluster import Cluster
 from testing.harness.remote_write import write_samples
 from testing.harness.server import default_binary
 from testing.harness.waiting import eventually
-from testing.suites.rules.alertmanager import alertmanager, evaluator, notifications, sending_to
+from testing.suites.rules.alertmanager import evaluator, notifications, sending_to
 
 
 def test_the_first_alert_of_the_guide_arrives(tmp_path):

@@ -9,11 +9,11 @@ import time
 import pytest
 
 from testing.harness import faults, otlp, write_file
-from testing.harness.alerts import AlertRecorder, rule_group, seconds_of
+from testing.harness.alerts import AlertRecorder, alertmanager, rule_group, seconds_of
 from testing.harness.client import CALLS, LATENCY
 from testing.harness.cluster import Cluster
 from testing.harness.waiting import eventually
-from testing.suites.rules.alertmanager import alertmanager, notifications, sending_to
+from testing.suites.rules.alertmanager import notifications, sending_to
 
 ERRORS = f'{CALLS}{{status_code="STATUS_CODE_ERROR"}}'
 RECORDED = {

@@ -1,8 +1,0 @@
-import pytest
-
-from testing.harness import tools
-
-
-@pytest.fixture(autouse=True, scope="package")
-def installed_alertmanager():
-    tools.require("prometheus-alertmanager")
