@@ -25,11 +25,13 @@ NAMES = (
     "backup",
     "latencies",
     "noisy-neighbour",
+    "incidents",
 )
 # The benchmarks of the crate testing/microbench.
 IN_RUST = {
     "hot-path": "Decoding and counting spans on one thread, without a network.",
     "store-bytes": "Bytes on disk of the store alone, by kind of file.",
+    "false-alarms": "Incidents that are found in two weeks of a healthy company.",
 }
 
 

@@ -15,7 +15,8 @@ from pathlib import Path
 from testing import builds
 from testing.benchmarks.company.data_set import announce, floor_to, is_outgrown, new_origin
 from testing.harness import processes, tools, write_file
-from testing.harness.ports import ADMIN, OTLP_HTTP
+from testing.harness.client import Client
+from testing.harness.ports import ADMIN, OTLP_HTTP, free_offset
 from testing.harness.server import Server, tributary
 from testing.harness.traffic import HOUR, MINUTE
 from testing.harness.waiting import eventually
@@ -33,7 +34,9 @@ class Core(Server):
     """The process is always killed, since a clean stop would write its head to tables."""
 
     def __init__(self, data_set, folder, binary=None):
-        config = {"store": {"shards": SHARDS}}
+        # Only the part `detection` starts this Alertmanager.
+        self.alertmanager = Client(free_offset())
+        config = {"store": {"shards": SHARDS}, "rules": {"alertmanagers": [{"url": self.alertmanager.url()}]}}
         if data_set.goals.memory_mib:
             config["memory"] = f"{data_set.goals.memory_mib}MiB"
         super().__init__(folder, config=config, binary=binary, role="core" if data_set.regions else "dev")

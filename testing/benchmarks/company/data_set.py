@@ -73,7 +73,7 @@ class DataSet:
 
 REGIONS = "eu", "us", "ap"
 OF_A_DAY = "total", "idle", "rates", "p99", "pages", "others", "label-sets", "sizes", "refusals"
-OF_A_MONTH = "total", "idle", "rates", "pages", "others", "sizes"
+OF_A_MONTH = "total", "idle", "rates", "pages", "others", "detection", "sizes"
 
 DAY_SET = DataSet(500, operations=60, pods=6, spans_per_second=1000, seconds=DAY, otlp_seconds=HOUR, parts=OF_A_DAY)
 MONTH_SET = DataSet(

@@ -12,6 +12,8 @@ from testing.harness.traffic import DAY, HOUR
 
 # The days before this may have expired.
 MAX_TOTAL_SECONDS = 365 * DAY
+# The part `detection` adds services of its own to the kept data.
+GENERATED = '{service_name=~"svc-.*"}'
 
 
 def check_total(run):
@@ -37,9 +39,9 @@ def check_total(run):
             run.verdicts.add(requirement, refusal, f"{expected:,.15g}", False)
 
     whole, day = (whole_hours(min(data_set.seconds, most)) for most in (MAX_TOTAL_SECONDS, DAY))
-    check("", whole * data_set.spans_per_second, whole)
+    check("", whole * data_set.spans_per_second, whole, GENERATED)
     # No aggregate has the version.
-    check(", from label sets", day * data_set.spans_per_second, day, "", "service_version")
+    check(", from label sets", day * data_set.spans_per_second, day, GENERATED, "service_version")
     check(", from one service's label sets", spans(whole, ONE_SERVICE), whole, ONE_SERVICE, "service_version")
 
 
