@@ -10,7 +10,7 @@ use ts_rs::TS;
 
 use crate::aggregates::TotalsReader;
 use crate::causes::{Cause, Question};
-use crate::change::ChangeKind;
+use crate::change::{ChangeKind, STEP_MS};
 use crate::incident::{Incident, Record};
 use crate::offset::choose_offset;
 use crate::overview::{changes, read_requests, selected};
@@ -31,13 +31,20 @@ pub struct Explanation {
 
 /// Without a service, the explanation has the incidents of all, and no causes. Without an offset,
 /// each recorded change is compared with the time just before it. With one, the whole period is
-/// compared with the earlier one.
+/// compared with the earlier one. The id of an incident stands for its service and its period.
 pub fn explain<'a>(
     reader: &'a Reader<'a>,
     service: Option<&'a str>,
     (period, given_offset_ms): (Period, Option<i64>),
     records: &'a [Record],
 ) -> BoxFuture<'a, Result<Explanation, SourceError>> {
+    let mut incidents = records.iter().map(|record| &record.incident);
+    let named = incidents.find(|incident| Some(&*incident.id) == service);
+    let service = named.map(|incident| &*incident.service).or(service);
+    let period = named.map_or(period, |Incident { since, until, .. }| Period {
+        start_ms: *since,
+        end_ms: until.unwrap_or(period.end_ms).max(since + STEP_MS),
+    });
     Box::pin(async move {
         let timeline = Timeline::covering(period, reader.complete_to_ms);
         let services = Vec::from_iter(service);

@@ -13,8 +13,8 @@ use crate::rules::{TenantArgs, time_ms};
 
 #[derive(Args)]
 pub struct ExplainArgs {
-    /// The service whose incidents and changes are shown, or a database, queue or model [default:
-    /// the incidents of all services]
+    /// The service whose incidents and changes are shown, a database, queue or model, or the id of
+    /// an incident [default: the incidents of all services]
     service: Option<String>,
     /// Start of the range: a duration before now, such as 6h, or a time such as
     /// 2026-01-02T15:04:05Z [default: an hour before the end]
@@ -54,6 +54,8 @@ pub(crate) async fn run(args: ExplainArgs) -> Result<()> {
     let [incidents, causes] =
         ["incidents", "causes"].map(|list| answer[list].as_array().map_or(&[][..], Vec::as_slice));
     let service = service.as_deref().unwrap_or("any service");
+    let named = incidents.iter().find(|incident| incident["id"] == service);
+    let service = named.and_then(|incident| incident["service"].as_str()).unwrap_or(service);
     let time = |time_ms: &Value| time_ms.as_i64().map(rfc3339::format);
     let text = |of: &Value| of["text"].as_str().unwrap_or_default().to_owned();
     if let Some(offset) = offset

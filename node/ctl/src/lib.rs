@@ -48,8 +48,8 @@ pub enum Command {
     /// Shows and changes service level objectives (SLOs)
     #[command(subcommand)]
     Slo(slos::SloCommand),
-    /// Shows which labels account for a change in the failures, slow requests or traffic of a
-    /// service
+    /// Shows incidents, and which labels account for a change in the failures, slow requests or
+    /// traffic of a service
     Explain(explain::ExplainArgs),
     /// Copies the samples of a Prometheus-compatible server, and goes on after an interruption
     Import(import::ImportArgs),

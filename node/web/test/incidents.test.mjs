@@ -87,7 +87,7 @@ test("a range is not healthy until all of its data has arrived and been examined
     [{ examinedTo: null }, unexamined, /has not been examined/],
     [{ examinedTo: ago(20) }, unexamined, /only up to/],
     [{ pending: [[ago(90), ago(30)]] }, unexamined, /is still being examined/],
-    [{ problem: "the search fails" }, unexamined, /may be missing: the search fails\./],
+    [{ problem: "the search fails" }, unexamined, /may go unnoticed: the search fails\./],
     [
       { missingData: [{ region: "eu-1", since: ago(20), until: ago(10) }] },
       "No incident found, but data is missing",
@@ -218,13 +218,13 @@ test("a map of 200 services begins with the incident, thins out its lines, and c
   assert.equal(Object.keys(await boxesOfNodes()).length, 4);
 
   await page.getByRole("combobox", { name: "Part of the map" }).selectOption("Everything");
-  await page.getByText(/The map draws 2\d\d of 1,010 calls/).waitFor();
+  await page.getByText(/The map draws 2\d\d of 1,010 connections/).waitFor();
   assert.equal(Object.keys(await boxesOfNodes()).length, 209);
   await page.locator(".map-node", { hasText: "service-123" }).hover();
   await page.waitForFunction(() => document.querySelectorAll(".map-calls .pointed").length === 10);
 
   await page.getByRole("searchbox", { name: "Search the map" }).fill("service-123");
-  await page.getByText("11 of 209 nodes, 10 calls").waitFor();
+  await page.getByText("11 of 209 nodes, 10 connections").waitFor();
   assert.equal(await callRows().count(), 10);
 });
 

@@ -17,6 +17,8 @@ pub(crate) struct IncidentList {
     incidents: Vec<Incident>,
     /// With an id, the changes of that incident, the largest first.
     changes: Vec<ChangeSummary>,
+    /// With an id, the severity of its alert, if one was sent.
+    severity: Option<String>,
     examination: Examination,
 }
 
@@ -30,6 +32,7 @@ pub(crate) async fn list(api: TenantApi, parameters: Parameters) -> Result<Respo
     let rules = &api.storage().rules;
     let mut records = rules.incidents(api.tenant());
     let mut changes = Vec::new();
+    let mut severity = None;
     if let Some(id) = parameters.get("id") {
         records.retain(|record| record.incident.id == id);
         let Some(record) = records.first() else {
@@ -37,6 +40,7 @@ pub(crate) async fn list(api: TenantApi, parameters: Parameters) -> Result<Respo
             return Err(ApiError::new(ApiErrorKind::NotFound, problem));
         };
         changes = record.changes(&[]);
+        severity = record.alert_labels.get("severity").map(String::from);
         period = Period {
             start_ms: record.incident.since,
             end_ms: record.incident.until.unwrap_or(i64::MAX),
@@ -58,5 +62,5 @@ pub(crate) async fn list(api: TenantApi, parameters: Parameters) -> Result<Respo
     });
     let incidents = records.into_iter().map(|record| record.incident).collect();
     let examination = rules.progress(api.tenant()).examination(period);
-    success(IncidentList { incidents, changes, examination }, &[], &[])
+    success(IncidentList { incidents, changes, severity, examination }, &[], &[])
 }

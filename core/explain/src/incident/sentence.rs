@@ -14,6 +14,8 @@ use crate::subject::{Slice, Target};
 use crate::text::{self, count, duration, number, percent};
 use crate::totals::{Compared, Totals};
 
+const NEARLY_ALL: f64 = 0.8;
+
 /// Whether a tenant has several environments and regions, so that sentences have to name them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SliceNames {
@@ -66,8 +68,15 @@ impl Description {
     }
 
     pub(crate) fn sentence(&self, cause: Option<&Cause>) -> String {
-        let at = text::time_of_day(self.period.start_ms);
+        let mut at = text::time_of_day(self.period.start_ms);
         let Compared { now, usual } = self.totals;
+        let mut labels = labels(cause);
+        if let Some(cause) = cause.filter(|cause| is_deployment(cause)) {
+            at += &format!(", when {} appeared", text::labels([&cause.labels]));
+            if cause.requests >= NEARLY_ALL * now.requests {
+                labels.clear();
+            }
+        }
         let only_operation = cause.and_then(|cause| cause.only_operation.as_deref());
         let subject = subject(&self.root, only_operation, &self.place);
         let place = &self.place;
@@ -78,7 +87,7 @@ impl Description {
                 let figure = if is_geometric { Totals::geometric_mean_ms } else { Totals::mean_ms };
                 let [before, after] = [usual, now].map(|totals| duration(figure(totals)));
                 let measure = if is_geometric { " (geometric mean)" } else { "" };
-                let rest = self.location() + &labels(cause);
+                let rest = self.location() + &labels;
                 format!("{subject} went from {before} to {after}{measure} at {at}{rest}")
             }
             (_, Failures) => {
@@ -88,9 +97,9 @@ impl Description {
                     .map_or(String::new(), |outcome| format!(" ({})", text::labels([outcome])));
                 let [share, before] = [now, usual].map(|totals| percent(totals.failed_share()));
                 let all = count(now.requests);
-                let rest = self.location() + &labels(cause);
+                let rest = self.location() + &labels;
                 format!(
-                    "{subject} began to fail at {at}{outcome}: {share} of the first {all}, before {before}{rest}"
+                    "{subject} began to fail at {at}{outcome}: {share} of {all} failed, before {before}{rest}"
                 )
             }
             (Target::Service(_), Traffic) => {
@@ -175,6 +184,11 @@ fn subject(root: &Root, only_operation: Option<&str>, place: &str) -> String {
         }
         (Target::Calls { callee, .. }, _) => format!("Calls to {}{place}", name(callee)),
     }
+}
+
+/// Whether the change is in labels that no request had before, such as a new version.
+fn is_deployment(cause: &Cause) -> bool {
+    !cause.labels.is_empty() && cause.earlier_requests == 0.0 && cause.share >= NEARLY_ALL
 }
 
 /// A sentence about the requests that account for the change, if not all do.

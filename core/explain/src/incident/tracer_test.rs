@@ -127,7 +127,7 @@ fn a_callee_that_fails_is_told_from_a_caller_that_floods_it() {
     assert_eq!(
         retried,
         [
-            "payment: Requests began to fail at 00:40 UTC: 71 % of the first 34,000, before 0 %. orders retries its calls to payment: it makes 1.7 for each request, before 0.5."
+            "payment: Requests began to fail at 00:40 UTC: 71 % of 34,000 failed, before 0 %. orders retries its calls to payment: it makes 1.7 for each request, before 0.5."
         ]
     );
     let flooded = texts(&[("orders>payment", [5000, 2000, 22]), ("payment", [5000, 2000, 20])]);
@@ -156,7 +156,7 @@ fn a_dead_callee_also_explains_the_silence_behind_a_queue() {
     assert_eq!(
         texts(&[&stopped[..], &failing].concat()),
         [
-            "payment: Calls from orders began to fail at 00:40 UTC: 100 % of the first 10,000, before 0 %. Its own spans have stopped, so it is down or unreachable. It accounts for 100 % of the added failures of orders."
+            "payment: Calls from orders began to fail at 00:40 UTC: 100 % of 10,000 failed, before 0 %. Its own spans have stopped, so it is down or unreachable. It accounts for 100 % of the added failures of orders."
         ]
     );
 }
@@ -219,7 +219,7 @@ fn the_pods_of_a_new_version_need_no_names_yet() {
     assert_eq!(
         texts_in(&all, &changed),
         [
-            "payment: Requests began to fail at 00:40 UTC: 50 % of the first 10,000, before 0 %. It accounts for 100 % of the added failures of orders."
+            "payment: Requests began to fail at 00:40 UTC: 50 % of 10,000 failed, before 0 %. It accounts for 100 % of the added failures of orders."
         ]
     );
 }

@@ -215,6 +215,13 @@ fn corrections(old: &Incident, new: &Incident) -> Vec<String> {
     if old.root != new.root {
         all.push(format!("The root changed from {} to {}.", old.root, new.root));
     }
+    if old.kind != new.kind {
+        all.push(format!(
+            "Its kind changed from \"{}\" to \"{}\".",
+            old.kind.name(),
+            new.kind.name()
+        ));
+    }
     let ends = old.until.zip(new.until).filter(|_| old.state != IncidentState::Withdrawn);
     for (what, times_ms) in [("start", Some((old.since, new.since))), ("end", ends)] {
         if let Some((old_ms, new_ms)) = times_ms.filter(|(old, new)| (old - new).abs() > REVISED_MS)

@@ -30,7 +30,7 @@ pub struct Progress {
     pub(super) checked_ms: i64,
     pub(super) pending: BTreeSet<i64>,
     pub(super) gaps: Vec<Gap>,
-    /// Why some data is not examined. It is empty if all is.
+    /// Why incidents may go unnoticed. It is empty if there is no reason.
     pub problem: String,
 }
 

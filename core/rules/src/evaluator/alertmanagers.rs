@@ -118,6 +118,10 @@ impl Alertmanagers {
         }
     }
 
+    pub(super) fn has_any_for(&self, tenant: &Tenant) -> bool {
+        self.targets.iter().any(|target| target.takes(tenant))
+    }
+
     /// Returns the labels and the JSON of an alert.
     fn encode(&self, notification: &Notification) -> (Labels, Arc<str>) {
         let Notification { labels, annotations, starts_ms, ends_ms, query, .. } = notification;

@@ -57,5 +57,9 @@ async function loadFigures(signal: AbortSignal) {
     describeFullest(latest.memory),
     describeFullest(latest.disk),
   ]);
-  return { ingest: spans && `${compact(spans.value)} spans/s in total`, memory, disk };
+  return {
+    ingest: spans && `${compact(spans.value)} spans/s in total`,
+    memory,
+    disk: disk && `${disk}, with all files on that disk`,
+  };
 }

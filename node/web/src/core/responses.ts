@@ -40,7 +40,11 @@ incidents: Array<Incident>,
 /**
  * With an id, the changes of that incident, the largest first.
  */
-changes: Array<Change>, examination: Examination, };
+changes: Array<Change>,
+/**
+ * With an id, the severity of its alert, if one was sent.
+ */
+severity: string | null, examination: Examination, };
 
 export type Completeness = { now_ms: number, complete_to_ms: number, regions: Array<RegionCompleteness>, };
 

@@ -56,7 +56,7 @@ export function IncidentView() {
             </p>
           )}
           <Warnings texts={[...describeUnexamined(data.examination), ...describeMissingData(data.examination)]} />
-          <Summary incident={incident} />
+          <Summary incident={incident} severity={data.severity} />
           <IncidentGraphs incident={incident}>
             <Path incident={incident} />
           </IncidentGraphs>
@@ -90,7 +90,7 @@ function Links({ incident }: { incident: Incident }) {
   );
 }
 
-function Summary({ incident }: { incident: Incident }) {
+function Summary({ incident, severity }: { incident: Incident; severity: string | null }) {
   const { since, until, foundAt, environment, regions, impact, revisions } = incident;
   const [limit, setLimit] = useState(AFFECTED_AT_ONCE);
   const affected = affectedBy(incident).length;
@@ -98,7 +98,8 @@ function Summary({ incident }: { incident: Incident }) {
     Start: clock(since),
     End: until === null ? "not yet" : clock(until),
     Duration: durationOf(incident),
-    Found: clock(foundAt),
+    "Evident in the data": clock(foundAt),
+    Notification: severity ? `sent as ${severity}` : "none",
     Revised: revisions.length > 0 && clock(revisions.at(-1)!.at),
     Environment: environment,
     Regions: regions.filter(Boolean).join(", "),

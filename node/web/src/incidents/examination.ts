@@ -14,7 +14,7 @@ export function describeUnexamined({ examinedFrom, examinedTo, checkedAt, pendin
   const [start, end] = [period.value.start * 1000, period.value.end * 1000];
   const waiting = pending.filter(([since, until]) => since < end && until > start);
   const sentences = [];
-  if (problem !== null) sentences.push(`Incidents may be missing: ${problem.replace(/\.$/, "")}.`);
+  if (problem !== null) sentences.push(`Incidents may go unnoticed: ${problem.replace(/\.$/, "")}.`);
   if (examinedTo === null || checkedAt === null) sentences.push("The data has not been examined for incidents yet.");
   else if (examinedTo <= start || examinedTo < Math.min(end, now.value - USUAL_DELAY_MS))
     sentences.push(`The data has been examined for incidents only up to ${clock(examinedTo)}.`);

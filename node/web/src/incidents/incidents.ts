@@ -34,7 +34,7 @@ export const pathHref = ({ id }: Incident) => href("map", { incident: id });
 export function describeImpact({ failedRequests, addedSeconds, missingRequests }: Impact): string {
   const parts = [
     failedRequests && `${compact(failedRequests)} failed requests`,
-    addedSeconds && `${duration(addedSeconds * SECOND)} of added waiting`,
+    addedSeconds && `${duration(addedSeconds * SECOND)} of added waiting over all requests`,
     missingRequests && `${compact(missingRequests)} missing requests`,
   ];
   return parts.filter(Boolean).join(", ") || "–";

@@ -68,8 +68,8 @@ export function Diagram({ choice, selection, nodes, seconds }: Props) {
     <>
       {drawn.size < calls.length && (
         <p class="note">
-          The map draws {count(drawn.size)} of {count(calls.length)} calls: the busiest one to each node, and those of
-          incidents. Point at a node to see all of its calls.
+          The map draws {count(drawn.size)} of {count(calls.length)} connections: the busiest one to each node, and
+          those of incidents. Point at a node to see all of its calls.
         </p>
       )}
       <Viewport subject={choice} width={layout.width} height={layout.height} legend={<Legend />}>

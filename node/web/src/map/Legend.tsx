@@ -15,7 +15,7 @@ export function Legend() {
         <i /> call
       </span>
       <span>
-        <i class="marked" /> path of an incident
+        <i class="marked" /> path of an incident, red for failures
       </span>
       <span>Figures cover the whole range, or before → during a change.</span>
     </div>

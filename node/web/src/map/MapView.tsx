@@ -36,7 +36,7 @@ function ServiceMap({ overview, isStale }: { overview: Overview; isStale: boolea
   if (!nodes.size) return <p class="message">There are no spans in this range.</p>;
 
   const { kind, names, calls, incidents } = selection;
-  const note = `${kind === "all" ? "" : `${count(names.length)} of `}${plural(nodes.size, "node")}, ${plural(calls.length, "call")} ${describeCoverage()}. Click a node to see its neighbours.`;
+  const note = `${kind === "all" ? "" : `${count(names.length)} of `}${plural(nodes.size, "node")}, ${plural(calls.length, "connection")} ${describeCoverage()}. Click a node to see its neighbours.`;
   const tools = (
     <>
       {kind === "focus" && kindOf(focus!, calls) === "service" && (

@@ -77,3 +77,4 @@ def test_a_slow_database_is_one_incident_in_the_api_and_in_ctl(server, period):
     start, end = (time.strftime("%FT%TZ", time.gmtime(second)) for second in period.values())
     printed = server.ctl_text("explain", "--from", start, "--to", end)
     assert text in printed and incident["id"] in printed
+    assert text in server.ctl_text("explain", incident["id"])

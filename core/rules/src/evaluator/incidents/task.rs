@@ -26,11 +26,14 @@ use crate::evaluator::role::{Deposed, RoleCheck};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The backoff after a read has failed.
 const RETRY_BACKOFF: Duration = Duration::from_secs(5);
-/// The intervals of the checks for late data: while some is arriving, and otherwise. A check that
-/// takes long is followed by a pause of so many times its duration.
+/// While late data is arriving, an edge flushes at least once between two checks for it.
+const GROWING_CHECK_INTERVAL: Duration = Duration::from_secs(11);
+/// The intervals of the other checks. One that takes long is followed by a pause of so many times
+/// its duration.
 const QUICK_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const CHECK_PAUSE_FACTOR: u32 = 200;
+const GROWING_PAUSE_FACTOR: u32 = 40;
 /// In its first minute, the task checks at the quick interval, since a new node often gets history.
 const YOUNG: Duration = Duration::from_secs(60);
 /// An alert is repeated for this long after it was last known to fire: as resolved, in case an
@@ -39,6 +42,8 @@ const REPEATED_MS: i64 = 15 * 60_000;
 /// The memory of all tenants' tracks, in bytes for each point that a rule's query may have. That is
 /// half of `query.memory`, and 800 MB at most.
 const TRACK_BYTES_PER_POINT: usize = 64;
+const NO_ALERTMANAGER: &str =
+    "notify_incidents is on, but this tenant has no Alertmanager: add one to rules.alertmanagers";
 
 pub(in crate::evaluator) struct IncidentTask {
     context: Arc<Context>,
@@ -111,10 +116,14 @@ impl IncidentTask {
                 sleep(RETRY_BACKOFF).await;
             } else if now >= check_at {
                 let duration = task.work(Work::CheckHistory).await?;
-                let is_quick = task.watcher.is_history_growing() || began.elapsed() < YOUNG;
-                let interval = if is_quick { QUICK_CHECK_INTERVAL } else { CHECK_INTERVAL };
-                let factor = if task.watcher.is_history_growing() { 1 } else { CHECK_PAUSE_FACTOR };
-                check_at = Instant::now() + interval.max(factor * duration);
+                let interval =
+                    if began.elapsed() < YOUNG { QUICK_CHECK_INTERVAL } else { CHECK_INTERVAL };
+                let pause = if task.watcher.is_history_growing() {
+                    GROWING_CHECK_INTERVAL.max(GROWING_PAUSE_FACTOR * duration)
+                } else {
+                    interval.max(CHECK_PAUSE_FACTOR * duration)
+                };
+                check_at = Instant::now() + pause;
             } else if replay_at.is_some_and(|replay_at| now >= replay_at) {
                 let duration = task.work(Work::Replay).await?;
                 task.context.replays.spend(duration);
@@ -193,6 +202,8 @@ impl IncidentTask {
     }
 
     async fn save(&mut self) -> Result<(), Deposed> {
+        let lacks_alertmanager =
+            !self.context.alertmanagers.has_any_for(&self.tenant) && self.wants_notifications();
         let IncidentTask { context, tenant, watcher, .. } = self;
         let mut states = DocumentChanges::new();
         for (id, record) in watcher.take_unsaved() {
@@ -207,6 +218,8 @@ impl IncidentTask {
         let mut progress = watcher.progress().clone();
         if let Some(error) = &self.error {
             progress.problem = format!("the search for incidents fails: {error}");
+        } else if lacks_alertmanager && progress.problem.is_empty() {
+            progress.problem = NO_ALERTMANAGER.into();
         }
         let metrics = ExaminationMetrics {
             examined_ms: progress.examined_ms,
@@ -224,11 +237,16 @@ impl IncidentTask {
         if states.is_empty() { Ok(()) } else { context.role.save(states).await }
     }
 
+    fn wants_notifications(&self) -> bool {
+        let objectives = self.context.rules.objectives(&self.tenant);
+        objectives.is_ok_and(|objectives| objectives.notifies_incidents())
+    }
+
     /// Lets the alerts of the incidents that go on fire.
     async fn fire(&mut self) -> Result<(), Deposed> {
         let now_ms = self.context.now_ms();
-        let objectives = self.context.rules.objectives(&self.tenant);
-        let notifies = objectives.is_ok_and(|objectives| objectives.notifies_incidents());
+        let notifies =
+            self.wants_notifications() && self.context.alertmanagers.has_any_for(&self.tenant);
         let mut new = Vec::new();
         for record in self.watcher.records().filter(|record| record.is_ongoing()) {
             let incident = &record.incident;
