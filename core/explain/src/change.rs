@@ -22,10 +22,22 @@ const STILL_FAILING_SCORE: f64 = 4.0;
 /// seconds.
 const LEAST_FAILURES: f64 = 10.0;
 const OUTAGE_SECONDS: f64 = 10.0;
+/// A small share of failures wanders a lot, so it has to rise by this much or by this factor.
+const LEAST_ADDED_FAILED_SHARE: f64 = 0.02;
+const FAR_MORE_FAILURES: f64 = 10.0;
 /// Latency is worth one once it has added this much time, and has lasted for so many seconds. It
 /// takes less if it has added as much as all requests of these seconds usually take.
 const LEAST_ADDED_TIME_MS: f64 = 5_000.0;
 const SLOW_SECONDS: f64 = 300.0;
+/// It also has to add a second in each minute, and to have this many requests or this much added
+/// time. Otherwise it may be the cold starts of a service that is rarely used.
+const LEAST_ADDED_TIME_SHARE: f64 = 1.0 / 60.0;
+const LEAST_SLOW_REQUESTS: f64 = 20.0;
+const MUCH_ADDED_TIME_MS: f64 = 60_000.0;
+/// Less traffic is worth one once so many requests are missing, and so many in each second. Rarer
+/// requests also end when their few users go home.
+const LEAST_MISSING: f64 = 50.0;
+const LEAST_MISSING_PER_SECOND: f64 = 0.2;
 
 /// A failed request has the same impact as so many added seconds.
 const SECONDS_PER_FAILURE: f64 = 5.0;
@@ -169,19 +181,30 @@ impl Change {
         let totals @ Compared { now, usual } = self.totals;
         match self.kind {
             ChangeKind::Failures => {
+                let usual = usual.failed_share();
+                let least_share = (usual + LEAST_ADDED_FAILED_SHARE).min(FAR_MORE_FAILURES * usual);
                 totals.added_failures() >= LEAST_FAILURES.max(OUTAGE_SECONDS * now.per_second())
+                    && now.failed_share() >= least_share
                     && totals.fails_more()
             }
             ChangeKind::Slow => {
                 let usual_time_ms = SLOW_SECONDS * now.per_second() * usual.mean_ms();
-                totals.added_ms() >= LEAST_ADDED_TIME_MS
+                totals.added_ms()
+                    >= LEAST_ADDED_TIME_MS.max(LEAST_ADDED_TIME_SHARE * now.duration_ms)
+                    && (now.requests >= LEAST_SLOW_REQUESTS
+                        || totals.added_ms() >= MUCH_ADDED_TIME_MS)
                     && (totals.added_ms() >= usual_time_ms
                         || now.duration_ms >= 1000.0 * SLOW_SECONDS)
                     && totals.is_slower()
             }
-            ChangeKind::Traffic | ChangeKind::Stopped => true,
+            ChangeKind::Traffic | ChangeKind::Stopped => misses_many_requests(totals),
         }
     }
+}
+
+pub(crate) fn misses_many_requests(totals @ Compared { now, usual }: Compared) -> bool {
+    -totals.added_requests() >= LEAST_MISSING
+        && usual.per_second() - now.per_second() >= LEAST_MISSING_PER_SECOND
 }
 
 pub(crate) fn is_geometric(Compared { now, usual }: Compared) -> bool {

@@ -2,13 +2,15 @@
 
 use crate::change::{Change, ChangeKind, STEP_MS};
 use crate::statistics::Share;
-use crate::totals::{Compared, LEAST_ADDED_MS, LEAST_FACTOR, Totals};
+use crate::totals::{Compared, LEAST_ADDED_MS, LEAST_FACTOR, LEAST_SCORE, Totals};
 
 /// The spans that have to show what is usual.
 const LEAST_USUAL_SPANS: f64 = 10.0;
 /// The steps in which requests have to be slow. One pause of a process delays all its requests, and
 /// is no change.
 const LEAST_SLOW_STEPS: usize = 3;
+/// From this share of failures on, one step suffices.
+const OUTAGE_SHARE: f64 = 0.9;
 
 /// A step with requests.
 pub(super) struct Step {
@@ -28,8 +30,9 @@ pub(super) fn find(kind: ChangeKind, usual: Totals, steps: &[Step], end_ms: i64)
         Some((Change::new(kind, since_ms, end_ms, totals), &steps[first..]))
     };
     if kind == ChangeKind::Failures {
-        let (change, _) = likeliest(of_failures)?;
-        return change.totals.fails_more().then_some(change);
+        let (change, steps) = likeliest(of_failures)?;
+        return (change.totals.fails_more() && keeps_failing(change.totals, steps))
+            .then_some(change);
     }
     [of_geometric_mean, of_mean].into_iter().find_map(|likelihood| {
         let (change, steps) = likeliest(likelihood)?;
@@ -71,6 +74,15 @@ pub(super) fn find_drop(
     let since_ms = end_ms - after.len() as i64 * STEP_MS;
     (is_steady && is_quieter && sudden.is_quieter())
         .then(|| Change::new(ChangeKind::Traffic, since_ms, end_ms, sudden))
+}
+
+/// Whether there are more failures without the worst step too. One restart fails the requests that
+/// are under way, and is no change.
+fn keeps_failing(Compared { now, usual }: Compared, steps: &[Step]) -> bool {
+    let all = steps.iter().map(|step| step.totals);
+    let worst = all.max_by(|a, b| a.failures.total_cmp(&b.failures)).unwrap_or_default();
+    let rest = Compared { now: now - worst, usual };
+    now.failed_share() >= OUTAGE_SHARE || rest.failures_exceed(LEAST_FACTOR) >= LEAST_SCORE / 2.0
 }
 
 /// Returns the index of the first step, and the totals from there on beside the usual ones.

@@ -44,6 +44,7 @@ fn changes_are_found_with_their_times() {
         // Requests take a little longer, fail a little more often, stall once, and come in one
         // burst. Or a deployment fails a few.
         (40..60, [500, 2, 130], vec![]),
+        (30..60, [500, 7, 100], vec![]),
         (40..41, [500, 1, 900], vec![]),
         (40..42, [4500, 9, 100], vec![]),
         (40..41, [500, 25, 100], vec![]),
@@ -58,6 +59,26 @@ fn one_failure_of_three_a_new_service_and_a_job_are_not_unusual() {
     assert_eq!(changes(|minute| [3, u32::from(minute == 55), 100]), []);
     assert_eq!(changes(|minute| if minute < 45 { [0; 3] } else { USUAL }), []);
     assert_eq!(changes(|minute| if minute % 10 == 0 { USUAL } else { [0; 3] }), []);
+}
+
+#[test]
+fn a_rarely_used_service_may_fall_silent_and_start_cold() {
+    assert_eq!(changes(|minute| if minute < 20 { [2, 0, 100] } else { [0; 3] }), []);
+    assert_eq!(changes(|minute| [2, 0, if (40..44).contains(&minute) { 5000 } else { 100 }]), []);
+}
+
+#[test]
+fn the_failures_of_one_step_are_a_change_only_if_nearly_all_requests_fail() {
+    for (failures, expected) in [(250.0, 0), (500.0, 1)] {
+        let mut track = Track::default();
+        for step in 0..=40 {
+            let failures = if step == 40 { failures } else { 1.0 };
+            let totals =
+                Totals::of(500.0 - failures, 10.0, false) + Totals::of(failures, 10.0, true);
+            track.add_step(step * STEP_MS, totals, true, true);
+        }
+        assert_eq!(track.changes.len(), expected);
+    }
 }
 
 #[test]

@@ -6,7 +6,7 @@ use tributary_query::Node;
 use super::graph::{Call, Graph};
 use super::sentence::{self, Description, SliceNames};
 use super::tracer::{Finding, Origin, Tracer};
-use crate::change::{Change, ChangeKind, Impact};
+use crate::change::{Change, ChangeKind, Impact, misses_many_requests};
 use crate::subject::{Subject, Target};
 use crate::totals::Compared;
 
@@ -188,6 +188,9 @@ impl Tracing<'_> {
                 call.map(|call| tracer.call(call, change.kind)).unwrap_or_default()
             }
         };
+        if change.is_of_traffic() {
+            found.retain(|finding| !self.may_be_a_pause(finding.origin));
+        }
         found.sort_by(|a, b| b.share.total_cmp(&a.share));
         let symptom =
             |finding| Symptom { share_of_slice, ..self.symptom(subject, change, finding) };
@@ -219,6 +222,14 @@ impl Tracing<'_> {
             description: Some(Box::new(description)),
             ..Symptom::new(subject.clone(), change.clone(), root)
         }
+    }
+
+    /// If each request of a caller makes ten calls, a short pause there looks like an outage below.
+    fn may_be_a_pause(&self, origin: Origin<'_>) -> bool {
+        let Origin::Service(service, ChangeKind::Stopped | ChangeKind::Traffic) = origin else {
+            return false;
+        };
+        !misses_many_requests(self.graph.compare(service))
     }
 
     /// Calls that fail matter even if their caller copes. Those of a queue are the requests of its
