@@ -26,6 +26,8 @@ const MAX_OUTCOMES: usize = 8;
 /// Instances are named if the share of their requests that are affected is this many times as high
 /// as with the best labels of spans.
 const CLEARER: f64 = 1.3;
+const VERSION: &str = "service_version";
+pub(crate) const NEARLY_ALL: f64 = 0.8;
 /// A change is compared with a time before it that is as long, within these limits.
 const MIN_EARLIER_MS: i64 = 20 * 60_000;
 const MAX_EARLIER_MS: i64 = HOUR_MS;
@@ -69,6 +71,9 @@ pub struct Cause {
     /// The operation, if all requests that were searched have the same one.
     #[serde(skip)]
     pub(crate) only_operation: Option<String>,
+    /// The version that has come with the change, and has nearly all failed or slow requests.
+    #[serde(skip)]
+    pub(crate) new_version: Option<String>,
     /// The labels as an incident's text names them. It is empty if there are none.
     #[serde(skip)]
     pub(crate) selection: String,
@@ -281,6 +286,7 @@ impl Question {
         cause.slower_than_ms = slower_than_ms;
         cause.selection = selection(&cause, naming);
         cause.text = cause.to_string();
+        cause.new_version = new_version(now, earlier);
         let mut operations = now.keys().filter_map(|labels| labels.get(&naming.span_name));
         cause.only_operation = operations
             .next()
@@ -332,6 +338,7 @@ impl Question {
             earlier_count: earlier.count,
             earlier_requests: earlier.of,
             only_operation: None,
+            new_version: None,
             mean_ms: None,
             earlier_mean_ms: None,
             is_estimated: self.seen_share < 1.0,
@@ -339,6 +346,20 @@ impl Question {
             text: String::new(),
         }
     }
+}
+
+/// The scan does not name a version that has taken over all requests, since it selects no part.
+fn new_version(now: &Table, earlier: &Table) -> Option<String> {
+    let mut counted = BTreeMap::<Option<&str>, f64>::new();
+    for (labels, requests) in now {
+        *counted.entry(labels.get(VERSION)).or_default() += requests.counted.values().sum::<f64>();
+    }
+    let all: f64 = counted.values().sum();
+    let (version, _) = counted.into_iter().find(|(_, count)| *count > NEARLY_ALL * all)?;
+    let others = earlier.iter().filter(|(labels, _)| labels.get(VERSION) != version);
+    let of_others: f64 = others.map(|(_, requests)| requests.all).sum();
+    let before: f64 = earlier.values().map(|requests| requests.all).sum();
+    version.filter(|_| of_others > NEARLY_ALL * before).map(Into::into)
 }
 
 /// The requests of a cause, as in `` `Charge` with version="2" ``.
@@ -476,6 +497,17 @@ mod tests {
         let question =
             Question { kind: ChangeKind::Failures, seen_share: 1.0, now: period, earlier: period };
         assert!(question.answer([&usual, &usual], None, &Naming::default()).is_none());
+    }
+
+    #[test]
+    fn a_version_that_has_replaced_another_is_new() {
+        let of_version = |version| {
+            let counted = [(Labels::default(), 10.0)].into();
+            let requests = Requests { all: 100.0, sum_ms: 0.0, counted };
+            Table::from([(Labels::from_pairs([(VERSION, version)]), requests)])
+        };
+        assert_eq!(new_version(&of_version("2"), &of_version("1")), Some("2".into()));
+        assert_eq!(new_version(&of_version("2"), &of_version("2")), None);
     }
 
     #[test]

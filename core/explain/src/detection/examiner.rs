@@ -21,6 +21,8 @@ pub(crate) const WARM_UP_MS: i64 = 3 * HOUR_MS / 2;
 /// The steps that are read at once: at first, and at most.
 const FIRST_BLOCK_STEPS: usize = 10;
 const MAX_BLOCK_STEPS: usize = 240;
+/// The points that a row may take in each step, with room for more rows in the next read.
+const POINTS_PER_STEP: usize = 8;
 /// The changes that are followed to their roots in one step, and those whose last two weeks are
 /// read. The others wait, by their impact.
 const TRACED_PER_STEP: usize = 500;
@@ -178,7 +180,7 @@ impl Examiner {
             aggregates.read(query, &mut self.names, &mut load).await?;
             // A second region or environment brings wider slices, which the first rows have missed.
             if self.tracks.kinds_of_slices() == kinds {
-                let fitting = self.max_points / 2 / rows.max(1);
+                let fitting = self.max_points / POINTS_PER_STEP / rows.max(1);
                 self.block_steps = fitting.min(4 * self.block_steps).clamp(1, MAX_BLOCK_STEPS);
                 return Ok(());
             }

@@ -6,15 +6,13 @@ use tributary_query::Node;
 use super::graph::{Call, Graph};
 use super::symptom::Root;
 use super::tracer::{Origin, are_retries};
-use crate::causes::{Cause, Question};
+use crate::causes::{Cause, NEARLY_ALL, Question};
 use crate::change::ChangeKind::{Failures, Slow, Stopped, Traffic};
 use crate::change::{Change, is_geometric};
 use crate::reader::Period;
 use crate::subject::{Slice, Target};
 use crate::text::{self, count, duration, number, percent};
 use crate::totals::{Compared, Totals};
-
-const NEARLY_ALL: f64 = 0.8;
 
 /// Whether a tenant has several environments and regions, so that sentences have to name them.
 #[derive(Clone, Copy, Debug, Default)]
@@ -71,8 +69,10 @@ impl Description {
         let mut at = text::time_of_day(self.period.start_ms);
         let Compared { now, usual } = self.totals;
         let mut labels = labels(cause);
-        if let Some(cause) = cause.filter(|cause| is_deployment(cause)) {
-            at += &format!(", when {} appeared", text::labels([&cause.labels]));
+        if let Some(cause) = cause
+            && let Some(version) = &cause.new_version
+        {
+            at += &format!(", with the new version {version} of {}", self.root.target.service());
             if cause.requests >= NEARLY_ALL * now.requests {
                 labels.clear();
             }
@@ -184,11 +184,6 @@ fn subject(root: &Root, only_operation: Option<&str>, place: &str) -> String {
         }
         (Target::Calls { callee, .. }, _) => format!("Calls to {}{place}", name(callee)),
     }
-}
-
-/// Whether the change is in labels that no request had before, such as a new version.
-fn is_deployment(cause: &Cause) -> bool {
-    !cause.labels.is_empty() && cause.earlier_requests == 0.0 && cause.share >= NEARLY_ALL
 }
 
 /// A sentence about the requests that account for the change, if not all do.
