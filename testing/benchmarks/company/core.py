@@ -28,6 +28,8 @@ EXEMPLAR_SECONDS = 2 * HOUR
 # A gap in the history up to this length is sent as spans.
 MAX_GAP_SECONDS = 5 * MINUTE
 PATIENCE_SECONDS = 3600
+# Steady traffic of this rate causes about one checkpoint or merge between two looks at the store.
+SPANS_PER_SECOND_AND_STEP = 400
 
 
 class Core(Server):
@@ -162,10 +164,10 @@ class Core(Server):
             return self.sent_until() >= self.now() - 2
 
         eventually(has_caught_up, PATIENCE_SECONDS)
-        self.await_compaction()
+        self.await_compaction(usual_steps=self.data_set.spans_per_second // SPANS_PER_SECOND_AND_STEP)
         eventually(has_caught_up, PATIENCE_SECONDS)
 
-    def await_compaction(self):
+    def await_compaction(self, usual_steps=0):
         def work():
             of_rocksdb = sum(cpu for name, cpu in self.cpu_by_thread().items() if name.startswith("rocksdb"))
             return self.counters("^tributary_store_(compactions|checkpoints)_total"), of_rocksdb
@@ -174,7 +176,7 @@ class Core(Server):
             steps, cpu = work()
             time.sleep(WINDOW + 5)  # The edge flushes once in this time.
             later_steps, later_cpu = work()
-            return later_steps == steps and later_cpu - cpu < 0.5
+            return later_steps - steps <= usual_steps and later_cpu - cpu < 0.5
 
         announce("Waiting until compaction has ended")
         eventually(is_quiet, PATIENCE_SECONDS)
