@@ -28,7 +28,7 @@ API_ROUTES = [
     (VALID, "GET", "notifications status/buildinfo status/flags status/page status/walreplay"),
     (READ, "GET POST", "query query_range query_exemplars labels series"),
     (READ, "GET", "label/job/values metadata rules alerts alertmanagers slos services causes heatmap /federate"),
-    (READ, "GET", "status/tsdb status/regions status/rejections status/slow_queries"),
+    (READ, "GET", "incidents status/tsdb status/regions status/rejections status/slow_queries"),
     ({"write"}, "POST", "write push"),
     ({"delete"}, "POST PUT", "admin/tsdb/delete_series"),
     (OBSERVERS, "GET", "/metrics targets scrape_pools"),
