@@ -32,11 +32,14 @@ struct World {
 }
 
 impl World {
-    /// Each tenant has one span at noon of each of the first ten days. The clock is at the end of
-    /// the tenth day.
     async fn new(tenants: &[&str]) -> Self {
+        World::with_days(tenants, 10).await
+    }
+
+    /// Each tenant has one span at noon of each day. The clock is at the end of the last one.
+    async fn with_days(tenants: &[&str], days: i64) -> Self {
         let mut options = Options::default();
-        let clock = Arc::new(ManualClock::at_ms(10 * DAY_MS));
+        let clock = Arc::new(ManualClock::at_ms(days * DAY_MS));
         options.member.settings.retention.raw = tributary_model::Duration::days(4);
         options.member.settings.retention.hours = tributary_model::Duration::ZERO;
         let core = start(MemoryDisk::new(), clock.clone(), options).await;
@@ -50,7 +53,7 @@ impl World {
             delta.observe(&layout, 1_000_000);
             let noon = |day| (WindowEnd(day * DAY_MS + DAY_MS / 2), delta.clone());
             let id = group.id(&tenant);
-            let of_group = GroupContent { group, windows: (0..10).map(noon).collect() };
+            let of_group = GroupContent { group, windows: (0..days).map(noon).collect() };
             content.tenant(&tenant).layout(layout.id(), &layout).groups.insert(id, of_group);
         }
         let mut parts = content.with_aggregates().by_shard(handle.shards());
@@ -61,7 +64,7 @@ impl World {
                 shard: ShardId(shard),
                 seq: Seq(1),
                 digest: Digest(part.digest()),
-                watermark_ms: 10 * DAY_MS,
+                watermark_ms: days * DAY_MS,
                 payload: Bytes::from(part.encode()),
             };
             let answer = handle.propose(ShardId(shard), ProducerMessage::Batch(batch)).await;
@@ -165,7 +168,8 @@ async fn no_data_expires_for_an_hour_after_the_clock_has_jumped() {
 
 #[tokio::test(start_paused = true)]
 async fn the_forecast_for_the_disk_follows_the_retention() {
-    let world = World::new(&["default"]).await;
+    // A younger store still grows, since expired hours stay until their month has expired.
+    let world = World::with_days(&["default"], 40).await;
     world.core.handle().cluster.store().checkpoint().await.expect("the disk works");
     let control = world.core.handle().control.clone();
     // One byte is free beside the margin of 2 GiB.

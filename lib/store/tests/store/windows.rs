@@ -243,8 +243,8 @@ fn spans(passed: &Passed) -> u64 {
 /// One group has a span in every window of a day, and all of it is in final runs.
 async fn compacted_day() -> Shard {
     let day = Burst { group: 1, width_ms: 10_000, from_ms: START_MS, windows: 8640, distance: 1 };
-    Shard::after([Step::Add(day), later(10_000, START_MS + DAY_MS + 3 * HOUR_MS), Step::Compact])
-        .await
+    let next = Burst { from_ms: START_MS + DAY_MS + 3 * HOUR_MS, windows: 1, ..day };
+    Shard::after([Step::Add(day), Step::Add(next), Step::Compact]).await
 }
 
 #[tokio::test(start_paused = true)]

@@ -19,8 +19,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tributary_model::{Delta, DeltaSet, Group, GroupContent, Layout, Tenant, WindowEnd};
+use tributary_proto::ShardId;
 use tributary_proto::testing::ManualClock;
-use tributary_store::{DeleteId, DeleteRequest, TimeRange};
+use tributary_store::{DeleteId, DeleteRequest, RetentionCutoffs, SetRetention, TimeRange};
 
 use super::{HalfElsewhere, T, World};
 use crate::span_series::{Options, SpanSeries};
@@ -103,7 +104,15 @@ impl World {
     /// Writes a checkpoint, and lets the shards compact their rows, as they do when they are idle.
     /// The clock of these tests is paused, so that takes no time.
     async fn compact(&self) {
-        self.store.checkpoint().await.expect("the disk is well");
+        // Some periods become final only after two more checkpoints, and each needs a log entry.
+        for _ in 0..3 {
+            for shard in (0..self.store.shards()).map(ShardId) {
+                let cutoffs = RetentionCutoffs::default();
+                let entry = SetRetention { tenant: "unused".into(), cutoffs };
+                self.store.propose(shard, entry).await.expect("the shard answers");
+            }
+            self.store.checkpoint().await.expect("the disk is well");
+        }
         tokio::time::sleep(Duration::from_secs(10)).await;
     }
 
