@@ -27,6 +27,9 @@ use crate::evaluation::{OwnMemory, Permits, Querier, Results};
 /// The queries of rules and the reads of backfills and remote write that run at the same time. The
 /// queries of dashboards have a limit of their own.
 const RUNNING_QUERIES: usize = 4;
+/// The tenants whose incidents are searched at the same time. A search makes many reads, so in the
+/// slots for queries it would delay the rules.
+const RUNNING_SEARCHES: usize = 2;
 /// The least memory that a query may have, in bytes, however small `query.memory` is.
 const MIN_QUERY_BYTES: usize = 16 << 20;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -53,6 +56,7 @@ pub(super) struct Context {
     memory: OwnMemory,
     engine: Engine,
     permits: Arc<Permits>,
+    searches: Permits,
     freshness: Mutex<Option<(Instant, Arc<Freshness>)>>,
 }
 
@@ -102,6 +106,7 @@ impl Context {
             max_points: max_samples,
             replays: TimeShare::new(),
             permits: Arc::new(Permits::new(RUNNING_QUERIES)),
+            searches: Permits::new(RUNNING_SEARCHES),
             freshness: Mutex::default(),
             rules,
         }
@@ -133,6 +138,16 @@ impl Context {
         read: BoxFuture<'_, Result<T, SourceError>>,
     ) -> Result<T, SourceError> {
         self.permits.run(tenant, name, self.memory.run(read)).await
+    }
+
+    /// The same in a slot for the search for incidents.
+    pub(super) async fn search(
+        &self,
+        tenant: &Tenant,
+        name: &str,
+        reads: BoxFuture<'_, Result<(), SourceError>>,
+    ) -> Result<(), SourceError> {
+        self.searches.run(tenant, name, self.memory.run(reads)).await
     }
 
     /// Runs reads of `source` that are no PromQL, and logs them as one query if they are slow.

@@ -179,7 +179,8 @@ impl IncidentTask {
             duration = began.elapsed();
             outcome
         });
-        let error = context.read(tenant, origin, timed).await.err().map(|error| error.to_string());
+        let error =
+            context.search(tenant, origin, timed).await.err().map(|error| error.to_string());
         if let Some(error) = error.as_ref().filter(|_| self.error.is_none()) {
             warn!(tenant = %self.tenant, error, "the search for incidents has failed, and is tried again");
         }
