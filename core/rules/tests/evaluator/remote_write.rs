@@ -190,5 +190,5 @@ async fn the_reads_of_many_targets_share_the_four_slots_of_rules() {
     for end_s in (10..=80).step_by(10) {
         deliver(&mut world, end_s, end_s).await;
     }
-    assert_eq!(MOST_RUNNING.load(Relaxed), 4);
+    assert_eq!(MOST_RUNNING.load(Relaxed), 4 + 1, "the search for incidents has its own slot");
 }
