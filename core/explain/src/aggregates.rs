@@ -104,7 +104,9 @@ impl Aggregates for Reader<'_> {
                 vec![requests, calls.with_pattern(PEER_KIND, MatchOp::NotEqual, String::new())]
             }
             Targets::One(Target::Service(name)) => vec![requests.with(service, name)],
-            Targets::One(target) => vec![calls.with(service, target.service())],
+            Targets::One(Target::Calls { caller, callee }) => {
+                vec![self.calls_between(caller, callee, names)]
+            }
         };
         for scope in scopes {
             let all = self.read_scope(&scope, query).await?;
@@ -149,19 +151,23 @@ impl Aggregates for Reader<'_> {
         let Target::Calls { caller, callee } = target else {
             return question.ask_service(self, target.service(), slice).await;
         };
-        let is_consumed = caller.kind != PeerKind::Service;
-        let peer = if is_consumed { caller } else { callee };
-        let op = if is_consumed { MatchOp::Regex } else { MatchOp::NotRegex };
-        let peers = names.callees.peer_pattern(&BTreeSet::from([peer.name.clone()]));
-        let scope = Scope::of(Family::Dependencies)
-            .with(&self.naming.service, target.service())
-            .with_any(&self.naming.kind, op, [SpanKind::Consumer.name()])
-            .with_pattern(PEER, MatchOp::Regex, peers);
-        question.ask(self, &scope.within(slice)).await
+        question.ask(self, &self.calls_between(caller, callee, names).within(slice)).await
     }
 }
 
 impl Reader<'_> {
+    /// The calls from one node to another. Those of a queue are counted by its consumer.
+    fn calls_between(&self, caller: &Node, callee: &Node, names: &Names) -> Scope {
+        let is_consumed = caller.kind != PeerKind::Service;
+        let (service, peer) = if is_consumed { (callee, caller) } else { (caller, callee) };
+        let op = if is_consumed { MatchOp::Regex } else { MatchOp::NotRegex };
+        let peers = names.callees.peer_pattern(&BTreeSet::from([peer.name.clone()]));
+        Scope::of(Family::Dependencies)
+            .with(&self.naming.service, &service.name)
+            .with_any(&self.naming.kind, op, [SpanKind::Consumer.name()])
+            .with_pattern(PEER, MatchOp::Regex, peers)
+    }
+
     async fn read_scope(
         &self,
         scope: &Scope,
