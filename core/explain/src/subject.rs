@@ -3,11 +3,9 @@
 
 use tributary_model::{Labels, PeerKind};
 use tributary_query::Node;
+pub(crate) use tributary_query::span_series::ENVIRONMENTS;
 
 pub(crate) const REGION: &str = "region";
-/// The present name of the label, and the older one.
-pub(crate) const ENVIRONMENTS: [&str; 2] =
-    ["deployment_environment_name", "deployment_environment"];
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Target {

@@ -21,9 +21,10 @@ use crate::steps::Steps;
 
 /// It is 1 in the minute in which a version of a service has its first spans.
 const DEPLOYMENTS: &str = "DEPLOYMENTS";
-const VERSION: &str = "service_version";
-/// The labels that tell where a version runs.
-const PLACES: [&str; 2] = ["deployment_environment_name", "deployment_environment"];
+/// The label with the version of a service.
+pub const VERSION: &str = "service_version";
+/// The label with the environment of a service, by its present name and by its older one.
+pub const ENVIRONMENTS: [&str; 2] = ["deployment_environment_name", "deployment_environment"];
 const MINUTE_MS: TimeMs = 60_000;
 /// A version is new if it had no spans in this time before, and another version had.
 const NEW_AFTER_MS: TimeMs = 60 * MINUTE_MS;
@@ -123,7 +124,8 @@ impl SpanSeries {
         let mut matchers = Vec::from_iter(selection.matchers.iter().filter(is_of_spans).cloned());
         let selected = matchers.iter().map(|matcher| matcher.name().to_owned());
         let mut by = Vec::from_iter(
-            selected.chain([&*naming.service, VERSION].into_iter().chain(PLACES).map(Into::into)),
+            selected
+                .chain([&*naming.service, VERSION].into_iter().chain(ENVIRONMENTS).map(Into::into)),
         );
         by.sort();
         by.dedup();

@@ -61,7 +61,7 @@ use tributary_model::{Labels, Naming, Tenant};
 use tributary_proto::{Clock, EdgeId, OtherNodes};
 use tributary_store::{Matcher, ReadBudget, ShardFailure, StoreHandle, View};
 
-pub use self::episodes::{Episode, EpisodeSources};
+pub use self::episodes::{ENVIRONMENTS, Episode, EpisodeSources, VERSION};
 pub use self::freshness::{EdgeWatermark, Freshness};
 use self::lag::Lag;
 use self::listing::has_stored_metric;
