@@ -228,6 +228,14 @@ test("a map of 200 services begins with the incident, thins out its lines, and c
   assert.equal(await callRows().count(), 10);
 });
 
+test("a large map without an incident begins with its busiest connections", async () => {
+  const calls = Array.from({ length: 200 }, (_, i) => [`caller-${i}`, `callee-${i}`, i + 1]);
+  await invent(calls, []);
+  await open("map");
+  await page.getByText("48 of 400 nodes, 24 connections").waitFor();
+  assert.ok((await nodeNames()).includes("callee-199"));
+});
+
 test("a burning budget is one row with its window, and colours the dot of its service", async () => {
   await inventAlerts(["orders", "warning", { window: "1d" }], ["orders", "critical", { window: "1h" }]);
   await invent(SHOP);

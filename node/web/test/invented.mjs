@@ -8,6 +8,7 @@ export const MINUTE = 60_000;
 /**
  * Each call is a pair of names. Every node that is not in `KINDS` becomes a service. Unless `examination` says
  * otherwise, all data has been examined.
+ * A call may have a third item, by which its traffic is multiplied.
  */
 export async function invent(calls, incidents = [], examination = {}) {
   const kindOf = (name) => KINDS[name] ?? "service";
@@ -39,7 +40,7 @@ export async function invent(calls, incidents = [], examination = {}) {
     const perStep = (value) => Array((data.end - data.start) / data.step).fill(value);
     const requests = (2 * (data.end - data.start)) / 1000;
     const figures = { requests, failures: 0, changes: [] };
-    data.services = [...new Set(calls.flat())]
+    data.services = [...new Set(calls.flatMap(([caller, callee]) => [caller, callee]))]
       .filter((name) => kindOf(name) === "service")
       .map((service) => ({
         ...figures,
@@ -51,8 +52,9 @@ export async function invent(calls, incidents = [], examination = {}) {
         failureCounts: perStep(0),
         meansMs: perStep(12),
       }));
-    data.calls = (query.get("calls") === "false" ? [] : calls).map(([caller, callee]) => ({
+    data.calls = (query.get("calls") === "false" ? [] : calls).map(([caller, callee, trafficFactor = 1]) => ({
       ...figures,
+      requests: trafficFactor * requests,
       caller,
       callee,
       callerKind: kindOf(caller),

@@ -11,7 +11,7 @@ import { Search, searchText } from "../ui/list";
 import { CallTable } from "./CallTable";
 import { Diagram } from "./Diagram";
 import { nodesByName } from "./nodes";
-import { NO_SELECTION, type Selection, select, showsOnlyOngoing } from "./selection";
+import { BUSIEST_CALLS, NO_SELECTION, type Selection, select, showsOnlyOngoing } from "./selection";
 import "./map.css";
 
 export function MapView() {
@@ -64,7 +64,7 @@ function ServiceMap({ overview, isStale }: { overview: Overview; isStale: boolea
 }
 
 function SelectionPicker({
-  overview: { incidents },
+  overview: { incidents, calls },
   selection: { kind },
 }: {
   overview: Overview;
@@ -74,6 +74,8 @@ function SelectionPicker({
   const choices = [
     { title: "Everything", isChosen: kind === "all", change: { show: "all" } as Record<string, string | undefined> },
   ];
+  if (calls.length > BUSIEST_CALLS || kind === "busiest")
+    choices.push({ title: "Busiest connections", isChosen: kind === "busiest", change: { show: "busiest" } });
   if (incidents.length)
     choices.push({
       title: showsOnlyOngoing(incidents) ? "Ongoing incidents" : "All incidents",

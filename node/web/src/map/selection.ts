@@ -9,9 +9,12 @@ import { searchText } from "../ui/list";
 
 /** A map with more nodes begins with the paths of the incidents, if there are any. */
 const MAX_NODES_AT_FIRST = 40;
+/** Otherwise one with more than these begins with so many of its busiest calls. */
+const MAX_NODES_TO_SCROLL = 100;
+export const BUSIEST_CALLS = 24;
 
 export interface Selection {
-  kind: "search" | "focus" | "incident" | "incidents" | "all";
+  kind: "search" | "focus" | "incident" | "incidents" | "busiest" | "all";
   names: string[];
   calls: CallSummary[];
   /** The incidents whose paths are marked. */
@@ -32,6 +35,9 @@ export function select({ calls, incidents }: Overview, names: string[]): Selecti
 
   function around(kind: Selection["kind"], isWanted: (name: string) => boolean): Selection {
     const own = calls.filter(({ caller, callee }) => isWanted(caller) || isWanted(callee));
+    return withEnds(kind, own, isWanted);
+  }
+  function withEnds(kind: Selection["kind"], own: CallSummary[], isWanted: (name: string) => boolean): Selection {
     const ends = new Set(own.flatMap(({ caller, callee }) => [caller, callee]));
     const shown = names.filter((name) => isWanted(name) || ends.has(name));
     const isShown = new Set(shown);
@@ -52,6 +58,11 @@ export function select({ calls, incidents }: Overview, names: string[]): Selecti
   const prefersIncidents = show === undefined ? names.length > MAX_NODES_AT_FIRST : show === "incidents";
   if (prefersIncidents && incidents.length)
     return along("incidents", showsOnlyOngoing(incidents) ? incidents.filter(isOngoing) : incidents);
+  const prefersBusiest = show === undefined ? names.length > MAX_NODES_TO_SCROLL : show === "busiest";
+  if (prefersBusiest && calls.length) {
+    const busiest = calls.toSorted((a, b) => b.requests - a.requests).slice(0, BUSIEST_CALLS);
+    return withEnds("busiest", busiest, () => false);
+  }
   return { kind: "all", names, calls, incidents };
 }
 
