@@ -83,7 +83,7 @@ class Client:
         return eventually(probe, seconds)[0]
 
     def await_examined(self, seconds=3 * DEADLINE_SECONDS):
-        """Waits until all spans that the shards have now were examined for incidents, apart from the last minutes'."""
+        """Waits until the shards' spans were examined for incidents, except the last minutes' and a few late ones."""
         began_ms = 1000 * time.time()
 
         def is_examined():

@@ -43,6 +43,6 @@ pub use heatmap::{Heatmap, heatmap};
 pub use incident::{ChangeSummary, Incident, IncidentState, Record, Revision};
 pub use overview::{CallSummary, Count, Overview, OverviewRequest, Service, overview};
 pub use reader::{Period, Reader};
-pub use records::{Examination, Present, Progress, Watcher, proto};
+pub use records::{Examination, Present, Priority, Progress, Watcher, proto};
 pub use subject::{Slice, Subject, Target};
 pub use totals::Totals;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use tributary_proto::DAY_MS;
 use tributary_query::source::SourceError;
 
-use super::past::{Past, unless_too_much};
+use super::past::Past;
 use crate::aggregates::{Aggregates, Names, Query, Row, Targets};
 use crate::change::{Change, ChangeKind};
 use crate::subject::{Subject, Target};
@@ -48,7 +48,7 @@ pub(super) async fn read_hours(
         let SameHours(hours) = all.entry(subject).or_insert_with(empty);
         steps.iter().for_each(|(day, totals)| hours[*day] += *totals);
     };
-    unless_too_much(aggregates.read(query, names, &mut add).await)?;
+    aggregates.read(query, names, &mut add).await?;
     Ok(all)
 }
 

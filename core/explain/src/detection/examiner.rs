@@ -35,6 +35,10 @@ const MAX_SYMPTOMS: usize = 10_000;
 const GROWTH: f64 = 1.5;
 /// Once so many changes have begun together and were no habit, the others are none either.
 const MASS_CHANGES: usize = 10;
+const TOO_MANY_SUBJECTS: &str =
+    "some services and calls are not examined, because they do not fit: raise the setting memory";
+const NO_DRIFTS: &str =
+    "drifts are not searched, because the earlier days do not fit: raise the setting memory";
 
 pub(crate) struct Examiner {
     /// The start of the next step.
@@ -48,6 +52,8 @@ pub(crate) struct Examiner {
     tracks: Tracks,
     names: Names,
     symptoms: Vec<Symptom>,
+    /// Whether the last read for drifts was too large.
+    skips_drifts: bool,
 }
 
 /// What an examiner needs besides its own state.
@@ -88,6 +94,7 @@ impl Examiner {
             tracks,
             names: Names::default(),
             symptoms,
+            skips_drifts: false,
         }
     }
 
@@ -103,6 +110,7 @@ impl Examiner {
         self.load(around.aggregates, start_ms, end_ms).await?;
         if let Some(live) = around.live {
             self.tracks.adopt_delays(&live.tracks);
+            self.skips_drifts = live.skips_drifts;
         }
         if end_ms == around.present_ms {
             self.tracks.measure_delays(end_ms);
@@ -149,9 +157,10 @@ impl Examiner {
         std::mem::replace(&mut self.tracks.requests, later)
     }
 
-    /// Whether the tenant has more subjects than fit into memory.
-    pub(crate) fn is_full(&self) -> bool {
-        self.tracks.is_full
+    /// Why incidents may go unnoticed.
+    pub(crate) fn problem(&self) -> Option<&'static str> {
+        let of_tracks = self.tracks.is_full.then_some(TOO_MANY_SUBJECTS);
+        of_tracks.or(self.skips_drifts.then_some(NO_DRIFTS))
     }
 
     pub(crate) fn heap_bytes(&self) -> usize {
@@ -317,7 +326,9 @@ impl Examiner {
         around: Surroundings<'_>,
         now_ms: i64,
     ) -> Result<(), SourceError> {
-        let hours = drift::read_hours(around.aggregates, &mut self.names, now_ms).await?;
+        let hours = drift::read_hours(around.aggregates, &mut self.names, now_ms).await;
+        self.skips_drifts = matches!(hours, Err(SourceError::TooMuch(_)));
+        let hours = unless_too_much(hours)?;
         let slice_names = self.slice_names();
         let drifts = self.symptoms.iter_mut().filter(|symptom| symptom.is_drift);
         for Symptom { subject, change, found_ms, .. } in drifts {

@@ -11,8 +11,8 @@ use self::recording::{ALL, Reads, Recording};
 use self::shop::{END_MS, NEW_SERVICE, shop};
 use crate::timeline::HOUR_MS;
 use crate::{
-    Overview, OverviewRequest, Period, Present, Progress, Reader, Record, Watcher, explain,
-    overview,
+    Overview, OverviewRequest, Period, Present, Priority, Progress, Reader, Record, Watcher,
+    explain, overview,
 };
 
 const LAST_HOUR: Period = Period { start_ms: END_MS - HOUR_MS, end_ms: END_MS };
@@ -54,13 +54,15 @@ impl World {
         while !watcher.has_reached(&present) {
             watcher.follow(&reader, &present).await.unwrap();
         }
-        for _ in 0..2 {
-            watcher.check_history(&reader, END_MS).await.unwrap();
+        for priority in Priority::ALL {
+            for _ in 0..2 {
+                watcher.check_history(&reader, priority, END_MS).await.unwrap();
+            }
+            while watcher.can_replay(priority) {
+                watcher.replay(&reader, priority).await.unwrap();
+            }
         }
-        while watcher.can_replay() {
-            watcher.replay(&reader).await.unwrap();
-        }
-        watcher.check_history(&reader, END_MS).await.unwrap();
+        watcher.check_history(&reader, Priority::Background, END_MS).await.unwrap();
         assert!(watcher.progress().examination(LAST_HOUR).pending.is_empty());
         watcher.records().cloned().collect()
     }

@@ -10,11 +10,13 @@
 //! shards.
 
 mod encoding;
+mod late;
 mod ledger;
 mod progress;
 mod replay;
 mod watcher;
 
 pub use self::encoding::proto;
+pub use self::late::Priority;
 pub use self::progress::{Examination, Progress};
 pub use self::watcher::{Present, Watcher};

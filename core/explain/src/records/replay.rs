@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::late::RECENT_MS;
 use crate::detection::{Examiner, WARM_UP_MS};
 use crate::incident::Record;
 use crate::reader::Period;
@@ -13,8 +14,6 @@ const MAX_HOURS: i64 = 12;
 const AFTERMATH_MS: i64 = HOUR_MS;
 /// An incident is examined again from its start if that is at most this long before the late data.
 const MAX_LEAD_MS: i64 = 3 * HOUR_MS;
-/// Late data of this age is examined before any older data.
-pub(super) const RECENT_MS: i64 = 3 * HOUR_MS;
 
 pub(super) struct Replay {
     pub(super) examiner: Examiner,
@@ -27,17 +26,19 @@ pub(super) struct Replay {
 }
 
 impl Replay {
-    /// Takes the recent hours of `late`, or else the oldest ones. So the earlier incidents of a
-    /// service are known when its later days are examined.
+    /// Takes the oldest hours of `late`. So the earlier incidents of a service are known when its
+    /// later days are examined.
     pub(super) fn begin(
         late: &BTreeMap<i64, f64>,
         records: &BTreeMap<String, Record>,
         present_ms: i64,
         max_points: usize,
     ) -> Option<Self> {
-        let (first_ms, _) =
-            late.range(present_ms - RECENT_MS..).next().or(late.first_key_value())?;
+        let (first_ms, _) = late.first_key_value()?;
         let hours = late.range(first_ms..&(first_ms + MAX_HOURS * HOUR_MS));
+        // A replay of recent hours may be cancelled, which must not cost the work on older ones.
+        let is_recent = |hour_ms: &i64| *hour_ms >= present_ms - RECENT_MS;
+        let hours = hours.filter(|(hour_ms, _)| is_recent(hour_ms) == is_recent(first_ms));
         let late = BTreeMap::from_iter(hours.map(|(hour_ms, requests)| (*hour_ms, *requests)));
         let end_ms = late.last_key_value()?.0 + HOUR_MS + AFTERMATH_MS;
         let valid = records.values().filter(|record| !record.is_withdrawn());
@@ -50,6 +51,12 @@ impl Replay {
         let warm_up = Period { start_ms: start_ms - WARM_UP_MS, end_ms: start_ms };
         let examiner = Examiner::new(start_ms, valid.filter(|of| of.overlaps(warm_up)), max_points);
         Some(Replay { examiner, late, covered: Period { start_ms, end_ms }, drafts: Vec::new() })
+    }
+
+    /// Whether it has examined a part of a period, or has resumed incidents from it.
+    pub(super) fn has_read(&self, Period { start_ms, end_ms }: Period) -> bool {
+        let own_start_ms = self.covered.start_ms;
+        own_start_ms < end_ms && start_ms < self.examiner.position_ms.max(own_start_ms + 1)
     }
 
     pub(super) fn covers(&self, record: &Record) -> bool {

@@ -1,14 +1,13 @@
 //! Follows the present of one tenant, and examines again what arrives late. Its caller decides when,
 //! and stores the results.
 
-use std::collections::BTreeMap;
-
 use tributary_model::Labels;
 use tributary_query::source::SourceError;
 
+use super::late::{LateHour, Priority, Queue, RECENT_MS};
 use super::ledger::{Findings, Ledger};
 use super::progress::{HISTORY_MS, Progress, start_of_hour};
-use super::replay::{RECENT_MS, Replay};
+use super::replay::Replay;
 use crate::aggregates::Aggregates;
 use crate::detection::{Examiner, Gap, MAX_DELAY_MS, Surroundings, WARM_UP_MS};
 use crate::incident::Record;
@@ -23,26 +22,15 @@ const DOWNTIME_MS: i64 = 2 * 60_000;
 /// The live examiner keeps an incident for less than this time after its end. A replay that ends
 /// within it takes its place.
 const HANDOVER_MS: i64 = HOUR_MS / 2;
-/// Late data is examined once it grows by less than this share between two checks, or has been
-/// arriving for this time.
-const SETTLED_GROWTH: f64 = 0.01;
-const MAX_SETTLING_MS: i64 = 10 * 60_000;
-/// A few spans are always late. While they are less than this share of a recent hour, it is
-/// examined again only at this interval.
-const FEW_LATE: f64 = 0.005;
+/// A recent hour with few late spans is examined again only at this interval.
 const FEW_LATE_INTERVAL_MS: i64 = 15 * 60_000;
-const TOO_MANY_SUBJECTS: &str =
-    "some services and calls are not examined, because they do not fit: raise the setting memory";
 
 pub struct Watcher {
     ledger: Ledger,
     progress: Progress,
     live: Option<Examiner>,
-    replay: Option<Replay>,
-    /// The requests that have arrived late, by the start of their hour.
-    late: BTreeMap<i64, f64>,
-    /// Since when they have been growing. `None` if they can be examined.
-    growing_since_ms: Option<i64>,
+    /// By priority.
+    queues: [Queue; 2],
     /// When a replay of recent hours has ended last.
     replayed_ms: i64,
     max_points: usize,
@@ -67,16 +55,14 @@ impl Watcher {
             ledger: Ledger { records, ..Ledger::default() },
             progress,
             live: None,
-            replay: None,
-            late: BTreeMap::new(),
-            growing_since_ms: None,
+            queues: Default::default(),
             replayed_ms: 0,
             max_points,
             max_bytes: usize::MAX,
         }
     }
 
-    /// Sets the memory beyond which each of its two examiners leaves new services and calls out.
+    /// Sets the memory beyond which each of its examiners leaves new services and calls out.
     pub fn limit_memory(&mut self, max_bytes: usize) {
         self.max_bytes = max_bytes;
     }
@@ -138,7 +124,7 @@ impl Watcher {
         let counted_ms = now_ms.min(present_ms - MAX_DELAY_MS);
         progress.count(live.take_requests(counted_ms), counted_ms);
         progress.examined_ms = now_ms;
-        progress.problem = if live.is_full() { TOO_MANY_SUBJECTS.into() } else { String::new() };
+        progress.problem = live.problem().unwrap_or_default().into();
         let drafts = live.take_drafts().into_iter().map(|(draft, _)| draft).collect();
         ledger.reconcile(Findings {
             drafts,
@@ -154,54 +140,62 @@ impl Watcher {
     pub async fn check_history(
         &mut self,
         aggregates: &dyn Aggregates,
+        priority: Priority,
         now_ms: i64,
     ) -> Result<(), SourceError> {
         let counted_ms = self.progress.counted_ms;
         let hour_ms = start_of_hour(counted_ms);
-        let start_ms = hour_ms - HISTORY_MS;
+        let length_ms = if priority == Priority::Urgent { RECENT_MS } else { HISTORY_MS };
+        let start_ms = hour_ms - length_ms;
         let mut counts = aggregates.requests(Period { start_ms, end_ms: hour_ms }, HOUR_MS).await?;
-        counts.resize((HISTORY_MS / HOUR_MS) as usize, 0.0);
+        counts.resize((length_ms / HOUR_MS) as usize, 0.0);
         if counted_ms > hour_ms {
             let last = Period { start_ms: hour_ms, end_ms: counted_ms };
             counts.extend(aggregates.requests(last, last.length_ms()).await?);
         }
         let waits_for_more = now_ms - self.replayed_ms < FEW_LATE_INTERVAL_MS;
-        let mut late = BTreeMap::new();
+        let mut late = Vec::new();
         for (hour_ms, stored) in (start_ms..).step_by(HOUR_MS as usize).zip(counts) {
-            let examined = self.progress.requests.get_mut(&hour_ms);
-            let more = stored - examined.as_deref().unwrap_or(&0.0);
-            let is_few = more < FEW_LATE * stored && hour_ms >= now_ms - RECENT_MS;
-            // Examiners count with seven digits. Data that was deleted or has expired revises nothing.
-            if more > 1e-6 * stored && !(is_few && waits_for_more) {
-                late.insert(hour_ms, more);
-            } else if let Some(examined) = examined {
+            // Data that was deleted or has expired revises nothing.
+            let examined = self.progress.requests.get_mut(&hour_ms).map_or(0.0, |examined| {
                 *examined = examined.min(stored);
-            }
+                *examined
+            });
+            let gaps = &self.progress.gaps;
+            late.extend(LateHour::new(hour_ms, [examined, stored], self.records(), gaps, now_ms));
         }
-        let [before, after] = [&self.late, &late].map(|late| late.values().sum::<f64>());
-        let since_ms = self.growing_since_ms.unwrap_or(now_ms);
-        let is_growing =
-            after > (1.0 + SETTLED_GROWTH) * before && now_ms - since_ms < MAX_SETTLING_MS;
-        self.growing_since_ms = is_growing.then_some(since_ms);
-        self.progress.pending = late.keys().copied().collect();
-        self.progress.checked_ms = now_ms;
-        self.late = late;
+        let pending = &mut self.progress.pending;
+        pending.retain(|pending_ms| (hour_ms - HISTORY_MS..start_ms).contains(pending_ms));
+        pending.extend(late.iter().filter(|hour| hour.matters).map(|hour| hour.start_ms));
+        late.retain(|hour| !(hour.is_few && hour.is_recent && waits_for_more));
+        self.queues[priority as usize].update(priority, &late, now_ms);
+        if priority == Priority::Background {
+            self.progress.checked_ms = now_ms;
+        }
         Ok(())
     }
 
     /// Whether late data is still arriving, so that the next check should come soon.
-    pub fn is_history_growing(&self) -> bool {
-        self.growing_since_ms.is_some()
+    pub fn is_history_growing(&self, priority: Priority) -> bool {
+        self.queues[priority as usize].is_growing()
     }
 
-    pub fn can_replay(&self) -> bool {
-        self.replay.is_some() || (!self.late.is_empty() && !self.is_history_growing())
+    pub fn can_replay(&self, priority: Priority) -> bool {
+        // Without the earlier days, a nightly job would be an incident.
+        let lacks_history = self.queues[Priority::Background as usize].is_backfilling;
+        let queue = &self.queues[priority as usize];
+        queue.replay.is_some() || !(queue.late.is_empty() || queue.is_growing() || lacks_history)
     }
 
     /// Examines the next steps of the hours with late data. The watcher must have reached the
     /// present.
-    pub async fn replay(&mut self, aggregates: &dyn Aggregates) -> Result<(), SourceError> {
-        let Watcher { ledger, progress, late, replay, max_points, .. } = self;
+    pub async fn replay(
+        &mut self,
+        aggregates: &dyn Aggregates,
+        priority: Priority,
+    ) -> Result<(), SourceError> {
+        let Watcher { ledger, progress, queues, max_points, .. } = self;
+        let Queue { late, replay, .. } = &mut queues[priority as usize];
         let present_ms = progress.examined_ms;
         if replay.is_none() {
             *replay = Replay::begin(late, &ledger.records, present_ms, *max_points);
@@ -238,7 +232,8 @@ impl Watcher {
 
     /// The memory of its examiners, in bytes.
     pub fn heap_bytes(&self) -> usize {
-        let examiners = self.live.iter().chain(self.replay.as_ref().map(|replay| &replay.examiner));
+        let replays = self.queues.iter().filter_map(|queue| queue.replay.as_ref());
+        let examiners = self.live.iter().chain(replays.map(|replay| &replay.examiner));
         examiners.map(Examiner::heap_bytes).sum()
     }
 
@@ -262,7 +257,7 @@ impl Watcher {
         let earlier =
             self.records().filter(|record| !record.is_withdrawn() && record.overlaps(lately));
         self.live = Some(Examiner::new(from_ms, earlier, self.max_points));
-        self.replay = None;
+        self.queues.iter_mut().for_each(|queue| queue.replay = None);
     }
 
     /// `held` are the incidents that the replay's examiner still has.
@@ -278,10 +273,14 @@ impl Watcher {
         drafts.retain(|draft| draft.incident.since < replay.covered.end_ms);
         let covers = |record: &Record| replay.covers(record);
         self.ledger.reconcile(Findings { drafts, covers, is_of_late_data: true, now_ms });
+        // The other may have read these hours before their data came, and would undo a correction.
+        for queue in &mut self.queues {
+            queue.replay.take_if(|other| other.has_read(replay.covered));
+        }
         for (hour_ms, requests) in &replay.late {
             *self.progress.requests.entry(*hour_ms).or_default() += requests;
-            // More may have arrived during the replay.
-            if self.late.remove(hour_ms).is_none_or(|latest| latest <= *requests) {
+            let have_more = self.queues.each_mut().map(|queue| queue.remove(*hour_ms, *requests));
+            if !have_more.contains(&true) {
                 self.progress.pending.remove(hour_ms);
             }
         }

@@ -30,6 +30,9 @@ const RUNNING_QUERIES: usize = 4;
 /// The tenants whose incidents are searched at the same time. A search makes many reads, so in the
 /// slots for queries it would delay the rules.
 const RUNNING_SEARCHES: usize = 2;
+/// For how long late data may be examined without a pause, by its priority. The first is meant for
+/// the last hours of 1,000 services.
+const REPLAY_BURSTS: [Duration; 2] = [Duration::from_secs(180), Duration::from_secs(15)];
 /// The least memory that a query may have, in bytes, however small `query.memory` is.
 const MIN_QUERY_BYTES: usize = 16 << 20;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -51,8 +54,8 @@ pub(super) struct Context {
     pub(super) began_ms: i64,
     /// The number of points that one query may have.
     pub(super) max_points: usize,
-    /// The time in which all tenants together examine late data for incidents.
-    pub(super) replays: TimeShare,
+    /// The time in which all tenants together examine late data for incidents, by its priority.
+    pub(super) replays: [TimeShare; 2],
     memory: OwnMemory,
     engine: Engine,
     permits: Arc<Permits>,
@@ -104,7 +107,7 @@ impl Context {
             }),
             memory,
             max_points: max_samples,
-            replays: TimeShare::new(),
+            replays: REPLAY_BURSTS.map(TimeShare::new),
             permits: Arc::new(Permits::new(RUNNING_QUERIES)),
             searches: Permits::new(RUNNING_SEARCHES),
             freshness: Mutex::default(),

@@ -6,19 +6,19 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Work of one second is followed by a pause of so many. A read may keep two threads busy, so this
-/// is about a twentieth of a CPU.
-const PAUSE_FACTOR: u32 = 40;
-/// The work that may be done at once after a long pause.
-const BURST: Duration = Duration::from_secs(15);
+/// is up to a thirtieth of a CPU.
+const PAUSE_FACTOR: u32 = 60;
 
 pub(super) struct TimeShare {
+    /// The work that may be done at once after a long pause.
+    burst: Duration,
     /// The time at which all work so far has been paid for.
     paid_at: Mutex<Instant>,
 }
 
 impl TimeShare {
-    pub(super) fn new() -> Self {
-        TimeShare { paid_at: Mutex::new(Instant::now()) }
+    pub(super) fn new(burst: Duration) -> Self {
+        TimeShare { burst, paid_at: Mutex::new(Instant::now()) }
     }
 
     /// The time from which on more work may be done.
@@ -27,7 +27,7 @@ impl TimeShare {
             .paid_at
             .lock()
             .saturating_duration_since(now)
-            .saturating_sub(PAUSE_FACTOR * BURST)
+            .saturating_sub(PAUSE_FACTOR * self.burst)
     }
 
     pub(super) fn spend(&self, work: Duration) {
@@ -42,10 +42,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn work_beyond_a_burst_is_followed_by_a_pause() {
-        let share = TimeShare::new();
-        share.spend(BURST);
+        let burst = Duration::from_secs(15);
+        let share = TimeShare::new(burst);
+        share.spend(burst);
         assert_eq!(share.free_at(Instant::now()), Instant::now());
         share.spend(Duration::from_secs(1));
-        assert_eq!(share.free_at(Instant::now()), Instant::now() + Duration::from_secs(40));
+        assert_eq!(share.free_at(Instant::now()), Instant::now() + Duration::from_secs(60));
     }
 }

@@ -10,8 +10,8 @@ use tributary_query::Node;
 use tributary_query::source::SourceError;
 
 use crate::{
-    Aggregates, Gap, Incident, Names, Period, Present, Progress, Query, Record, Row, STEP_MS,
-    Slice, Target, Targets, Totals, Watcher,
+    Aggregates, Gap, Incident, Names, Period, Present, Priority, Progress, Query, Record, Row,
+    STEP_MS, Slice, Target, Targets, Totals, Watcher,
 };
 
 /// A midnight. The tests give their times in minutes after it.
@@ -21,7 +21,7 @@ pub(super) const DAY: i64 = 24 * HOUR;
 
 /// The requests that a service gets from outside in a second, and its own milliseconds. Names in
 /// capitals are databases. A node calls only later ones.
-const NODES: [(&str, f64, f64); 8] = [
+pub(super) const NODES: [(&str, f64, f64); 8] = [
     ("gateway", 20.0, 5.0),
     ("orders", 0.0, 25.0),
     ("search", 10.0, 177.0),
@@ -60,6 +60,8 @@ pub(super) struct Company {
     rows: Vec<(Slice, Target, Vec<Totals>)>,
     /// A region whose spans of some minutes have not arrived.
     pub(super) hidden: Option<(&'static str, Range<i64>)>,
+    /// Whether the read for drifts exceeds the limit of points.
+    pub(super) refuses_drifts: bool,
 }
 
 pub(super) struct Watch {
@@ -115,7 +117,7 @@ impl Company {
             let row = |(ends, column): (_, Column)| (slice.clone(), target(ends), column.steps);
             rows.extend(columns.into_iter().map(row));
         }
-        Company { start_ms, rows, hidden: None }
+        Company { start_ms, rows, hidden: None, refuses_drifts: false }
     }
 
     /// Begins to watch at a time, with all data before it as history.
@@ -152,6 +154,9 @@ impl Aggregates for Company {
         _: &mut Names,
         visit: &mut (dyn for<'r> FnMut(Row<'r>) + Send),
     ) -> Result<(), SourceError> {
+        if self.refuses_drifts && matches!(query.targets, Targets::Lasting) {
+            return Err(SourceError::TooMuch("too many points".into()));
+        }
         for row @ (slice, target, _) in &self.rows {
             if !matches!(query.targets, Targets::One(wanted) if wanted != target) {
                 let steps = (0..query.steps).map(|step| {
@@ -187,12 +192,26 @@ impl Watch {
     }
 
     pub(super) async fn examine_history(&mut self) {
+        for priority in Priority::ALL {
+            self.replay(priority, usize::MAX).await;
+        }
+    }
+
+    /// Looks for late data until it has settled, and examines up to so many blocks of it.
+    pub(super) async fn replay(&mut self, priority: Priority, mut blocks: usize) {
         for _ in 0..2 {
-            self.watcher.check_history(&self.company, self.now_ms).await.unwrap();
+            self.watcher.check_history(&self.company, priority, self.now_ms).await.unwrap();
         }
-        while self.watcher.can_replay() {
-            self.watcher.replay(&self.company).await.unwrap();
+        while blocks > 0 && self.watcher.can_replay(priority) {
+            self.watcher.replay(&self.company, priority).await.unwrap();
+            blocks -= 1;
         }
+    }
+
+    pub(super) fn pending(&self) -> Vec<[i64; 2]> {
+        let always = Period { start_ms: 0, end_ms: i64::MAX };
+        let pending = self.watcher.progress().examination(always).pending;
+        pending.into_iter().map(|period| period.map(minute)).collect()
     }
 
     /// Another evaluator continues at a time, from what was stored.

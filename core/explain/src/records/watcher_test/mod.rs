@@ -1,6 +1,8 @@
 //! What becomes an incident, over hours and weeks.
 
 mod company;
+mod extremes;
+mod priorities;
 mod records;
 
 use std::ops::Range;

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::company::{Company, DAY, HOUR, State, ms};
 use super::{AT_14, REGIONS, drifting_database, slow_database};
-use crate::{Incident, IncidentState, Period};
+use crate::{Incident, IncidentState, Period, Priority};
 
 #[tokio::test]
 async fn a_failover_keeps_the_id_the_start_and_the_impact() {
@@ -49,11 +49,11 @@ async fn a_lagging_region_is_missing_data_and_its_incident_is_found_when_it_arri
 
     watch.company.hidden = None;
     watch.until(AT_14 + 40).await;
-    watch.watcher.check_history(&watch.company, ms(AT_14 + 40)).await.unwrap();
-    assert_eq!(watch.watcher.progress().examination(day).pending, [[ms(AT_14), ms(AT_14 + 40)]]);
+    watch.replay(Priority::Urgent, 0).await;
+    assert_eq!(watch.pending(), [[AT_14, AT_14 + 40]]);
     watch.examine_history().await;
     assert_eq!(watch.outline(), ["reports failures 860..", "search failures 845..855"]);
-    assert!(watch.watcher.progress().examination(day).pending.is_empty());
+    assert!(watch.pending().is_empty());
     assert!(watch.incidents().iter().all(|incident| incident.revisions.is_empty()));
 }
 
@@ -165,5 +165,15 @@ async fn a_lack_of_memory_is_reported_while_it_lasts() {
         watch.watcher.limit_memory(max_bytes);
         watch.until(HOUR + minute).await;
         assert_eq!(watch.watcher.progress().problem.contains("memory"), has_problem);
+    }
+}
+
+#[tokio::test]
+async fn a_refused_read_for_drifts_is_reported_while_it_lasts() {
+    let mut watch = Company::new(0..4 * HOUR, |_| {}).watched_from(HOUR).await;
+    for (hour, is_refused) in [(2, true), (3, false)] {
+        watch.company.refuses_drifts = is_refused;
+        watch.until(hour * HOUR).await;
+        assert_eq!(watch.watcher.progress().problem.contains("drifts"), is_refused);
     }
 }

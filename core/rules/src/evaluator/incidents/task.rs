@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep, sleep_until};
-use tracing::{info, warn};
-use tributary_explain::{Present, Progress, Reader, STEP_MS, Watcher};
+use tracing::{debug, info, warn};
+use tributary_explain::{Present, Priority, Progress, Reader, STEP_MS, Watcher};
 use tributary_metadata::DocumentChanges;
 use tributary_model::Tenant;
 use tributary_proto::poll_off_runtime;
@@ -60,13 +60,16 @@ pub(in crate::evaluator) struct IncidentTask {
     shown_after_ms: i64,
     /// Whether all shards could be read a moment ago.
     has_all_shards: bool,
+    began: Instant,
+    /// When it next looks for late data, by its priority.
+    check_at: [Instant; 2],
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 enum Work<'a> {
     Follow(&'a Present),
-    CheckHistory,
-    Replay,
+    CheckHistory(Priority),
+    Replay(Priority),
 }
 
 impl IncidentTask {
@@ -94,9 +97,9 @@ impl IncidentTask {
             firing_ms,
             shown_after_ms,
             has_all_shards: false,
+            began: Instant::now(),
+            check_at: [Instant::now(); 2],
         };
-        let began = Instant::now();
-        let mut check_at = began;
         while task.context.catalogue.borrow().tenants().any(|other| *other == task.tenant) {
             let Some(present) = task.present().await else {
                 task.send_alerts();
@@ -104,7 +107,7 @@ impl IncidentTask {
                 continue;
             };
             let now = Instant::now();
-            let replay_at = task.watcher.can_replay().then(|| task.context.replays.free_at(now));
+            let next = task.work_on_late_data(now);
             if !task.watcher.has_reached(&present) {
                 task.work(Work::Follow(&present)).await?;
                 // While the task catches up, it does not know which incidents go on.
@@ -114,24 +117,13 @@ impl IncidentTask {
                 task.send_alerts();
             } else if !task.has_all_shards {
                 sleep(RETRY_BACKOFF).await;
-            } else if now >= check_at {
-                let duration = task.work(Work::CheckHistory).await?;
-                let interval =
-                    if began.elapsed() < YOUNG { QUICK_CHECK_INTERVAL } else { CHECK_INTERVAL };
-                let pause = if task.watcher.is_history_growing() {
-                    GROWING_CHECK_INTERVAL.max(GROWING_PAUSE_FACTOR * duration)
-                } else {
-                    interval.max(CHECK_PAUSE_FACTOR * duration)
-                };
-                check_at = Instant::now() + pause;
-            } else if replay_at.is_some_and(|replay_at| now >= replay_at) {
-                let duration = task.work(Work::Replay).await?;
-                task.context.replays.spend(duration);
+            } else if let Some((_, work)) = next.iter().find(|(at, _)| now >= *at) {
+                task.work(*work).await?;
             } else {
                 let until_due_ms = present.end_ms + STEP_MS + SETTLE_MS - task.context.now_ms();
                 let due_at =
                     now + POLL_INTERVAL.max(Duration::from_millis(until_due_ms.max(0) as u64));
-                sleep_until(due_at.min(check_at).min(replay_at.unwrap_or(due_at))).await;
+                sleep_until(next.iter().map(|(at, _)| *at).fold(due_at, Instant::min)).await;
             }
         }
         task.context.metrics.examinations.lock().remove(&task.tenant);
@@ -147,8 +139,36 @@ impl IncidentTask {
         is_read.then(|| present(&freshness, &metadata.edges, self.context.now_ms()))
     }
 
-    /// Does one piece of work, and saves its results. Returns how long it has read and computed.
-    async fn work(&mut self, work: Work<'_>) -> Result<Duration, Deposed> {
+    /// The work that waits, the most important first, each with the time from which on it is due.
+    fn work_on_late_data(&self, now: Instant) -> Vec<(Instant, Work<'static>)> {
+        let check = |priority| (self.check_at[priority as usize], Work::CheckHistory(priority));
+        let replay = |priority| {
+            (self.context.replays[priority as usize].free_at(now), Work::Replay(priority))
+        };
+        let ready = Priority::ALL.into_iter().filter(|priority| self.watcher.can_replay(*priority));
+        Priority::ALL.into_iter().map(check).chain(ready.map(replay)).collect()
+    }
+
+    /// Delays the next work of a kind, the more the longer the last has taken.
+    fn pause_after(&mut self, work: Work<'_>, duration: Duration) {
+        match work {
+            Work::Follow(_) => {}
+            Work::Replay(priority) => self.context.replays[priority as usize].spend(duration),
+            Work::CheckHistory(priority) => {
+                let (interval, factor) = if self.watcher.is_history_growing(priority) {
+                    (GROWING_CHECK_INTERVAL, GROWING_PAUSE_FACTOR)
+                } else if self.began.elapsed() < YOUNG {
+                    (QUICK_CHECK_INTERVAL, CHECK_PAUSE_FACTOR)
+                } else {
+                    (CHECK_INTERVAL, CHECK_PAUSE_FACTOR)
+                };
+                self.check_at[priority as usize] = Instant::now() + interval.max(factor * duration);
+            }
+        }
+    }
+
+    /// Does one piece of work, and saves its results.
+    async fn work(&mut self, work: Work<'_>) -> Result<(), Deposed> {
         self.watcher.limit_memory(self.memory_share_bytes());
         let IncidentTask { context, tenant, watcher, .. } = self;
         let now_ms = context.now_ms();
@@ -167,10 +187,13 @@ impl IncidentTask {
         };
         let (origin, reads): (_, BoxFuture<'_, Result<(), SourceError>>) = match work {
             Work::Follow(present) => ("incidents", Box::pin(watcher.follow(&reader, present))),
-            Work::CheckHistory => {
-                ("late data for incidents", Box::pin(watcher.check_history(&reader, now_ms)))
+            Work::CheckHistory(priority) => (
+                "late data for incidents",
+                Box::pin(watcher.check_history(&reader, priority, now_ms)),
+            ),
+            Work::Replay(priority) => {
+                ("incidents in late data", Box::pin(watcher.replay(&reader, priority)))
             }
-            Work::Replay => ("incidents in late data", Box::pin(watcher.replay(&reader))),
         };
         let mut duration = Duration::ZERO;
         let timed = Box::pin(async {
@@ -185,12 +208,14 @@ impl IncidentTask {
             warn!(tenant = %self.tenant, error, "the search for incidents has failed, and is tried again");
         }
         self.error = error;
+        debug!(tenant = %self.tenant, ?work, ?duration, "incidents were searched");
+        self.pause_after(work, duration);
         self.context.metrics.examination_time.add(duration.as_millis() as u64);
         self.save().await?;
         if self.error.is_some() {
             sleep(RETRY_BACKOFF).await;
         }
-        Ok(duration)
+        Ok(())
     }
 
     /// A tenant may take the memory that the others leave, and at least an equal share.

@@ -1,0 +1,126 @@
+//! The hours for which data has arrived after their examination, and which of them cannot wait. No IO.
+
+use std::collections::BTreeMap;
+
+use super::replay::Replay;
+use crate::detection::Gap;
+use crate::incident::Record;
+use crate::timeline::HOUR_MS;
+
+/// Only an hour that began within this time can be urgent.
+pub(super) const RECENT_MS: i64 = 3 * HOUR_MS;
+/// A few spans are always late. They are less than this share of their hour.
+const FEW_LATE: f64 = 0.005;
+/// They matter if they are this share of the requests that an incident has missed in that hour.
+const MISSED_SHARE: f64 = 0.25;
+/// Late data is examined once it grows by less than this share between two checks, or has been
+/// arriving for this time.
+const SETTLED_GROWTH: f64 = 0.01;
+const MAX_SETTLING_MS: i64 = 10 * 60_000;
+
+/// Each priority has a queue of its own, so that weeks of history do not delay the correction of an
+/// incident that somebody is looking at.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Priority {
+    /// Recent hours whose late data matters.
+    Urgent,
+    /// Earlier hours, and those with few late spans.
+    Background,
+}
+
+/// An hour in which the shards have more requests than were examined.
+pub(super) struct LateHour {
+    pub(super) start_ms: i64,
+    pub(super) requests: f64,
+    pub(super) is_few: bool,
+    /// Whether they are many, or were known to be missing.
+    pub(super) matters: bool,
+    pub(super) is_recent: bool,
+}
+
+/// The late data of one priority.
+#[derive(Default)]
+pub(super) struct Queue {
+    /// The requests that have arrived late, by the start of their hour.
+    pub(super) late: BTreeMap<i64, f64>,
+    pub(super) replay: Option<Replay>,
+    /// The late requests that the last check has found, in the hours in which they matter.
+    found: BTreeMap<i64, f64>,
+    /// Since when they have been growing. `None` if they can be examined.
+    growing_since_ms: Option<i64>,
+    /// Whether those before the recent hours are growing.
+    pub(super) is_backfilling: bool,
+}
+
+impl Priority {
+    /// The higher one comes first.
+    pub const ALL: [Priority; 2] = [Priority::Urgent, Priority::Background];
+}
+
+impl LateHour {
+    /// Compares the requests of the hour that begins at `start_ms`.
+    pub(super) fn new<'a>(
+        start_ms: i64,
+        [examined, stored]: [f64; 2],
+        mut records: impl Iterator<Item = &'a Record>,
+        gaps: &[Gap],
+        now_ms: i64,
+    ) -> Option<Self> {
+        let requests = stored - examined;
+        // Examiners count with seven digits.
+        if requests <= 1e-6 * stored {
+            return None;
+        }
+        let end_ms = start_ms + HOUR_MS;
+        let were_missed_by = |record: &Record| {
+            let since_ms = record.incident.since;
+            let shared_ms = end_ms.min(record.last_ms()) - start_ms.max(since_ms);
+            let share = shared_ms as f64 / (record.last_ms() - since_ms).max(1) as f64;
+            let missing = share * record.incident.impact.missing_requests;
+            missing > 0.0 && requests >= MISSED_SHARE * missing && !record.is_withdrawn()
+        };
+        let is_few = requests < FEW_LATE * stored;
+        let matters = !is_few
+            || gaps.iter().any(|gap| gap.overlaps(start_ms, end_ms))
+            || records.any(were_missed_by);
+        let is_recent = start_ms >= now_ms - RECENT_MS;
+        Some(LateHour { start_ms, requests, is_few, matters, is_recent })
+    }
+
+    pub(super) fn priority(&self) -> Priority {
+        if self.is_recent && self.matters { Priority::Urgent } else { Priority::Background }
+    }
+}
+
+impl Queue {
+    /// Takes its own hours among those that a check has found. It waits while any of them grow, since
+    /// a replay reads beyond its hours.
+    pub(super) fn update(&mut self, priority: Priority, hours: &[LateHour], now_ms: i64) {
+        let entry = |hour: &LateHour| (hour.start_ms, hour.requests);
+        let found = BTreeMap::from_iter(hours.iter().filter(|hour| hour.matters).map(entry));
+        let since_ms = self.growing_since_ms.unwrap_or(now_ms);
+        let grows_before = |end_ms: i64| {
+            let [before, after] = [&self.found, &found]
+                .map(|late| late.range(..end_ms).map(|(_, requests)| requests).sum::<f64>());
+            after > (1.0 + SETTLED_GROWTH) * before && now_ms - since_ms < MAX_SETTLING_MS
+        };
+        self.growing_since_ms = grows_before(i64::MAX).then_some(since_ms);
+        self.is_backfilling = self.is_growing() && grows_before(now_ms - RECENT_MS);
+        self.found = found;
+        self.late = hours.iter().filter(|hour| hour.priority() == priority).map(entry).collect();
+    }
+
+    pub(super) fn is_growing(&self) -> bool {
+        self.growing_since_ms.is_some()
+    }
+
+    /// Notes that a replay has examined some late requests of an hour. Returns whether more have
+    /// arrived meanwhile, which the next check finds again.
+    pub(super) fn remove(&mut self, hour_ms: i64, requests: f64) -> bool {
+        if let Some(own) = self.replay.as_mut().and_then(|replay| replay.late.get_mut(&hour_ms)) {
+            *own = (*own - requests).max(0.0);
+        }
+        self.late.remove(&hour_ms);
+        self.found.remove(&hour_ms).is_some_and(|latest| latest > requests)
+    }
+}
