@@ -48,6 +48,8 @@ pub(crate) struct Examiner {
     /// The start of the next read. Near the present it is before the position, for late spans.
     read_from_ms: i64,
     block_steps: usize,
+    /// The rows of its largest read. A quiet block says nothing about the next one.
+    most_rows: usize,
     max_points: usize,
     tracks: Tracks,
     names: Names,
@@ -90,6 +92,7 @@ impl Examiner {
             reports_from_ms,
             read_from_ms: position_ms,
             block_steps: FIRST_BLOCK_STEPS,
+            most_rows: 1,
             max_points,
             tracks,
             names: Names::default(),
@@ -107,7 +110,11 @@ impl Examiner {
         let end_ms = around.present_ms.min(self.position_ms + self.block_steps as i64 * STEP_MS);
         let start_ms = self.read_from_ms;
         self.tracks.limit(around.max_bytes);
-        self.load(around.aggregates, start_ms, end_ms).await?;
+        match self.load(around.aggregates, start_ms, end_ms).await {
+            // The next call reads a smaller block.
+            Err(SourceError::TooMuch(_)) if end_ms > self.position_ms + STEP_MS => return Ok(()),
+            loaded => loaded?,
+        }
         if let Some(live) = around.live {
             self.tracks.adopt_delays(&live.tracks);
             self.skips_drifts = live.skips_drifts;
@@ -189,7 +196,8 @@ impl Examiner {
             aggregates.read(query, &mut self.names, &mut load).await?;
             // A second region or environment brings wider slices, which the first rows have missed.
             if self.tracks.kinds_of_slices() == kinds {
-                let fitting = self.max_points / POINTS_PER_STEP / rows.max(1);
+                self.most_rows = self.most_rows.max(rows);
+                let fitting = self.max_points / POINTS_PER_STEP / self.most_rows;
                 self.block_steps = fitting.min(4 * self.block_steps).clamp(1, MAX_BLOCK_STEPS);
                 return Ok(());
             }

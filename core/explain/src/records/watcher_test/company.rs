@@ -60,8 +60,8 @@ pub(super) struct Company {
     rows: Vec<(Slice, Target, Vec<Totals>)>,
     /// A region whose spans of some minutes have not arrived.
     pub(super) hidden: Option<(&'static str, Range<i64>)>,
-    /// Whether the read for drifts exceeds the limit of points.
-    pub(super) refuses_drifts: bool,
+    /// Whether a read exceeds the limit of points.
+    pub(super) refuses: fn(Query<'_>) -> bool,
 }
 
 pub(super) struct Watch {
@@ -117,7 +117,7 @@ impl Company {
             let row = |(ends, column): (_, Column)| (slice.clone(), target(ends), column.steps);
             rows.extend(columns.into_iter().map(row));
         }
-        Company { start_ms, rows, hidden: None, refuses_drifts: false }
+        Company { start_ms, rows, hidden: None, refuses: |_| false }
     }
 
     /// Begins to watch at a time, with all data before it as history.
@@ -154,7 +154,7 @@ impl Aggregates for Company {
         _: &mut Names,
         visit: &mut (dyn for<'r> FnMut(Row<'r>) + Send),
     ) -> Result<(), SourceError> {
-        if self.refuses_drifts && matches!(query.targets, Targets::Lasting) {
+        if (self.refuses)(query) {
             return Err(SourceError::TooMuch("too many points".into()));
         }
         for row @ (slice, target, _) in &self.rows {

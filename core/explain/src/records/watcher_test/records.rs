@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::company::{Company, DAY, HOUR, State, ms};
 use super::{AT_14, REGIONS, drifting_database, slow_database};
-use crate::{Incident, IncidentState, Period, Priority};
+use crate::{Incident, IncidentState, Period, Priority, Targets};
 
 #[tokio::test]
 async fn a_failover_keeps_the_id_the_start_and_the_impact() {
@@ -171,9 +171,17 @@ async fn a_lack_of_memory_is_reported_while_it_lasts() {
 #[tokio::test]
 async fn a_refused_read_for_drifts_is_reported_while_it_lasts() {
     let mut watch = Company::new(0..4 * HOUR, |_| {}).watched_from(HOUR).await;
-    for (hour, is_refused) in [(2, true), (3, false)] {
-        watch.company.refuses_drifts = is_refused;
-        watch.until(hour * HOUR).await;
-        assert_eq!(watch.watcher.progress().problem.contains("drifts"), is_refused);
-    }
+    watch.company.refuses = |query| matches!(query.targets, Targets::Lasting);
+    watch.until(2 * HOUR).await;
+    assert!(watch.watcher.progress().problem.contains("drifts"));
+    watch.company.refuses = |_| false;
+    watch.until(3 * HOUR).await;
+    assert_eq!(watch.watcher.progress().problem, "");
+}
+
+#[tokio::test]
+async fn a_block_that_is_too_large_is_read_in_parts_without_an_error() {
+    let mut company = Company::new(10 * HOUR..16 * HOUR, slow_database(AT_14..15 * HOUR));
+    company.refuses = |query| matches!(query.targets, Targets::All) && query.steps > 30;
+    assert_eq!(company.watched_from(16 * HOUR).await.outline(), ["POSTGRES slow 840..900"]);
 }

@@ -32,7 +32,7 @@ const GROWING_CHECK_INTERVAL: Duration = Duration::from_secs(11);
 /// its duration.
 const QUICK_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-const CHECK_PAUSE_FACTOR: u32 = 200;
+const CHECK_PAUSE_FACTOR: u32 = 400;
 const GROWING_PAUSE_FACTOR: u32 = 40;
 /// In its first minute, the task checks at the quick interval, since a new node often gets history.
 const YOUNG: Duration = Duration::from_secs(60);
