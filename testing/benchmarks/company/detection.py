@@ -7,7 +7,7 @@ import threading
 import time
 
 from testing.benchmarks.common import MIB, print_head, print_row
-from testing.benchmarks.company.data_set import announce
+from testing.benchmarks.company.data_set import announce, floor_to
 from testing.harness import otlp, write_file
 from testing.harness.alerts import alertmanager
 from testing.harness.traffic import MINUTE
@@ -16,6 +16,8 @@ MAX_CPU_SHARE = 0.1
 MAX_NOTIFIED_SECONDS = 2 * MINUTE
 # A service counts as stopped only after five minutes with requests.
 CALM_SECONDS = 6 * MINUTE
+# The worst time for an outage is early in a step of the search: that step then has too many good requests to show it.
+STEP_SECONDS, INTO_STEP_SECONDS = 30, 4
 POLL_SECONDS = 0.2
 REQUESTS_PER_SECOND = 5
 # The default of the SDKs.
@@ -27,10 +29,10 @@ def measure(run):
     """Two further services join the company. Later one fails all its requests, and the other serves none."""
     core, stop = run.core, threading.Event()
     core.ctl_text("slo", "apply", write_file(run.directory, "slo.yaml", {"notify_incidents": True}))
-    outage_at = time.time() + CALM_SECONDS
+    outage_at = floor_to(time.time() + CALM_SECONDS, STEP_SECONDS) + INTO_STEP_SECONDS
     # The data is kept, and the outages of earlier runs must not look like a habit.
     services = {outage: f"{outage}-{outage_at:.0f}" for outage in OUTAGES}
-    announce(f"Measuring the search for incidents, and two outages in {CALM_SECONDS} s")
+    announce(f"Measuring the search for incidents, and two outages in about {CALM_SECONDS} s")
     with (
         alertmanager(run.directory, core.alertmanager) as (_, webhook),
         concurrent.futures.ThreadPoolExecutor() as threads,
