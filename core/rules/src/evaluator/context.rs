@@ -31,8 +31,8 @@ const RUNNING_QUERIES: usize = 4;
 /// slots for queries it would delay the rules.
 const RUNNING_SEARCHES: usize = 2;
 /// For how long late data may be examined without a pause, by its priority. The first is meant for
-/// the last hours of 1,000 services.
-const REPLAY_BURSTS: [Duration; 2] = [Duration::from_secs(180), Duration::from_secs(15)];
+/// the last hours of 1,000 services, and the second for the history of a few.
+const REPLAY_BURSTS: [Duration; 2] = [Duration::from_secs(180), Duration::from_secs(60)];
 /// The least memory that a query may have, in bytes, however small `query.memory` is.
 const MIN_QUERY_BYTES: usize = 16 << 20;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);

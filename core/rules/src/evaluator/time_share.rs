@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Work of one second is followed by a pause of so many. A read may keep two threads busy, so this
-/// is up to a thirtieth of a CPU.
-const PAUSE_FACTOR: u32 = 60;
+/// is up to a sixtieth of a CPU.
+const PAUSE_FACTOR: u32 = 120;
 
 pub(super) struct TimeShare {
     /// The work that may be done at once after a long pause.
@@ -47,6 +47,6 @@ mod tests {
         share.spend(burst);
         assert_eq!(share.free_at(Instant::now()), Instant::now());
         share.spend(Duration::from_secs(1));
-        assert_eq!(share.free_at(Instant::now()), Instant::now() + Duration::from_secs(60));
+        assert_eq!(share.free_at(Instant::now()), Instant::now() + Duration::from_secs(120));
     }
 }
