@@ -30,6 +30,8 @@ MAX_GAP_SECONDS = 5 * MINUTE
 PATIENCE_SECONDS = 3600
 # Steady traffic of this rate causes about one checkpoint or merge between two looks at the store.
 SPANS_PER_SECOND_AND_STEP = 400
+# The part `detection` reads from the log when the search for incidents has run.
+LOG_FILTER = "info,openraft=off,h2=off,tributary_rules::evaluator::incidents=debug"
 
 
 class Core(Server):
@@ -43,6 +45,7 @@ class Core(Server):
             config["memory"] = f"{data_set.goals.memory_mib}MiB"
         super().__init__(folder, config=config, binary=binary, role="core" if data_set.regions else "dev")
         self.data_set, self.threads = data_set, len(os.sched_getaffinity(0))
+        self.environment = {"RUST_LOG": LOG_FILTER}
         self.edges = [Server(folder / region, binary=binary, role="edge") for region in data_set.regions]
         # The first second that has not been sent. The file is missing while deltas are being written.
         self.progress, self.history = folder / "progress", folder / "history.json"
@@ -61,7 +64,7 @@ class Core(Server):
         tools.require("faketime")
         [library] = Path("/usr/lib").glob("*/faketime/libfaketime.so.1")
         self.clock_offset = round(second - time.time())
-        self.environment = {
+        self.environment |= {
             "LD_PRELOAD": str(library),
             "FAKETIME": f"{self.clock_offset:+d}",
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
@@ -180,6 +183,20 @@ class Core(Server):
 
         announce("Waiting until compaction has ended")
         eventually(is_quiet, PATIENCE_SECONDS)
+
+    def await_examination(self):
+        """Waits for the end of the minutes in which a core examines newly loaded history without a pause."""
+
+        def is_steady():
+            searched = "^tributary_incident_search_milliseconds_total"
+            examination, before_ms = self.api("incidents")["data"]["examination"], self.counters(searched)
+            time.sleep(2 * WINDOW)
+            is_checked = (examination["checkedAt"] or 0) / 1000 > self.started_at
+            has_urgent_work = any(end_ms / 1000 > self.now() - HOUR for _, end_ms in examination["pending"])
+            return is_checked and not has_urgent_work and self.counters(searched) - before_ms < 1000 * WINDOW / 2
+
+        announce("Waiting until the last hours have been examined for incidents")
+        eventually(is_steady, PATIENCE_SECONDS)
 
     def complete_until(self):
         """The end of the latest window that has all its spans, and that the edge has had time to flush."""

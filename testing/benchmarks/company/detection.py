@@ -1,8 +1,10 @@
 """The CPU time of the search for incidents, and the time from an outage to its notification by a real Alertmanager."""
 
 import concurrent.futures
+import datetime
 import itertools
 import math
+import re
 import threading
 import time
 
@@ -18,7 +20,11 @@ MAX_NOTIFIED_SECONDS = 2 * MINUTE
 CALM_SECONDS = 6 * MINUTE
 # The worst time for an outage is early in a step of the search: that step then has too many good requests to show it.
 STEP_SECONDS, INTO_STEP_SECONDS = 30, 4
-POLL_SECONDS = 0.2
+POLL_SECONDS = 0.02
+SEARCHED = re.compile(r"^(\S+) .* incidents were searched .* duration=([\d.]+)(\w+)$", re.M)
+SECONDS_PER_UNIT = {"s": 1, "ms": 1e-3, "µs": 1e-6, "ns": 1e-9}
+# The results are saved after that line.
+SAVING_SECONDS = 0.02
 REQUESTS_PER_SECOND = 5
 # The default of the SDKs.
 EXPORT_SECONDS = 5
@@ -28,6 +34,7 @@ OUTAGES = "fails", "stops"
 def measure(run):
     """Two further services join the company. Later one fails all its requests, and the other serves none."""
     core, stop = run.core, threading.Event()
+    core.await_examination()
     core.ctl_text("slo", "apply", write_file(run.directory, "slo.yaml", {"notify_incidents": True}))
     outage_at = floor_to(time.time() + CALM_SECONDS, STEP_SECONDS) + INTO_STEP_SECONDS
     # The data is kept, and the outages of earlier runs must not look like a habit.
@@ -77,18 +84,23 @@ def send_requests(receiver, services, outage_at, stop):
 
 
 def cpu_share_of_search(core, is_done):
-    """An upper bound: all CPU time of the core between any two polls between which the search may have run."""
-    times, cpu, searched = [], [], []
+    """An upper bound: all CPU time of the core while the search runs, also that of rules and ingest."""
+    samples = []
     while not is_done():
-        searched.append(core.counters("^tributary_incident_search_milliseconds_total") / 1000)
-        times.append(time.monotonic())
-        cpu.append(core.cpu_seconds())
+        samples.append((time.time(), core.cpu_seconds()))
         time.sleep(POLL_SECONDS)
-    seconds, earliest_start = 0, math.inf
-    # The counter rises only when a piece of work has ended.
-    for after, before in itertools.pairwise(reversed(range(len(times)))):
-        if searched[after] > searched[before]:
-            earliest_start = min(earliest_start, times[before] - (searched[after] - searched[before]))
-        if times[after] > earliest_start:
-            seconds += cpu[after] - cpu[before]
-    return seconds / (times[-1] - times[0])
+    periods = list(periods_of_search(core))
+    seconds = sum(
+        cpu_after - cpu_before
+        for (before, cpu_before), (after, cpu_after) in itertools.pairwise(samples)
+        if any(start < after and before < end for start, end in periods)
+    )
+    assert seconds > 0, f"{core.log} shows no search"
+    return seconds / (samples[-1][0] - samples[0][0])
+
+
+def periods_of_search(core):
+    """The start and the end of each piece of work. Polling the core's metrics for them would cost it CPU time."""
+    for logged_at, duration, unit in SEARCHED.findall(core.log.read_text()):
+        end = datetime.datetime.fromisoformat(logged_at).timestamp()
+        yield end - float(duration) * SECONDS_PER_UNIT[unit], end + SAVING_SECONDS

@@ -9,6 +9,7 @@ from testing.benchmarks.company.data_set import announce
 
 def measure(run):
     core = run.core
+    core.await_examination()
     announce(f"Measuring the CPU time for {rules.CYCLE_SECONDS} s")
     missed = "^tributary_rule_group_iterations_missed_total"
     missed_before, sent_before, threads_before = core.counters(missed), core.sent_until(), core.cpu_by_thread()
