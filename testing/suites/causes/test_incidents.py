@@ -176,7 +176,7 @@ class Service:
             found = [
                 (count, selected[at][index])
                 for second, at, counts in self.sent
-                if start_ms < 1000 * second <= end_ms
+                if start_ms <= 1000 * second < end_ms
                 for index, count in counts.items()
                 if index in selected[at]
             ]
