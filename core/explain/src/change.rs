@@ -159,7 +159,12 @@ impl Change {
         let of_change = self.calm.duration_ms / now.duration_ms;
         let evidence = match self.kind {
             ChangeKind::Failures => {
-                of_change * self.totals.added_failures() * now.seen_share_of_failures()
+                // A time with fewer requests shows less. One without any ends the failures.
+                let of_requests = self.calm.requests / now.requests;
+                let share = if of_requests > 0.0 { of_requests.min(of_change) } else { of_change };
+                // The usual failures vary too, which makes the lack of added ones less certain.
+                let added = self.totals.added_failures();
+                share * added * (added / now.failures) * now.seen_share_of_failures()
             }
             ChangeKind::Slow => of_change * now.seen,
             ChangeKind::Traffic | ChangeKind::Stopped => self.calm.seen,

@@ -8,7 +8,7 @@ use tributary_proto::DAY_MS;
 use super::past::{PAST_STEP_MS, Past};
 use crate::change::{Change, ChangeKind};
 use crate::timeline::HOUR_MS;
-use crate::totals::{Compared, LEAST_FACTOR};
+use crate::totals::{Compared, LEAST_FACTOR, LEAST_SCORE};
 
 /// The number of earlier days that make a habit. With fewer, an incident would hide the next one.
 const DAYS_OF_A_HABIT: usize = 3;
@@ -75,7 +75,11 @@ pub(super) fn is_habit(
 fn size(kind: ChangeKind, totals @ Compared { now, usual }: Compared) -> f64 {
     match kind {
         _ if usual.seen < LEAST_EVENTS => 0.0,
-        ChangeKind::Failures if now.seen_failures >= LEAST_EVENTS => {
+        // At night, the usual failures among few requests vary as much as in an incident by day.
+        ChangeKind::Failures
+            if now.seen_failures >= LEAST_EVENTS
+                && totals.failures_exceed(1.0) >= LEAST_SCORE / 2.0 =>
+        {
             totals.added_failures() / now.per_second()
         }
         ChangeKind::Slow if now.seen >= LEAST_EVENTS => totals.added_ms() / now.per_second(),

@@ -11,6 +11,7 @@ const LEAST_USUAL_SPANS: f64 = 10.0;
 const LEAST_SLOW_STEPS: usize = 3;
 /// From this share of failures on, one step suffices.
 const OUTAGE_SHARE: f64 = 0.9;
+const STEPS_PER_MINUTE: usize = (60_000 / STEP_MS) as usize;
 
 /// A step with requests.
 pub(super) struct Step {
@@ -66,7 +67,11 @@ pub(super) fn find_drop(
     let sum = |steps: &[Totals]| steps.iter().copied().sum::<Totals>();
     let sudden = Compared { now: sum(after), usual: sum(just_before) };
     let halfway = (sudden.now.per_second() + sudden.usual.per_second()) / 2.0;
-    let low = |steps: &[Totals]| steps.iter().filter(|step| step.per_second() < halfway).count();
+    // Requests that come once a minute leave every other step empty.
+    let low = |steps: &[Totals]| -> usize {
+        let minutes = steps.chunks(STEPS_PER_MINUTE);
+        minutes.filter(|minute| sum(minute).per_second() < halfway).map(<[_]>::len).sum()
+    };
     let is_steady = after.len() >= steady
         && 4 * low(after) >= 3 * after.len()
         && 4 * low(just_before) <= steady;
