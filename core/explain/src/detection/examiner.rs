@@ -344,11 +344,15 @@ impl Examiner {
                 continue;
             }
             let same_hours = hours.get(subject).filter(|hours| hours.goes_on(change.kind));
-            let Some(hour) = same_hours.and_then(|hours| hours.compared(change.kind)) else {
-                change.phase = Phase::Ended;
-                continue;
-            };
-            change.totals.now += hour.now;
+            match same_hours.and_then(|hours| hours.compared(change.kind)) {
+                Some(hour) => change.totals.now += hour.now,
+                // A refused read does not show that the drift has ended.
+                None if self.skips_drifts => {}
+                None => {
+                    change.phase = Phase::Ended;
+                    continue;
+                }
+            }
             change.last_ms = now_ms;
             if now_ms - *found_ms >= NORMAL_AFTER_MS {
                 change.phase = Phase::Accepted;

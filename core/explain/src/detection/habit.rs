@@ -40,7 +40,9 @@ pub(super) fn is_habit(
     let began_at = |start_ms: &i64| {
         let now = past.totals(*start_ms, start_ms + length_ms);
         let usual = past.totals(start_ms - BEFORE_MS, *start_ms);
-        size(change.kind, Compared { now, usual }) >= least_size
+        // A callee's own change may still be too small to have a size. A calm past is no match.
+        let earlier_size = size(change.kind, Compared { now, usual });
+        earlier_size > 0.0 && earlier_size >= least_size
     };
     let starts = |from_ms: i64, to_ms: i64| (from_ms..=to_ms).step_by(PAST_STEP_MS as usize);
     let came_on = |days_ago: &i64| {
@@ -120,4 +122,39 @@ fn ends_a_burst(change: &Change, past: &Past) -> bool {
     };
     let starts_ms = change.since_ms - BURST_MS..change.since_ms - BEFORE_MS;
     change.kind == ChangeKind::Traffic && starts_ms.step_by(PAST_STEP_MS as usize).any(was_as_low)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::totals::Totals;
+
+    const NOW_MS: i64 = 8 * DAY_MS;
+    const STEPS_PER_DAY: i64 = DAY_MS / PAST_STEP_MS;
+
+    fn step(failures: f64) -> Totals {
+        let totals = Totals::of(1000.0 - failures, 5.0, false) + Totals::of(failures, 5.0, true);
+        totals.lasting(PAST_STEP_MS)
+    }
+
+    /// Whether so many failures at midnight are a habit, after others at each earlier midnight.
+    fn are_habit(failures: f64, earlier: f64) -> bool {
+        let steps = 0..NOW_MS / PAST_STEP_MS;
+        let steps = steps.map(|at| step(if at % STEPS_PER_DAY == 0 { earlier } else { 0.0 }));
+        let totals = Compared { now: step(failures), usual: step(0.0) };
+        let change = Change::new(ChangeKind::Failures, NOW_MS, NOW_MS + PAST_STEP_MS, totals);
+        is_habit(&change, &Past::of_steps(0, steps), |_, _| false)
+    }
+
+    #[test]
+    fn failures_are_a_habit_only_if_earlier_days_had_about_as_many() {
+        assert!(are_habit(100.0, 200.0));
+        assert!(!are_habit(500.0, 100.0));
+    }
+
+    #[test]
+    fn failures_that_are_too_few_to_be_measured_are_no_habit_of_a_calm_past() {
+        assert!(!are_habit(2.0, 0.0));
+        assert!(are_habit(2.0, 200.0));
+    }
 }

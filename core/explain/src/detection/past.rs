@@ -31,17 +31,24 @@ impl Past {
         let targets = Targets::One(&subject.target);
         let query =
             Query { targets, start_ms, steps, step_ms: PAST_STEP_MS, range_ms: PAST_STEP_MS };
-        let mut sums = vec![Totals::default(); steps + 1];
+        let mut by_step = vec![Totals::default(); steps];
         let mut add = |row: Row<'_>| {
             if subject.slice.contains(row.slice) {
-                row.steps.iter().for_each(|(step, totals)| sums[step + 1] += *totals);
+                row.steps.iter().for_each(|(step, totals)| by_step[*step] += *totals);
             }
         };
         unless_too_much(aggregates.read(query, names, &mut add).await)?;
-        for step in 0..steps {
-            sums[step + 1] = sums[step + 1] + sums[step];
+        Ok(Past::of_steps(start_ms, by_step))
+    }
+
+    pub(super) fn of_steps(start_ms: i64, steps: impl IntoIterator<Item = Totals>) -> Self {
+        let mut sum = Totals::default();
+        let mut sums = vec![sum];
+        for totals in steps {
+            sum += totals;
+            sums.push(sum);
         }
-        Ok(Past { start_ms, sums })
+        Past { start_ms, sums }
     }
 
     /// The totals of the steps that begin in a time range, whose ends are rounded down.

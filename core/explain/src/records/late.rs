@@ -18,8 +18,8 @@ const MISSED_SHARE: f64 = 0.25;
 const SETTLED_GROWTH: f64 = 0.01;
 const MAX_SETTLING_MS: i64 = 10 * 60_000;
 
-/// Each priority has a queue of its own, so that weeks of history do not delay the correction of an
-/// incident that somebody is looking at.
+/// Each priority has a queue of its own, so that weeks of history do not delay the correction of a
+/// recent incident.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Priority {
     /// Recent hours whose late data matters.

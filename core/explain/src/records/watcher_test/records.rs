@@ -180,6 +180,16 @@ async fn a_refused_read_for_drifts_is_reported_while_it_lasts() {
 }
 
 #[tokio::test]
+async fn a_refused_read_does_not_end_a_drift() {
+    let company = Company::new(-5 * DAY..DAY + 2 * HOUR, drifting_database);
+    let mut watch = company.watched_from(DAY).await;
+    watch.company.refuses = |query| matches!(query.targets, Targets::Lasting);
+    watch.until(DAY + HOUR + 30).await;
+    assert!(watch.watcher.progress().problem.contains("drifts"));
+    assert_eq!(watch.incidents()[0].state, IncidentState::Ongoing);
+}
+
+#[tokio::test]
 async fn a_block_that_is_too_large_is_read_in_parts_without_an_error() {
     let mut company = Company::new(10 * HOUR..16 * HOUR, slow_database(AT_14..15 * HOUR));
     company.refuses = |query| matches!(query.targets, Targets::All) && query.steps > 30;
