@@ -32,6 +32,9 @@ metrics! {
         /// Memory of the cache for the label index. Its limit is a
         /// [share of `memory`](../guides/memory.md#budgets).
         Gauge "tributary_store_index_cache_bytes" => pub index_cache_bytes;
+        /// Memory of the catalogue, which describes all stored data. It grows with the tenants and
+        /// with the days that are retained.
+        Gauge "tributary_store_catalogue_bytes" => pub catalogue_bytes;
         /// Label sets whose counters were removed, because all their data had expired.
         Counter "tributary_store_series_expired_total" => pub series_expired;
         /// Compaction steps, which merge, downsample or delete stored data.
@@ -103,13 +106,14 @@ impl StoreMetrics {
         counter.add(1);
     }
 
-    /// Passes the size of each stream of these runs to `change`, with the gauge that includes it.
+    /// Passes the sizes of these runs to `change`, each with the gauge that includes it.
     pub(crate) fn each_run_gauge<'a>(
         &self,
         lists: impl Iterator<Item = (&'a Tenant, &'a [Run])>,
         change: fn(&Gauge, u64),
     ) {
         for (_, runs) in lists {
+            change(&self.catalogue_bytes, size_of_val(runs) as u64);
             for stream in Stream::ALL {
                 let bytes = runs.iter().map(|run| run.stream_bytes[stream as usize]).sum();
                 change(self.run_gauge(runs[0].content, stream), bytes);

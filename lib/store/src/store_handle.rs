@@ -243,6 +243,7 @@ async fn expire_series_of(shard: &ShardHandle, tenant: &Tenant) -> Result<(), Pr
     }
     let until_ms = view.cutoffs(tenant).month_ms();
     drop(view);
+    let mut is_complete = true;
     let mut from = Some(0);
     while let Some(first) = from {
         // Take a new view for each page, so that none keeps old rows on disk for long.
@@ -251,9 +252,13 @@ async fn expire_series_of(shard: &ShardHandle, tenant: &Tenant) -> Result<(), Pr
         drop(view);
         let (expired, next) = scanned.map_err(|error| shard.unavailable(error))?;
         if !expired.is_empty() {
-            shard.expire_series(tenant.clone(), expired).await?;
+            is_complete &= shard.expire_series(tenant.clone(), expired).await? == Ack::Applied;
         }
         from = next;
+    }
+    // The next round tries the other pages again.
+    if !is_complete {
+        return Ok(());
     }
     let all = ExpireSeries { tenant: tenant.clone(), groups: Vec::new(), until_ms, after: None };
     shard.propose(ShardCommand::from(all).into()).await.map(drop)

@@ -117,8 +117,7 @@ impl DiskMonitor {
         let metadata = self.cluster.metadata();
         let mut tenants = BTreeMap::new();
         for view in self.cluster.store().views() {
-            for tenant in view.tenants() {
-                let days = view.daily_bytes(&tenant).await?;
+            for (tenant, days) in view.daily_bytes().await? {
                 let own = metadata.tenant_registry.tenants.get(&tenant).map(|spec| spec.retention);
                 let data = tenants.entry(tenant).or_insert_with(|| TenantData {
                     retention: usual.effective(own.unwrap_or_default()),

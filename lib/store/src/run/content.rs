@@ -36,8 +36,8 @@ pub(crate) enum SeriesKind {
 
 /// The values of a run, or their sums by an interval. The finest is first.
 ///
-/// Sums include deleted windows. So a group with deletes is read from them only for the opening sum
-/// of its counters.
+/// Sums include deleted windows. So in a period with deletes, a group that has any is read from
+/// them only for the opening sum of its counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stream {
     Values,

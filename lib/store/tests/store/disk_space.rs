@@ -67,7 +67,7 @@ async fn the_days_of_samples_add_up_to_about_their_bytes() {
         assert_eq!(handle.propose(SHARD, batch(number)).await, Ok(Ack::Applied));
     }
     handle.checkpoint().await.expect("the disk is well");
-    let days = handle.views()[0].daily_bytes(&Tenant::default()).await.expect("reads");
+    let days = &handle.views()[0].daily_bytes().await.expect("reads")[&Tenant::default()];
     assert!((0..i64::from(DAYS)).all(|day| days[&day].raw == 0), "{days:?}");
     // Each sample is eight bytes of noise.
     let expected = u64::from(SERIES * DAYS) * 144 * 8;

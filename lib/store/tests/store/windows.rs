@@ -288,6 +288,32 @@ async fn a_whole_day_of_aggregates_is_one_sum_that_follows_late_data() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_delete_makes_only_its_own_period_be_read_window_by_window() {
+    let mut shard = compacted_day().await;
+    let request =
+        WindowRequest { cuts_ms: Some(&[]), ..everything_in(START_MS, START_MS + DAY_MS) };
+    for (hour, expected) in [(27, [8640, 0]), (10, [8640 - 6, 8 * 360 - 6])] {
+        let from_ms = START_MS + hour * HOUR_MS;
+        shard.take(&Step::Delete(1, TimeRange { from_ms, to_ms: from_ms + MINUTE_MS })).await;
+        let (passed, counts) = checked_read(shard.view(), request).await;
+        assert_eq!(passed.deleted.concat().last().map(|range| range.from_ms), Some(from_ms));
+        assert_eq!([spans(&passed), counts.windows], expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn deletes_and_retention_free_space_although_no_data_arrives() {
+    for (step, minutes) in [(Step::Delete(1, TimeRange::ALL), 6), (Step::Retain([1, 1, 0]), 300)] {
+        let mut shard = compacted_day().await;
+        let before = shard.store.metrics().aggregate_windows.get();
+        shard.take(&step).await;
+        tokio::time::sleep(Duration::from_secs(60 * minutes)).await;
+        let after = shard.store.metrics().aggregate_windows.get();
+        assert!(after < before / 2, "{step:?}: {after} of {before} bytes");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_cut_before_each_hour_reads_the_windows_of_five_minutes() {
     let shard = compacted_day().await;
     let hours = (1..=24).map(|hour| START_MS + hour * HOUR_MS);

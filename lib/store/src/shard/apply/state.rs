@@ -216,6 +216,10 @@ impl ShardState {
         self.view.head.bytes_behind(self.frozen_until)
     }
 
+    pub(crate) fn has_moved_cutoffs(&self) -> bool {
+        !self.changed.cutoffs.is_empty()
+    }
+
     /// Whether the cutoffs have moved so far that runs expire which a checkpoint should not keep
     /// waiting. The writer gets the new cutoffs with the next one. The usual step of one day waits
     /// for it, so that shards and replicas do not all compact at midnight.

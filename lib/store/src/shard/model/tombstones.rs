@@ -108,6 +108,14 @@ impl TombstoneSet {
         self.all.iter().rev().any(|tombstone| first < tombstone.at && tombstone.at <= second)
     }
 
+    /// The ranges in which windows of any group of a tenant were deleted.
+    pub(crate) fn ranges_of_groups(&self, tenant: &Tenant) -> Vec<TimeRange> {
+        let requested = self.all.iter().filter(|tombstone| !tombstone.is_expired_series);
+        let deletes = requested.map(|tombstone| &tombstone.delete);
+        let of_groups = deletes.filter(|one| one.tenant == *tenant && !one.groups.is_empty());
+        of_groups.map(|delete| delete.range).collect()
+    }
+
     pub(crate) fn of(&self, tenant: &Tenant, series_ref: SeriesRef) -> SeriesTombstones<'_> {
         let matching = self.matching.iter().map(|index| &self.all[*index]);
         let of_tenant = matching.filter(|tombstone| tombstone.delete.tenant == *tenant);
@@ -187,7 +195,7 @@ impl Tombstone {
         let may_have_ids = match run.content {
             Content::Samples => run.may_have(series, |id| id.0),
             Content::Deltas { .. } | Content::Exemplars => run.may_have(groups, |id| id.0),
-            // A group with deletes is never read from the sums of a day.
+            // A group is never read from the sums of a day in which it has deletes.
             Content::Index(_) | Content::MonthIndex | Content::DaySums(_) => false,
         };
         may_have_ids && self.affects(WriteVersion::Run(run.version), run.period())

@@ -45,10 +45,17 @@ impl View {
         Ok((bytes as f64 * self.compression().await?) as u64 + self.head.bytes() as u64)
     }
 
-    /// The approximate bytes on disk of each day that has data, by the days since 1970. The bytes
+    /// The approximate bytes on disk of each tenant's days, by the days since 1970. The bytes
     /// of a month's run are divided evenly among its days.
-    pub async fn daily_bytes(&self, tenant: &Tenant) -> disk::Result<BTreeMap<i64, DayBytes>> {
+    pub async fn daily_bytes(&self) -> disk::Result<BTreeMap<Tenant, BTreeMap<i64, DayBytes>>> {
         let compression = self.compression().await?;
+        let tenants = self.catalogue.tenants();
+        Ok(tenants
+            .map(|tenant| (tenant.clone(), self.daily_bytes_of(tenant, compression)))
+            .collect())
+    }
+
+    fn daily_bytes_of(&self, tenant: &Tenant, compression: f64) -> BTreeMap<i64, DayBytes> {
         let mut days = BTreeMap::<i64, DayBytes>::new();
         for run in self.catalogue.of_tenant(tenant).flatten() {
             let starts = Vec::from_iter(DAY.starts(run.extent()));
@@ -57,7 +64,7 @@ impl View {
                 days.entry(start_ms.div_euclid(DAY_MS)).or_default().add_run(run, share);
             }
         }
-        Ok(days)
+        days
     }
 
     /// The share of their bytes that runs take once RocksDB has compressed them.

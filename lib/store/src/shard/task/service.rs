@@ -138,10 +138,12 @@ impl ShardService {
     pub(crate) async fn run(mut self: Box<Self>, shutdown: Shutdown) -> Option<Box<ClosedShard>> {
         let mut requests = Vec::new();
         loop {
+            let removal = self.removal_due().filter(|due| *due > Instant::now());
             self.begin_work().await;
             let damage = self.state.view.damage.clone();
             let retry = self.retry;
             let compaction = if retry.is_none() { self.writer.compaction_due() } else { None };
+            let next_work = compaction.into_iter().chain(removal).min();
             tokio::select! {
                 // Shutdown comes before new work. A command without an acknowledgement is proposed
                 // again later.
@@ -153,7 +155,7 @@ impl ShardService {
                     self.retry = None;
                     self.begin_checkpoint().await;
                 }
-                () = sleep_until(compaction.unwrap_or_else(Instant::now)), if compaction.is_some() => {}
+                () = sleep_until(next_work.unwrap_or_else(Instant::now)), if next_work.is_some() => {}
                 received = self.requests.recv_many(&mut requests, MAX_REQUESTS) => {
                     if received == 0 {
                         break;

@@ -34,7 +34,19 @@ const MAX_HEAD_COMMITS: u32 = 1440;
 const MAX_PENDING_ENTRIES: usize = 256;
 const PENDING_TIME: Duration = Duration::from_secs(150);
 
+/// The longest time for which the daily step of retention waits for a checkpoint.
+const MAX_RETENTION_DELAY: Duration = Duration::from_secs(4 * 3600);
+
 impl ShardService {
+    /// When a checkpoint is due in order to free space: the writer learns of deletes and cutoffs
+    /// only through one. On a nearly full disk, no new data arrives that would cause it.
+    pub(crate) fn removal_due(&self) -> Option<Instant> {
+        if self.state.view.deletes.fresh().any(|tombstone| !tombstone.is_expired_series) {
+            return Some(self.head_began + PENDING_TIME.mul_f64(1.0 + self.options.phase));
+        }
+        self.state.has_moved_cutoffs().then(|| self.head_began + MAX_RETENTION_DELAY)
+    }
+
     fn is_checkpoint_due(&self) -> bool {
         // All heads grow alike. An early first checkpoint keeps the later ones apart too.
         let share = if self.has_begun_checkpoint { 1.0 } else { 1.0 - 0.75 * self.options.phase };
@@ -44,7 +56,9 @@ impl ShardService {
         let is_unindexed = self.head_began.elapsed()
             >= PENDING_TIME.mul_f64(1.0 + self.options.phase)
             && self.state.view.head.pending_entries() >= MAX_PENDING_ENTRIES;
-        let is_due = is_large || is_old || is_long || is_unindexed || self.state.has_expired_runs();
+        let frees_space = self.state.has_expired_runs()
+            || self.removal_due().is_some_and(|due| due <= Instant::now());
+        let is_due = is_large || is_old || is_long || is_unindexed || frees_space;
         self.is_log_full || (is_due && !self.writer.is_behind())
     }
 

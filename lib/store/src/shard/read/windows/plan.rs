@@ -48,7 +48,9 @@ impl<'a> ReadPlan<'a> {
             let has_deletes = tombstones.ranges().next().is_some();
             let sources = &self.sources[usize::from(id.is_aggregate())][usize::from(has_deletes)];
             let sources = sources.get_or_init(|| {
-                let mut sources = Sources::new(self.request, self.range, has_deletes);
+                let deleted = has_deletes.then(|| self.view.deletes.ranges_of_groups(self.tenant));
+                let mut sources =
+                    Sources::new(self.request, self.range, deleted.unwrap_or_default());
                 sources.add_runs(self.view, self.tenant, SeriesKind::of_group(id));
                 sources
             });

@@ -25,8 +25,9 @@ const SUM_WINDOWS: u64 = 4;
 pub(super) struct Sources<'a> {
     cuts_ms: Option<&'a [i64]>,
     range: ReadRange,
-    /// Whether they are for groups with deletes, which need their windows one by one.
-    has_deletes: bool,
+    /// The ranges in which the groups may have deletes. Runs of these times are read window by
+    /// window.
+    deleted: Vec<TimeRange>,
     pub(super) slices: Vec<Slice<'a>>,
     /// What is read of each of these slices.
     pub(super) parts: Vec<SlicePart>,
@@ -44,11 +45,15 @@ pub(super) struct SlicePart {
 }
 
 impl<'a> Sources<'a> {
-    pub(super) fn new(request: &WindowRequest<'a>, range: ReadRange, has_deletes: bool) -> Self {
+    pub(super) fn new(
+        request: &WindowRequest<'a>,
+        range: ReadRange,
+        deleted: Vec<TimeRange>,
+    ) -> Self {
         Sources {
             cuts_ms: request.cuts_ms,
             range,
-            has_deletes,
+            deleted,
             slices: Vec::new(),
             parts: Vec::new(),
             ranges: Vec::new(),
@@ -99,6 +104,10 @@ impl<'a> Sources<'a> {
         pieces
     }
 
+    fn has_deletes(&self, run: &Run) -> bool {
+        self.deleted.iter().any(|range| !range.intersection(run.period()).is_empty())
+    }
+
     /// The sums that can take the place of all runs on the day of this one.
     fn day_sums(
         &self,
@@ -107,7 +116,7 @@ impl<'a> Sources<'a> {
         run: &Run,
         width_ms: i64,
     ) -> Option<&'a Run> {
-        let sums = view.catalogue.day_sums(tenant, run).filter(|_| !self.has_deletes)?;
+        let sums = view.catalogue.day_sums(tenant, run).filter(|sums| !self.has_deletes(sums))?;
         let of_day = overlapping(view.catalogue.runs(tenant, run.content), sums.period());
         let extent = sums.extent();
         let is_whole = extent.intersection(self.range.decoded) == extent && {
@@ -119,7 +128,7 @@ impl<'a> Sources<'a> {
 
     fn add_run(&mut self, run: &'a Run, layout: LayoutId, tier: Tier, width_ms: i64) {
         let mut extent = run.extent();
-        if self.has_deletes {
+        if self.has_deletes(run) {
             // A deleted window counts from the start of its hour.
             extent.from_ms = HOUR.start(run.first_ms);
         }
@@ -150,7 +159,7 @@ impl<'a> Sources<'a> {
     fn resolutions(&self, run: &Run, extent: TimeRange, tier: Tier, width_ms: i64) -> Resolutions {
         let ReadRange { decoded, from_ms, cutoffs, .. } = self.range;
         let mut resolutions = Resolutions::new(run.streams());
-        if self.has_deletes && run.period().to_ms > from_ms {
+        if self.has_deletes(run) && run.period().to_ms > from_ms {
             resolutions.add_windows(decoded);
             return resolutions;
         }
