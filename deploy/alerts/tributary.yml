@@ -320,6 +320,16 @@ groups:
           description: "The node will soon be unable to store counts."
           runbook: docs/guides/operations.md#tributarydisknearlyfull
 
+      - alert: TributaryOwnMetricsMissing
+        expr: count(last_over_time(tributary_store_log_bytes[6h])) unless count(last_over_time(tributary_store_log_bytes[2m]))
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The cluster no longer stores its own metrics."
+          description: "Its disks may be full. Most other alerts cannot fire without these metrics."
+          runbook: docs/guides/operations.md#tributaryownmetricsmissing
+
       - alert: TributaryDiskSlow
         expr: |
           max by (instance) (

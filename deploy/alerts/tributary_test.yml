@@ -315,3 +315,19 @@ tests:
           - { labels: '{alertname="TributaryRemoteWriteBehind", target="mimir"}', value: 1 }
           - { labels: '{alertname="TributaryRemoteWriteRejected", target="victoria"}', value: 1 }
           - { labels: '{alertname="TributaryRemoteWriteRejected", target="amazon"}', value: 1 }
+
+  - name: a cluster that stops storing its own metrics fires an alert, and one core that stops does not
+    interval: 15s
+    input_series:
+      - series: 'tributary_store_log_bytes{instance="core-1:8888"}'
+        values: 1x8
+      - series: 'tributary_store_log_bytes{instance="core-2:8888"}'
+        values: 1x40
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="TributaryOwnMetricsMissing", alertstate="firing"})
+        eval_time: 14m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TributaryOwnMetricsMissing", alertstate="firing"})
+        eval_time: 17m
+        exp_samples:
+          - { labels: "{}", value: 1 }

@@ -50,7 +50,9 @@ pub enum ReplicationError {
     Closed(RaftGroupId),
     #[error("this core is lagging behind the others")]
     Lagging,
-    #[error("the entry cannot be written to the disk in time: see the log")]
+    #[error(
+        "the entry cannot be written to the disk in time: if the disk is full, free some space first, and otherwise see the log"
+    )]
     SlowDisk,
     /// The query engine cannot answer a read of shards, for this reason.
     #[error("{0}")]

@@ -179,7 +179,7 @@ impl RetentionTask {
         });
         let results = join_all(proposals).await;
         if results.contains(&Ok(Ack::Applied)) {
-            info!(%tenant, "data older than the retention time has expired");
+            info!(%tenant, "the retention is applied, so any older data expires");
         }
         let errors = results.into_iter().filter_map(Result::err);
         errors.map(|error| warn!(%tenant, %error, "cannot set the retention of a shard")).count()

@@ -53,7 +53,7 @@ def test_core_starts_on_a_disk_that_another_program_keeps_full(tmp_path):
             assert "the database is read-only" in server.log.read_text()
             assert "the earlier settings stay" in server.log.read_text()
             server.await_total(LEVELS, 2)
-            assert "nearly full: enlarge it" in server.ctl_text("status")
+            assert "is full, so that core writes nothing" in server.ctl_text("status")
             assert write_level(server, "rejected") == 503
         eventually(lambda: write_level(server, "afterwards") == 204)
         server.await_total(LEVELS, 3)

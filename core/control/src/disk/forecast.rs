@@ -125,11 +125,13 @@ impl Changes {
 }
 
 impl TenantData {
-    /// The first day of the data, if that is before `end`. A few late spans do not make a day.
+    /// The first day of the data, if that is before `end`. A few late spans do not make a day, and
+    /// neither does history that was imported from weeks ago.
     fn first_day_before(&self, end: i64, of: fn(&DayBytes) -> u64) -> Option<i64> {
         let recent = self.days.range(end - TYPICAL_DAYS..=end);
         let least = recent.map(|(_, bytes)| of(bytes)).max().unwrap_or(0) / STRAY_RATIO;
-        self.days.range(..end).find(|(_, bytes)| of(bytes) > least).map(|(day, _)| *day)
+        let mut days = self.days.range(end - 2 * TYPICAL_DAYS..end);
+        days.find(|(_, bytes)| of(bytes) > least).map(|(day, _)| *day)
     }
 
     /// The mean bytes of the last days before `end`, of which at most `retained` still exist.

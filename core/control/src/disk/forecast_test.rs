@@ -82,6 +82,12 @@ fn a_backfill_of_old_days_is_not_growth() {
 }
 
 #[test]
+fn an_imported_day_does_not_make_the_empty_days_after_it_count() {
+    let imported = [tenant(30, |age| samples(if age <= 2 || age == 30 { 100 } else { 0 }))];
+    assert_eq!(forecast(&imported, TODAY, 1000), Forecast::FullInDays(10));
+}
+
+#[test]
 fn weekends_count_and_a_partial_first_day_does_not() {
     let weekly = [tenant(30, |age| samples(if age % 7 < 2 { 0 } else { 140 }))];
     assert_eq!(forecast(&weekly, TODAY, 1000), Forecast::FullInDays(10));

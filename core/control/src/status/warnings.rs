@@ -11,6 +11,8 @@ use super::readiness::has_majority;
 const MAX_CLOCK_OFFSET_MS: u64 = 30_000;
 /// A disk that will be full in fewer days gets a warning, and the alert `TributaryDiskFillingUp`.
 const MIN_DAYS_UNTIL_FULL: u32 = 14;
+/// With less free space, a core has lost its reserve too.
+const MIN_WRITABLE_BYTES: u64 = 1 << 20;
 
 pub(super) fn warnings(
     cluster: &Cluster,
@@ -63,6 +65,11 @@ pub(super) fn warnings(
 }
 
 fn about_disk(name: &str, is_nearly_full: bool, disk: Option<DiskStatus>) -> Option<String> {
+    if disk.is_some_and(|disk| disk.free_bytes < MIN_WRITABLE_BYTES) {
+        return Some(format!(
+            "the disk of {name} is full, so that core writes nothing, not even a delete or a shorter retention: enlarge the disk, or remove files outside the data folder"
+        ));
+    }
     let state = if is_nearly_full {
         "is nearly full".to_owned()
     } else {
