@@ -37,6 +37,7 @@ pub(super) fn options(process: &Process) -> Result<Options> {
         external,
         own_alerts: config.rules.own_alerts.then(|| (process.endpoints().own_tenant(), OWN_ALERTS)),
         max_points: process.budgets().max_points(),
+        incidents_bytes: process.budgets().incidents_bytes,
         prometheus_semantics: config.query.prometheus_semantics,
         slow_queries: SlowQueries::new(slow_from, process.access()),
         wrap_query: |query, bytes| {

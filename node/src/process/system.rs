@@ -38,6 +38,12 @@ pub fn budgets(config: &Config, role: Role) -> Budgets {
             "a core with 64 shards needs {MIN_CORE_MIB} MiB, and may reject all requests with less: raise the setting memory"
         );
     }
+    if role == Role::Core && config.query.memory.in_memory() > budgets.queries_bytes {
+        warn!(
+            memory_mib,
+            "queries get half of the setting memory, which is less than query.memory"
+        );
+    }
     budgets
 }
 

@@ -30,7 +30,7 @@ metric_specs! {
 }
 
 /// The consumers of Rust's heap, each with the gauges in which its components report it.
-pub(crate) const OF_COMPONENTS: [(&str, &[&str]); 9] = [
+pub(crate) const OF_COMPONENTS: [(&str, &[&str]); 10] = [
     ("queries", &["tributary_memory_queries_bytes"]),
     (
         "label_sets",
@@ -53,6 +53,7 @@ pub(crate) const OF_COMPONENTS: [(&str, &[&str]); 9] = [
         ],
     ),
     ("index_cache", &["tributary_store_index_cache_bytes"]),
+    ("catalogue", &["tributary_store_catalogue_bytes"]),
     ("incidents", &["tributary_incident_search_bytes"]),
 ];
 
@@ -83,6 +84,7 @@ pub(crate) fn collect(components: &[Metric], budgets: &Budgets, disk: &RealDisk)
         ("head", budgets.head_bytes),
         ("active_series", budgets.known_series_bytes + budgets.active_series_bytes),
         ("index_cache", budgets.index_cache_bytes),
+        ("incidents", budgets.incidents_bytes),
         ("block_cache", budgets.block_cache_bytes),
         ("write_buffers", budgets.write_buffer_bytes),
     ];

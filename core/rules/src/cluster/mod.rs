@@ -48,6 +48,8 @@ pub struct Options {
     pub own_alerts: Option<(Tenant, &'static str)>,
     /// The number of points that all running queries of rules may have together.
     pub max_points: usize,
+    /// The memory in which the searches for incidents of all tenants keep their state.
+    pub incidents_bytes: usize,
     /// See [`tributary_query::Options::prometheus_semantics`].
     pub prometheus_semantics: bool,
     pub wrap_query: WrapQuery,
@@ -65,6 +67,7 @@ impl Default for Options {
             external: Default::default(),
             own_alerts: None,
             max_points: 25_000_000,
+            incidents_bytes: 384 << 20,
             prometheus_semantics: false,
             wrap_query: |query, _| query,
             slow_queries: SlowQueries::default(),

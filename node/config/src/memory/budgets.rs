@@ -47,6 +47,9 @@ pub struct Budgets {
     /// Above this memory in use, requests are rejected.
     pub soft_limit_bytes: usize,
     pub queries_bytes: usize,
+    /// The state of the search for incidents. Only the evaluator of rules has one, so the pool has
+    /// no share for it.
+    pub incidents_bytes: usize,
     /// The edge's table of groups, their open windows, and the totals that Prometheus scrapes.
     pub groups_bytes: usize,
     /// The number of groups in that table.
@@ -114,6 +117,7 @@ impl Budgets {
             hard_limit_bytes,
             soft_limit_bytes,
             queries_bytes,
+            incidents_bytes: (queries_bytes / 2).min(768 * MIB),
             groups_bytes,
             groups,
             dedup_bytes: of_role(pool / 32, pool / 16).clamp(8 * MIB, GIB),

@@ -94,7 +94,7 @@ fn the_guide_has_the_budgets_of_its_examples() {
             expected += &format!("{line}\n");
         }
     }
-    assert_eq!(rows, 18);
+    assert_eq!(rows, 19);
     expect_test::expect_file!["../../../../docs/guides/memory.md"].assert_eq(&expected);
 }
 
@@ -105,6 +105,7 @@ fn cell(name: &str, of: &Budgets) -> Option<String> {
     let threads = |count: usize| if of.head_bytes == 0 { "–".into() } else { count.to_string() };
     Some(match name {
         "Queries" => size(of.queries_bytes),
+        "Search for incidents" => size(of.incidents_bytes),
         "Hard limit" => size(of.hard_limit_bytes),
         "Soft limit" => size(of.soft_limit_bytes),
         "Label sets" => size(of.groups_bytes),

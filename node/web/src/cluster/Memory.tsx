@@ -18,6 +18,7 @@ const CONSUMERS: Record<string, string> = {
   head: "Head (recent data)",
   active_series: "Active series",
   index_cache: "Index cache",
+  catalogue: "Catalogue of the stored data",
   incidents: "Search for incidents",
   block_cache: "RocksDB's block cache",
   write_buffers: "RocksDB's write buffers",

@@ -39,9 +39,6 @@ const YOUNG: Duration = Duration::from_secs(60);
 /// An alert is repeated for this long after it was last known to fire: as resolved, in case an
 /// Alertmanager was unreachable, or as firing, while the search fails.
 const REPEATED_MS: i64 = 15 * 60_000;
-/// The memory of all tenants' tracks, in bytes for each point that a rule's query may have. That is
-/// half of `query.memory`, and 800 MB at most.
-const TRACK_BYTES_PER_POINT: usize = 64;
 const NO_ALERTMANAGER: &str =
     "notify_incidents is on, but this tenant has no Alertmanager: add one to rules.alertmanagers";
 
@@ -220,7 +217,7 @@ impl IncidentTask {
 
     /// A tenant may take the memory that the others leave, and at least an equal share.
     fn memory_share_bytes(&self) -> usize {
-        let budget = self.context.max_points.saturating_mul(TRACK_BYTES_PER_POINT);
+        let budget = self.context.rules.options.incidents_bytes;
         let all = self.context.metrics.examinations.lock();
         let others = all.iter().filter(|(tenant, _)| **tenant != self.tenant);
         let used = others.map(|(_, other)| other.bytes).sum();
