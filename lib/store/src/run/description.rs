@@ -48,9 +48,11 @@ pub(crate) struct RunRows {
 /// The level of a run that was written after its period had ended.
 pub(crate) const FINAL_LEVEL: u8 = u8::MAX;
 
-/// Label sets get sums if they have this many windows for each sum, on average. For rare spans the
-/// sums would be almost as large as the windows.
-const WINDOWS_PER_SUM: u64 = 16;
+/// The mean number of windows in an hour from which label sets get sums by days, by hours, and by
+/// five minutes. A sum takes as much space as about six windows with one span.
+const WINDOWS_FOR_DAYS: u64 = 16;
+const WINDOWS_FOR_HOURS: u64 = 48;
+const WINDOWS_FOR_FIVE_MINUTES: u64 = 192;
 const HOUR_MS: u64 = 3_600_000;
 
 impl Run {
@@ -135,10 +137,9 @@ impl Run {
             let is_of_days = matches!(self.content, Content::DaySums(_));
             return stream == if is_of_days { Stream::Days } else { Stream::Values };
         };
-        let is_dense = |sums_per_hour: u64| {
+        let is_dense = |windows_per_hour: u64| {
             let hours = self.period().to_ms.abs_diff(self.start_ms) / HOUR_MS;
-            let sums = self.entries * hours * sums_per_hour;
-            self.rows().is_archived && windows >= WINDOWS_PER_SUM * sums
+            self.rows().is_archived && windows >= self.entries * hours * windows_per_hour
         };
         // Most queries read aggregates, so these have sums from the start.
         let is_aggregated = kind == SeriesKind::Aggregates;
@@ -152,8 +153,9 @@ impl Run {
             (Some(Tier::Raw), Stream::FiveMinutes) if is_aggregated => {
                 !self.rows().is_archived || windows >= 2 * 12 * self.entries
             }
-            (_, Stream::FiveMinutes) => is_aggregated || is_dense(12),
-            (_, Stream::Hours | Stream::Days) => is_aggregated || is_dense(1),
+            (_, Stream::FiveMinutes) => is_aggregated || is_dense(WINDOWS_FOR_FIVE_MINUTES),
+            (_, Stream::Hours) => is_aggregated || is_dense(WINDOWS_FOR_HOURS),
+            (_, Stream::Days) => is_aggregated || is_dense(WINDOWS_FOR_DAYS),
         }
     }
 

@@ -288,6 +288,20 @@ async fn a_whole_day_of_aggregates_is_one_sum_that_follows_late_data() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn label_sets_get_finer_sums_the_more_windows_they_have() {
+    let request =
+        WindowRequest { cuts_ms: Some(&[]), ..everything_in(START_MS, START_MS + 10 * HOUR_MS) };
+    for (distance, expected) in [(30, [10 * 12, 0]), (15, [2 * 24, 1]), (5, [0, 1 + 2])] {
+        let windows = 8640 / distance;
+        let day = Burst { group: 0, width_ms: 10_000, from_ms: START_MS, windows, distance };
+        let next = later(10_000, START_MS + DAY_MS + 3 * HOUR_MS);
+        let shard = Shard::after([Step::Add(day), next, Step::Compact]).await;
+        let (_, counts) = checked_read(shard.view(), request).await;
+        assert_eq!([counts.windows, counts.hour_sums], expected, "every {distance}th window");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_delete_makes_only_its_own_period_be_read_window_by_window() {
     let mut shard = compacted_day().await;
     let request =

@@ -83,11 +83,12 @@ const MIN_MEASURED_BYTES: u64 = 1 << 20;
 /// About the size of a label set's sum over an hour with few windows, in bytes.
 const HOUR_SUM_BYTES: u64 = 20;
 
-/// The most that the hours will take which are made of a final run without sums. It is 0 for all
-/// other runs.
+/// The most that the hours will take which are made of a final run without such sums. It is 0 for
+/// all other runs.
 fn unsummed_hours_bytes(run: &Run) -> u64 {
     let is_deltas = matches!(run.content, Content::Deltas { .. });
-    let lacks_sums = is_deltas && run.rows().is_archived && run.streams().count() == 1;
+    let lacks_sums =
+        is_deltas && run.rows().is_archived && run.stream_bytes[Stream::Hours as usize] == 0;
     let hours = HOUR.starts(run.extent()).count() as u64;
     if lacks_sums { run.entries * hours * HOUR_SUM_BYTES } else { 0 }
 }
@@ -97,7 +98,8 @@ impl DayBytes {
     fn add_run(&mut self, run: &Run, share: f64) {
         for stream in run.streams() {
             let bytes = run.stream_bytes[stream as usize];
-            let of_hours = bytes.min(unsummed_hours_bytes(run));
+            let of_hours =
+                if stream == Stream::Values { bytes.min(unsummed_hours_bytes(run)) } else { 0 };
             self.hours += (of_hours as f64 * share) as u64;
             *self.of(run, stream) += ((bytes - of_hours) as f64 * share) as u64;
         }
