@@ -14,7 +14,7 @@ PATH=$PATH:/usr/sbin:/sbin
 usage() {
     cat <<'END'
 Usage: install.sh core --init --host HOST [--zone ZONE]      bootstrap a cluster
-       install.sh core --restore URL [--until TIME] --host HOST [--zone ZONE] --config FILE
+       install.sh core --restore URL [--until TIME] [--accept-loss] [--take-over] --host HOST [--zone ZONE] --config FILE
                                                              restore one from its backup
        install.sh core|edge --join HOST:PORT,... --token-file FILE|-
                                                              join one: 'tributary ctl core token' and 'edge token' print this
@@ -69,11 +69,12 @@ main() {
 
 read_arguments() {
     action='' archive='' sha256='' config='' hosts='' listen='' join='' token_file='' new_node='' machine=''
-    founding='' until='' is_urgent='' is_automatic='' with_data=''
+    founding='' restore_flags='' is_urgent='' is_automatic='' with_data=''
     while [ $# -gt 0 ]; do
         case $1 in
             core | edge | uninstall) action=$1 ;;
             --init) founding=--init ;;
+            --accept-loss | --take-over) restore_flags="$restore_flags $1" ;;
             --now) is_urgent=1 ;;
             --with-data) with_data=1 ;;
             --automatic) is_automatic=1 ;; # The timer of a machine of Terraform runs this script.
@@ -98,7 +99,7 @@ read_value() {
         --token-file) token_file=$2 ;;
         --restore | --until)
             case $2 in '' | *[!]A-Za-z0-9.,:_/?\&=%+[-]*) die "$1 takes letters, digits and . , : _ - / ? & = % + [ ], and not '$2'" ;; esac
-            if [ "$1" = --restore ]; then founding="$1 $2"; else until=" $1 $2"; fi
+            if [ "$1" = --restore ]; then founding="$1 $2"; else restore_flags="$restore_flags $1 $2"; fi
             ;;
         *) # These values go into the service's command line.
             case $2 in '' | *[!]A-Za-z0-9.,:_[-]*) die "$1 takes letters, digits and . , : _ - [ ], and not '$2'" ;; esac
@@ -306,6 +307,18 @@ await_health() {
 
 service_log() { journalctl --sync 2>/dev/null; journalctl --unit tributary.service --since "@$started" --output cat --no-pager; }
 
+# Shows the log for as long as a core is restoring its cluster, which can take hours.
+await_restore() {
+    shown=0
+    until has_ended || { is_enrolled && [ ! -e $data/RESTORE_SOURCE ]; }; do
+        sleep 2
+        service_log >"$work/log"
+        tail -n "+$((shown + 1))" "$work/log"
+        shown=$(wc -l <"$work/log")
+        [ "$(systemctl is-active tributary.service)" != inactive ] || die "the service was stopped. Run this again to go on with the restore"
+    done
+}
+
 # Makes the running release and its files those to which a later upgrade goes back. The release before it is kept too.
 accept() {
     earlier=$(readlink $opt/good || true)
@@ -325,9 +338,9 @@ install_first() {
     check_release || die "$problem"
     is_enrolled() { "$new/bin/tributary" installer --data $data name >/dev/null 2>&1; }
     if is_enrolled; then
-        case $founding in --restore*) arguments=$founding ;; *) arguments='' ;; esac
+        case $founding in --restore*) arguments=$founding$restore_flags ;; *) arguments='' ;; esac
     elif [ -n "$founding" ] && [ "$role" = core ]; then
-        arguments="$founding$until$new_node"
+        arguments="$founding$restore_flags$new_node"
     elif [ -n "$join" ] && [ -s "$work/token" ]; then
         arguments="--token-file $first_start/token$new_node"
         [ "$role" = edge ] || arguments="--join $join $arguments"
@@ -342,6 +355,7 @@ install_first() {
 
     say "Starting the $role."
     activate "$new" "$work"
+    if [ "${founding%% *}" = --restore ] || [ -e $data/RESTORE_SOURCE ]; then await_restore; fi
     if ! await_health $start_timeout 0 && { has_ended || ! is_enrolled; }; then
         service_log | tail -n 15 >&2
         systemctl --quiet disable --now tributary.service

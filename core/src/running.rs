@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tracing::{error, info};
 use tributary_access::{Fingerprint, new_key};
-use tributary_backup::{BackupError, Backups, Bucket};
+use tributary_backup::{Backups, Bucket, finish_restore};
 use tributary_control::{Control, ControlError, CoreService, RetentionTask};
 use tributary_edge::{BootIdentity, Edge, EdgeHandle};
 use tributary_identity::{NodeIdentity, OPERATOR_KEY_FILE, renew_as_core};
@@ -98,7 +98,7 @@ impl Core {
             let ca = environment.identity.as_deref().map(NodeIdentity::issuer);
             let backups =
                 Backups::new(cluster.clone(), environment.backup, options.backup, ca.clone());
-            finish_restore(&backups, environment.restore_from.as_ref()).await?;
+            Box::pin(finish_restore(&cluster, &*files, environment.restore_from.as_ref())).await?;
             let (scrubber, scrub) = Scrubber::new(
                 cluster.store().clone(),
                 files.clone(),
@@ -171,9 +171,8 @@ impl Core {
             let linked = LinkedCore::open(disk.clone(), options.member, None).await?;
             let node = linked.join(clock.clone()).await?;
             let mut stage = Stage::default();
-            let cluster = open_store(disk, options.store, node, clock, &mut stage).await?;
-            let backups = Backups::new(cluster, None, options.backup, None);
-            let restored = backups.finish_restore(Some(source)).await;
+            let cluster = open_store(disk.clone(), options.store, node, clock, &mut stage).await?;
+            let restored = Box::pin(finish_restore(&cluster, &*disk, Some(source))).await;
             stage.stop().await?;
             Ok(restored?)
         })
@@ -293,15 +292,6 @@ async fn open_store(
         return Err(CoreError::DamagedMetadata);
     }
     Ok(cluster)
-}
-
-/// Fills the shards, if the data folder was prepared for a restore that has not finished.
-async fn finish_restore(backups: &Backups, source: Option<&Bucket>) -> Result<(), CoreError> {
-    match backups.finish_restore(source).await {
-        // The other shards work, and the cluster status keeps reporting this one.
-        Err(BackupError::NoTables { .. }) => Ok(()),
-        restored => Ok(restored?),
-    }
 }
 
 async fn start_edge(

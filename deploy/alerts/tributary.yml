@@ -145,12 +145,13 @@ groups:
         expr: |
           sum by (instance) (
             increase(tributary_edge_batches_rejected_total[15m]) + increase(tributary_edge_batches_dropped_total[15m])
+              + increase(tributary_edge_batches_lost_total[15m])
           ) > 0
         labels:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} could not deliver some of its batches."
-          description: "A shard has rejected them permanently, or they were damaged. Their counts may be lost."
+          description: "A shard has rejected them permanently or lacks them after a restore, or they were damaged. Their counts may be lost."
           runbook: docs/guides/operations.md#tributarybatcheslost
 
       - alert: TributaryTenantAtLimit

@@ -28,6 +28,8 @@ INSTALL = "/opt/tributary/good/install.sh"
 FETCHED = "/opt/tributary/published.tar.gz"
 SSH_FOLDER = "/home/admin/.ssh"
 RETRY_SECONDS = 3
+# Each attempt of a restore sends thousands of requests to the bucket.
+RESTORE_RETRY_SECONDS = 120
 
 
 def main():
@@ -119,6 +121,9 @@ def install(store, settings, name, archive):
             raise Failure(f"the secret store has no token for {name} yet")
         elif role == "edge":
             arguments += ["--name", name, "--region", own["region"]]
+    elif not is_installed() and name == cluster.get("first") and cluster["restore"]:
+        # A restore that has stopped at damaged data goes on once the loss is accepted.
+        arguments += bootstrap_arguments(cluster["restore"])
     if token:
         arguments += ["--token-file", "-"]
     # A core with its earlier disk must start also while no other core answers.
@@ -128,13 +133,16 @@ def install(store, settings, name, archive):
         config.write(settings["config"].encode())
         config.flush()
         if subprocess.run(["sh", INSTALL, *arguments, "--config", config.name], input=token, text=True).returncode:
+            if "--restore" in arguments:
+                time.sleep(RESTORE_RETRY_SECONDS)
             raise Failure("install.sh has failed")
 
 
 def bootstrap_arguments(restore):
     if not restore:
         return ["--init"]
-    return ["--restore", restore["url"], *(["--until", restore["until"]] if restore["until"] else [])]
+    until = ["--until", restore["until"]] if restore["until"] else []
+    return ["--restore", restore["url"], *until, *(["--accept-loss"] if restore["accept_loss"] else [])]
 
 
 def answers(address):

@@ -50,8 +50,11 @@ backup:
 # Restores a backup instead of bootstrapping an empty cluster. It has no effect on a cluster that exists.
 restore:
   url: ""
-  # Such as 2026-03-01T12:00:00Z. If empty, the end of the backup.
+  # Such as 2026-03-01T12:00:00Z. If empty, the end of the backup. Each time applies only once.
   until: ""
+  # Restore although the backup has a gap, or although old cores still upload to it. Remove both afterwards.
+  acceptLoss: false
+  takeOver: false
 
 core:
   # Without cores, the edges forward to those that `edge.join` names.

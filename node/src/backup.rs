@@ -3,16 +3,29 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use tributary_backup::{Bucket, EncryptionKey};
+use tributary_backup::{Bucket, EncryptionKey, PendingRestore};
 use tributary_bucket::BucketUrl;
 use tributary_client::read_secret;
 use tributary_config::Backup;
+use tributary_journal::disk::Files;
 
 const KEY_VARIABLE: &str = "TRIBUTARY_BACKUP_KEY";
 
 /// The bucket to which the core uploads, if it has one.
 pub(crate) fn configured(config: &Backup) -> Result<Option<Bucket>> {
     config.url.parse().ok().map(|url| open(&url, config)).transpose()
+}
+
+/// The bucket from which a data folder is being restored, whatever the command line says now.
+pub(crate) async fn of_pending_restore(
+    files: &dyn Files,
+    config: &Backup,
+) -> Result<Option<Bucket>> {
+    let Some(PendingRestore { url, .. }) = PendingRestore::read(files).await? else {
+        return Ok(None);
+    };
+    let parsed = url.parse().ok().with_context(|| format!("cannot go on restoring {url}"))?;
+    open(&parsed, config).map(Some)
 }
 
 /// Opens any bucket with the encryption key and the credentials of the configuration.

@@ -64,6 +64,9 @@ enum Command {
         /// Time to go back to, such as 2026-03-01T12:00:00Z. The default is the end of the backup
         #[arg(long, value_name = "TIME", value_parser = parse_time)]
         until: Option<i64>,
+        /// Restores what there is, although the backup has a gap
+        #[arg(long)]
+        accept_loss: bool,
         /// Configuration file, for backup.key_file and backup.credentials_file
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
@@ -162,6 +165,12 @@ struct CoreArgs {
     /// Time to go back to, such as 2026-03-01T12:00:00Z. The default is the end of the backup
     #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "restore")]
     until: Option<i64>,
+    /// Restores what there is, although the backup has a gap
+    #[arg(long, requires = "restore")]
+    accept_loss: bool,
+    /// Restores the backup although the old cores may still run, and ends their uploads for good
+    #[arg(long, requires = "restore")]
+    take_over: bool,
     #[command(flatten)]
     join: JoinArgs,
     /// Zone of the first core. The other cores get their zones from their tokens
@@ -197,8 +206,14 @@ fn main() {
             args.demo.then_some(args.demo_seed),
             |options| core::run(core::DEV, options),
         ),
-        Command::Core(CoreArgs { node, init, restore, until, join, zone, advertise }) => {
-            let restore = restore.map(|url| RestoreSource { url, until_ms: until });
+        Command::Core(args) => {
+            let CoreArgs { node, init, join, zone, advertise, .. } = args;
+            let restore = args.restore.map(|url| RestoreSource {
+                url,
+                until_ms: args.until,
+                accepts_loss: args.accept_loss,
+                takes_over: args.take_over,
+            });
             let joining = join.joining(init || restore.is_some());
             run(node, Role::Core, Joining { zone, restore, ..joining }, None, |options| {
                 core::run(core::CORE, process::Options { advertise, ..options })
@@ -217,8 +232,14 @@ fn main() {
         Command::Ctl { command } => run_command(ctl::run(command)),
         Command::Health(args) => run_command(local::health::run(args)),
         Command::Installer(args) => run_command(local::installer::run(args)),
-        Command::Restore { url, data, until, config } => {
-            run_command(restore(RestoreSource { url, until_ms: until }, config, data))
+        Command::Restore { url, data, until, accept_loss, config } => {
+            let from = RestoreSource {
+                url,
+                until_ms: until,
+                accepts_loss: accept_loss,
+                takes_over: false,
+            };
+            run_command(restore(from, config, data))
         }
         Command::Check { file } => check_config(&file),
     };

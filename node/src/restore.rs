@@ -13,7 +13,7 @@ use tributary_config::{Config, Role};
 use tributary_core::{Core, Options};
 use tributary_journal::DataDir;
 use tributary_journal::disk::real::RealDisk;
-use tributary_proto::SystemClock;
+use tributary_proto::{Clock, SystemClock};
 
 use crate::process::{self, RestoreSource};
 use crate::{backup, options};
@@ -27,8 +27,9 @@ pub async fn restore(from: &RestoreSource, config: &Config, data: &Path) -> Resu
     let disk = RealDisk::open(data.to_owned(), options::disk(&budgets))?;
     let _lock = DataDir::take(&disk).await?;
     let restored = async {
-        Restore { source: &source, until_ms: from.until_ms, target: RestoreTarget::Copy }
-            .prepare(&disk)
+        let RestoreSource { until_ms, accepts_loss, .. } = *from;
+        Restore { source: &source, until_ms, accepts_loss, target: RestoreTarget::Copy }
+            .prepare(&disk, SystemClock.now_ms())
             .await?;
         let options =
             Options { store: options::store(&config.store, &budgets), ..Options::default() };

@@ -54,7 +54,7 @@ class Cluster:
         for node in nodes:
             node.await_ready(self.patience)
 
-    def restore(self, zones, *flags):
+    def restore(self, zones, *flags, source=None):
         """Kills all cores and deletes their disks. Then new ones, on other ports, restore the cluster."""
         lost, config = self.cores, self.cores[0].config
         for core in self.running():
@@ -65,7 +65,8 @@ class Cluster:
         self.lost += lost
         numbered = enumerate(zones, len(self.lost) + 1)
         self.cores = [Node(self, "core", f"core-{number}", dict(config), "--zone", zone) for number, zone in numbered]
-        self.first_flags = "--restore", config["backup"]["url"], *flags
+        # The old cores are known to be gone, so the new one need not watch the bucket first.
+        self.first_flags = "--restore", source or config["backup"]["url"], "--take-over", *flags
         self.cores[0].start(self.patience)
 
     def point_edges_at(self, core):

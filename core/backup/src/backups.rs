@@ -19,7 +19,7 @@ use crate::objects::bucket::Bucket;
 use crate::objects::names::MANIFESTS;
 use crate::objects::retention::{Retention, daily_moments, earliest_ms};
 use crate::options::Options;
-use crate::restore::rebuild::{Repairs, orders_of, rebuild};
+use crate::restore::rebuild::{Rebuilds, Repairs};
 use crate::upload::log::LogUploads;
 use crate::upload::metadata::MetadataUploads;
 use crate::upload::tables;
@@ -85,18 +85,6 @@ impl Backups {
         })
     }
 
-    /// Restores all shards, if this core was prepared for a restore and has not finished it. The
-    /// default source is its own bucket.
-    pub fn finish_restore<'a>(&'a self, source: Option<&'a Bucket>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            if !self.cluster.membership().is_being_restored() {
-                return Ok(());
-            }
-            rebuild(&self.cluster, Some(source.or(self.bucket()).ok_or(BackupError::Interrupted)?))
-                .await
-        })
-    }
-
     /// Runs all tasks until the future is dropped.
     pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
@@ -147,6 +135,7 @@ impl Backups {
 
     async fn rebuild(&self) {
         let cluster = &self.cluster;
+        let mut rebuilds = Rebuilds::default();
         let mut repairs = Repairs::default();
         let mut task = self.task("rebuild a shard", MAX_BACKOFF);
         loop {
@@ -154,9 +143,7 @@ impl Backups {
                 if self.uploader.is_some() {
                     repairs.order(cluster).await?;
                 }
-                if !orders_of(cluster.id(), &cluster.membership()).is_empty() {
-                    rebuild(cluster, self.bucket()).await?;
-                }
+                rebuilds.carry_out(cluster, self.bucket()).await?;
                 Ok(LOOK_EVERY)
             };
             task.back_off_after(round.await).await;

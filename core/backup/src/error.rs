@@ -6,6 +6,8 @@ use tributary_proto::ProposeError;
 use tributary_raft::ChangeError;
 use tributary_store::export::ExportError;
 
+use crate::gap::Gap;
+
 pub(crate) type Result<T> = std::result::Result<T, BackupError>;
 
 #[derive(Debug, Error)]
@@ -41,6 +43,8 @@ pub enum BackupError {
         "the backup at {url} has the data format {found}, and this build needs {needed}: use the release that made it"
     )]
     OtherFormat { url: String, found: u32, needed: u32 },
+    #[error("the objects at {url} are those of another release: use that release, or another URL")]
+    OtherVersion { url: String },
     #[error("{core} has another backup URL: give all cores the same one")]
     OtherUrl { core: String },
     #[error("other cores find another backup at {url}: a folder has to be the same on all cores")]
@@ -58,16 +62,28 @@ pub enum BackupError {
     TooEarly { until: String, earliest: String },
     #[error("the data folder already belongs to a cluster: restore into an empty one")]
     FolderInUse,
-    #[error("the restore of this cluster was interrupted: start the core with --restore again")]
-    Interrupted,
+    #[error(
+        "the restore in this data folder cannot go on, since its file RESTORE_SOURCE is damaged or missing: restore into an empty folder"
+    )]
+    UnknownSource,
+    #[error(
+        "a running cluster uploads to {url}. To replace that cluster, stop its cores, or add --take-over if you cannot. For a rehearsal, leave backup.url out of the configuration, or make a copy with 'tributary restore'"
+    )]
+    InUse { url: String },
     #[error("the cluster was restored 65,535 times")]
     TooManyRestores,
     #[error("the object {object} is damaged or missing")]
     Damaged { object: String },
     #[error(
-        "the backup has no intact tables of shard {shard}. If a restore from another URL was interrupted, start the core with --restore again. Otherwise see 'When the backup is damaged' in docs/guides/backup.md"
+        "the backup is incomplete: {}. Bring back what is missing and try again, or add --accept-loss to restore the rest. See 'When the backup is damaged' in docs/guides/backup.md",
+        Gap::describe_all(gaps)
     )]
-    NoTables { shard: u16 },
+    Incomplete { gaps: Vec<Gap> },
+    #[error(
+        "the backup is incomplete: {}. Bring back what is missing and run 'tributary ctl shard rebuild' with the numbers of the shards, or add --force to accept the loss",
+        Gap::describe_all(gaps)
+    )]
+    IncompleteShards { gaps: Vec<Gap> },
 }
 
 impl From<object_store::Error> for BackupError {
@@ -79,5 +95,13 @@ impl From<object_store::Error> for BackupError {
 impl BackupError {
     pub(crate) fn damaged(object: impl ToString) -> Self {
         BackupError::Damaged { object: object.to_string() }
+    }
+}
+
+/// Returns `None` for an object that is damaged or missing.
+pub(crate) fn unless_damaged<T>(read: Result<T>) -> Result<Option<T>> {
+    match read {
+        Err(BackupError::Damaged { .. }) => Ok(None),
+        read => read.map(Some),
     }
 }

@@ -1,27 +1,33 @@
 //! The fuzz target for what a bucket holds.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use tributary_proto::{ShardId, Timeline};
 
 use crate::objects::log_object::{self, Run};
 use crate::objects::log_tail::LogTail;
 use crate::objects::metadata_object;
-use crate::objects::names::{LogName, ManifestName, ObjectName};
+use crate::objects::names::{LogName, ManifestName, ObjectName, RestoreName};
+use crate::objects::restore_record::RestoreRecord;
 
+const EVERY: Duration = Duration::from_secs(10);
 const MANIFEST: &str = "manifests/00000/0-1700000000000-2-1699999400000";
 
-/// Reads bytes as a name, as metadata, and as a log object whose checksum is right.
+/// Reads bytes as a name, as metadata, as the record of a restore, and as a log object whose
+/// checksum is right.
 pub fn check(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
-    let _ = (LogName::parse(&text), metadata_object::decode(bytes));
-    let manifest = ManifestName::parse(&text)
-        .or(ManifestName::parse(MANIFEST))
-        .expect("the constant is valid");
+    let _ = (LogName::parse(&text), ManifestName::parse(&text), RestoreName::parse(&text));
+    let _ = (metadata_object::decode(bytes), serde_json::from_slice::<RestoreRecord>(bytes));
+    let _ = log_object::decode_index(bytes);
     let Ok(runs) = log_object::decode_checked(&Bytes::copy_from_slice(bytes)) else { return };
-    assert_eq!(log_object::decode(&log_object::encode(&runs)).as_ref(), Some(&runs));
-    let mut tail = LogTail::after(&manifest);
-    let records: usize = runs.into_iter().map(|run| tail.offer(run, manifest.time_ms).len()).sum();
-    assert_eq!(manifest.entries + records as u64, tail.entries);
+    let object = log_object::encode(&runs, EVERY);
+    assert_eq!(log_object::decode(&object).as_ref(), Some(&runs));
+    assert_eq!(log_object::decode_index(&object).map(|index| index.ranges.len()), Some(runs.len()));
+    let mut tail = LogTail::new(Timeline(0), 2..6);
+    let records: usize = runs.into_iter().map(|run| tail.offer(run).len()).sum();
+    assert_eq!(tail.is_complete(), records == 4);
 }
 
 pub fn seeds() -> Vec<Vec<u8>> {
@@ -31,7 +37,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         first,
         records: vec!["entry".into(); 3],
     };
-    let object = log_object::encode(&[run(4), run(1)]);
+    let object = log_object::encode(&[run(4), run(1)], EVERY);
     vec![
         MANIFEST.into(),
         object[..object.len() - size_of::<u64>()].into(),

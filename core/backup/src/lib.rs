@@ -6,7 +6,8 @@
 //!
 //! ```text
 //! backup.json                 which cluster the bucket belongs to
-//! generations/N               the cluster was restored for the Nth time, and earlier cores must stop uploading
+//! generations/N               the cores of earlier generations than N must stop uploading
+//! restores/N-…                a restore from this bucket has reserved the generation N, or has finished
 //! metadata/…  rules/…         the cluster metadata with the CA, and the states of rules, both encrypted
 //! manifests/SHARD/…           the list of a shard's files at one entry
 //! tables/SHARD/HASH           those files
@@ -27,6 +28,7 @@ mod backups;
 mod error;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
+mod gap;
 mod listing;
 mod objects;
 mod options;
@@ -35,10 +37,13 @@ mod upload;
 
 pub use backups::Backups;
 pub use error::BackupError;
+pub use gap::Gap;
 pub use listing::{BackupListing, RestorablePeriod};
 pub use objects::bucket::Bucket;
 pub use objects::key::EncryptionKey;
 pub use options::Options;
+pub use restore::finish::finish_restore;
+pub use restore::pending::PendingRestore;
 pub use restore::prepare::{Restore, RestoreTarget};
 
 /// The declarations of this crate's metrics.

@@ -1,169 +1,17 @@
 //! Backups of a single core in a bucket in memory. The simulator covers several cores, edges and
 //! failing buckets.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use futures::TryStreamExt;
-use object_store::memory::InMemory;
+use object_store::ObjectStoreExt;
 use object_store::path::Path;
-use object_store::{ObjectStore, ObjectStoreExt};
-use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
-use tributary_admin_proto::VerificationStatus;
-use tributary_backup::{BackupError, Bucket, EncryptionKey, Restore, RestoreTarget};
-use tributary_core::testing::{SHARDS, batch, watermark};
-use tributary_core::{Core, CoreHandle, Environment, Options};
+use tributary_backup::BackupError;
+use tributary_core::CoreHandle;
+use tributary_core::testing::watermark;
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_metadata::ClusterMetadata;
-use tributary_proto::testing::TokioClock;
-use tributary_proto::{Ack, Clock, DAY_MS, ShardId};
+use tributary_proto::{Clock, DAY_MS, ShardId};
 
-/// The bucket and the clock, which outlive the cores.
-struct Site {
-    objects: Arc<InMemory>,
-    clock: Arc<TokioClock>,
-}
-
-struct Node {
-    core: Core,
-    backups: JoinHandle<()>,
-}
-
-impl Site {
-    fn new() -> Self {
-        Site {
-            objects: Arc::default(),
-            clock: Arc::new(TokioClock::starting_at_ns(20_000 * DAY_MS as u64 * 1_000_000)),
-        }
-    }
-
-    fn bucket(&self, secret: &str) -> Bucket {
-        Bucket::new(
-            "memory://".into(),
-            self.objects.clone(),
-            EncryptionKey::new(&secret.repeat(32)).expect("it is long enough"),
-        )
-    }
-
-    /// Starts a core that runs only the backup, so that no retention removes the batches of 1970.
-    async fn start(&self, disk: MemoryDisk) -> Node {
-        let mut options = Options::default();
-        // A checkpoint after each entry, and a log that keeps only some hundred entries of each
-        // shard.
-        options.member.shards = SHARDS;
-        options.store.head_bytes = 0;
-        options.store.log.segment_bytes = 64 << 10;
-        options.store.log.max_bytes = 24 * (64 << 10);
-        options.backup.point_in_time = Duration::from_millis(2 * DAY_MS as u64);
-        options.backup.daily = Duration::from_millis(5 * DAY_MS as u64);
-        let usual = Environment::new(disk, self.clock.clone());
-        let core = Core::start(Environment { backup: Some(self.bucket("a")), ..usual }, options)
-            .await
-            .expect("the core starts");
-        Node { backups: tokio::spawn(core.handle().backups.clone().run()), core }
-    }
-
-    async fn prepare(
-        &self,
-        source: &Bucket,
-        until_ms: Option<i64>,
-    ) -> Result<MemoryDisk, BackupError> {
-        let disk = MemoryDisk::new();
-        let target = RestoreTarget::Cluster { backup: Some(source) };
-        Restore { source, until_ms, target }.prepare(&disk).await.map(|_| disk)
-    }
-
-    async fn restore(&self, old: Node, until_ms: Option<i64>) -> Node {
-        old.backups.abort();
-        old.core.stop().await.expect("the core stops");
-        self.start(self.prepare(&self.bucket("a"), until_ms).await.expect("the backup is sound"))
-            .await
-    }
-
-    async fn names(&self, folder: &str) -> Vec<Path> {
-        self.objects
-            .list(Some(&folder.into()))
-            .map_ok(|object| object.location)
-            .try_collect()
-            .await
-            .expect("the bucket is in memory")
-    }
-}
-
-impl Node {
-    fn handle(&self) -> &CoreHandle {
-        self.core.handle()
-    }
-
-    fn state(&self) -> Arc<ClusterMetadata> {
-        self.handle().cluster.metadata()
-    }
-
-    async fn send(&self, seqs: impl IntoIterator<Item = u64>) {
-        for (seq, shard) in
-            seqs.into_iter().flat_map(|seq| (0..SHARDS).map(move |shard| (seq, shard)))
-        {
-            assert_eq!(
-                self.handle().cluster.store().propose(ShardId(shard), batch(shard, seq)).await,
-                Ok(Ack::Applied)
-            );
-        }
-    }
-
-    /// Waits until the bucket has all that was sent, and returns that time.
-    async fn await_backup(&self) -> i64 {
-        let cluster = &self.handle().cluster;
-        let now_ms = cluster.now_ms();
-        until(|| {
-            self.handle().control.status.backup().is_some_and(|backup| {
-                backup.complete_ms > Some(now_ms) && backup.pending_shards == 0
-            })
-        })
-        .await;
-        cluster.now_ms()
-    }
-
-    /// The number of batches in each shard, each of which has one span.
-    async fn spans(&self) -> Vec<u64> {
-        let mut spans = Vec::new();
-        for view in self.handle().cluster.store().views() {
-            let content = view.content().await.expect("the shard is readable");
-            let groups = content
-                .tenants
-                .values()
-                .flat_map(|tenant| tenant.layouts.values())
-                .flat_map(|layout| layout.groups.values());
-            spans.push(
-                groups.flat_map(|group| group.windows.values()).map(|delta| delta.spans).sum(),
-            );
-        }
-        spans
-    }
-
-    async fn verify(&self) -> Vec<String> {
-        let round = self.handle().backups.verify().await.expect("the verification begins");
-        let last = || {
-            self.handle()
-                .control
-                .status
-                .backup()
-                .and_then(|status| status.verification)
-                .expect("it has begun")
-        };
-        until(|| matches!(last(), VerificationStatus { round: found, is_finished: true, .. } if found == round)).await;
-        last().problems
-    }
-}
-
-async fn until(is_met: impl Fn() -> bool) {
-    let wait = async {
-        while !is_met() {
-            sleep(Duration::from_millis(100)).await;
-        }
-    };
-    timeout(Duration::from_secs(300), wait).await.expect("the condition is met in time");
-}
+use crate::backup_site::{Site, until};
 
 #[tokio::test(start_paused = true)]
 async fn any_earlier_time_can_be_restored_and_the_restored_cluster_has_a_backup_of_its_own() {
@@ -241,21 +89,15 @@ async fn a_single_core_repairs_a_damaged_shard_by_itself() {
 #[tokio::test(start_paused = true)]
 async fn a_verification_finds_damage_and_new_tables_make_up_for_it() {
     let site = Site::new();
-    let node = site.start(MemoryDisk::new()).await;
-    for seq in 1..=3 {
-        node.await_backup().await;
-        node.send([seq]).await;
-    }
-    node.await_backup().await;
+    let node = site.with_three_batches().await;
     assert_eq!(node.verify().await, [""; 0]);
     let table = site.names("tables/00001").await.remove(0);
-    let log = site.names("log").await;
     site.objects.put(&table, "damaged".into()).await.unwrap();
-    site.objects.delete(&log[log.len() - 2]).await.unwrap();
+    site.take(&site.second_log_object().await).await;
 
     let problems = node.verify().await;
     assert!(
-        problems[0].contains(table.as_ref()) && problems[1].contains("the log of shard 0 lacks"),
+        problems[0].contains(table.as_ref()) && problems[2].contains("shards 0, 2, 3 has a gap"),
         "{problems:?}"
     );
     node.await_backup().await;
@@ -307,21 +149,32 @@ async fn nothing_is_lost_after_a_clock_that_was_ahead_is_set_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_shard_without_tables_waits_for_the_operator_and_the_others_are_restored() {
-    let site = Site::new();
-    let node = site.start(MemoryDisk::new()).await;
-    node.send(1..=2).await;
-    node.await_backup().await;
-    node.await_backup().await;
-    for manifest in site.names("manifests/00001").await {
-        site.objects.delete(&manifest).await.unwrap();
+async fn missing_objects_are_noticed_and_healed_within_the_hour() {
+    for (folder, from_end) in
+        [("log", 1), ("log", 0), ("tables", 0), ("manifests", 0), ("metadata", 0)]
+    {
+        let site = Site::new();
+        let node = site.with_three_batches().await;
+        site.take(&site.names(folder).await.into_iter().nth_back(from_end).unwrap()).await;
+        site.clock.set_ahead(Duration::from_secs(50 * 60));
+        until(|| !node.state().backup.verification.problems.is_empty()).await;
+        node.await_backup().await;
+        node.await_backup().await;
+        assert_eq!(site.restore(node, None).await.spans().await, [3; 4], "{folder}");
     }
+}
 
-    let node = site.restore(node, None).await;
+#[tokio::test(start_paused = true)]
+async fn a_repair_stops_at_a_gap_until_the_operator_accepts_the_loss() {
+    let site = Site::new();
+    let node = site.with_three_batches().await;
+    // Only the cluster knows that the last object has existed.
+    site.take(site.names("log").await.last().unwrap()).await;
     let CoreHandle { cluster, control, backups, .. } = node.handle();
-    until(|| backups.problem().is_some_and(|text| text.contains("tables of shard 1"))).await;
+    cluster.replica(ShardId(1)).log_is_damaged("a test says so".into()).await;
+    until(|| backups.problem().is_some_and(|text| text.contains("shard 1 has a gap"))).await;
     assert!(node.state().membership.rebuilds.keys().eq([&1]));
     control.repairs.rebuild(&[1], true).await.unwrap();
     until(|| cluster.is_current(ShardId(1))).await;
-    assert_eq!(node.spans().await, [2, 0, 2, 2]);
+    assert_eq!(node.spans().await, [3, 2, 3, 3]);
 }

@@ -2,8 +2,10 @@
 //! simulator.
 
 mod backup;
+mod backup_site;
 mod control;
 mod ha_pairs;
 mod one_member;
+mod restores;
 mod retention;
 mod support;

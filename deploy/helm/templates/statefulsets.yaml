@@ -46,6 +46,12 @@ spec:
             {{- with $.Values.restore.until }}
             - --until={{ . }}
             {{- end }}
+            {{- if $.Values.restore.acceptLoss }}
+            - --accept-loss
+            {{- end }}
+            {{- if $.Values.restore.takeOver }}
+            - --take-over
+            {{- end }}
             {{- else }}
             - --init
             {{- end }}

@@ -120,10 +120,7 @@ impl ClusterMetadata {
 
     /// The metadata without what changes all the time, and what a restore does not need.
     pub fn for_backup(&self) -> Self {
-        // A restore has to know which shards should have tables.
-        let shards = self.backup.shards.keys().map(|shard| (*shard, Default::default())).collect();
-        let backup = Arc::new(BackupState { shards, ..BackupState::default() });
-        ClusterMetadata { placements: BTreeMap::new(), backup, ..self.clone() }
+        ClusterMetadata { placements: BTreeMap::new(), backup: Arc::default(), ..self.clone() }
     }
 
     /// The name and the region of an edge, or its id if it is unknown.

@@ -37,7 +37,7 @@ pub struct Membership {
     /// The entries that no replica could apply, and that an operator has skipped. A core needs them
     /// before it applies any log.
     pub skipped_entries: BTreeSet<SkippedEntry>,
-    /// The number of times that the cluster was restored from its backup.
+    /// A number that rises whenever the cluster is restored from its backup.
     pub generation: u16,
     /// The timelines of the shards that were rebuilt in this generation. A replica of an earlier
     /// timeline is deleted.
@@ -52,8 +52,8 @@ pub struct Rebuild {
     pub core: u64,
     /// The time up to which the backup is restored, unless all of it is.
     pub until_ms: Option<i64>,
-    /// Whether the shard begins empty if neither a replica nor the backup has it. Otherwise it
-    /// waits for the operator.
+    /// Whether the shard begins empty if neither a replica nor the backup has it, and begins
+    /// before a gap in the backup. Otherwise it waits for the operator.
     pub may_be_empty: bool,
 }
 

@@ -34,18 +34,14 @@ impl RestoredState {
         let keys =
             old.cores.values().map(|core| &core.key).chain(registered.map(|(_, node)| &node.key));
         old.revoked_keys.extend(keys.filter(|key| !key.is_empty()).cloned());
-        let rebuild = |shard| Rebuild {
-            core: id,
-            until_ms: self.until_ms,
-            may_be_empty: !self.metadata.backup.shards.contains_key(&shard),
-        };
+        let rebuild = Rebuild { core: id, until_ms: self.until_ms, may_be_empty: false };
         Membership {
             cluster: if self.is_copy { new.cluster } else { old.cluster },
             version: self.first_version(),
             cores: new.cores,
             generation: self.generation,
             timelines: Default::default(),
-            rebuilds: (0..old.shards).map(|shard| (shard, rebuild(shard))).collect(),
+            rebuilds: (0..old.shards).map(|shard| (shard, rebuild)).collect(),
             ..old
         }
     }

@@ -137,14 +137,14 @@ async fn start_core(
         .context("cannot start the threads for rules")?;
     let run_query = executor(query_workers);
     let all_bytes = process.budgets().queries_bytes;
-    let restore = process.options().joining.restore.as_ref();
+    let restore_from = backup::of_pending_restore(&*process.folder().disk, &config.backup).await?;
     let environment = Environment {
         disk: process.folder().disk.clone(),
         clock: process.clock(),
         identity: process.endpoints().identity().cloned(),
         link,
         backup: backup::configured(&config.backup)?,
-        restore_from: restore.map(|from| backup::open(&from.url, &config.backup)).transpose()?,
+        restore_from,
         query_executor: Arc::new(move |read| {
             run_query(Box::pin(CountedQuery::start(QueryBudget::Free { all_bytes }).with(read)))
         }),

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail};
 use tracing::warn;
-use tributary_backup::{Restore, RestoreTarget};
+use tributary_backup::{PendingRestore, Restore, RestoreTarget};
 use tributary_bucket::BucketUrl;
 use tributary_client::{GrpcRegistrar, read_secret};
 use tributary_config::Config;
@@ -42,6 +42,8 @@ pub struct Joining {
 pub struct RestoreSource {
     pub url: BucketUrl,
     pub until_ms: Option<i64>,
+    pub accepts_loss: bool,
+    pub takes_over: bool,
 }
 
 impl RestoreSource {
@@ -61,9 +63,11 @@ impl RestoreSource {
         let restore = Restore {
             source: &source,
             until_ms: self.until_ms,
-            target: RestoreTarget::Cluster { backup: own.as_ref() },
+            accepts_loss: self.accepts_loss,
+            target: RestoreTarget::Cluster { backup: own.as_ref(), takes_over: self.takes_over },
         };
-        restore.prepare(files).await.with_context(|| format!("cannot restore {}", self.url))
+        let prepared = Box::pin(restore.prepare(files, SystemClock.now_ms())).await;
+        prepared.with_context(|| format!("cannot restore {}", self.url))
     }
 }
 
@@ -76,10 +80,13 @@ impl Joining {
         files: &dyn Files,
     ) -> Result<()> {
         if is_registered(files).await? {
-            if self.restore.is_some() && config.kubernetes.name.is_empty() {
-                warn!(
+            let Some(restore) = &self.restore else { return Ok(()) };
+            match PendingRestore::read(files).await? {
+                Some(pending) if restore.accepts_loss => pending.accept_loss(files).await?,
+                None if config.kubernetes.name.is_empty() => warn!(
                     "the data folder already belongs to a cluster, so --restore begins no new restore: for one, use an empty folder"
-                );
+                ),
+                _ => {}
             }
             return Ok(());
         }

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tributary_backup::{Restore, RestoreTarget};
+use tributary_backup::{BackupError, Gap, Restore, RestoreTarget};
 use tributary_core::{Core, CoreError, CoreHandle, Environment, LinkPort, Options};
 use tributary_identity::{JoinToken, Role};
 use tributary_journal::DataDir;
 use tributary_model::{Duration, Tenant};
-use tributary_proto::Shutdown;
 use tributary_proto::link::Levels;
+use tributary_proto::{Clock, Shutdown};
 use tributary_raft::{CoreOptions, MembershipError};
 
 use super::admin_ports::AdminPorts;
@@ -47,6 +47,8 @@ pub(crate) struct CoreConfig {
     pub(crate) token: Option<JoinToken>,
     /// Whether that cluster is the one in the bucket.
     pub(crate) restores: bool,
+    /// Whether the old cores may still run meanwhile.
+    pub(crate) takes_over: bool,
     pub(crate) address: SocketAddr,
     pub(crate) peers: Vec<String>,
     pub(crate) levels: Levels,
@@ -61,6 +63,7 @@ impl CoreNode {
             is_in_use: false,
             token: None,
             restores: false,
+            takes_over: false,
             address,
             peers: Vec::new(),
             levels: Levels::SUPPORTED,
@@ -143,13 +146,19 @@ impl CoreSetup {
             && let Some(source) = backup.as_ref()
             && !tributary_identity::is_registered(&disk).await?
         {
-            ca = Restore {
-                source,
-                until_ms: None,
-                target: RestoreTarget::Cluster { backup: Some(source) },
-            }
-            .prepare(&disk)
-            .await?;
+            let target =
+                RestoreTarget::Cluster { backup: Some(source), takes_over: config.takes_over };
+            let restore = Restore { source, until_ms: None, accepts_loss: false, target };
+            ca = match restore.prepare(&disk, self.clock.now_ms()).await {
+                // The cores were lost before their first upload, so the edges still have everything.
+                Err(BackupError::Incomplete { gaps })
+                    if matches!(gaps[..], [Gap::Tables { .. }]) =>
+                {
+                    let accepting = Restore { accepts_loss: true, ..restore };
+                    accepting.prepare(&disk, self.clock.now_ms()).await?
+                }
+                prepared => prepared?,
+            };
         }
         let identity =
             admin.identity(Role::Core, &machine.name, config.token.clone(), ca, &disk).await?;
@@ -171,7 +180,10 @@ impl CoreSetup {
             }),
         });
         let usual = Environment::new(disk, Arc::new(self.clock.clone()));
-        Core::start(Environment { identity: Some(identity), link, backup, ..usual }, options).await
+        let restore_from = backup.clone();
+        let environment =
+            Environment { identity: Some(identity), link, backup, restore_from, ..usual };
+        Core::start(environment, options).await
     }
 
     fn options(

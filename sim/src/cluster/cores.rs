@@ -101,7 +101,7 @@ impl Cores {
 
     /// Makes a core restore the cluster from the bucket, and others join it. They get new
     /// addresses, and no other core is used any more.
-    pub(crate) async fn restore(&self, cores: &[CoreNode]) {
+    pub(crate) async fn restore(&self, cores: &[CoreNode], takes_over: bool) {
         for core in &self.all {
             core.setup.config.lock().is_in_use = false;
         }
@@ -113,6 +113,7 @@ impl Cores {
             };
             let _reserved = core.machine.reserved.lock().await;
             core.setup.config.lock().restores = true;
+            core.setup.config.lock().takes_over = takes_over;
             core.setup.config.lock().address.set_port(between(7000..8000) as u16);
             self.install(core, token).await;
         }

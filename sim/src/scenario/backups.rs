@@ -71,5 +71,5 @@ pub(super) async fn lose_all_cores(world: &World) {
     let count = between(1..6) as usize;
     world.trace.fault(format_args!("{count} cores restore the cluster"));
     drop(reserved);
-    cores.restore(&cores.all[..count]).await;
+    cores.restore(&cores.all[..count], one_in(2)).await;
 }

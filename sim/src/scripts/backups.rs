@@ -43,7 +43,8 @@ pub(super) async fn old_cores_that_still_run_are_fenced_off_by_a_restore(cores: 
     let backed_up = || old.handle().cluster.metadata().backup.shards[&0].entries;
     // The new cores ask their own cluster first, since the old one does not know their tokens.
     cores.surroundings.admin_ports.lock().rotate_left(3);
-    cores.restore(new).await;
+    let takes_over = true;
+    cores.restore(new, takes_over).await;
     cores.send(4..=4).await;
     cores.agree_on(4).await;
 

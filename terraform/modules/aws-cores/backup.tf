@@ -15,9 +15,10 @@ locals {
   }])
   restored = [for url in var.restore_from[*] : regex("^s3://(?P<name>.*)\\?region=(?P<region>.*)$", url)]
   restore = one([for old in local.restored : {
-    url   = var.restore_from
-    key   = "arn:aws:secretsmanager:${old.region}:${local.account}:secret:${old.name}"
-    until = var.restore_until
+    url         = var.restore_from
+    key         = "arn:aws:secretsmanager:${old.region}:${local.account}:secret:${old.name}"
+    until       = var.restore_until
+    accept_loss = var.restore_accept_loss
   }])
 
   # The cores cannot delete the earlier versions of an object.
@@ -32,14 +33,20 @@ locals {
       Action   = ["s3:ListBucket", "s3:GetObject", "secretsmanager:GetSecretValue"]
       Resource = ["arn:aws:s3:::${old.name}", "arn:aws:s3:::${old.name}/*", "${local.restore.key}*"]
     }],
+    # A restore records itself in its source, so that a second one gets another generation.
     [for old in local.restored : {
-      Effect    = "Allow", Action = ["kms:Decrypt"], Resource = ["arn:aws:kms:${old.region}:*:key/*"]
+      Effect   = "Allow"
+      Action   = ["s3:PutObject"]
+      Resource = ["arn:aws:s3:::${old.name}/restores/*"]
+    }],
+    [for old in local.restored : {
+      Effect    = "Allow", Action = ["kms:Decrypt", "kms:GenerateDataKey"], Resource = ["arn:aws:kms:${old.region}:*:key/*"]
       Condition = { StringEquals = { "kms:ViaService" = [for service in ["s3", "secretsmanager"] : "${service}.${old.region}.amazonaws.com"] } }
     }],
   )
 }
 
-# Its id is random. So each cluster has a bucket of its own, and a restore never writes to the backup that it reads.
+# Its id is random. So each cluster has a bucket of its own, and a restore never changes the data of the backup that it reads.
 resource "terraform_data" "backup" {
   count            = var.backup.enabled ? 1 : 0
   triggers_replace = local.backup_region

@@ -126,6 +126,13 @@ variable "restore_until" {
   default     = null
 }
 
+variable "restore_accept_loss" {
+  description = "Whether `restore_from` is restored although the backup has a gap. The log of the first core names the gap."
+  type        = bool
+  default     = false
+  nullable    = false
+}
+
 variable "deletion_protection" {
   description = "Whether the cloud refuses to delete the cores. Apply `false` before you replace or destroy one."
   type        = bool

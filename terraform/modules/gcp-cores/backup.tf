@@ -9,13 +9,14 @@ locals {
   backup_name   = one([for suffix in terraform_data.backup : "${var.name}-backup-${substr(suffix.id, 0, 8)}"])
   backup        = one([for bucket in google_storage_bucket.backup : { url = "gs://${bucket.name}", key = local.secrets["backup"] }])
   restore = one([for url in var.restore_from[*] : {
-    url   = url
-    key   = "projects/${module.region[local.first].project}/secrets/${basename(url)}"
-    until = var.restore_until
+    url         = url
+    key         = "projects/${module.region[local.first].project}/secrets/${basename(url)}"
+    until       = var.restore_until
+    accept_loss = var.restore_accept_loss
   }])
 }
 
-# Its id is random. So each cluster has a bucket of its own, and a restore never writes to the backup that it reads.
+# Its id is random. So each cluster has a bucket of its own, and a restore never changes the data of the backup that it reads.
 resource "terraform_data" "backup" {
   count            = local.is_first && var.backup.enabled ? 1 : 0
   triggers_replace = local.backup_region
@@ -72,4 +73,17 @@ resource "google_storage_bucket_iam_member" "backup" {
   bucket   = each.value
   role     = "roles/storage.${each.key}"
   member   = "serviceAccount:${module.release.service_account.email}"
+}
+
+# A restore records itself in its source, so that a second one gets another generation.
+resource "google_storage_bucket_iam_member" "restore_record" {
+  for_each = toset([for url in var.restore_from[*] : basename(url)])
+  bucket   = each.key
+  role     = "roles/storage.objectCreator"
+  member   = "serviceAccount:${module.release.service_account.email}"
+
+  condition {
+    title      = "Records of restores"
+    expression = "resource.name.startsWith(\"projects/_/buckets/${each.key}/objects/restores/\")"
+  }
 }

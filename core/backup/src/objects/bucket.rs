@@ -1,30 +1,48 @@
 //! Reads and writes the objects of a backup.
 
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
-use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode};
+use object_store::{Error, GetOptions, ObjectMeta, ObjectStore, PutMode};
 use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+use tracing::warn;
 use tributary_journal::FORMAT;
-use tributary_proto::{Metric, metrics, off_runtime_if_large};
+use tributary_proto::{Backoff, Metric, metrics, off_runtime_if_large};
 use tributary_store::export::{FileSum, Manifest, Part};
 
 use super::key::EncryptionKey;
-use super::log_object::{self, Run};
-use super::names::{GenerationName, LOG, LogName, ManifestName, ObjectName, StateName, TableName};
-use crate::error::{BackupError, Result};
+use super::log_object::{self, LogIndex, Run};
+use super::names::{
+    GenerationName, LOG, LogName, METADATA, ManifestName, ObjectName, RESTORES, RestoreName,
+    StateName, TableName,
+};
+use super::restore_record::{NextBackup, RestoreRecord};
+use crate::error::{BackupError, Result, unless_damaged};
 
 const MARKER: &str = "backup.json";
+
+/// The version of the objects, apart from the format of the data in them.
+const VERSION: u32 = 2;
 
 /// The largest object that is read, in bytes. A table has some 16 MiB, and a log object at most as
 /// much as the largest entries.
 const MAX_OBJECT_BYTES: u64 = 1 << 30;
 
-/// The number of log objects that are read at the same time. Most are small, so the round trips
-/// count.
-const LOG_READS: usize = 32;
+/// The number of log objects or manifests that are read at the same time. Most are small, so the
+/// round trips count.
+pub(crate) const SMALL_READS: usize = 32;
+
+/// The first bytes of a log object, which have the index of some 300 shards, and that of any number.
+const INDEX_BYTES: [u64; 2] = [4 << 10, 2 << 20];
+
+const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The number of names in one response to a listing or in one request to delete, on S3.
 const PAGE: u64 = 1000;
@@ -36,12 +54,15 @@ pub struct Bucket {
     store: Arc<dyn ObjectStore>,
     key: EncryptionKey,
     usage: Arc<Usage>,
+    retry_timeout: Duration,
 }
 
 /// The object that identifies the cluster whose backup a bucket holds.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Marker {
     format: u32,
+    #[serde(default)]
+    version: u32,
     pub(crate) cluster: String,
     /// A random id, by which the cores notice if the bucket was emptied.
     pub(crate) id: u64,
@@ -67,7 +88,13 @@ metrics! {
 impl Bucket {
     /// `url` names the root of `store` in messages and in the cluster status.
     pub fn new(url: String, store: Arc<dyn ObjectStore>, key: EncryptionKey) -> Self {
-        Bucket { url, store, key, usage: Arc::default() }
+        Bucket { url, store, key, usage: Arc::default(), retry_timeout: Duration::ZERO }
+    }
+
+    /// The same bucket, which repeats a failing request for so long. A restore must not lose its
+    /// progress to an error, while the uploads report it and repeat their round.
+    pub(crate) fn retrying_for(&self, retry_timeout: Duration) -> Self {
+        Bucket { retry_timeout, ..self.clone() }
     }
 
     pub fn url(&self) -> &str {
@@ -83,6 +110,8 @@ impl Bucket {
         let url = self.url.clone();
         if marker.format != FORMAT {
             Err(BackupError::OtherFormat { url, found: marker.format, needed: FORMAT })
+        } else if marker.version != VERSION {
+            Err(BackupError::OtherVersion { url })
         } else if marker.key_fingerprint != self.key.fingerprint {
             Err(BackupError::OtherKey { url })
         } else {
@@ -96,7 +125,13 @@ impl Bucket {
         if marker.is_none() {
             let id = rand::random::<u64>().max(1);
             let key_fingerprint = self.key.fingerprint.clone();
-            let new = Marker { format: FORMAT, cluster: cluster.into(), id, key_fingerprint };
+            let new = Marker {
+                format: FORMAT,
+                version: VERSION,
+                cluster: cluster.into(),
+                id,
+                key_fingerprint,
+            };
             self.create(
                 MARKER,
                 serde_json::to_vec_pretty(&new).expect("text can be encoded").into(),
@@ -156,7 +191,7 @@ impl Bucket {
     ) -> Result<Vec<(LogName, u64)>> {
         let before = LogName { time_ms: from_ms.max(1) - 1, random: u64::MAX };
         let listed =
-            self.sorted(self.store.list_with_offset(Some(&LOG.into()), &path(before))).await?;
+            self.sorted(|| self.store.list_with_offset(Some(&LOG.into()), &path(before))).await?;
         let until =
             listed.into_iter().take_while(|(name, _): &(LogName, _)| name.time_ms <= until_ms);
         Ok(until.map(|(name, object)| (name, object.size)).collect())
@@ -170,7 +205,51 @@ impl Bucket {
             |object: Bytes| off_runtime_if_large(object.len(), || log_object::decode(&object));
         stream::iter(names)
             .map(move |name| async move { (name, self.read(name, decode).await) })
-            .buffered(LOG_READS)
+            .buffered(SMALL_READS)
+    }
+
+    /// Reads only the beginning of a log object of this size.
+    pub(crate) async fn log_index(&self, name: LogName, bytes: u64) -> Result<LogIndex> {
+        // Servers refuse an empty range.
+        if bytes > 0 {
+            for limit in INDEX_BYTES {
+                let beginning = self.get_range(name, Some(0..bytes.min(limit))).await?;
+                if let Some(index) = beginning.as_deref().and_then(log_object::decode_index) {
+                    return Ok(index);
+                }
+            }
+        }
+        Err(BackupError::damaged(name))
+    }
+
+    pub(crate) async fn put_restore_record(&self, record: &RestoreRecord) -> Result<()> {
+        let name = RestoreName { generation: record.generation, is_finished: true };
+        let text = serde_json::to_vec_pretty(record).expect("text can be encoded");
+        self.create(name, text.into()).await.map(drop)
+    }
+
+    /// The restores of this backup that have finished. The oldest comes first.
+    pub(crate) async fn restore_records(&self) -> Result<Vec<RestoreRecord>> {
+        let mut names: Vec<RestoreName> = self.names(RESTORES).await?;
+        names.retain(|name| name.is_finished);
+        let mut records = Vec::<RestoreRecord>::new();
+        for name in names {
+            match unless_damaged(self.read(name, |text| serde_json::from_slice(&text).ok()).await)?
+            {
+                Some(record) => records.push(record),
+                None => warn!("{}, so that restore is ignored", BackupError::damaged(name)),
+            }
+        }
+        // The URL may have been written in another way, or have been set only after the restore.
+        if records.iter().any(|record| record.next_backup != NextBackup::Same) {
+            let metadata: Vec<StateName> = self.names(METADATA).await?;
+            for record in &mut records {
+                if metadata.iter().any(|name| name.generation == record.generation) {
+                    record.next_backup = NextBackup::Same;
+                }
+            }
+        }
+        Ok(records)
     }
 
     async fn read<T>(
@@ -189,7 +268,8 @@ impl Bucket {
         let path = path(name);
         let bytes = content.len() as u64;
         self.usage.puts.add(1);
-        match self.store.put_opts(&path, content.into(), PutMode::Create.into()).await {
+        let put = || self.store.put_opts(&path, content.clone().into(), PutMode::Create.into());
+        match self.retry(put).await {
             Ok(_) => self.usage.uploaded_bytes.add(bytes),
             Err(Error::AlreadyExists { .. }) => return Ok(false),
             Err(error) => return Err(error.into()),
@@ -199,7 +279,7 @@ impl Bucket {
 
     /// The objects of one kind in a folder, in the order of their names.
     pub(crate) async fn list<N: ObjectName>(&self, folder: &str) -> Result<Vec<(N, ObjectMeta)>> {
-        self.sorted(self.store.list(Some(&folder.into()))).await
+        self.sorted(|| self.store.list(Some(&folder.into()))).await
     }
 
     pub(crate) async fn names<N: ObjectName>(&self, folder: &str) -> Result<Vec<N>> {
@@ -229,21 +309,55 @@ impl Bucket {
     }
 
     async fn get(&self, name: impl ToString) -> Result<Option<Bytes>> {
+        self.get_range(name, None).await
+    }
+
+    async fn get_range(
+        &self,
+        name: impl ToString,
+        range: Option<Range<u64>>,
+    ) -> Result<Option<Bytes>> {
         let path = path(name);
         self.usage.gets.add(1);
-        match self.store.get(&path).await {
-            Ok(object) if object.meta.size > MAX_OBJECT_BYTES => Err(BackupError::damaged(path)),
-            Ok(object) => Ok(Some(object.bytes().await?)),
+        let get = || async {
+            let options = GetOptions { range: range.clone().map(Into::into), ..Default::default() };
+            let object = self.store.get_opts(&path, options).await?;
+            if object.meta.size > MAX_OBJECT_BYTES {
+                return Ok(None);
+            }
+            object.bytes().await.map(Some)
+        };
+        match Box::pin(self.retry(get)).await {
+            Ok(Some(content)) => Ok(Some(content)),
+            Ok(None) => Err(BackupError::damaged(path)),
             Err(Error::NotFound { .. }) => Ok(None),
             Err(error) => Err(error.into()),
         }
     }
 
+    async fn retry<T, F>(&self, request: impl Fn() -> F) -> object_store::Result<T>
+    where
+        F: Future<Output = object_store::Result<T>>,
+    {
+        let began = Instant::now();
+        let mut backoff = Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
+        loop {
+            match request().await {
+                // The other kinds are definite responses, such as that access is denied.
+                Err(error @ Error::Generic { .. }) if began.elapsed() < self.retry_timeout => {
+                    warn!(%error, "a request to {} has failed, and is repeated", self.url);
+                }
+                outcome => return outcome,
+            }
+            sleep(backoff.next_delay()).await;
+        }
+    }
+
     async fn sorted<N: ObjectName>(
         &self,
-        listing: impl Stream<Item = object_store::Result<ObjectMeta>>,
+        list: impl Fn() -> BoxStream<'static, object_store::Result<ObjectMeta>>,
     ) -> Result<Vec<(N, ObjectMeta)>> {
-        let objects: Vec<ObjectMeta> = listing.try_collect().await?;
+        let objects: Vec<ObjectMeta> = self.retry(|| list().try_collect()).await?;
         self.usage.lists.add(objects.len() as u64 / PAGE + 1);
         let mut named = Vec::from_iter(
             objects

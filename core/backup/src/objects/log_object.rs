@@ -1,4 +1,12 @@
-//! The content of a log object: runs of entries of several shards, compressed, and then a checksum.
+//! The content of a log object: runs of entries of several shards.
+//!
+//! ```text
+//! version · length of the index │ index · its checksum │ the records, compressed │ checksum
+//! ```
+//!
+//! The index says which entries the object has. So its first bytes suffice to find a gap.
+
+use std::time::Duration;
 
 use bytes::Bytes;
 use tributary_journal::message::{compress, decompress};
@@ -6,7 +14,7 @@ use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_proto::{ShardId, Timeline};
 use xxhash_rust::xxh3::xxh3_64;
 
-const LOG_V1: u8 = 1;
+const LOG_V2: u8 = 2;
 
 /// Consecutive entries of a shard, as the records that its log holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,6 +25,22 @@ pub(crate) struct Run {
     pub(crate) records: Vec<Bytes>,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct LogIndex {
+    /// The time between two uploads of the core that wrote the object.
+    pub(crate) every: Duration,
+    pub(crate) ranges: Box<[EntryRange]>,
+}
+
+/// The entries of a run, from `first` up to, but not including, `end`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct EntryRange {
+    pub(crate) shard: ShardId,
+    pub(crate) timeline: Timeline,
+    pub(crate) first: u64,
+    pub(crate) end: u64,
+}
+
 impl Run {
     /// The index after the last entry.
     pub(crate) fn end(&self) -> u64 {
@@ -24,49 +48,81 @@ impl Run {
     }
 }
 
-pub(crate) fn encode(runs: &[Run]) -> Bytes {
+pub(crate) fn encode(runs: &[Run], every: Duration) -> Bytes {
+    let mut index = Writer::new();
     let mut content = Writer::new();
+    index.varint_u64(every.as_millis() as u64);
     for Run { shard, timeline, first, records } in runs {
-        content.fixed(shard.0.to_le_bytes());
-        content.fixed(timeline.0.to_le_bytes());
-        content.varint_u64(*first);
-        content.varint_u64(records.len() as u64);
+        index.fixed(shard.0.to_le_bytes());
+        index.fixed(timeline.0.to_le_bytes());
+        index.varint_u64(*first);
+        index.varint_u64(records.len() as u64);
         records.iter().for_each(|record| content.bytes(record));
     }
     let mut object = Writer::new();
-    object.u8(LOG_V1);
+    object.u8(LOG_V2);
+    object.bytes(&with_checksum(index.into_bytes()));
     compress(&content.into_bytes().into(), &mut object);
-    let mut object = object.into_bytes();
-    object.extend(xxh3_64(&object).to_le_bytes());
-    object.into()
+    with_checksum(object.into_bytes()).into()
 }
 
 /// Returns `None` if the object is damaged.
 pub(crate) fn decode(object: &Bytes) -> Option<Vec<Run>> {
-    let (checked, checksum) = object.split_last_chunk()?;
-    (xxh3_64(checked).to_le_bytes() == *checksum).then_some(())?;
-    decode_checked(&object.slice_ref(checked)).ok()
+    decode_checked(&object.slice_ref(checked(object)?)).ok()
+}
+
+/// Reads the beginning of an object. Returns `None` if it is damaged or too short.
+pub(crate) fn decode_index(beginning: &[u8]) -> Option<LogIndex> {
+    read_index(checked(index_bytes(&mut Reader::new(beginning)).ok()?)?).ok()
 }
 
 pub(crate) fn decode_checked(object: &Bytes) -> Result<Vec<Run>, DecodeError> {
     let mut r = Reader::new(object);
-    let content = match r.u8()? {
-        LOG_V1 => decompress(object, &mut r)?,
-        other => return Err(DecodeError::UnknownVersion(other)),
-    };
+    // The checksum of the whole object has covered the index too.
+    let (index, _) = index_bytes(&mut r)?.split_last_chunk::<8>().ok_or(DecodeError::Truncated)?;
+    let index = read_index(index)?;
+    let content = decompress(object, &mut r)?;
     let mut r = Reader::new(&content);
     let mut runs = Vec::new();
-    while !r.is_empty() {
-        let shard = ShardId(u16::from_le_bytes(r.fixed()?));
-        let timeline = Timeline(u32::from_le_bytes(r.fixed()?));
-        let first = r.varint()?;
-        let count = r.varint()?;
-        let records = (0..count)
+    for EntryRange { shard, timeline, first, end } in index.ranges {
+        let records = (first..end)
             .map(|_| Ok(content.slice_ref(r.bytes()?)))
             .collect::<Result<_, DecodeError>>()?;
         runs.push(Run { shard, timeline, first, records });
     }
+    r.finish()?;
     Ok(runs)
+}
+
+fn index_bytes<'a>(r: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {
+    match r.u8()? {
+        LOG_V2 => r.bytes(),
+        other => Err(DecodeError::UnknownVersion(other)),
+    }
+}
+
+fn read_index(index: &[u8]) -> Result<LogIndex, DecodeError> {
+    let mut r = Reader::new(index);
+    let every = Duration::from_millis(r.varint()?);
+    let mut ranges = Vec::new();
+    while !r.is_empty() {
+        let shard = ShardId(u16::from_le_bytes(r.fixed()?));
+        let timeline = Timeline(u32::from_le_bytes(r.fixed()?));
+        let first = r.varint()?;
+        let end = first.checked_add(r.varint()?).ok_or(DecodeError::Bad("log: range"))?;
+        ranges.push(EntryRange { shard, timeline, first, end });
+    }
+    Ok(LogIndex { every, ranges: ranges.into() })
+}
+
+fn with_checksum(mut bytes: Vec<u8>) -> Vec<u8> {
+    bytes.extend(xxh3_64(&bytes).to_le_bytes());
+    bytes
+}
+
+fn checked(bytes: &[u8]) -> Option<&[u8]> {
+    let (content, checksum) = bytes.split_last_chunk()?;
+    (xxh3_64(content).to_le_bytes() == *checksum).then_some(content)
 }
 
 #[cfg(test)]
@@ -75,13 +131,18 @@ mod tests {
 
     #[test]
     fn runs_round_trip_and_any_flipped_bit_is_noticed() {
+        let (shard, timeline, every) = (ShardId(3), Timeline(2), Duration::from_secs(10));
         let records = vec![Bytes::from("entry ".repeat(200)), Bytes::from("another")];
-        let runs = [Run { shard: ShardId(3), timeline: Timeline(2), first: 40, records }];
-        let object = encode(&runs);
+        let runs = [Run { shard, timeline, first: 40, records }];
+        let object = encode(&runs, every);
         assert_eq!(decode(&object).unwrap(), runs);
+        let index_bytes = 20;
+        let ranges = [EntryRange { shard, timeline, first: 40, end: 42 }].into();
+        assert_eq!(decode_index(&object[..index_bytes]), Some(LogIndex { every, ranges }));
         for at in 0..object.len() {
             let mut damaged = object.to_vec();
             damaged[at] ^= 1;
+            assert_eq!(decode_index(&damaged).is_none(), at < index_bytes, "byte {at}");
             assert_eq!(decode(&damaged.into()), None, "byte {at}");
         }
     }

@@ -5,6 +5,10 @@ use std::fmt;
 
 use tributary_proto::{ShardId, Timeline};
 
+/// The clocks of two cores, which put their times into the names, may differ by this many
+/// milliseconds.
+pub(crate) const MAX_CLOCK_OFFSET_MS: i64 = 10 * 60_000;
+
 pub(crate) trait ObjectName: fmt::Display + Ord + Sized {
     /// Returns `None` for an object that is not of this kind. Such objects are left alone.
     fn parse(path: &str) -> Option<Self>;
@@ -59,12 +63,20 @@ pub(crate) struct StateName {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct GenerationName(pub(crate) u16);
 
+/// A restore reserves its generation with one object, and records its end with a second one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RestoreName {
+    pub(crate) generation: u16,
+    pub(crate) is_finished: bool,
+}
+
 pub(crate) const LOG: &str = "log";
 pub(crate) const MANIFESTS: &str = "manifests";
 pub(crate) const TABLES: &str = "tables";
 pub(crate) const METADATA: &str = "metadata";
 pub(crate) const RULES: &str = "rules";
 pub(crate) const GENERATIONS: &str = "generations";
+pub(crate) const RESTORES: &str = "restores";
 
 /// The folder of one shard in [`MANIFESTS`] or [`TABLES`].
 pub(crate) fn of_shard(folder: &str, shard: ShardId) -> String {
@@ -176,6 +188,22 @@ impl ObjectName for GenerationName {
     }
 }
 
+impl fmt::Display for RestoreName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let state = if self.is_finished { "finished" } else { "begun" };
+        write!(f, "{RESTORES}/{}-{state}", self.generation)
+    }
+}
+
+impl ObjectName for RestoreName {
+    fn parse(path: &str) -> Option<Self> {
+        let [generation, state @ ("begun" | "finished")] = parts(path, RESTORES)? else {
+            return None;
+        };
+        Some(RestoreName { generation: generation.parse().ok()?, is_finished: state == "finished" })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -197,5 +225,7 @@ mod tests {
         check(TableName { shard, hash: 255 }, "tables/00003/000000000000000000000000000000ff");
         check(StateName { folder: RULES, generation: 1, time_ms }, "rules/1-1700000000000");
         check(GenerationName(1), "generations/1");
+        check(RestoreName { generation: 1, is_finished: false }, "restores/1-begun");
+        check(RestoreName { generation: 1, is_finished: true }, "restores/1-finished");
     }
 }

@@ -1,24 +1,26 @@
 //! Fills replicas from the bucket: first each with its tables, and then all with the log in one
 //! pass over its objects.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::try_join_all;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use tokio::time::Instant;
 use tracing::{info, warn};
 use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_proto::{ShardId, Timeline};
-use tributary_store::Replica;
 use tributary_store::export::{ExportError, Import, Part};
+use tributary_store::{Replica, ReplicaState};
 
-use crate::error::{BackupError, Result};
+use crate::error::{BackupError, Result, unless_damaged};
 use crate::objects::bucket::Bucket;
+use crate::objects::chain::Chain;
 use crate::objects::log_tail::LogTail;
-use crate::objects::names::{MANIFESTS, ManifestName, TableName, of_shard};
+use crate::objects::names::{LOG, ManifestName, TableName};
+use crate::objects::selection::Selector;
 
 /// The number of shards whose tables are downloaded at the same time.
 const DOWNLOADS: usize = 8;
@@ -32,102 +34,136 @@ const APPEND_BYTES: usize = 128 << 10;
 
 const LOG_EVERY: Duration = Duration::from_secs(5);
 
-/// A replica that is to be filled from a timeline before `timeline`.
-pub(crate) struct Target {
-    pub(crate) replica: Arc<Replica>,
-    pub(crate) timeline: Timeline,
+/// Fills replicas, and remembers which of them have their tables.
+pub(super) struct Filler<'a> {
+    pub(super) bucket: &'a Bucket,
+    pub(super) selector: Selector,
+    /// The shards whose replicas have nothing but what came from this bucket.
+    pub(super) resumable: BTreeSet<ShardId>,
 }
 
-/// Returns how far each replica has come. It leaves the replicas of shards alone that have no
-/// intact tables in the bucket.
-pub(crate) async fn fill(
-    bucket: &Bucket,
-    targets: &[Target],
-    until_ms: i64,
-) -> Result<BTreeMap<ShardId, LogTail>> {
-    let imports =
-        Vec::from_iter(targets.iter().map(|target| import_newest(bucket, target, until_ms)));
-    let mut imports = stream::iter(imports).buffer_unordered(DOWNLOADS);
-    let mut manifests = Vec::new();
-    let mut log_at = Instant::now() + LOG_EVERY;
-    while let Some(imported) = imports.try_next().await? {
-        manifests.extend(imported);
-        if is_due(&mut log_at) {
-            info!("the tables of {} of {} shards are restored", manifests.len(), targets.len());
-        }
-    }
-    let mut tails =
-        BTreeMap::from_iter(manifests.iter().map(|name| (name.shard, LogTail::after(name))));
-    let Some(from_ms) = manifests.iter().map(|name| name.log_from_ms).min() else {
-        return Ok(tails);
-    };
-    let names =
-        Vec::from_iter(bucket.list_log(from_ms, until_ms).await?.into_iter().map(|(name, _)| name));
-    let total = names.len();
-    let mut objects = std::pin::pin!(bucket.read_log(names).enumerate());
-    let mut collected = BTreeMap::<ShardId, Vec<Bytes>>::new();
-    let mut bytes = 0;
-    while let Some((done, (name, runs))) = objects.next().await {
-        let runs = match runs {
-            // If a shard needs its entries, its tail has a gap.
-            Err(error @ BackupError::Damaged { .. }) => {
-                warn!("{error}");
-                continue;
+impl Filler<'_> {
+    /// Brings each replica to the end of its chain. Returns false if it has found damaged data,
+    /// which the next selection leaves out.
+    pub(super) async fn fill(&mut self, targets: &[(&Replica, &Chain)]) -> Result<bool> {
+        let bucket = self.bucket;
+        let imports = Vec::from_iter(targets.iter().map(|&(replica, chain)| {
+            let may_resume = self.resumable.contains(&replica.shard);
+            async move { (chain, import_tables(bucket, replica, chain, may_resume).await) }
+        }));
+        let mut imports = stream::iter(imports).buffer_unordered(DOWNLOADS);
+        let mut progress =
+            Progress::new("tables", targets.iter().map(|(_, chain)| chain.table_bytes).sum());
+        let mut tails = BTreeMap::new();
+        while let Some((chain, imported)) = imports.next().await {
+            match imported {
+                Ok(entries) => {
+                    self.resumable.insert(chain.tables.shard);
+                    tails.insert(chain.tables.shard, chain.tail_from(entries));
+                }
+                Err(
+                    error @ (BackupError::Damaged { .. }
+                    | BackupError::Store(ExportError::Damaged { .. })),
+                ) => {
+                    warn!(%error, "the tables of {} cannot be restored", chain.tables);
+                    self.selector.exclude(chain.tables);
+                }
+                Err(error) => return Err(error),
             }
-            runs => runs?,
-        };
-        for run in runs {
-            let (shard, Some(tail)) = (run.shard, tails.get_mut(&run.shard)) else { continue };
-            // A copy does not keep the rest of the object in memory.
-            let records = tail
-                .offer(run, name.time_ms)
-                .into_iter()
-                .map(|record| Bytes::copy_from_slice(&record));
-            collected
-                .entry(shard)
-                .or_default()
-                .extend(records.inspect(|record| bytes += record.len()));
+            progress.advance(chain.table_bytes);
         }
-        if bytes >= REPLAY_BYTES {
-            replay(targets, std::mem::take(&mut collected)).await?;
-            bytes = 0;
+        Ok(tails.len() == targets.len() && Box::pin(self.replay_log(targets, tails)).await?)
+    }
+
+    /// Reads the data of chains without applying it, and returns false like [`fill`](Self::fill).
+    pub(super) async fn is_intact(&mut self, chains: &[&Chain]) -> Result<bool> {
+        for Chain { tables, .. } in chains {
+            for file in self.bucket.manifest(*tables).await?.files {
+                let name = TableName { shard: tables.shard, hash: file.hash };
+                if unless_damaged(self.bucket.table(name).await)?.is_none() {
+                    self.selector.exclude(tables);
+                    return Ok(false);
+                }
+            }
         }
-        if is_due(&mut log_at) {
-            info!("{done} of {total} objects of the log are restored");
+        let log = self.selector.log_with(|range| chains.iter().any(|chain| chain.needs(range)));
+        let names = log.into_iter().map(|(name, _)| name).collect();
+        let mut objects = std::pin::pin!(self.bucket.read_log(names));
+        while let Some((name, runs)) = objects.next().await {
+            if unless_damaged(runs)?.is_none() {
+                self.selector.exclude(name);
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    async fn replay_log(
+        &mut self,
+        targets: &[(&Replica, &Chain)],
+        mut tails: BTreeMap<ShardId, LogTail>,
+    ) -> Result<bool> {
+        let sizes = BTreeMap::from_iter(self.selector.log_with(|range| {
+            let tail = tails.get(&range.shard);
+            tail.is_some_and(|tail| tail.wants(range.timeline, range.first..range.end))
+        }));
+        let mut progress = Progress::new("log", sizes.values().sum());
+        let mut objects = std::pin::pin!(self.bucket.read_log(sizes.keys().copied().collect()));
+        let mut collected = BTreeMap::<ShardId, Vec<Bytes>>::new();
+        let mut bytes = 0;
+        while let Some((name, runs)) = objects.next().await {
+            let Some(runs) = unless_damaged(runs)? else {
+                warn!("{}", BackupError::damaged(name));
+                self.selector.exclude(name);
+                replay(targets, collected).await?;
+                return Ok(false);
+            };
+            for run in runs {
+                let (shard, Some(tail)) = (run.shard, tails.get_mut(&run.shard)) else { continue };
+                for record in tail.offer(run) {
+                    bytes += record.len();
+                    // A copy does not keep the rest of the object in memory.
+                    collected.entry(shard).or_default().push(Bytes::copy_from_slice(&record));
+                }
+            }
+            if bytes >= REPLAY_BYTES {
+                replay(targets, std::mem::take(&mut collected)).await?;
+                bytes = 0;
+            }
+            progress.advance(sizes[&name]);
+        }
+        replay(targets, collected).await?;
+        // Only an object that has changed since its index was read can leave a tail incomplete.
+        if tails.values().all(LogTail::is_complete) {
+            Ok(true)
+        } else {
+            Err(BackupError::damaged(LOG))
         }
     }
-    replay(targets, collected).await?;
-    Ok(tails)
 }
 
-/// Imports the newest tables of a shard that are intact. Earlier ones of the same timeline lead to
-/// the same state, by more log.
-async fn import_newest(
+/// Returns the number of entries that the replica then has. It keeps what an earlier attempt has
+/// left, since an index always stands for the same entry within a timeline.
+async fn import_tables(
     bucket: &Bucket,
-    Target { replica, timeline }: &Target,
-    until_ms: i64,
-) -> Result<Option<ManifestName>> {
-    let mut names: Vec<ManifestName> = bucket.names(&of_shard(MANIFESTS, replica.shard)).await?;
-    names.retain(|name| name.time_ms <= until_ms && name.timeline < *timeline);
-    let Some(newest) = names.last() else { return Ok(None) };
-    for name in names.iter().rev().take_while(|name| name.timeline == newest.timeline) {
-        let imported = async {
-            Ok(replica
-                .replace(Some(import(bucket, bucket.manifest(*name).await?)), Vec::new())
-                .await?)
-        };
-        match imported.await {
-            Ok(()) => return Ok(Some(*name)),
-            Err(
-                error @ (BackupError::Damaged { .. }
-                | BackupError::Store(ExportError::Damaged { .. })),
-            ) => {
-                warn!(%error, "the tables of {name} cannot be restored, so earlier ones are tried");
-            }
-            Err(error) => return Err(error),
+    replica: &Replica,
+    chain: &Chain,
+    may_resume: bool,
+) -> Result<u64> {
+    let ManifestName { timeline, entries, .. } = chain.tables;
+    // An empty replay applies the rest of the replica's log.
+    if may_resume && replica.replay(Vec::new()).await.is_ok() {
+        let state = *replica.state.borrow();
+        if let Some(ReplicaState { applied, .. }) = state
+            && Timeline::of_term(applied.leader.term) == timeline
+            && (entries.max(1)..=chain.entries).contains(&applied.entries)
+        {
+            return Ok(applied.entries);
         }
     }
-    Ok(None)
+    let part = bucket.manifest(chain.tables).await?;
+    replica.replace(Some(import(bucket, part)), Vec::new()).await?;
+    Ok(entries)
 }
 
 fn import(bucket: &Bucket, part: Part) -> Import {
@@ -148,8 +184,11 @@ fn import(bucket: &Bucket, part: Part) -> Import {
     Import { part, read }
 }
 
-async fn replay(targets: &[Target], mut collected: BTreeMap<ShardId, Vec<Bytes>>) -> Result<()> {
-    let replays = targets.iter().filter_map(|Target { replica, .. }| {
+async fn replay(
+    targets: &[(&Replica, &Chain)],
+    mut collected: BTreeMap<ShardId, Vec<Bytes>>,
+) -> Result<()> {
+    let replays = targets.iter().filter_map(|(replica, _)| {
         let records = collected.remove(&replica.shard)?;
         Some(async move {
             let mut append = Vec::new();
@@ -169,10 +208,26 @@ async fn replay(targets: &[Target], mut collected: BTreeMap<ShardId, Vec<Bytes>>
     Ok(())
 }
 
-fn is_due(at: &mut Instant) -> bool {
-    let is_due = Instant::now() >= *at;
-    if is_due {
-        *at = Instant::now() + LOG_EVERY;
+/// Logs from time to time how much of a download is done.
+struct Progress {
+    subject: &'static str,
+    done_bytes: u64,
+    total_bytes: u64,
+    log_at: Instant,
+}
+
+impl Progress {
+    fn new(subject: &'static str, total_bytes: u64) -> Self {
+        Progress { subject, done_bytes: 0, total_bytes, log_at: Instant::now() + LOG_EVERY }
     }
-    is_due
+
+    fn advance(&mut self, bytes: u64) {
+        self.done_bytes += bytes;
+        if Instant::now() >= self.log_at {
+            self.log_at = Instant::now() + LOG_EVERY;
+            let [done, total] =
+                [self.done_bytes, self.total_bytes].map(|all| all.div_ceil(1 << 20));
+            info!("{done} of {total} MiB of the {} are restored", self.subject);
+        }
+    }
 }

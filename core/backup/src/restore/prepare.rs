@@ -1,137 +1,146 @@
 //! The first step of a restore, before the core starts.
 
+use std::time::Duration;
+
 use tracing::{info, warn};
-use tributary_access::stored::Stored;
 use tributary_journal::disk::Files;
 use tributary_link::pki::CertificateAuthority;
-use tributary_metadata::{ClusterMetadata, RestoredState};
+use tributary_metadata::{Membership, RestoredState};
 use tributary_model::rfc3339;
 use tributary_raft::LinkedCore;
 
+use super::pending::PendingRestore;
+use super::plan::Plan;
+use super::takeover::{check_abandoned, fence, last_generation, reserve_generation};
 use crate::error::{BackupError, Result};
+use crate::gap::Gap;
 use crate::objects::bucket::Bucket;
-use crate::objects::metadata_object;
-use crate::objects::names::{GENERATIONS, GenerationName, MANIFESTS, METADATA, RULES, StateName};
-use crate::objects::retention::earliest_ms;
+use crate::objects::restore_record::{NextBackup, RestoreRecord};
+
+/// How long a failing request is repeated while the URL may still be wrong.
+pub(super) const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Restore<'a> {
     pub source: &'a Bucket,
     /// The time to go back to. The default is the end of the backup.
     pub until_ms: Option<i64>,
+    /// Whether it goes on although the backup has a gap.
+    pub accepts_loss: bool,
     pub target: RestoreTarget<'a>,
 }
 
 #[derive(Clone, Copy)]
 pub enum RestoreTarget<'a> {
-    /// The old cluster begins anew, and uploads to this bucket, to which the old cores no longer
-    /// can.
-    Cluster { backup: Option<&'a Bucket> },
+    /// The old cluster begins anew, and uploads to `backup`, to which the old cores no longer can.
+    /// Unless it `takes_over`, they must have stopped uploading by themselves.
+    Cluster { backup: Option<&'a Bucket>, takes_over: bool },
     /// A cluster of its own gets the old one's data. Nothing is written to any bucket.
     Copy,
 }
 
 impl Restore<'_> {
-    /// Writes the old cluster metadata into an empty data folder, and returns the old CA. The core
-    /// that starts from the folder restores the shards.
-    pub async fn prepare(&self, files: &dyn Files) -> Result<Option<CertificateAuthority>> {
-        let Restore { source, until_ms, target } = *self;
+    /// Checks the backup, writes the old cluster metadata into an empty data folder, and returns
+    /// the old CA. The core that starts from the folder restores the shards. A restore that is
+    /// refused has written nothing.
+    pub async fn prepare(
+        &self,
+        files: &dyn Files,
+        now_ms: i64,
+    ) -> Result<Option<CertificateAuthority>> {
         if LinkedCore::has_started(files).await? {
             return Err(BackupError::FolderInUse);
         }
-        let no_backup = || BackupError::NoBackup { url: source.url.clone() };
-        source.marker().await?.ok_or_else(no_backup)?;
-        let newest = self.newest(METADATA, i64::MAX, metadata_object::decode).await?;
-        let (mut metadata, ca) = newest.ok_or_else(no_backup)?;
-        let generation = metadata.membership.generation;
-        if let Some(until_ms) = until_ms {
-            metadata = self.metadata_at(until_ms, metadata).await?;
+        let source = &self.source.retrying_for(RETRY_TIMEOUT);
+        let is_copy = matches!(self.target, RestoreTarget::Copy);
+        let records = source.restore_records().await?;
+        let until_ms = if is_copy { self.until_ms } else { self.unused_until_ms(&records) };
+        let mut plan = Box::pin(Plan::read(source, &records, until_ms)).await?;
+        if let RestoreTarget::Cluster { backup, .. } = self.target {
+            let other = backup.filter(|backup| backup.url != source.url);
+            let other = other.map(|backup| backup.retrying_for(RETRY_TIMEOUT));
+            plan.check_successor(&records, other.as_ref(), until_ms).await?;
         }
-        let rule_states = self
-            .newest(RULES, until_ms.unwrap_or(i64::MAX), Stored::decode)
-            .await?
-            .unwrap_or_default();
-        let generation = self.next_generation(generation, &metadata.membership.cluster).await?;
-        info!(
-            cluster = metadata.membership.cluster,
-            generation, "this core restores a cluster from {}", source.url
-        );
-        if matches!(target, RestoreTarget::Cluster { backup } if backup.is_none_or(|backup| backup.url != source.url))
-        {
-            warn!(
-                "backup.url is not {}, so old cores that still run go on uploading there, and their edges drop what they have kept",
-                source.url
-            );
+        plan.print(source);
+        let Plan { metadata, ca, rule_states, gaps, .. } = plan;
+        if !gaps.is_empty() && !self.accepts_loss {
+            return Err(BackupError::Incomplete { gaps });
         }
-        let is_copy = matches!(target, RestoreTarget::Copy);
+
+        let generation =
+            Box::pin(self.begin_generation(source, &metadata.membership, now_ms)).await?;
+        info!(generation, "this core restores a cluster from {}", source.url);
+        let record = self.next_backup().map(|next_backup| RestoreRecord {
+            generation,
+            time_ms: now_ms,
+            until_ms,
+            next_backup,
+        });
+        let url = source.url.clone();
+        PendingRestore { url, accepts_loss: self.accepts_loss, record }.write(files).await?;
+        // A backup that has a successor ends at a point in the past. The edges may have closed its
+        // producers since, so queries must not wait for these.
+        let has_successor = gaps.iter().any(|gap| matches!(gap, Gap::LaterBackup { .. }));
+        let until_ms = until_ms.or(has_successor.then_some(i64::MAX));
         let state = RestoredState { metadata, rule_states, generation, until_ms, is_copy };
         LinkedCore::prepare_restore(files, &state).await?;
         Ok(ca)
     }
 
-    /// The cluster metadata at a time, with the nodes of the `latest`, since these are the ones
-    /// that run now.
-    async fn metadata_at(&self, until_ms: i64, latest: ClusterMetadata) -> Result<ClusterMetadata> {
-        let names: Vec<StateName> = self.source.names(METADATA).await?;
-        let earliest_ms = earliest_ms(&self.source.names(MANIFESTS).await?)
-            .max(names.iter().map(|name| name.time_ms).min());
-        let then = self.newest(METADATA, until_ms, metadata_object::decode).await?;
-        let then = match then {
-            Some((then, _)) if earliest_ms <= Some(until_ms) => then,
-            _ => {
-                return Err(BackupError::TooEarly {
-                    until: rfc3339::format(until_ms),
-                    earliest: rfc3339::format(earliest_ms.unwrap_or_default()),
-                });
-            }
+    /// A point in time applies once. It may still be in the configuration at the next disaster.
+    fn unused_until_ms(&self, records: &[RestoreRecord]) -> Option<i64> {
+        let until_ms = self.until_ms?;
+        let Some(earlier) = records.iter().find(|record| {
+            record.until_ms == Some(until_ms) && record.next_backup == NextBackup::Same
+        }) else {
+            return Some(until_ms);
         };
-        let mut metadata = latest;
-        metadata.membership.settings = then.membership.settings;
-        metadata.tenant_registry = then.tenant_registry;
-        metadata.rule_files = then.rule_files;
-        Ok(metadata)
+        warn!(
+            "the cluster was already taken back to {} at {}, so now the end of the backup is restored: to go back once more, give a time that differs by a second",
+            rfc3339::format(until_ms),
+            rfc3339::format(earlier.time_ms)
+        );
+        None
     }
 
-    /// Reads the newest intact object in a folder that existed at a time.
-    async fn newest<T>(
+    fn next_backup(&self) -> Option<NextBackup> {
+        let RestoreTarget::Cluster { backup, .. } = self.target else { return None };
+        Some(match backup {
+            None => NextBackup::None,
+            Some(backup) if backup.url == self.source.url => NextBackup::Same,
+            Some(backup) => NextBackup::Other { url: backup.url.clone() },
+        })
+    }
+
+    /// Returns a generation that no earlier start of the cluster has had, and fences the old cores.
+    async fn begin_generation(
         &self,
-        folder: &str,
-        until_ms: i64,
-        decode: fn(&[u8]) -> Option<T>,
-    ) -> Result<Option<T>> {
-        let names: Vec<StateName> = self.source.names(folder).await?;
-        for name in names.into_iter().rev().filter(|name| name.time_ms <= until_ms) {
-            match self
-                .source
-                .state(name)
-                .await
-                .and_then(|content| decode(&content).ok_or_else(|| BackupError::damaged(name)))
-            {
-                Err(error @ BackupError::Damaged { .. }) => {
-                    warn!("{error}, so an earlier one is restored");
-                }
-                read => return read.map(Some),
+        source: &Bucket,
+        old: &Membership,
+        now_ms: i64,
+    ) -> Result<u16> {
+        let last = old.generation.max(last_generation(source).await?);
+        let RestoreTarget::Cluster { backup, takes_over } = self.target else {
+            return last.checked_add(1).ok_or(BackupError::TooManyRestores);
+        };
+        // A rehearsal without a backup of its own does not disturb a running cluster.
+        let Some(backup) = backup else {
+            return reserve_generation(source, &old.cluster, last, false).await;
+        };
+        let backup = &backup.retrying_for(RETRY_TIMEOUT);
+        let is_same = backup.url == source.url;
+        if !takes_over {
+            check_abandoned(source, now_ms).await?;
+            if !is_same {
+                check_abandoned(backup, now_ms).await?;
             }
         }
-        Ok(None)
-    }
-
-    /// Returns a generation that no earlier start of the cluster has had, and claims it in the
-    /// bucket to which it will upload.
-    async fn next_generation(&self, known: u16, cluster: &str) -> Result<u16> {
-        let claimed = self.source.names(GENERATIONS).await?;
-        let mut generation = claimed.last().map_or(known, |GenerationName(last)| known.max(*last));
-        if let RestoreTarget::Cluster { backup: Some(backup) } = self.target {
-            backup.claim(cluster).await?;
+        backup.claim(&old.cluster).await?;
+        let last = last.max(last_generation(backup).await?);
+        let generation = reserve_generation(source, &old.cluster, last, is_same).await?;
+        fence(backup, &old.cluster, generation).await?;
+        if takes_over && !is_same {
+            fence(source, &old.cluster, generation).await?;
         }
-        loop {
-            generation = generation.checked_add(1).ok_or(BackupError::TooManyRestores)?;
-            let RestoreTarget::Cluster { backup: Some(backup) } = self.target else {
-                return Ok(generation);
-            };
-            // The content is not empty, since some tools do not copy empty objects.
-            if backup.create(GenerationName(generation), cluster.to_owned().into()).await? {
-                return Ok(generation);
-            }
-        }
+        Ok(generation)
     }
 }

@@ -12,23 +12,41 @@ use tributary_model::rfc3339;
 use tributary_proto::{EdgeId, ShardId, Timeline};
 use tributary_raft::{ChangeError, Cluster, ParkedReplica};
 
-use super::fill::{Target, fill};
+use super::fill::Filler;
 use crate::error::{BackupError, Result};
+use crate::gap::Gap;
 use crate::objects::bucket::Bucket;
-use crate::objects::log_tail::LogTail;
+use crate::objects::chain::Chain;
+use crate::objects::selection::{Chains, Selector};
 
 /// A shard that fails again within this time after a repair is left to the operator.
 const REPAIR_EVERY: Duration = Duration::from_secs(3600);
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// A restore of the cluster ends for all shards or for none. So a restore that stops at a gap
+    /// uploads nothing that a later one would prefer.
+    Restore { accepts_loss: bool },
+    /// A shard with a gap waits for the operator, and does not hold up the others.
+    Repair,
+}
+
+/// The replicas that have to be filled, with their new timelines.
+type Lost = BTreeMap<ShardId, (ParkedReplica, Timeline)>;
+
 /// The new timelines of the shards that a core has to rebuild.
-pub(crate) fn orders_of(core: u64, membership: &Membership) -> BTreeMap<u16, Timeline> {
+fn orders_of(core: u64, membership: &Membership) -> BTreeMap<u16, Timeline> {
     let own = membership.rebuilds.iter().filter(|(_, rebuild)| rebuild.core == core);
     own.map(|(shard, _)| (*shard, membership.timeline_of(*shard))).collect()
 }
 
 /// Rebuilds all shards for which this core has an order. It ends early if one of them goes to
-/// another core. A shard without tables does not hold up the others.
-pub(crate) async fn rebuild(cluster: &Cluster, bucket: Option<&Bucket>) -> Result<()> {
+/// another core.
+pub(super) async fn rebuild(
+    cluster: &Cluster,
+    bucket: Option<&Bucket>,
+    purpose: Purpose,
+) -> Result<()> {
     // A core that has restarted may see an order that it has carried out already.
     let state = cluster.latest_metadata().await?;
     let mut timelines = orders_of(cluster.id(), &state.membership);
@@ -38,26 +56,26 @@ pub(crate) async fn rebuild(cluster: &Cluster, bucket: Option<&Bucket>) -> Resul
     if timelines.is_empty() {
         return Ok(());
     }
-    let without_tables = tokio::select! {
-        sealed = Box::pin(fill_and_seal(cluster, bucket, &state, &timelines)) => sealed?,
+    let gaps = tokio::select! {
+        sealed = Box::pin(fill_and_seal(cluster, bucket, &state, &timelines, purpose)) => sealed?,
         () = cluster.await_membership(is_superseded) => return Ok(()),
     };
-    timelines.retain(|shard, _| !without_tables.contains(shard));
+    timelines.retain(|shard, _| !gaps.iter().any(|gap| gap.affects(ShardId(*shard))));
     if !timelines.is_empty() {
         cluster.change(MetadataCommand::FinishRebuilds { timelines }).await?;
     }
-    without_tables.first().map_or(Ok(()), |shard| Err(BackupError::NoTables { shard: *shard }))
+    if gaps.is_empty() { Ok(()) } else { Err(BackupError::IncompleteShards { gaps }) }
 }
 
-/// Returns the shards that it has not sealed, because they must not be empty and have no intact
-/// tables.
+/// Returns the gaps of the shards that it has not sealed.
 async fn fill_and_seal(
     cluster: &Cluster,
     bucket: Option<&Bucket>,
     state: &ClusterMetadata,
     timelines: &BTreeMap<u16, Timeline>,
-) -> Result<Vec<u16>> {
-    let mut lost = Vec::new();
+    purpose: Purpose,
+) -> Result<Vec<Gap>> {
+    let mut lost = Lost::new();
     for (shard, timeline) in timelines {
         let parked = cluster.parked(ShardId(*shard)).await;
         let has_backup = state.membership.backup_url().is_some();
@@ -74,48 +92,100 @@ async fn fill_and_seal(
                 info!(shard, %timeline, "the shard is rebuilt from the replica that has survived");
             }
             _ if backed_up.is_some() && bucket.is_none() => return Err(BackupError::NotConfigured),
-            _ => lost.push((parked, *timeline)),
+            _ => {
+                lost.insert(ShardId(*shard), (parked, *timeline));
+            }
         }
     }
     let until_ms = state.membership.rebuilds.values().find_map(|rebuild| rebuild.until_ms);
-    let targets =
-        Vec::from_iter(lost.iter().map(|(parked, timeline)| Target {
-            replica: parked.replica.clone(),
-            timeline: *timeline,
-        }));
-    let tails = match bucket {
-        Some(bucket) => Box::pin(fill(bucket, &targets, until_ms.unwrap_or(i64::MAX))).await?,
-        None => BTreeMap::new(),
+    let (chains, gaps) = match bucket.filter(|_| !lost.is_empty()) {
+        Some(bucket) => Box::pin(fill(bucket, &lost, state, until_ms, purpose)).await?,
+        None => (Chains::new(), unaccepted_gaps(&lost, &Chains::new(), state, purpose)),
     };
-    let (lost, without_tables): (Vec<_>, Vec<_>) = lost.into_iter().partition(|(parked, _)| {
-        let shard = parked.replica.shard;
-        tails.contains_key(&shard) || state.membership.rebuilds[&shard.0].may_be_empty
-    });
-    let seals = lost.iter().map(|(parked, timeline)| {
-        seal(parked, *timeline, tails.get(&parked.replica.shard), state, until_ms)
+    lost.retain(|shard, _| !gaps.iter().any(|gap| gap.affects(*shard)));
+    let seals = lost.iter().map(|(shard, (parked, timeline))| {
+        seal(parked, *timeline, chains.get(shard), state, until_ms)
     });
     try_join_all(Vec::from_iter(seals)).await?;
-    if let Some(time_ms) = tails.values().map(|tail| tail.time_ms).min() {
+    if let Some(time_ms) = chains.values().map(|chain| chain.time_ms).min() {
         info!(
-            shards = tails.len(),
+            shards = chains.len(),
             "the shards are restored from the backup, as of {}",
             rfc3339::format(time_ms)
         );
     }
-    Ok(without_tables.iter().map(|(parked, _)| parked.replica.shard.0).collect())
+    Ok(gaps)
 }
 
-/// Seals a replica that was filled up to `tail`, or empties one of which the bucket has nothing.
+/// Returns the chains from which it has filled replicas, and the gaps at which it has stopped.
+async fn fill(
+    bucket: &Bucket,
+    lost: &Lost,
+    state: &ClusterMetadata,
+    until_ms: Option<i64>,
+    purpose: Purpose,
+) -> Result<(Chains, Vec<Gap>)> {
+    let timelines = lost.iter().map(|(shard, (_, timeline))| (*shard, *timeline)).collect();
+    // The log of a replica that was part of a Raft group can end with uncommitted entries.
+    let resumable = lost.keys().copied().filter(|_| purpose != Purpose::Repair).collect();
+    let mut filler = Filler { bucket, selector: Selector::default(), resumable };
+    loop {
+        let mut chains =
+            filler.selector.select(bucket, &timelines, until_ms.unwrap_or(i64::MAX)).await?;
+        for (shard, chain) in &mut chains {
+            if let Some(uploaded) = state.backup.shards.get(&shard.0) {
+                chain.expect_entries(uploaded.timeline, uploaded.entries);
+            }
+        }
+        let gaps = unaccepted_gaps(lost, &chains, state, purpose);
+        if !gaps.is_empty() && purpose != Purpose::Repair {
+            return Err(BackupError::Incomplete { gaps });
+        }
+        chains.retain(|shard, _| !gaps.iter().any(|gap| gap.affects(*shard)));
+        // A replica that has survived is given up only for a chain that is intact and leads further.
+        let survivor = |shard: &ShardId| lost[shard].0.position();
+        chains
+            .retain(|shard, chain| survivor(shard) < Some((chain.tables.timeline, chain.entries)));
+        let replacing =
+            Vec::from_iter(chains.values().filter(|chain| survivor(&chain.tables.shard).is_some()));
+        let targets =
+            Vec::from_iter(chains.iter().map(|(shard, chain)| (&*lost[shard].0.replica, chain)));
+        if Box::pin(filler.is_intact(&replacing)).await? && filler.fill(&targets).await? {
+            return Ok((chains, gaps));
+        }
+    }
+}
+
+fn unaccepted_gaps(
+    lost: &Lost,
+    chains: &Chains,
+    state: &ClusterMetadata,
+    purpose: Purpose,
+) -> Vec<Gap> {
+    let accepts_loss = |shard: &ShardId| match purpose {
+        Purpose::Restore { accepts_loss } => accepts_loss,
+        Purpose::Repair => state.membership.rebuilds[&shard.0].may_be_empty,
+    };
+    Gap::of_shards(lost.keys().copied().filter(|shard| !accepts_loss(shard)), chains)
+}
+
+/// Seals a replica that was filled from a chain. Without one, it keeps a survivor or begins empty.
 async fn seal(
     parked: &ParkedReplica,
     timeline: Timeline,
-    tail: Option<&LogTail>,
+    chain: Option<&Chain>,
     state: &ClusterMetadata,
     until_ms: Option<i64>,
 ) -> Result<()> {
     let shard = parked.replica.shard.0;
     let mut awaited = Vec::new();
-    match tail {
+    match chain {
+        None if parked.position().is_some() => {
+            error!(
+                shard,
+                "the backup has less than a replica that has survived, so the shard lacks the last writes"
+            );
+        }
         None => {
             warn!(
                 shard,
@@ -123,8 +193,8 @@ async fn seal(
             );
             parked.replica.replace(None, Vec::new()).await?;
         }
-        Some(tail) if tail.has_gap() => {
-            let time = rfc3339::format(tail.time_ms);
+        Some(chain) if chain.has_gap() => {
+            let time = rfc3339::format(chain.time_ms);
             error!(
                 shard,
                 "the backup of this shard's log has a gap, so the shard lacks what came after {time}, unless the edges still have it"
@@ -138,6 +208,44 @@ async fn seal(
         }
     }
     Ok(parked.seal(timeline, awaited).await?)
+}
+
+/// Carries out the orders for a running core.
+#[derive(Default)]
+pub(crate) struct Rebuilds {
+    stopped: Option<Stopped>,
+}
+
+/// Orders that have stopped at a gap. Each attempt may download much, so they wait for the operator
+/// and are repeated rarely.
+struct Stopped {
+    orders: BTreeMap<u16, Timeline>,
+    gaps: Vec<Gap>,
+    at: Instant,
+}
+
+impl Rebuilds {
+    pub(crate) async fn carry_out(
+        &mut self,
+        cluster: &Cluster,
+        bucket: Option<&Bucket>,
+    ) -> Result<()> {
+        let orders = orders_of(cluster.id(), &cluster.membership());
+        if orders.is_empty() {
+            return Ok(());
+        }
+        if let Some(stopped) = &self.stopped
+            && stopped.orders == orders
+            && stopped.at.elapsed() < REPAIR_EVERY
+        {
+            return Err(BackupError::IncompleteShards { gaps: stopped.gaps.clone() });
+        }
+        let rebuilt = rebuild(cluster, bucket, Purpose::Repair).await;
+        if let Err(BackupError::IncompleteShards { gaps }) = &rebuilt {
+            self.stopped = Some(Stopped { orders, gaps: gaps.clone(), at: Instant::now() });
+        }
+        rebuilt
+    }
 }
 
 /// Orders the rebuild of a single core's damaged shards. In a larger cluster, the core copies them

@@ -83,7 +83,8 @@ impl LogUploads {
         *uploader.stranded.lock() = stranded;
         if !runs.is_empty() {
             let bytes = runs.iter().flat_map(|run| &run.records).map(bytes::Bytes::len).sum();
-            let object = off_runtime_if_large(bytes, || log_object::encode(&runs));
+            let object =
+                off_runtime_if_large(bytes, || log_object::encode(&runs, uploader.options.every));
             uploader.bucket.create(LogName { time_ms, random: rand::random() }, object).await?;
         }
         let has_more = shards

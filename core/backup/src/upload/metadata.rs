@@ -24,6 +24,8 @@ const RULES_EVERY: u32 = 6;
 #[derive(Default)]
 pub(crate) struct MetadataUploads {
     metadata: Option<ClusterMetadata>,
+    /// The last request for tables that it was uploaded after.
+    tables_round: u64,
     uploaded_rules: Option<Arc<RuleStates>>,
     /// The next states to upload, and the time at which they were taken.
     next_rules: Option<(Arc<RuleStates>, i64)>,
@@ -41,11 +43,12 @@ impl MetadataUploads {
         Ok(LOOK_EVERY)
     }
 
-    /// Uploads after each change, and at the beginning of each day for that day's backup.
+    /// Uploads after each change, and with all tables: at the beginning of each day, and on request.
     async fn upload_metadata(&mut self, uploader: &Uploader) -> Result<()> {
         let Uploader { cluster, bucket, ca, .. } = uploader;
         let state = cluster.metadata();
         if self.metadata == Some(state.for_backup())
+            && self.tables_round == state.backup.tables_round
             && day_of(state.backup.metadata_ms) >= day_of(uploader.now_ms())
         {
             return Ok(());
@@ -59,6 +62,7 @@ impl MetadataUploads {
         bucket.put_state(name, metadata_object::encode(&metadata, ca.as_ref())).await?;
         uploader.confirm(id, BackupChange::MetadataUploaded { now_ms: time_ms }).await?;
         self.metadata = Some(metadata);
+        self.tables_round = state.backup.tables_round;
         Ok(())
     }
 

@@ -18,8 +18,9 @@ use tributary_store::export::{FileSum, Manifest, Part};
 
 use super::uploader::Uploader;
 use crate::error::{BackupError, Result};
-use crate::objects::log_tail::MAX_CLOCK_OFFSET_MS;
-use crate::objects::names::{MANIFESTS, ManifestName, TABLES, TableName, of_shard};
+use crate::objects::names::{
+    MANIFESTS, MAX_CLOCK_OFFSET_MS, ManifestName, TABLES, TableName, of_shard,
+};
 use crate::objects::retention::day_of;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -172,7 +173,11 @@ async fn upload_files(
         let name = TableName { shard: *shard, hash: file.hash };
         let content = read(file.name.clone());
         async move {
-            if !stored.tables.contains_key(&name) {
+            let stored_bytes = stored.tables.get(&name).map(|object| object.size);
+            if stored_bytes != Some(file.bytes) {
+                if stored_bytes.is_some() {
+                    uploader.bucket.delete(vec![name]).await?;
+                }
                 let content = content
                     .await?
                     .filter(|content| FileSum::of(file.name.clone(), content) == file);

@@ -1,25 +1,27 @@
-//! Deletes the expired log and metadata once a day, and reads the whole backup once a week. The
-//! leader of the cluster metadata does both, one after the other.
+//! Deletes the expired log and metadata once a day, looks for missing objects twice an hour, and
+//! reads the whole backup once a week. The leader of the cluster metadata does one after the other.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::StreamExt;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
-use tributary_metadata::{BackupChange, ClusterMetadata, Verification};
-use tributary_proto::{DAY_MS, ShardId};
+use tributary_metadata::{BackupChange, Verification};
+use tributary_proto::DAY_MS;
 
+use super::check::check_restore;
 use super::uploader::Uploader;
 use crate::error::{BackupError, Result};
-use crate::objects::log_tail::LogTail;
 use crate::objects::names::{
     LOG, LogName, MANIFESTS, METADATA, ManifestName, ObjectName, RULES, StateName, TABLES,
     TableName, of_shard,
 };
 use crate::objects::retention::{Retention, by_shard, day_of};
+use crate::objects::selection::Selector;
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_EVERY_MS: u64 = 30 * 60_000;
 const VERIFY_EVERY_MS: i64 = 7 * DAY_MS;
 const REPORT_EVERY: Duration = Duration::from_secs(2);
 
@@ -29,6 +31,8 @@ const MAX_PROBLEMS: usize = 20;
 #[derive(Default)]
 pub(crate) struct Upkeep {
     pruned_on_day: i64,
+    checked_ms: i64,
+    selector: Selector,
 }
 
 impl Upkeep {
@@ -39,6 +43,7 @@ impl Upkeep {
         let state = cluster.metadata();
         let backup = &state.backup;
         if !cluster.leads_metadata() || backup.id == 0 {
+            self.selector = Selector::default();
             return Ok(LOOK_EVERY);
         }
         if let Some(retention) = uploader.retention()
@@ -60,10 +65,39 @@ impl Upkeep {
             let id = uploader.connect().await?;
             let round = backup.verification_round.max(round + u64::from(!is_interrupted));
             let progress = Verification { round, ..Verification::default() };
-            Box::pin(Verifier { uploader, id, progress, report_at: Instant::now() }.run(&state))
-                .await?;
+            let verifier = Verifier { uploader, id, progress, report_at: Instant::now() };
+            Box::pin(verifier.run(&mut self.selector)).await?;
+        } else if now_ms.abs_diff(self.checked_ms) >= CHECK_EVERY_MS {
+            Box::pin(self.look_for_missing_objects(uploader)).await?;
+            self.checked_ms = now_ms;
         }
         Ok(LOOK_EVERY)
+    }
+
+    /// What it finds is added to the problems of the last verification, and stays until the next.
+    async fn look_for_missing_objects(&mut self, uploader: &Uploader) -> Result<()> {
+        let id = uploader.connect().await?;
+        let problems = check_restore(uploader, &mut self.selector).await?;
+        if problems.is_empty() {
+            return Ok(());
+        }
+        request_tables(uploader, id).await?;
+        let mut last = uploader.cluster.metadata().backup.verification.clone();
+        problems.into_iter().for_each(|problem| note_problem(&mut last, problem));
+        uploader.record(id, BackupChange::Verified(last)).await
+    }
+}
+
+/// Heals the backup: new tables need neither the damaged files nor the log in front of them.
+async fn request_tables(uploader: &Uploader, id: u64) -> Result<()> {
+    let round = uploader.cluster.metadata().backup.tables_round + 1;
+    uploader.record(id, BackupChange::RequestTables { round }).await
+}
+
+fn note_problem(Verification { problems, .. }: &mut Verification, problem: String) {
+    error!("the backup is damaged: {problem}");
+    if problems.len() < MAX_PROBLEMS && !problems.contains(&problem) {
+        problems.push(problem);
     }
 }
 
@@ -86,8 +120,7 @@ struct Verifier<'a> {
 }
 
 impl Verifier<'_> {
-    /// `state` is from before the listings, so the bucket must have all that it claims.
-    async fn run(mut self, state: &ClusterMetadata) -> Result<()> {
+    async fn run(mut self, selector: &mut Selector) -> Result<()> {
         let Uploader { bucket, cluster, .. } = self.uploader;
         let manifests = by_shard(&bucket.names(MANIFESTS).await?);
         let log = bucket.list_log(0, i64::MAX).await?;
@@ -98,24 +131,21 @@ impl Verifier<'_> {
             .chain(tables.iter().map(|(_, file)| file.size))
             .sum();
         for folder in [METADATA, RULES] {
-            let names = bucket.names(folder).await?;
-            if folder == METADATA && names.is_empty() && state.backup.metadata_ms > 0 {
-                self.note_problem("the cluster metadata is missing".into());
-            }
-            for name in names {
+            for name in bucket.names(folder).await? {
                 self.check(bucket.state(name).await)?;
             }
         }
         for names in manifests.values() {
             self.verify_tables(names).await?;
         }
-        self.verify_log(state, &manifests, log).await?;
+        self.verify_log(log).await?;
+        for problem in check_restore(self.uploader, selector).await? {
+            note_problem(&mut self.progress, problem);
+        }
         if self.progress.problems.is_empty() {
             info!(bytes = self.progress.total_bytes, "the backup is verified");
         } else {
-            // New tables need neither the damaged files nor the log in front of them.
-            let round = cluster.metadata().backup.tables_round + 1;
-            self.uploader.record(self.id, BackupChange::RequestTables { round }).await?;
+            request_tables(self.uploader, self.id).await?;
         }
         let finished = Verification {
             ended_ms: cluster.now_ms(),
@@ -146,47 +176,13 @@ impl Verifier<'_> {
         Ok(())
     }
 
-    /// Reads all log objects, and checks that they continue the latest tables of each shard as far
-    /// as `state` says.
-    async fn verify_log(
-        &mut self,
-        state: &ClusterMetadata,
-        manifests: &BTreeMap<ShardId, Vec<ManifestName>>,
-        log: Vec<(LogName, u64)>,
-    ) -> Result<()> {
-        let latest = manifests.values().filter_map(|names| {
-            let is_known =
-                |name: &&ManifestName| state.backup.of(name.shard.0, name.timeline).is_some();
-            names
-                .iter()
-                .rfind(is_known)
-                .map(|name| (name.shard, (name.log_from_ms, LogTail::after(name))))
-        });
-        let mut tails = BTreeMap::from_iter(latest);
+    async fn verify_log(&mut self, log: Vec<(LogName, u64)>) -> Result<()> {
         let (names, sizes): (Vec<_>, Vec<_>) = log.into_iter().unzip();
         let mut objects = std::pin::pin!(self.uploader.bucket.read_log(names));
         let mut sizes = sizes.into_iter();
-        while let Some((name, runs)) = objects.next().await {
-            for run in self.check(runs)?.unwrap_or_default() {
-                if let Some((_, tail)) =
-                    tails.get_mut(&run.shard).filter(|(from_ms, _)| *from_ms <= name.time_ms)
-                {
-                    tail.offer(run, name.time_ms);
-                }
-            }
+        while let Some((_, runs)) = objects.next().await {
+            self.check(runs)?;
             self.advance(sizes.next().unwrap_or_default()).await?;
-        }
-        for (shard, backup) in &state.backup.shards {
-            match tails.get(&ShardId(*shard)) {
-                None => self.note_problem(format!("the tables of shard {shard} are missing")),
-                Some((_, tail)) if tail.entries < backup.entries => {
-                    self.note_problem(format!(
-                        "the log of shard {shard} lacks the entry {}",
-                        tail.entries
-                    ));
-                }
-                Some(_) => {}
-            }
         }
         Ok(())
     }
@@ -204,7 +200,7 @@ impl Verifier<'_> {
         // The core that uploads the shard may have deleted an expired manifest and its files
         // meanwhile.
         if bucket.names(&of_shard(MANIFESTS, manifest.shard)).await?.contains(manifest) {
-            self.note_problem(format!("{error}, so {manifest} cannot be restored"));
+            note_problem(&mut self.progress, format!("{error}, so {manifest} cannot be restored"));
             let _ = bucket.delete(vec![name]).await;
         }
         Ok(None)
@@ -214,17 +210,10 @@ impl Verifier<'_> {
     fn check<T>(&mut self, read: Result<T>) -> Result<Option<T>> {
         match read {
             Err(error @ BackupError::Damaged { .. }) => {
-                self.note_problem(error.to_string());
+                note_problem(&mut self.progress, error.to_string());
                 Ok(None)
             }
             read => read.map(Some),
-        }
-    }
-
-    fn note_problem(&mut self, problem: String) {
-        error!("the backup is damaged: {problem}");
-        if self.progress.problems.len() < MAX_PROBLEMS {
-            self.progress.problems.push(problem);
         }
     }
 

@@ -25,7 +25,7 @@ variable "backup" {
 
 variable "restore" {
   description = "The same for the backup to restore, or null."
-  type        = object({ url = string, key = string, until = string })
+  type        = object({ url = string, key = string, until = string, accept_loss = bool })
 }
 
 variable "max_round_trip_ms" {

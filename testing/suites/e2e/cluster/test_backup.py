@@ -105,3 +105,18 @@ def test_the_edge_sends_what_the_backup_lacks_after_all_cores_are_lost(cluster):
     for core in cluster.cores:
         await_services(core, "before-2", "after-3", "deleted", "later", "only-at-the-edge")
     assert all(key in core.ctl("key", "list") for key in keys)
+
+
+def test_queries_do_not_wait_for_what_only_an_earlier_restore_of_the_same_backup_has_got(cluster):
+    source, [edge] = cluster.cores[0].config["backup"]["url"], cluster.edges
+    cluster.cores[0].ctl("backup", "create")
+    for attempt, flags in ("first", ()), ("second", ("--accept-loss",)):
+        config = cluster.cores[0].config
+        config["backup"] = config["backup"] | {"url": f"{source}-{attempt}"}
+        edge.kill()
+        cluster.restore("a", *flags, source=source)
+        cluster.point_edges_at(cluster.cores[0])
+        send(cluster, attempt)
+        cluster.cores[0].ctl("backup", "create")
+        edge.stop()
+    assert f"{source}-first" in cluster.cores[0].log.read_text()

@@ -67,7 +67,9 @@ class GoogleApis:
         # The XML API, which the backup uses, is that of S3.
         bucket = re.match(r"/([^/?]+)", urllib.parse.unquote(request.path))[1]
         readers = ["storage.objectViewer"] if request.command in ("GET", "HEAD") else []
-        self.require(request, f"/storage/v1/b/{bucket}", "storage.objectUser", *readers)
+        is_record = request.command == "PUT" and urllib.parse.unquote(request.path).startswith(f"/{bucket}/restores/")
+        creators = ["storage.objectCreator"] if is_record else []
+        self.require(request, f"/storage/v1/b/{bucket}", "storage.objectUser", *readers, *creators)
         if bucket not in self.buckets:
             self.clouds.aws("s3", "us-east-1").create_bucket(Bucket=bucket)
             self.buckets.add(bucket)

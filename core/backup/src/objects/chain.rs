@@ -1,0 +1,82 @@
+//! How far the tables and the log of one shard lead. No IO.
+
+use tributary_proto::Timeline;
+
+use super::log_object::EntryRange;
+use super::log_tail::LogTail;
+use super::names::ManifestName;
+
+/// A **backup chain**: the tables of a shard, and the log that continues them without a gap.
+#[derive(Clone, Debug)]
+pub(crate) struct Chain {
+    pub(crate) tables: ManifestName,
+    pub(crate) table_bytes: u64,
+    /// The shard's newest tables. They are the same, unless some of their files are missing.
+    pub(crate) newest_tables: ManifestName,
+    /// The number of entries at its end, and the time of the object with the last of them.
+    pub(crate) entries: u64,
+    pub(crate) time_ms: i64,
+    /// The furthest position that the shard is known to have reached.
+    expected: (Timeline, u64),
+    /// The time of the last log object whose content is unknown.
+    unreadable_ms: Option<i64>,
+}
+
+impl Chain {
+    pub(super) fn new(tables: ManifestName, table_bytes: u64, newest_tables: ManifestName) -> Self {
+        Chain {
+            tables,
+            table_bytes,
+            newest_tables,
+            entries: tables.entries,
+            time_ms: tables.time_ms,
+            expected: (newest_tables.timeline, newest_tables.entries),
+            unreadable_ms: None,
+        }
+    }
+
+    /// Adds entries from an object with this time. Returns false if they have come too early.
+    pub(super) fn extend(&mut self, range: EntryRange, time_ms: i64) -> bool {
+        if range.timeline != self.tables.timeline || range.end <= self.entries {
+            return true;
+        }
+        let follows = range.first <= self.entries;
+        if follows {
+            self.entries = range.end;
+            self.time_ms = self.time_ms.max(time_ms);
+        }
+        follows
+    }
+
+    /// Notes that the shard once had so many entries.
+    pub(crate) fn expect_entries(&mut self, timeline: Timeline, entries: u64) {
+        self.expected = self.expected.max((timeline, entries));
+    }
+
+    /// The same for a running cluster, which knows what it has uploaded. A listing can show an
+    /// object that was written during it, and miss an earlier one.
+    pub(crate) fn expect_only(&mut self, timeline: Timeline, entries: u64) {
+        self.expected = (timeline, entries);
+    }
+
+    /// What a replica still needs that has so many entries.
+    pub(crate) fn tail_from(&self, entries: u64) -> LogTail {
+        LogTail::new(self.tables.timeline, entries..self.entries)
+    }
+
+    /// Whether some of these entries are a part of the chain.
+    pub(crate) fn needs(&self, range: &EntryRange) -> bool {
+        range.shard == self.tables.shard
+            && self.tail_from(self.tables.entries).wants(range.timeline, range.first..range.end)
+    }
+
+    pub(super) fn note_unreadable(&mut self, time_ms: i64) {
+        self.unreadable_ms = self.unreadable_ms.max(Some(time_ms));
+    }
+
+    /// Whether the shard had, or may have had, later entries than the chain.
+    pub(crate) fn has_gap(&self) -> bool {
+        (self.tables.timeline, self.entries) < self.expected
+            || self.unreadable_ms > Some(self.time_ms)
+    }
+}

@@ -1,0 +1,201 @@
+//! Selects the objects from which shards are restored. The plan of a restore, the restore itself
+//! and the verification all ask this module, so they cannot disagree.
+//!
+//! It reads listings, manifests and the indexes of log objects, but no data.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::{StreamExt, TryStreamExt, stream};
+use tributary_proto::{ShardId, Timeline};
+
+use super::bucket::{Bucket, SMALL_READS};
+use super::chain::Chain;
+use super::log_object::{EntryRange, LogIndex};
+use super::names::{LogName, MANIFESTS, ManifestName, TABLES, TableName, newest_until};
+use super::restore_record::valid_until_ms;
+use super::retention::by_shard;
+use crate::error::{Result, unless_damaged};
+
+/// A chain normally ends at most so long before the wanted time: three of the longest intervals.
+const MAX_SHORTFALL_MS: i64 = 3 * 60_000;
+/// So many consecutive log objects have entries of every shard.
+const OBJECTS_OF_ALL_SHARDS: usize = 256;
+
+/// The chains of the shards that have intact tables.
+pub(crate) type Chains = BTreeMap<ShardId, Chain>;
+
+#[derive(Default)]
+pub(crate) struct Selector {
+    /// The log objects of the last selection. Objects never change, so the next one reads only the
+    /// indexes of new ones.
+    log: BTreeMap<LogName, LogObject>,
+    /// Manifests and log objects that have turned out to be unusable when their data was read.
+    damaged: BTreeSet<String>,
+}
+
+struct LogObject {
+    bytes: u64,
+    /// `None` if the index is damaged.
+    index: Option<LogIndex>,
+}
+
+/// Asks for all shards of a cluster, in whichever timeline is their latest.
+pub(crate) fn all_shards(shards: u16) -> BTreeMap<ShardId, Timeline> {
+    (0..shards).map(|shard| (ShardId(shard), Timeline(u32::MAX))).collect()
+}
+
+impl Selector {
+    /// Returns the chain of each shard at a time, in the latest timeline before the given one.
+    pub(crate) async fn select(
+        &mut self,
+        bucket: &Bucket,
+        shards: &BTreeMap<ShardId, Timeline>,
+        until_ms: i64,
+    ) -> Result<Chains> {
+        let records = bucket.restore_records().await?;
+        let mut manifests: Vec<ManifestName> = bucket.names(MANIFESTS).await?;
+        manifests.retain(|name| shards.get(&name.shard).is_some_and(|next| name.timeline < *next));
+        let tables = bucket.list::<TableName>(TABLES).await?;
+        let sizes = BTreeMap::from_iter(tables.into_iter().map(|(name, file)| (name, file.size)));
+
+        let mut ends_ms = BTreeMap::new();
+        let mut searches = Vec::new();
+        for (shard, mut names) in by_shard(&manifests) {
+            let generation_at = |ms| Some(newest_until(&names, ms)?.timeline.generation());
+            let end_ms = valid_until_ms(&records, until_ms, generation_at);
+            names.retain(|name| name.time_ms <= end_ms);
+            ends_ms.insert(shard, end_ms);
+            searches.push(self.newest_complete_tables(bucket, names, &sizes));
+        }
+        let found: Vec<_> = stream::iter(searches).buffered(SMALL_READS).try_collect().await?;
+        let mut chains =
+            Chains::from_iter(found.into_iter().flatten().map(|chain| (chain.tables.shard, chain)));
+        if let Some(from_ms) = chains.values().map(|chain| chain.tables.log_from_ms).min() {
+            self.read_indexes(bucket, from_ms, until_ms).await?;
+            self.extend_chains(&mut chains, shards, &ends_ms);
+            // Without any log up to that time, it is one of the daily backups, whose log has expired.
+            if until_ms < i64::MAX && !self.log.is_empty() {
+                Box::pin(look_beyond(bucket, &mut chains, &ends_ms, until_ms)).await?;
+            }
+        }
+        Ok(chains)
+    }
+
+    /// Later selections do without this manifest or log object.
+    pub(crate) fn exclude(&mut self, name: impl ToString) {
+        self.damaged.insert(name.to_string());
+    }
+
+    /// The usable log objects of the last selection that have wanted entries, with their sizes.
+    pub(crate) fn log_with(&self, is_wanted: impl Fn(&EntryRange) -> bool) -> Vec<(LogName, u64)> {
+        let objects = self.log.iter().filter(|(name, object)| {
+            self.is_usable(name)
+                && object.index.iter().flat_map(|index| &index.ranges).any(&is_wanted)
+        });
+        objects.map(|(name, object)| (*name, object.bytes)).collect()
+    }
+
+    fn is_usable(&self, name: impl ToString) -> bool {
+        !self.damaged.contains(&name.to_string())
+    }
+
+    /// Earlier tables of the same timeline lead to the same state, by more log.
+    async fn newest_complete_tables(
+        &self,
+        bucket: &Bucket,
+        names: Vec<ManifestName>,
+        sizes: &BTreeMap<TableName, u64>,
+    ) -> Result<Option<Chain>> {
+        let Some(&newest) = names.last() else { return Ok(None) };
+        for name in names.into_iter().rev() {
+            if name.timeline != newest.timeline || !self.is_usable(name) {
+                continue;
+            }
+            let Some(part) = unless_damaged(bucket.manifest(name).await)? else { continue };
+            let size_of = |hash| sizes.get(&TableName { shard: name.shard, hash });
+            if part.files.iter().all(|file| size_of(file.hash) == Some(&file.bytes)) {
+                let bytes = part.files.iter().map(|file| file.bytes).sum();
+                return Ok(Some(Chain::new(name, bytes, newest)));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn read_indexes(&mut self, bucket: &Bucket, from_ms: i64, until_ms: i64) -> Result<()> {
+        let mut listed = BTreeMap::from_iter(bucket.list_log(from_ms, until_ms).await?);
+        self.log
+            .retain(|name, known| known.index.is_some() && listed.get(name) == Some(&known.bytes));
+        listed.retain(|name, _| !self.log.contains_key(name));
+        let read = |(name, bytes)| async move {
+            let index = unless_damaged(bucket.log_index(name, bytes).await)?;
+            Result::Ok((name, LogObject { bytes, index }))
+        };
+        let mut objects = stream::iter(listed).map(read).buffer_unordered(SMALL_READS);
+        while let Some((name, object)) = objects.try_next().await? {
+            self.log.insert(name, object);
+        }
+        Ok(())
+    }
+
+    fn extend_chains(
+        &self,
+        chains: &mut Chains,
+        shards: &BTreeMap<ShardId, Timeline>,
+        ends_ms: &BTreeMap<ShardId, i64>,
+    ) {
+        let mut early = Vec::new();
+        for (name, object) in &self.log {
+            let is_in_time = |shard: &ShardId| name.time_ms <= ends_ms[shard];
+            let Some(index) = &object.index else {
+                let affected = chains.iter_mut().filter(|(shard, _)| is_in_time(shard));
+                affected.for_each(|(_, chain)| chain.note_unreadable(name.time_ms));
+                continue;
+            };
+            let is_usable = self.is_usable(name);
+            for range in &index.ranges {
+                let Some(chain) = chains.get_mut(&range.shard) else { continue };
+                if is_in_time(&range.shard) && range.timeline < shards[&range.shard] {
+                    chain.expect_entries(range.timeline, range.end);
+                    if is_usable && !chain.extend(*range, name.time_ms) {
+                        early.push((*range, name.time_ms));
+                    }
+                }
+            }
+        }
+        // The clock of a new leader may have been behind that of the old one.
+        early.sort_by_key(|(range, _)| range.first);
+        for (range, time_ms) in early {
+            if let Some(chain) = chains.get_mut(&range.shard) {
+                chain.extend(range, time_ms);
+            }
+        }
+    }
+}
+
+/// A chain may end long before a point in time because the cluster was down, or because objects are
+/// missing. The first entries after that time tell which.
+async fn look_beyond(
+    bucket: &Bucket,
+    chains: &mut Chains,
+    ends_ms: &BTreeMap<ShardId, i64>,
+    until_ms: i64,
+) -> Result<()> {
+    let mut short = BTreeMap::from_iter(chains.iter_mut().filter(|(shard, chain)| {
+        ends_ms[shard] == until_ms && chain.time_ms < until_ms - MAX_SHORTFALL_MS
+    }));
+    if short.is_empty() {
+        return Ok(());
+    }
+    let later = bucket.list_log(until_ms + 1, i64::MAX).await?;
+    for (name, bytes) in later.into_iter().take(OBJECTS_OF_ALL_SHARDS) {
+        let Some(index) = unless_damaged(bucket.log_index(name, bytes).await)? else { continue };
+        for range in index.ranges {
+            if let Some(chain) = short.remove(&range.shard)
+                && chain.tables.timeline == range.timeline
+            {
+                chain.expect_entries(range.timeline, range.first);
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,172 @@
+//! Finds out what a restore would bring back, and what it would lack. It writes nothing.
+
+use tracing::{info, warn};
+use tributary_access::stored::Stored;
+use tributary_link::pki::CertificateAuthority;
+use tributary_metadata::{ClusterMetadata, RuleStates};
+use tributary_model::rfc3339;
+
+use crate::error::{BackupError, Result, unless_damaged};
+use crate::gap::Gap;
+use crate::objects::bucket::Bucket;
+use crate::objects::metadata_object;
+use crate::objects::names::{MANIFESTS, METADATA, RULES, StateName, newest_until};
+use crate::objects::restore_record::{NextBackup, RestoreRecord, valid_until_ms};
+use crate::objects::retention::earliest_ms;
+use crate::objects::selection::{Selector, all_shards};
+
+pub(super) struct Plan {
+    pub(super) metadata: ClusterMetadata,
+    pub(super) ca: Option<CertificateAuthority>,
+    pub(super) rule_states: RuleStates,
+    pub(super) gaps: Vec<Gap>,
+    /// The time up to which all shards with tables are restored.
+    end_ms: i64,
+    table_bytes: u64,
+    log_bytes: u64,
+}
+
+/// The newest intact object of a kind.
+struct State<T> {
+    content: T,
+    time_ms: i64,
+    has_damaged_successor: bool,
+}
+
+impl Plan {
+    pub(super) async fn read(
+        source: &Bucket,
+        records: &[RestoreRecord],
+        until_ms: Option<i64>,
+    ) -> Result<Plan> {
+        let mut plan = Plan::of_metadata(source, records, until_ms).await?;
+        let shards = all_shards(plan.metadata.membership.shards);
+        let mut selector = Selector::default();
+        let chains = selector.select(source, &shards, until_ms.unwrap_or(i64::MAX)).await?;
+        plan.gaps.extend(Gap::of_shards(shards.into_keys(), &chains));
+        plan.end_ms = chains.values().map(|chain| chain.time_ms).min().unwrap_or(plan.end_ms);
+        plan.table_bytes = chains.values().map(|chain| chain.table_bytes).sum();
+        let log = selector
+            .log_with(|range| chains.get(&range.shard).is_some_and(|chain| chain.needs(range)));
+        plan.log_bytes = log.iter().map(|(_, bytes)| bytes).sum();
+        Ok(plan)
+    }
+
+    /// Adds a gap if the cluster has gone on with another backup since: one that a record names, or
+    /// the one to which it is going to upload.
+    pub(super) async fn check_successor(
+        &mut self,
+        records: &[RestoreRecord],
+        backup: Option<&Bucket>,
+        until_ms: Option<i64>,
+    ) -> Result<()> {
+        // A restore to a new point in time before that leaves out the later data on purpose.
+        let reaches = |time_ms: i64| until_ms.is_none_or(|until_ms| until_ms >= time_ms);
+        let last = records.iter().rfind(|record| record.next_backup != NextBackup::None);
+        if let Some(record) = last
+            && let NextBackup::Other { url } = &record.next_backup
+            && (reaches(record.time_ms) || until_ms == record.until_ms)
+        {
+            self.gaps.push(Gap::LaterBackup { url: url.clone(), after_ms: record.time_ms });
+        } else if let Some(backup) = backup {
+            let names: Vec<StateName> = backup.names(METADATA).await?;
+            let generation = self.metadata.membership.generation;
+            let later = names.iter().find(|name| name.generation > generation);
+            if let Some(name) = later.filter(|name| reaches(name.time_ms)) {
+                self.gaps
+                    .push(Gap::LaterBackup { url: backup.url.clone(), after_ms: name.time_ms });
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn print(&self, source: &Bucket) {
+        let membership = &self.metadata.membership;
+        let [tables, log] = [self.table_bytes, self.log_bytes].map(|bytes| bytes.div_ceil(1 << 20));
+        info!(
+            "the plan is to restore the cluster {} from {} as of {}: {} shards, {tables} MiB of tables and {log} MiB of log, {}",
+            membership.cluster,
+            source.url,
+            rfc3339::format(self.end_ms),
+            membership.shards,
+            if self.gaps.is_empty() { "without a gap" } else { "with these gaps" },
+        );
+        self.gaps.iter().for_each(|gap| warn!("{gap}"));
+    }
+
+    /// The cluster metadata is that of the time, with the latest nodes, since these are the ones
+    /// that run now.
+    async fn of_metadata(
+        source: &Bucket,
+        records: &[RestoreRecord],
+        until_ms: Option<i64>,
+    ) -> Result<Plan> {
+        let has_marker = source.marker().await?.is_some();
+        let names: Vec<StateName> = source.names(METADATA).await?;
+        let url = source.url.clone();
+        let latest = match newest(source, &names, i64::MAX, metadata_object::decode).await? {
+            Some(latest) => latest,
+            None if names.is_empty() => return Err(BackupError::NoBackup { url }),
+            None if has_marker => return Err(BackupError::damaged(names[names.len() - 1])),
+            None => return Err(BackupError::OtherKey { url }),
+        };
+        if !has_marker {
+            warn!("{url} lacks backup.json, so it is not known whether this release has made it");
+        }
+        if let Some(until_ms) = until_ms {
+            check_reach(source, &names, until_ms).await?;
+        }
+        let generation_at = |time_ms| Some(newest_until(&names, time_ms)?.generation);
+        let until_ms = valid_until_ms(records, until_ms.unwrap_or(i64::MAX), generation_at);
+        let then = newest(source, &names, until_ms, metadata_object::decode).await?;
+        let State { content: (then, _), time_ms, has_damaged_successor } =
+            then.ok_or_else(|| BackupError::damaged(names[0]))?;
+        let (mut metadata, ca) = latest.content;
+        metadata.membership.settings = then.membership.settings;
+        metadata.tenant_registry = then.tenant_registry;
+        metadata.rule_files = then.rule_files;
+        // The rules catch up from earlier states, so damaged ones are no gap.
+        let rules = newest(source, &source.names(RULES).await?, until_ms, Stored::decode).await?;
+        Ok(Plan {
+            metadata,
+            ca,
+            rule_states: rules.map(|rules| rules.content).unwrap_or_default(),
+            gaps: Vec::from_iter(
+                has_damaged_successor.then_some(Gap::Metadata { after_ms: time_ms }),
+            ),
+            end_ms: time_ms,
+            table_bytes: 0,
+            log_bytes: 0,
+        })
+    }
+}
+
+async fn check_reach(source: &Bucket, metadata: &[StateName], until_ms: i64) -> Result<()> {
+    let of_metadata_ms = metadata.iter().map(|name| name.time_ms).min();
+    match earliest_ms(&source.names(MANIFESTS).await?).max(of_metadata_ms) {
+        Some(earliest_ms) if earliest_ms > until_ms => Err(BackupError::TooEarly {
+            until: rfc3339::format(until_ms),
+            earliest: rfc3339::format(earliest_ms),
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// Reads the newest intact one of the objects that existed at a time.
+async fn newest<T>(
+    source: &Bucket,
+    names: &[StateName],
+    until_ms: i64,
+    decode: fn(&[u8]) -> Option<T>,
+) -> Result<Option<State<T>>> {
+    let mut has_damaged_successor = false;
+    for name in Vec::from_iter(names.iter().rev().filter(|name| name.time_ms <= until_ms)) {
+        let stored = unless_damaged(source.state(*name).await)?;
+        if let Some(content) = stored.as_deref().and_then(decode) {
+            return Ok(Some(State { content, time_ms: name.time_ms, has_damaged_successor }));
+        }
+        warn!("{}", BackupError::damaged(name));
+        has_damaged_successor = true;
+    }
+    Ok(None)
+}

@@ -1,0 +1,53 @@
+//! Checks that a restore would bring back all that this cluster has uploaded.
+
+use tributary_metadata::ClusterMetadata;
+use tributary_proto::ShardId;
+
+use super::uploader::Uploader;
+use crate::error::Result;
+use crate::gap::Gap;
+use crate::objects::names::{METADATA, StateName};
+use crate::objects::selection::{Selector, all_shards};
+
+const OTHER_CLUSTER: &str = "a restore would get the data of another cluster that was restored from this backup: give this cluster a new backup URL";
+
+/// Returns what a restore of the present would lack, or would have to make up for.
+pub(super) async fn check_restore(
+    Uploader { cluster, bucket, .. }: &Uploader,
+    selector: &mut Selector,
+) -> Result<Vec<String>> {
+    // This is from before the listings, so the bucket must have all that it claims.
+    let state = cluster.metadata();
+    let ClusterMetadata { membership, backup, .. } = &*state;
+    let metadata: Vec<StateName> = bucket.names(METADATA).await?;
+    let mut chains = selector.select(bucket, &all_shards(membership.shards), i64::MAX).await?;
+
+    let of_tables = chains.values().map(|chain| chain.tables.timeline.generation());
+    let generation = of_tables.chain(metadata.last().map(|name| name.generation)).max();
+    if generation > Some(membership.generation) {
+        return Ok(vec![OTHER_CLUSTER.into()]);
+    }
+    let mut problems = Vec::new();
+    let uploaded = (membership.generation, backup.metadata_ms);
+    if backup.metadata_ms > 0
+        && metadata.last().is_none_or(|name| (name.generation, name.time_ms) < uploaded)
+    {
+        problems.push("the latest cluster metadata is missing".into());
+    }
+    // A shard that has been rebuilt meanwhile has objects that only some of the listings show.
+    let now = cluster.membership();
+    let mut shards = Vec::new();
+    for (shard, uploaded) in &backup.shards {
+        if uploaded.timeline != now.timeline_of(*shard) {
+            continue;
+        }
+        shards.push(ShardId(*shard));
+        let Some(chain) = chains.get_mut(&ShardId(*shard)) else { continue };
+        chain.expect_only(uploaded.timeline, uploaded.entries);
+        if chain.tables != chain.newest_tables {
+            problems.push(format!("files of {} are damaged or missing", chain.newest_tables));
+        }
+    }
+    let gaps = Gap::of_shards(shards.into_iter(), &chains);
+    Ok(gaps.iter().map(Gap::to_string).chain(problems).collect())
+}
