@@ -86,7 +86,10 @@ impl Stretches {
         ends: impl DoubleEndedIterator<Item = TimeMs> + Clone,
     ) {
         let Some((first, last)) = ends.clone().next().zip(ends.clone().next_back()) else { return };
-        if self.deleted.is_empty() && last.saturating_sub(first) <= self.max_gap_ms {
+        let is_near =
+            |earlier: TimeMs, later: TimeMs| later.abs_diff(earlier) <= self.max_gap_ms as u64;
+        let is_one_run = is_near(first, last) || ends.clone().is_sorted_by(|a, b| is_near(*a, *b));
+        if self.deleted.is_empty() && is_one_run {
             self.add(window_ms, first, last);
         } else {
             ends.for_each(|end| self.add(window_ms, end, end));

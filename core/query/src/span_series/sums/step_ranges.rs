@@ -112,8 +112,14 @@ fn count_before(times: &[TimeMs], time: TimeMs, guess: usize) -> usize {
     if earlier.last().is_some_and(|last| *last >= time) {
         return earlier.partition_point(|other| *other < time);
     }
-    let near = later.iter().take(NEAR).take_while(|other| **other < time).count();
-    guess + if near < NEAR { near } else { later.partition_point(|other| *other < time) }
+    match later.first_chunk::<NEAR>() {
+        // The distance between two windows of a label set cannot be predicted, so this counts
+        // without a branch.
+        Some([near @ .., last]) if *last >= time => {
+            guess + near.iter().map(|other| usize::from(*other < time)).sum::<usize>()
+        }
+        _ => guess + later.partition_point(|other| *other < time),
+    }
 }
 
 #[cfg(test)]
