@@ -19,7 +19,21 @@ pub fn parse_selector(text: &str) -> Result<Vec<Matcher>, Error> {
 pub fn parse_selectors(texts: &[&str]) -> Result<Vec<Vec<Matcher>>, Error> {
     Limit::SELECTORS.check(texts.len())?;
     let mut regexes = RegexBudget::default();
-    texts.iter().map(|text| plain_matchers(parse_within(text, &mut regexes)?)).collect()
+    let parse = |text: &&str| {
+        if is_only_a_metric_name(text) {
+            return Ok(vec![Matcher::new(METRIC_NAME, MatchOp::Equal, *text)?]);
+        }
+        plain_matchers(parse_within(text, &mut regexes)?)
+    };
+    texts.iter().map(parse).collect()
+}
+
+/// Most selectors of listings are such names, and need no parser. No keyword has two underscores.
+fn is_only_a_metric_name(text: &str) -> bool {
+    Limit::QUERY_BYTES.check(text.len()).is_ok()
+        && text.starts_with(|first: char| first.is_ascii_alphabetic())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+        && text.bytes().filter(|byte| *byte == b'_').count() >= 2
 }
 
 fn plain_matchers(expr: Expr) -> Result<Vec<Matcher>, Error> {
@@ -74,6 +88,18 @@ mod tests {
         );
         assert_eq!(parsed(r#"{"a name", "a.b"="c"}"#), r#"__name__="a name",a.b="c""#);
         assert_eq!(parsed(r"{a=~`\d+`}"), r#"a=~"\\d+""#);
+    }
+
+    #[test]
+    fn names_without_the_parser_are_read_as_with_it() {
+        let texts =
+            |matchers: Vec<Matcher>| Vec::from_iter(matchers.iter().map(Matcher::to_string));
+        for text in
+            ["http_requests_total", "sum_over_time", "group_left", "inf", "1_0_0", "a_b_c d"]
+        {
+            let listed = parse_selectors(&[text]).ok().map(|all| texts(all.concat()));
+            assert_eq!(listed, parse_selector(text).ok().map(texts), "{text}");
+        }
     }
 
     #[test]

@@ -1,19 +1,29 @@
 //! Lists label names, label values and series from the index of the shards (decision 0076). Other
 //! nodes send only what is distinct among their shards.
 
+use std::sync::LazyLock;
+
 use futures::future::try_join;
+use tributary_model::codec::Writer;
 use tributary_model::{Family, Labels, METRIC_NAME, Metadata, NativeHistogram, SampleExemplar};
 use tributary_store::{
     ListedData, Listing, ListingRequest, ListingSubject, MatchOp, Matcher, TimeRange, View, list,
 };
 
 use super::lag::Lag;
-use super::reading::ReadRequest;
+use super::reading::{ReadRequest, Reading};
 use super::requested_series::RequestedSeries;
 use super::service_graph::LE;
 use super::shard_reader::delta_range;
 use super::{SpanSeries, store_error};
 use crate::source::{LabelsRequest, ListedLabels, Selection, SourceError};
+
+/// A histogram is listed once, by its count.
+static IS_LISTED_PART: LazyLock<Matcher> = LazyLock::new(|| {
+    let whole_or_count = format!("|{}", NativeHistogram::COUNT_PART);
+    Matcher::new(NativeHistogram::PART_LABEL, MatchOp::Regex, whole_or_count)
+        .expect("the pattern is valid")
+});
 
 /// The listing of some shards.
 #[derive(Debug, PartialEq)]
@@ -68,9 +78,7 @@ pub(super) async fn listing_in(
     let tenant = &selection.tenant;
     let range = TimeRange { from_ms: selection.start, to_ms: selection.end };
     let requested = RequestedSeries::of(&selection.matchers, &reading.naming);
-    let matchers = selection.matchers.iter().map(|one| (one.name(), one.op(), one.value()));
-    let selector =
-        &format!("{:?}", (Vec::from_iter(matchers), &reading.naming, &reading.bounds_ns));
+    let selector = &selector_key(selection, reading);
     let request =
         |data, matchers| ListingRequest { tenant, data, matchers, range, subject, limit, selector };
     let mut listing = Listing::new(subject.clone(), limit);
@@ -81,12 +89,8 @@ pub(super) async fn listing_in(
     };
     let span_metrics =
         ListedData::SpanMetrics { naming: &reading.naming, derived_labels: &derived_labels };
-    // A histogram is listed once, by its count.
-    let whole_or_count = format!("|{}", NativeHistogram::COUNT_PART);
-    let is_listed_part = Matcher::new(NativeHistogram::PART_LABEL, MatchOp::Regex, whole_or_count)
-        .expect("the pattern is valid");
     let mut of_counters = requested.series_matchers();
-    of_counters.push(&is_listed_part);
+    of_counters.push(&IS_LISTED_PART);
     let mut of_deltas = Vec::new();
     // OTLP metrics must leave the built-in names to the spans.
     if !requested.names_built_in_metric() {
@@ -112,6 +116,20 @@ pub(super) async fn listing_in(
     let shards = Vec::from_iter(views.iter().map(|view| (view, range)));
     listing.merge(list(&shards, of_stored).await.map_err(store_error)?);
     Ok(PartOfListing { listing, has_span_metrics })
+}
+
+/// A text that differs for any two selections that list other series.
+fn selector_key(selection: &Selection, reading: &Reading) -> String {
+    let mut w = Writer::new();
+    reading.naming.encode(&mut w);
+    w.varint_u64(reading.bounds_ns.len() as u64);
+    reading.bounds_ns.iter().for_each(|bound_ns| w.varint_u64(*bound_ns));
+    for matcher in &selection.matchers {
+        w.str(matcher.name());
+        w.u8(matcher.op() as u8);
+        w.str(matcher.value());
+    }
+    w.into_bytes().into_iter().map(char::from).collect()
 }
 
 /// Whether some shards have stored samples of a metric on the days of a selection. The shards keep
