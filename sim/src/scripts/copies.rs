@@ -76,12 +76,13 @@ pub(super) async fn a_core_that_missed_purged_metadata_follows_again(cores: &Cor
 }
 
 pub(super) async fn a_core_that_lags_in_one_shard_answers_for_the_others(cores: &Cores) {
-    let [first, second, third, ..] = &cores.all;
-    // Neither the second nor the third core can then serve all shards.
+    let [_, second, third, ..] = &cores.all;
+    // Neither the second nor the third core can then serve all shards, and the first serves none.
+    // It keeps running, since a replica without a majority soon counts as lagging too.
     cores.lose(|names, request| match raft_group_of(request) {
         Some(0) => names.contains(&"core-3"),
         Some(1) => names.contains(&"core-2"),
-        _ => false,
+        _ => matches!(request, RequestKind::ReadShards(_)) && names[1] == "core-1",
     });
     // A restart makes the other members elect leaders that they can reach.
     for core in [second, third] {
@@ -91,7 +92,6 @@ pub(super) async fn a_core_that_lags_in_one_shard_answers_for_the_others(cores: 
     cores.send(4..=4).await;
     let elsewhere = |core: &CoreNode| ShardReads::new(core.handle().cluster).elsewhere();
     until(|| elsewhere(third) == [ShardId(0)] && elsewhere(second) == [ShardId(1)]).await;
-    first.machine.lose_power();
     let query = second.machine.call(|core| async move {
         Engine::default()
             .instant(
