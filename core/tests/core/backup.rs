@@ -155,11 +155,13 @@ async fn missing_objects_are_noticed_and_healed_within_the_hour() {
     {
         let site = Site::new();
         let node = site.with_three_batches().await;
+        let last_metadata = site.names("metadata").await.pop();
         site.take(&site.names(folder).await.into_iter().nth_back(from_end).unwrap()).await;
         site.clock.set_ahead(Duration::from_secs(50 * 60));
         until(|| !node.state().backup.verification.problems.is_empty()).await;
         node.await_backup().await;
         node.await_backup().await;
+        assert!(site.names("metadata").await.pop() > last_metadata, "{folder}");
         assert_eq!(site.restore(node, None).await.spans().await, [3; 4], "{folder}");
     }
 }

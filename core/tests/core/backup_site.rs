@@ -80,7 +80,8 @@ impl Site {
         options.backup.point_in_time = Duration::from_millis(2 * DAY_MS as u64);
         options.backup.daily = Duration::from_millis(5 * DAY_MS as u64);
         let usual = Environment::new(disk, self.clock.clone());
-        let (backup, restore_from) = (Some(self.bucket("a")), Some(source.bucket("a")));
+        let backup = Some(self.bucket("a"));
+        let restore_from = Some(source.bucket("a"));
         let core = Core::start(Environment { backup, restore_from, ..usual }, options).await?;
         Ok(Node { backups: tokio::spawn(core.handle().backups.clone().run()), core })
     }
