@@ -362,10 +362,11 @@ install_first() {
         die "$problem"
     fi
     accept
-    if ! await_health 20 0 --strict; then
+    if ! await_health 20 0 --strict --allow-losses; then
         case $problem in "core: "*) say "The cores answer over TCP, and not over UDP. Allow UDP from this machine to their port 7443: the edge then connects by itself." >&2 ;; esac
         die "$(ask name) is installed, and not healthy yet: $problem"
     fi
+    health --strict >/dev/null || say "$problem" >&2
     report --wait 10s report "$release" || true
     say "$(ask name) runs release $release. Its configuration is $etc/config.yaml, and 'journalctl -u tributary' shows its log."
 }
@@ -385,12 +386,12 @@ upgrade() {
 
     # A node that has a problem already, such as a link that is down, need not be rid of it afterwards.
     strict=--strict
-    health --strict >/dev/null || strict=''
+    health --strict --allow-losses >/dev/null || strict=''
     say "Restarting with release $release."
     trap '' HUP PIPE
     trap 'go_back; die "the upgrade was interrupted, and the earlier release and configuration are back"' INT TERM
     activate "$new" "$work"
-    if await_health $start_timeout $steady_time $strict && confirm; then
+    if await_health $start_timeout $steady_time $strict --allow-losses && confirm; then
         accept
         say "$(ask name) runs release $release."
         return 0

@@ -230,8 +230,8 @@ impl Core {
         let Some(executor) = self.rule_executor.take() else { return };
         let CoreHandle { cluster, rules, series, rule_metrics, alertmanagers, backups, .. } =
             self.handle.clone();
-        let evaluator =
-            EvaluatorService { rules, source: series, alertmanagers, metrics: rule_metrics };
+        let source = series.ignoring_losses();
+        let evaluator = EvaluatorService { rules, source, alertmanagers, metrics: rule_metrics };
         let services = &mut self.stages.services;
         services.spawn("the evaluator of rules", |shutdown| executor(evaluator.run(shutdown)));
         services.spawn_endless("the backup", backups.run());

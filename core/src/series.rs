@@ -5,6 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::sync::oneshot;
+use tributary_metadata::DataLoss;
 use tributary_proto::{Clock, ShardId};
 use tributary_query::span_series::{Options, SpanSeries};
 use tributary_raft::{Cluster, ReplicationError, ShardReader};
@@ -28,6 +29,19 @@ pub(crate) fn local_series(
     options.is_awaited = Arc::new(move |edge| for_awaited.membership().is_awaited(edge));
     let for_names = cluster.clone();
     options.edge_name = Arc::new(move |edge| for_names.metadata().edge_name(edge));
+    let for_losses = cluster.clone();
+    options.losses = Arc::new(move |from_ms, to_ms| {
+        let metadata = for_losses.metadata();
+        let losses = metadata.losses.unacknowledged().filter(|loss| loss.overlaps(from_ms, to_ms));
+        let warning = |loss: &DataLoss| {
+            format!(
+                "data that arrived {} may be missing from this answer: the cluster has recorded this as loss {}",
+                loss.period(),
+                loss.id
+            )
+        };
+        losses.map(warning).collect()
+    });
     SpanSeries::new(cluster.store().clone(), options, clock)
 }
 

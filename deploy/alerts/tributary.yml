@@ -154,6 +154,15 @@ groups:
           description: "A shard has rejected them permanently or lacks them after a restore, or they were damaged. Their counts may be lost."
           runbook: docs/guides/operations.md#tributarybatcheslost
 
+      - alert: TributaryDataLost
+        expr: max(last_over_time(tributary_cluster_unacknowledged_losses[1m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The cluster may lack data that it had acknowledged."
+          description: "'tributary ctl loss list' shows the periods. This alert fires until an operator acknowledges each loss."
+          runbook: docs/guides/operations.md#tributarydatalost
+
       - alert: TributaryTenantAtLimit
         expr: sum by (tenant) (increase(tributary_tenant_requests_refused_total[2m])) > 0
         for: 5m

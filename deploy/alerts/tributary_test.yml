@@ -96,6 +96,23 @@ tests:
         exp_samples:
           - { labels: '{core="core-3", severity="warning"}', value: 1 }
 
+  - name: a loss fires until it is acknowledged, and a single duplicate does not fire
+    interval: 15s
+    input_series:
+      - series: 'tributary_cluster_unacknowledged_losses{instance="core-1:8888"}'
+        values: 1x20 0x40
+      - series: 'tributary_cluster_sampled_duplicates_total{instance="core-1:8888"}'
+        values: 0x4 1x30 3x25
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~"Tributary(DataLost|RetriesCountedTwice)", alertstate="firing"})
+        eval_time: 4m
+        exp_samples:
+          - { labels: '{alertname="TributaryDataLost"}', value: 1 }
+      - expr: count by (alertname) (ALERTS{alertname=~"Tributary(DataLost|RetriesCountedTwice)", alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - { labels: '{alertname="TributaryRetriesCountedTwice"}', value: 1 }
+
   - name: shards may be under-replicated during a rolling upgrade
     interval: 15s
     input_series:

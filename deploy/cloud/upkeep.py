@@ -17,6 +17,8 @@ PROGRAM = "/opt/tributary/good/bin/tributary"
 KEY_FILE = f"{DATA}/operator.key"
 TOKEN_DAYS = 30
 EDGE_TOKEN_USES = 1000
+# The exit codes with which `tributary ctl status` prints the status of a degraded or an unhealthy cluster.
+NOT_HEALTHY = 3, 4
 
 
 class KeyRefused(Failure):
@@ -92,7 +94,7 @@ def renew_tokens(store, key, secret, role, wanted):
 def ctl(key, *words):
     environment = {**os.environ, "TRIBUTARY_KEY": key, "TRIBUTARY_DATA": DATA}
     done = subprocess.run([PROGRAM, "ctl", *words, "-o", "json"], env=environment, capture_output=True, text=True)
-    if done.returncode:
+    if done.returncode not in (0, *NOT_HEALTHY):
         kind = KeyRefused if "'tributary ctl key recover'" in done.stderr else Failure
         raise kind(f"'tributary ctl {' '.join(words[:2])}' has failed: {done.stderr.strip()}")
     return json.loads(done.stdout)

@@ -15,11 +15,10 @@ use thiserror::Error;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 use tributary_journal::disk::Files;
-use tributary_proto::{Clock, EdgeId, Shutdown};
+use tributary_proto::{Clock, Shutdown};
 
 use crate::delivery::remote_shards::{RemoteShards, Removed};
 use crate::edge::Edge;
-use crate::edge_id;
 use crate::error::EdgeError;
 use crate::options::Options;
 
@@ -60,9 +59,8 @@ pub async fn leave(
     patience: Duration,
     forwarding: impl Future<Output = Result<(), String>>,
 ) -> Result<(), LeaveError> {
-    let id = edge_id::load_or_create(&*files, &options.dir, EdgeId(rand::random())).await;
-    let id = id.map_err(EdgeError::from)?;
     let mut edge = Edge::open_to_drain(options, files, clock, shards.clone()).await?;
+    let id = edge.id();
     let mut all_sent = edge.run_until_backed_up();
     let metrics = edge.metrics().clone();
     let (stop, shutdown) = Shutdown::channel();
@@ -82,10 +80,14 @@ pub async fn leave(
         return Err(LeaveError::Unsent(patience));
     }
     forwarding.await.map_err(LeaveError::NotForwarded)?;
+    // The cluster must not list an edge as finished whose folder a restore would still need.
+    if !is_backed_up {
+        return Err(LeaveError::NotBackedUp);
+    }
     if let Ok(Ok(())) = timeout(SIGN_OFF_TIMEOUT, shards.sign_off(id)).await {
         info!("the cores have all of this edge's counts, and it has signed off");
     } else {
         warn!("the cores have all of this edge's counts, but will list it as unreachable");
     }
-    if is_backed_up { Ok(()) } else { Err(LeaveError::NotBackedUp) }
+    Ok(())
 }

@@ -15,6 +15,7 @@ use tributary_otlp::GroupTable;
 use tributary_proto::{BootId, Clock, EdgeId, ProducerId, ShardId, Shards, Shutdown};
 
 use crate::dedup::{self, Dedup, FingerprintLog, RunningTime};
+use crate::delivery::damage_report::DamageReport;
 use crate::delivery::outbox::Outbox;
 use crate::delivery::shard_sender::{Latest, ShardSender};
 use crate::disk_reserve::{DiskReserve, Purpose};
@@ -64,8 +65,10 @@ struct Senders {
     outbox: Outbox,
     clock: Arc<dyn Clock>,
     metrics: Arc<EdgeMetrics>,
+    edge: EdgeId,
     current: Option<ProducerId>,
     damaged: Arc<BTreeSet<ProducerId>>,
+    damage_report: Option<DamageReport>,
     closed: Arc<Notify>,
     /// If the edge leaves, this channel signals that the shards have all messages. The senders then
     /// wait for the backup.
@@ -155,6 +158,10 @@ impl Edge {
         receiver
     }
 
+    pub(crate) fn id(&self) -> EdgeId {
+        self.senders.edge
+    }
+
     /// The edge's metrics, for an edge that was opened without a handle.
     pub fn metrics(&self) -> &Arc<EdgeMetrics> {
         self.sequencer.metrics()
@@ -222,7 +229,8 @@ impl Edge {
             let reserve = Arc::new(reserve.await?);
             let dir = format!("{}/outbox", options.dir);
             let (outbox_service, outbox) =
-                Outbox::open(files, dir, options.outbox_limit_bytes, reserve.clone()).await?;
+                Outbox::open(files.clone(), dir, options.outbox_limit_bytes, reserve.clone())
+                    .await?;
             reserve.restore().await;
             let groups = Arc::new(GroupTable::new(options.groups));
             let mut journal_state = JournalState::new(groups.clone());
@@ -233,6 +241,14 @@ impl Edge {
                 journal_state.dropped_deltas(),
             );
             let damaged = journal_state.damaged_producers();
+            let is_damaged = metrics.journal_records_damaged.get() > 0;
+            let edge = match current {
+                Some(producer) => producer.edge,
+                None => {
+                    edge_id::load_or_create(&*files, &options.dir, EdgeId(rand::random())).await?
+                }
+            };
+            let damage_report = DamageReport::open(files, &options.dir, is_damaged).await?;
             let mut checkpoint_at = None;
             if let Some(producer) = current {
                 let boot = Record::Boot { producer };
@@ -251,8 +267,10 @@ impl Edge {
                 outbox: outbox.clone(),
                 clock: clock.clone(),
                 metrics: metrics.clone(),
+                edge,
                 current,
                 damaged: Arc::new(damaged),
+                damage_report,
                 closed: Arc::default(),
                 all_sent: None,
             };
@@ -277,7 +295,7 @@ impl Edge {
 impl Senders {
     /// Waits until the number of shards is known, connects a sender for each to the sequencer, and
     /// runs them.
-    async fn run(self, connect: oneshot::Sender<SenderChannels>, shutdown: Shutdown) {
+    async fn run(mut self, connect: oneshot::Sender<SenderChannels>, shutdown: Shutdown) {
         let shards = tokio::select! {
             () = shutdown.requested() => return,
             shards = self.shards.count() => shards,
@@ -290,6 +308,7 @@ impl Senders {
                 outbox: self.outbox.clone(),
                 clock: self.clock.clone(),
                 metrics: self.metrics.clone(),
+                edge: self.edge,
                 current: self.current,
                 damaged: self.damaged.clone(),
                 closed: self.closed.clone(),
@@ -297,6 +316,8 @@ impl Senders {
                 timeline: Default::default(),
                 in_step: None,
                 marks: Default::default(),
+                checked_timeline: Default::default(),
+                damage_report: self.damage_report.take(),
             };
             (latest_in, tokio::spawn(sender.run(shutdown.clone())))
         };

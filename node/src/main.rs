@@ -3,7 +3,6 @@
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -25,6 +24,10 @@ use tributary_raft::MembershipError;
 /// hands its thread's tasks to an idle one, so that in time all of them hold memory of the
 /// allocator, which only the end of a thread gives back.
 const IDLE_THREAD_LIFETIME: Duration = Duration::from_millis(20);
+
+type ExitCode = u8;
+const SUCCESS: ExitCode = 0;
+const FAILURE: ExitCode = 1;
 
 #[global_allocator]
 static ALLOCATOR: CountingAllocator = CountingAllocator;
@@ -229,7 +232,7 @@ fn main() {
             args.demo.then_some(args.demo_seed),
             edge::run,
         ),
-        Command::Ctl { command } => run_command(ctl::run(command)),
+        Command::Ctl { command } => block_on(ctl::run(command)),
         Command::Health(args) => run_command(local::health::run(args)),
         Command::Installer(args) => run_command(local::installer::run(args)),
         Command::Restore { url, data, until, accept_loss, config } => {
@@ -245,7 +248,7 @@ fn main() {
     };
     exit(ended.unwrap_or_else(|error| {
         eprintln!("tributary: {error:#}");
-        ExitCode::FAILURE
+        FAILURE
     }));
 }
 
@@ -255,13 +258,17 @@ fn main() {
 fn exit(code: ExitCode) -> ! {
     let _ = std::io::stdout().flush();
     // SAFETY: it takes no pointers and does not return.
-    unsafe { libc::_exit((code != ExitCode::SUCCESS).into()) }
+    unsafe { libc::_exit(code.into()) }
 }
 
 fn run_command(command: impl Future<Output = Result<()>>) -> Result<ExitCode> {
+    block_on(command).map(|()| SUCCESS)
+}
+
+fn block_on<T>(command: impl Future<Output = Result<T>>) -> Result<T> {
     end_with_reader();
     let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
-    runtime.block_on(Box::pin(command)).map(|()| ExitCode::SUCCESS)
+    runtime.block_on(Box::pin(command))
 }
 
 /// Ends the process quietly when the reader of its output has ended, such as `head`.
@@ -274,7 +281,7 @@ fn end_with_reader() {
 fn check_config(file: &Path) -> Result<ExitCode> {
     kafka::check_support(&Config::load(file)?)?;
     println!("{} is valid", file.display());
-    Ok(ExitCode::SUCCESS)
+    Ok(SUCCESS)
 }
 
 async fn restore(from: RestoreSource, config: Option<PathBuf>, data: PathBuf) -> Result<()> {
@@ -327,7 +334,7 @@ fn run<F: Future<Output = Result<()>>>(
     }
     if args.print_config {
         print!("{}", config.to_yaml());
-        return Ok(ExitCode::SUCCESS);
+        return Ok(SUCCESS);
     }
     logs::start(&config.log)?;
     #[cfg(feature = "injected-bugs")]
@@ -362,7 +369,7 @@ fn run<F: Future<Output = Result<()>>>(
     // Do not wait for blocking tasks: all acknowledged data is on disk.
     runtime.shutdown_background();
     match (ended, format) {
-        (Ok(()), _) => Ok(ExitCode::SUCCESS),
+        (Ok(()), _) => Ok(SUCCESS),
         (Err(error), _)
             if matches!(
                 error.downcast_ref(),
@@ -383,7 +390,7 @@ fn run<F: Future<Output = Result<()>>>(
         (Err(error), Format::Json) => {
             let error = format!("{error:#}");
             tracing::error!(error, "tributary failed");
-            Ok(ExitCode::FAILURE)
+            Ok(FAILURE)
         }
     }
 }

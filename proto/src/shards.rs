@@ -2,8 +2,8 @@
 
 use async_trait::async_trait;
 
-use crate::link::ShardProgress;
-use crate::{Ack, ProducerMessage, ProposeError, ShardId};
+use crate::link::{EdgeProducers, ReportLoss, ShardProgress};
+use crate::{Ack, EdgeId, ProducerMessage, ProposeError, ShardId};
 
 #[async_trait]
 pub trait Shards: Send + Sync + 'static {
@@ -19,5 +19,16 @@ pub trait Shards: Send + Sync + 'static {
     /// backup, which is never rebuilt.
     fn progress(&self, _shard: ShardId) -> ShardProgress {
         ShardProgress::default()
+    }
+
+    /// What a shard knows about the producers of an edge. The default is that of a store which
+    /// belongs to no cluster, and so records no losses.
+    async fn producers(&self, _shard: ShardId, _edge: EdgeId) -> Result<EdgeProducers, String> {
+        Ok(EdgeProducers::default())
+    }
+
+    /// Waits until the cluster has recorded a loss. The ids in the report need not be set.
+    async fn report_loss(&self, _edge: EdgeId, _report: ReportLoss) -> Result<(), String> {
+        Ok(())
     }
 }

@@ -15,7 +15,7 @@ from pathlib import Path
 from testing.harness import ROOT, processes, write_file
 from testing.harness.client import Client
 from testing.harness.faults import enter_network
-from testing.harness.server import default_binary
+from testing.harness.server import ctl_successes, default_binary
 from testing.harness.waiting import eventually
 
 CHART, SCRIPT = ROOT / "deploy/helm", Path(__file__).with_suffix(".sh")
@@ -131,7 +131,8 @@ class Release:
 
     def ctl_text(self, *arguments):
         command = "tributary", "ctl", *arguments, "--key-file", "-"
-        return self.kubectl("exec", "-i", "tributary-core-0", "--", *command, input=OPERATOR_KEY)
+        options = {"input": OPERATOR_KEY, "successes": ctl_successes(arguments)}
+        return self.kubectl("exec", "-i", "tributary-core-0", "--", *command, **options)
 
     def client(self, service, key=TENANT_KEY):
         """A client of the Service `otlp` or `core`."""

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from testing.harness import ROOT, ports, processes, write_file
 from testing.harness.client import Client
-from testing.harness.server import default_binary, tributary
+from testing.harness.server import ctl_successes, default_binary, tributary
 from testing.harness.waiting import eventually
 
 
@@ -62,4 +62,5 @@ class Process(Client):
 
     def ctl(self, *arguments):
         address = f"localhost:{self.port(ports.ADMIN)}"
-        return json.loads(tributary("ctl", *arguments, "--address", address, "-o", "json").stdout)
+        done = tributary("ctl", *arguments, "--address", address, "-o", "json", successes=ctl_successes(arguments))
+        return json.loads(done.stdout)

@@ -15,15 +15,16 @@ logs = {}
 _groups = set()
 
 
-def run(command, fails=False, input="", timeout=DEADLINE_SECONDS, **options):
+def run(command, fails=False, input="", timeout=DEADLINE_SECONDS, successes=(0,), **options):
     """Runs a program to its end and returns the `CompletedProcess`, with its output as text.
 
-    The program must succeed, or fail if `fails` is true. With `fails=None` either is accepted.
+    The program must succeed, or fail if `fails` is true. With `fails=None` either is accepted. `successes` are
+    the exit codes that count as success.
     """
     done = subprocess.run(
         command, input=input, capture_output=True, text=True, errors="replace", timeout=timeout, **options
     )
-    if fails is not None and fails != bool(done.returncode):
+    if fails is not None and fails != (done.returncode not in successes):
         words = " ".join(map(str, command))
         raise AssertionError(f"{words} ended with {done.returncode}:\n{done.stdout}{done.stderr}")
     return done

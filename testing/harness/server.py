@@ -23,6 +23,11 @@ def tributary(*arguments, **options):
     return processes.run([default_binary(), *arguments], **options)
 
 
+def ctl_successes(arguments):
+    """A test that only looks at the status also accepts the exit codes of a degraded or an unhealthy cluster."""
+    return (0,) if "--wait" in arguments else (0, 3, 4)
+
+
 def quick(**sections):
     """A configuration with two shards, in which a span can be queried after about a second instead of twelve."""
     defaults = {
@@ -131,4 +136,5 @@ class Server(Client):
     def run_ctl(self, *arguments, **options):
         """Runs `ctl` in the node's folder, with the options of `processes.run`."""
         node = {"TRIBUTARY_ADDRESS": f"localhost:{self.port(ports.ADMIN)}", "TRIBUTARY_DATA": str(self.data)}
+        options = {"successes": ctl_successes(arguments)} | options
         return processes.run([self.binary, "ctl", *arguments], cwd=self.directory, env=os.environ | node, **options)

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use tributary_metadata::{DataLoss, LossCause};
 use tributary_model::rfc3339;
 use tributary_proto::ShardId;
 
@@ -38,6 +39,20 @@ impl Gap {
 
     pub(crate) fn affects(&self, shard: ShardId) -> bool {
         matches!(self, Gap::Tables { shards } | Gap::Log { shards, .. } if shards.contains(&shard))
+    }
+
+    /// The data that a cluster with so many shards lacks, if it goes on despite this gap.
+    pub(crate) fn loss(&self, all_shards: u16, now_ms: i64) -> Option<DataLoss> {
+        let loss = |after_ms, shards: Vec<u16>| {
+            Some(DataLoss::after(LossCause::IncompleteBackup, after_ms, now_ms, shards))
+        };
+        let numbers = |shards: &[ShardId]| shards.iter().map(|shard| shard.0).collect();
+        match self {
+            Gap::Tables { shards } => loss(0, numbers(shards)),
+            Gap::Log { shards, after_ms } => loss(*after_ms, numbers(shards)),
+            Gap::LaterBackup { after_ms, .. } => loss(*after_ms, (0..all_shards).collect()),
+            Gap::Metadata { .. } => None,
+        }
     }
 
     pub(crate) fn describe_all(gaps: &[Gap]) -> String {

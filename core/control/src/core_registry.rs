@@ -3,12 +3,12 @@
 use tracing::{info, warn};
 use tributary_link::PeerIdentity;
 use tributary_link::pki::PeerName;
-use tributary_metadata::{MetadataCommand, RaftGroupId, Rejection, id_text, is_majority};
+use tributary_metadata::{MetadataCommand, RaftGroupId, Rejection, id_text};
 use tributary_proto::link::Join;
 use tributary_raft::{ChangeError, Cluster};
 
 use crate::error::ControlError;
-use crate::status::{ClusterStatus, is_heard};
+use crate::status::{ClusterStatus, group_that_needs, is_heard};
 
 pub struct CoreRegistry {
     pub(crate) cluster: Cluster,
@@ -115,20 +115,9 @@ impl CoreRegistry {
         if is_heard(&status, id) || self.cluster.answers(id).await {
             return Err(Rejection::CoreRunning(name));
         }
-        for shard in status.raft_groups() {
-            let group = RaftGroupId(shard.shard);
-            let works = |core| {
-                let mut replicas = shard.replicas.iter();
-                replicas.any(|replica| replica.node == id_text(core) && replica.failure.is_empty())
-            };
-            if metadata.placements.get(&group).is_some_and(|placement| {
-                placement.voters.contains(&id) && !is_majority(&placement.voters, works)
-            }) {
-                let shortage = shard.shortage.clone();
-                return Err(Rejection::NeededForMajority { group, core: name, shortage });
-            }
-        }
-        Ok(())
+        let Some(needing) = group_that_needs(id, &status, &metadata) else { return Ok(()) };
+        let group = RaftGroupId(needing.shard);
+        Err(Rejection::NeededForMajority { group, core: name, shortage: needing.shortage.clone() })
     }
 
     fn find_core(&self, wanted: &str) -> Result<u64, Rejection> {

@@ -46,6 +46,12 @@ impl LinkService for CoreService {
             RequestKind::ElectReplicas(request) if !peer.name.is_core() => {
                 edges.elect_replicas(request).await
             }
+            RequestKind::ListProducers(request) if !peer.name.is_core() => {
+                Box::pin(edges.list_producers(request)).await
+            }
+            RequestKind::ReportLoss(request) if !peer.name.is_core() => {
+                Box::pin(edges.report_loss(request)).await
+            }
             _ if !peer.name.is_core() => {
                 Ok(ResponseKind::Rejected(format!("{} is not a core", peer.name)))
             }

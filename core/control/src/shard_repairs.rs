@@ -1,14 +1,16 @@
-//! What an operator does for a shard that has stopped: skip an entry, or order a rebuild. The crate
-//! `backup` carries that order out.
+//! What an operator does for a shard that has stopped: skip an entry, order a rebuild, and
+//! acknowledge a loss. The crate `backup` carries out the rebuilds.
 
 use std::collections::BTreeMap;
 
 use tributary_admin_proto::StatusResponse;
-use tributary_metadata::{ClusterMetadata, MetadataCommand, Rejection, SkippedEntry, id_text};
+use tributary_metadata::{
+    ClusterMetadata, DataLoss, LossCause, MetadataCommand, Rejection, SkippedEntry, id_text,
+};
 use tributary_proto::ShardId;
 use tributary_raft::{ChangeError, Cluster};
 
-use crate::status::{ClusterStatus, has_majority};
+use crate::status::{ClusterStatus, can_be_rebuilt, has_majority};
 
 pub struct ShardRepairs {
     pub(crate) cluster: Cluster,
@@ -39,7 +41,16 @@ impl ShardRepairs {
             .find(|entry| entry.index == index)
             .ok_or(Rejection::NotStopped { shard, index })?;
         let entry = SkippedEntry { shard, index, hash: entry.hash };
+        // No replica can say when the entry arrived, but the backup has stood still since.
+        let from_ms = metadata.backup.shards.get(&shard).map_or(0, |backup| backup.complete_ms);
+        let loss =
+            DataLoss::after(LossCause::SkippedEntry, from_ms, self.cluster.now_ms(), [shard]);
+        self.cluster.record_loss(loss).await?;
         self.cluster.change(MetadataCommand::SkipEntry(entry)).await
+    }
+
+    pub async fn acknowledge_loss(&self, id: u64) -> Result<(), ChangeError> {
+        self.cluster.change(MetadataCommand::AcknowledgeLoss { id }).await
     }
 
     /// Begins to rebuild these shards, or all without a majority if none is named. Returns the name
@@ -52,7 +63,7 @@ impl ShardRepairs {
     ) -> Result<BTreeMap<u32, String>, ChangeError> {
         let state = self.cluster.latest_metadata().await?;
         let status = self.status.get().await;
-        let lost = status.shards.iter().filter(|shard| !has_majority(shard, &state.membership));
+        let lost = status.shards.iter().filter(|shard| !has_majority(shard, &state));
         let lost = lost.map(|shard| shard.shard);
         let shards = if shards.is_empty() { lost.collect() } else { shards.to_vec() };
         let mut orders = BTreeMap::new();
@@ -69,7 +80,7 @@ impl ShardRepairs {
                     shard,
                     timeline,
                     core,
-                    may_be_empty: force,
+                    accepts_loss: force,
                 })
                 .await?;
             cores.insert(shard.into(), state.membership.name(core));
@@ -86,16 +97,14 @@ impl ShardRepairs {
         force: bool,
     ) -> Result<u64, Rejection> {
         let of_shard = &status.shards[usize::from(shard.0)];
-        if !force && has_majority(of_shard, &state.membership) {
+        if !force && has_majority(of_shard, state) {
             return Err(Rejection::ShardWorks(shard.0));
         }
         let survivors = of_shard.replicas.iter().filter(|replica| replica.failure.is_empty());
         let survivor = survivors.max_by_key(|replica| replica.entries).and_then(|replica| {
             state.membership.cores.keys().copied().find(|core| id_text(*core) == replica.node)
         });
-        let is_backed_up =
-            state.membership.backup_url().is_some() && state.backup.shards.contains_key(&shard.0);
-        if !force && survivor.is_none() && !is_backed_up {
+        if !force && !can_be_rebuilt(of_shard, state) {
             return Err(Rejection::NothingToRebuildFrom(shard.0));
         }
         let wanted = self

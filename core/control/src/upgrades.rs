@@ -1,7 +1,6 @@
 //! Rolling upgrades: the upgrade lock, which a node must hold to restart with a new release.
 
 use tracing::{info, warn};
-use tributary_admin_proto::json::is_healthy;
 use tributary_admin_proto::{NodeRelease, ReportReleaseRequest, RolloutStatus, StatusResponse};
 use tributary_link::pki::PeerName;
 use tributary_metadata::{LockRejection, MetadataCommand, Rejection, RolloutChange, archive_of};
@@ -89,7 +88,7 @@ impl Upgrades {
         }
         if node.is_core() {
             let status = self.status.get().await;
-            if !is_healthy(&status) {
+            if !status.is_settled() {
                 return Ok(Some(UpgradeWait::Unhealthy));
             }
             if status.cores.len() == 2 {

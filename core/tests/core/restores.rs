@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use object_store::ObjectStoreExt;
+use tributary_admin_proto::HealthLevel;
 use tributary_backup::{BackupError, Gap, PendingRestore};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::{Clock, ShardId};
@@ -65,6 +66,25 @@ async fn an_accepted_loss_is_undone_by_a_restore_to_the_time_before() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_accepted_loss_outlasts_another_restore_until_it_is_acknowledged() {
+    let site = Site::new();
+    site.with_three_batches().await.stop().await;
+    let end_ms = site.clock.now_ms();
+    site.take(&site.second_log_object().await).await;
+    let node = restored(&site, &site, accepting()).await;
+    node.await_backup().await;
+    let node = site.restore(node, None).await;
+    let control = &node.handle().control;
+    let status = control.status.get().await;
+    let [loss] = &status.losses[..] else { panic!("{:?}", status.losses) };
+    assert_eq!(loss.shards, [0, 1, 2, 3]);
+    assert!((end_ms - 180_000..end_ms).contains(&loss.from_ms.unwrap()) && loss.to_ms > end_ms);
+    assert_eq!(status.health().level, HealthLevel::Unhealthy);
+    control.repairs.acknowledge_loss(loss.id).await.unwrap();
+    assert_eq!(control.status.get().await.health().level, HealthLevel::Healthy);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_shard_without_tables_begins_empty_only_if_that_is_accepted() {
     let site = Site::new();
     site.with_three_batches().await.stop().await;
@@ -95,7 +115,9 @@ async fn a_loss_that_shows_only_in_the_download_can_be_accepted_afterwards() {
     site.flip(&site.second_log_object().await).await;
     let disk = stopped_restore(&site).await;
     PendingRestore::read(&disk).await.unwrap().unwrap().accept_loss(&disk).await.unwrap();
-    assert_eq!(site.start(disk).await.spans().await, [1; 4]);
+    let node = site.start(disk).await;
+    assert_eq!(node.spans().await, [1; 4]);
+    assert_eq!(node.state().losses.unacknowledged().count(), 1);
 }
 
 #[tokio::test(start_paused = true)]

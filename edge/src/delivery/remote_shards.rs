@@ -19,8 +19,9 @@ use tributary_journal::disk::{self, Files};
 use tributary_journal::encode_message;
 use tributary_link::{Link, LinkError};
 use tributary_proto::link::{
-    CommandResponse, ElectReplicas, ElectedReplicas, Hello, LINK_VERSION, Levels, Propose,
-    ShardProgress, ShareDecisions, SharedDecisions, Watch, Welcome,
+    CommandResponse, EdgeProducers, ElectReplicas, ElectedReplicas, Hello, LINK_VERSION, Levels,
+    ListProducers, Propose, ReportLoss, ShardProgress, ShareDecisions, SharedDecisions, Watch,
+    Welcome,
 };
 use tributary_proto::node::CoreAddress;
 use tributary_proto::{
@@ -310,6 +311,19 @@ impl Shards for RemoteShards {
         // Without a response, nothing counts as backed up.
         let unknown = ShardProgress { timeline: 0, entries: u64::MAX, backed_up: Some(0) };
         self.progress.lock().get(&shard).copied().unwrap_or(unknown)
+    }
+
+    async fn producers(&self, shard: ShardId, edge: EdgeId) -> Result<EdgeProducers, String> {
+        let cluster = self.joined().await.cluster.0.to_vec().into();
+        let request =
+            ListProducers { cluster, edge: edge.0.to_vec().into(), shard: shard.0.into() };
+        self.link.ask(request, Bytes::new()).await.map_err(|error| error.to_string())
+    }
+
+    async fn report_loss(&self, edge: EdgeId, report: ReportLoss) -> Result<(), String> {
+        let cluster = self.joined().await.cluster.0.to_vec().into();
+        let request = ReportLoss { cluster, edge: edge.0.to_vec().into(), ..report };
+        self.link.ask(request, Bytes::new()).await.map(drop).map_err(|error| error.to_string())
     }
 }
 

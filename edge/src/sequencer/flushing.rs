@@ -159,10 +159,12 @@ impl Sequencer {
     fn publish(&mut self, mut exemplars: BTreeMap<ShardId, Vec<u8>>) {
         let Some(producer) = self.current else { return };
         let shards = self.senders.len() as u16;
+        let has_closed_earlier = self.journal_state.producers_except(self.current).is_empty();
         for (shard, sender) in (0..shards).map(ShardId).zip(&self.senders) {
             let after = self.journal_state.last_seq(producer, shard);
             sender.send_modify(|latest| {
                 latest.watermark = Some(Watermark { after, watermark_ms: self.watermark_ms });
+                latest.has_closed_earlier = has_closed_earlier;
                 if let Some(payload) = exemplars.remove(&shard) {
                     latest.exemplars = Some(payload.into());
                     latest.exemplars_set += 1;

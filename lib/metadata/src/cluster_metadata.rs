@@ -10,6 +10,7 @@ use tributary_proto::link::{CoreMember, Levels};
 use tributary_proto::{DAY_MS, EdgeId, ShardId, Timeline};
 
 use crate::backup::BackupState;
+use crate::losses::Losses;
 use crate::membership::Membership;
 use crate::raft_group_id::RaftGroupId;
 use crate::registrations::{Registration, Registrations};
@@ -29,6 +30,7 @@ pub struct ClusterMetadata {
     pub edges: BTreeMap<String, EdgeMember>,
     pub placements: BTreeMap<RaftGroupId, Placement>,
     pub backup: Arc<BackupState>,
+    pub losses: Arc<Losses>,
 }
 
 /// A committed membership of a Raft group, as its leader has reported it. The Raft group may be one
@@ -118,7 +120,7 @@ impl ClusterMetadata {
         self.placements.get(&shard.into()).is_some_and(|placement| placement.voters.contains(&core))
     }
 
-    /// The metadata without what changes all the time, and what a restore does not need.
+    /// The metadata without what changes all the time. Each change of the rest is uploaded.
     pub fn for_backup(&self) -> Self {
         ClusterMetadata { placements: BTreeMap::new(), backup: Arc::default(), ..self.clone() }
     }

@@ -1,6 +1,6 @@
 //! Maps the types of this crate to the messages of `metadata.proto`.
 
-use tributary_access::stored::messages;
+use tributary_access::stored::{Field, messages};
 use tributary_access::{stored_enum, stored_field, stored_struct};
 
 use super::backup::{
@@ -8,6 +8,7 @@ use super::backup::{
 };
 use super::checkpoint::{Checkpoint, Content};
 use super::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
+use super::losses::{DataLoss, LossCause, Losses};
 use super::membership::{Departure, Membership, Rebuild, SkippedEntry};
 use super::metadata_command::MetadataCommand;
 use super::raft_group_id::RaftGroupId;
@@ -26,8 +27,10 @@ stored_struct!(ClusterMetadata {
     rule_files,
     edges,
     placements,
-    backup
+    backup,
+    losses
 });
+stored_struct!(DataLoss { id, from_ms, to_ms, shards, causes, edges, is_acknowledged });
 stored_struct!(Membership {
     cluster,
     version,
@@ -43,7 +46,7 @@ stored_struct!(Membership {
     timelines,
     rebuilds
 });
-stored_struct!(Rebuild { core, until_ms, may_be_empty });
+stored_struct!(Rebuild { core, until_ms, accepts_loss });
 stored_struct!(Settings { max_round_trip, replace_after, certificate_lifetime, retention });
 stored_struct!(RetentionPolicy { raw, minutes, hours, exemplars, samples });
 stored_struct!(SkippedEntry { shard, index, hash });
@@ -99,10 +102,11 @@ stored_enum!(MetadataCommand in metadata_command {
     RevokeToken { fingerprint },
     EndRegistration { key, now_ms },
     PutRuleFiles { files },
-    BeginRebuild { shard, timeline, core, may_be_empty },
+    BeginRebuild { shard, timeline, core, accepts_loss },
     FinishRebuilds { timelines },
     ChangeBackup { id, change },
-} wrapping ChangeRegistry, Join, ChangeRollout, SkipEntry);
+    AcknowledgeLoss { id },
+} wrapping ChangeRegistry, Join, ChangeRollout, SkipEntry, RecordLoss);
 stored_enum!(RolloutChange in rollout_change {
     AcquireLock { node, release, now_ms },
     Installed { node, release, is_automatic },
@@ -133,5 +137,27 @@ stored_field!(
         messages::Departure::Draining => Departure::Draining,
         messages::Departure::JournalSent => Departure::JournalSent,
         messages::Departure::Lost => Departure::Lost,
+    })
+);
+stored_field!(Losses as Vec<messages::DataLoss>, |losses| losses.0.to_field(), |all| {
+    Field::from_field(all).map(Losses)
+});
+stored_field!(
+    LossCause as i32,
+    |cause| match cause {
+        LossCause::IncompleteBackup => messages::LossCause::IncompleteBackup,
+        LossCause::PointInTime => messages::LossCause::PointInTime,
+        LossCause::MissingBatches => messages::LossCause::MissingBatches,
+        LossCause::DamagedJournal => messages::LossCause::DamagedJournal,
+        LossCause::SkippedEntry => messages::LossCause::SkippedEntry,
+        LossCause::LostMajority => messages::LossCause::LostMajority,
+    } as i32,
+    |number| Some(match messages::LossCause::try_from(number).ok()? {
+        messages::LossCause::IncompleteBackup => LossCause::IncompleteBackup,
+        messages::LossCause::PointInTime => LossCause::PointInTime,
+        messages::LossCause::MissingBatches => LossCause::MissingBatches,
+        messages::LossCause::DamagedJournal => LossCause::DamagedJournal,
+        messages::LossCause::SkippedEntry => LossCause::SkippedEntry,
+        messages::LossCause::LostMajority => LossCause::LostMajority,
     })
 );

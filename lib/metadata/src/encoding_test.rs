@@ -18,6 +18,7 @@ use tributary_proto::link::{CoreMember, Levels};
 use super::backup::{BackupChange, ShardBackup, UploadedEntries, Verification};
 use super::checkpoint::{Checkpoint, Content};
 use super::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
+use super::losses::{DataLoss, LossCause};
 use super::membership::{Membership, SkippedEntry};
 use super::metadata_command::MetadataCommand::{self, *};
 use super::raft_group_id::RaftGroupId;
@@ -159,7 +160,7 @@ fn additions() -> Vec<MetadataCommand> {
         ChangeRollout(RolloutChange::AcquireLock { node: node(), release: "c".into(), now_ms: 6 }),
         PutRuleFiles { files: [("file".into(), Some("text".into()))].into() },
         SkipEntry(SkippedEntry { shard: 1, index: 2, hash: 3 }),
-        BeginRebuild { shard: 1, timeline, core: 1, may_be_empty: true },
+        BeginRebuild { shard: 1, timeline, core: 1, accepts_loss: true },
         backup(BackupChange::BeginBackup { now_ms: 1 }),
         backup(BackupChange::MetadataUploaded { now_ms: 2 }),
         backup(BackupChange::TablesUploaded { shard: 1, tables: tables(3), skips_log: false }),
@@ -177,6 +178,11 @@ fn additions() -> Vec<MetadataCommand> {
             total_bytes: 6,
             problems: vec!["lost".into()],
         })),
+        RecordLoss(DataLoss {
+            edges: ["edge/eu".into()].into(),
+            ..DataLoss::new(LossCause::MissingBatches, 60_000, 70_000, [1])
+        }),
+        AcknowledgeLoss { id: 1 },
     ]
 }
 

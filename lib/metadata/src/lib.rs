@@ -10,6 +10,7 @@ mod cluster_metadata;
 mod encoding;
 #[cfg(test)]
 mod encoding_test;
+mod losses;
 mod membership;
 mod metadata_command;
 #[cfg(test)]
@@ -28,6 +29,7 @@ pub use backup::{
 };
 pub use checkpoint::{Checkpoint, Content};
 pub use cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
+pub use losses::{DataLoss, LossCause, Losses};
 pub use membership::{
     Departure, Membership, Rebuild, ReplaceRejection, SkippedEntry, id_text, newest_level,
 };

@@ -54,7 +54,7 @@ pub struct Rebuild {
     pub until_ms: Option<i64>,
     /// Whether the shard begins empty if neither a replica nor the backup has it, and begins
     /// before a gap in the backup. Otherwise it waits for the operator.
-    pub may_be_empty: bool,
+    pub accepts_loss: bool,
 }
 
 /// An entry of a shard's log, by its index and a hash of its content.

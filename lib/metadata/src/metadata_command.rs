@@ -11,6 +11,7 @@ use tributary_ring::REPLICAS;
 
 use crate::backup::BackupChange;
 use crate::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
+use crate::losses::DataLoss;
 use crate::membership::{Departure, Rebuild, ReplaceRejection, SkippedEntry, newest_level};
 use crate::raft_group_id::RaftGroupId;
 use crate::registrations::{Applicant, JoinRejection, Token};
@@ -105,7 +106,7 @@ pub enum MetadataCommand {
         shard: u16,
         timeline: Timeline,
         core: u64,
-        may_be_empty: bool,
+        accepts_loss: bool,
     },
     /// Says that the first replicas of these timelines are complete.
     FinishRebuilds {
@@ -115,6 +116,10 @@ pub enum MetadataCommand {
     ChangeBackup {
         id: u64,
         change: BackupChange,
+    },
+    RecordLoss(DataLoss),
+    AcknowledgeLoss {
+        id: u64,
     },
 }
 
@@ -202,8 +207,8 @@ impl ClusterMetadata {
             MetadataCommand::ChangeRollout(change) => {
                 Arc::make_mut(&mut self.rollout).apply(change)?;
             }
-            MetadataCommand::BeginRebuild { shard, timeline, core, may_be_empty } => {
-                self.begin_rebuild(shard, timeline, Rebuild { core, until_ms: None, may_be_empty });
+            MetadataCommand::BeginRebuild { shard, timeline, core, accepts_loss } => {
+                self.begin_rebuild(shard, timeline, Rebuild { core, until_ms: None, accepts_loss });
             }
             MetadataCommand::FinishRebuilds { timelines } => {
                 for (shard, timeline) in timelines {
@@ -214,6 +219,10 @@ impl ClusterMetadata {
             }
             MetadataCommand::ChangeBackup { id, change } => {
                 Arc::make_mut(&mut self.backup).apply(id, change, &self.membership);
+            }
+            MetadataCommand::RecordLoss(loss) => Arc::make_mut(&mut self.losses).record(loss),
+            MetadataCommand::AcknowledgeLoss { id } => {
+                Arc::make_mut(&mut self.losses).acknowledge(id)?;
             }
         }
         Ok(())

@@ -98,6 +98,8 @@ pub enum Rejection {
     NothingToRebuildFrom(u16),
     #[error("shard {0} was rebuilt 65,535 times: restore the cluster from its backup")]
     TooManyRebuilds(u16),
+    #[error("there is no loss {0}: see 'tributary ctl loss list'")]
+    UnknownLoss(u64),
 
     #[error("all rule files together may have {max_mib} MiB after compression: delete some")]
     RuleFilesTooLarge { max_mib: usize },

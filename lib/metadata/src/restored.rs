@@ -34,7 +34,7 @@ impl RestoredState {
         let keys =
             old.cores.values().map(|core| &core.key).chain(registered.map(|(_, node)| &node.key));
         old.revoked_keys.extend(keys.filter(|key| !key.is_empty()).cloned());
-        let rebuild = Rebuild { core: id, until_ms: self.until_ms, may_be_empty: false };
+        let rebuild = Rebuild { core: id, until_ms: self.until_ms, accepts_loss: false };
         Membership {
             cluster: if self.is_copy { new.cluster } else { old.cluster },
             version: self.first_version(),

@@ -218,6 +218,11 @@ impl StoreHandle {
         self.views_and_failures().0
     }
 
+    /// The view of one shard, if it is open.
+    pub fn view(&self, shard: ShardId) -> Option<View> {
+        self.shard(shard).ok()?.view()?.ok()
+    }
+
     pub fn failed_shards(&self) -> Vec<ShardFailure> {
         self.views_and_failures().1
     }

@@ -16,13 +16,14 @@ mod tenants;
 
 use anyhow::Result;
 use clap::Subcommand;
-use cluster::{cores, edges, settings, shards, status, tokens, upgrade};
+use cluster::{cores, edges, losses, settings, shards, status, tokens, upgrade};
 use futures::future::LocalBoxFuture;
 pub use rule_files::read_matching;
 
 #[derive(Subcommand)]
 pub enum Command {
-    /// Shows the cluster status, and what needs attention
+    /// Shows the cluster status, and what needs attention. Exits with 3 if the cluster is degraded,
+    /// and with 4 if it is unhealthy
     Status(status::StatusArgs),
     /// Adds, lists, drains and removes cores
     #[command(subcommand, visible_alias = "core")]
@@ -36,6 +37,9 @@ pub enum Command {
     /// Lists, creates and verifies backups
     #[command(subcommand)]
     Backup(backup::BackupCommand),
+    /// Lists and acknowledges known losses of data
+    #[command(subcommand)]
+    Loss(losses::LossCommand),
     /// Creates, shows and deletes tenants
     #[command(subcommand)]
     Tenant(tenants::TenantCommand),
@@ -67,9 +71,10 @@ pub enum Command {
     Upgrade(upgrade::UpgradeCommand),
 }
 
-pub fn run(command: Command) -> LocalBoxFuture<'static, Result<()>> {
+/// Returns the exit code.
+pub fn run(command: Command) -> LocalBoxFuture<'static, Result<u8>> {
     Box::pin(async move {
-        match command {
+        let done = match command {
             Command::Ca(command) => tokens::show_ca(command).await,
             Command::Backup(command) => backup::run(command).await,
             Command::Tenant(command) => tenants::run(command).await,
@@ -79,12 +84,14 @@ pub fn run(command: Command) -> LocalBoxFuture<'static, Result<()>> {
             Command::Explain(args) => explain::run(args).await,
             Command::Import(args) => import::run(args).await,
             Command::Token(command) => tokens::run(command).await,
-            Command::Status(args) => status::run(args).await,
+            Command::Status(args) => return status::run(args).await,
+            Command::Loss(command) => losses::run(command).await,
             Command::Node(command) => cores::run(command).await,
             Command::Shard(command) => shards::run(command).await,
             Command::Edge(command) => edges::run(command).await,
             Command::Settings(command) => settings::run(command).await,
             Command::Upgrade(command) => upgrade::run(command).await,
-        }
+        };
+        done.map(|()| 0)
     })
 }

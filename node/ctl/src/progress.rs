@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use tokio::time::{Instant, sleep};
 use tributary_admin_proto::StatusResponse;
-use tributary_admin_proto::json::{given, is_settled};
+use tributary_admin_proto::json::given;
 
 use crate::client::{AdminArgs, Denied};
 use crate::table::{size, time};
@@ -32,7 +32,7 @@ pub(crate) struct Backlog {
 impl Backlog {
     pub(crate) fn of(status: &StatusResponse) -> Self {
         Backlog {
-            shards: status.shards.iter().filter(|shard| !is_settled(shard)).count(),
+            shards: status.shards.iter().filter(|shard| !shard.is_settled()).count(),
             bytes: status.shards.iter().map(|shard| shard.bytes_to_copy).sum(),
         }
     }

@@ -80,6 +80,14 @@ impl Admin for AdminService {
         Ok(Response::new(SkipEntryResponse {}))
     }
 
+    async fn acknowledge_loss(
+        &self,
+        request: Request<AcknowledgeLossRequest>,
+    ) -> Answer<AcknowledgeLossResponse> {
+        self.control.repairs.acknowledge_loss(request.get_ref().id).await.map_err(status)?;
+        Ok(Response::new(AcknowledgeLossResponse {}))
+    }
+
     async fn rebuild_shards(
         &self,
         request: Request<RebuildShardsRequest>,

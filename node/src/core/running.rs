@@ -219,6 +219,7 @@ fn observe(process: &mut Process, core: &CoreHandle) {
     process.observe_edge("local", &core.edge);
     watch_free_space(process, core.control.disk.clone());
     let status = core.control.status.clone();
+    process.health().watch_cluster(status.clone());
     let not_ready = process.health().not_ready("replicas", "the core has just started");
     process.input_stage().spawn_finite("the wait for readiness", async move {
         while let Some(reason) = status.reason_not_ready().await {

@@ -11,11 +11,13 @@
 //!   formats because clients of both extensions use this path, and `status` has a different meaning
 //!   in each. The HTTP status remains 200 while a component is degraded, since the node continues
 //!   to work.
+//! - `/health/cluster` asks all cores, so it can take seconds, and is not for load balancers.
 //!
 //! Each request checks all components ([`Health::watch`]), which do not depend on this port.
 //! The port needs no credentials, and ignores them.
 
 mod available;
+mod cluster;
 mod edge;
 mod registry;
 mod status;
@@ -30,6 +32,7 @@ pub use registry::{ComponentHealth, Health, NotReady};
 use serde::Serialize;
 pub use store::store;
 pub use target::target;
+use tributary_admin_proto::HealthLevel;
 use tributary_http::{Methods, Routes};
 
 /// The routes of the health port.
@@ -48,6 +51,10 @@ pub fn routes(health: Health) -> Routes {
             Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, reason + "\n"),
         }
     };
+    let cluster = {
+        let health = health.clone();
+        async move || cluster_response(&health).await
+    };
     let status = move |RawQuery(query): RawQuery| {
         let health = health.clone();
         async move {
@@ -61,7 +68,7 @@ pub fn routes(health: Health) -> Routes {
     let not_found = async || {
         (
             StatusCode::NOT_FOUND,
-            "not found: this port has /health, /health/live, /health/ready and /health/status\n",
+            "not found: this port has /health, /health/live, /health/ready, /health/status and /health/cluster\n",
         )
     };
     Routes::default()
@@ -94,7 +101,24 @@ pub fn routes(health: Health) -> Routes {
             status,
             "Returns the health of the node, and with `?verbose` that of each component.",
         )
+        .route(
+            Methods::Get,
+            "/health/cluster",
+            None,
+            cluster,
+            "Returns the health of the whole cluster, with 503 if it is unhealthy. Only a running core has it.",
+        )
         .map(|router| router.fallback(not_found))
+}
+
+async fn cluster_response(health: &Health) -> Response {
+    let cluster = health.of_cluster().await;
+    let code = match cluster.as_ref().map(|cluster| cluster.level) {
+        None => StatusCode::NOT_FOUND,
+        Some(HealthLevel::Healthy | HealthLevel::Degraded) => StatusCode::OK,
+        Some(HealthLevel::Unhealthy) => StatusCode::SERVICE_UNAVAILABLE,
+    };
+    json_response(code, &cluster)
 }
 
 fn is_verbose(query: Option<&str>) -> bool {
@@ -106,7 +130,10 @@ fn answer<R: Serialize>(health: &Health, report: impl FnOnce(&Health) -> R) -> R
     // The code comes first, so that a stop which begins meanwhile never yields 503 with "Server
     // available".
     let code = if health.is_available() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    let report = report(health);
-    let body = serde_json::to_string(&report).expect("reports contain only strings and booleans");
+    json_response(code, &report(health))
+}
+
+fn json_response(code: StatusCode, report: &impl Serialize) -> Response {
+    let body = serde_json::to_string(report).expect("reports contain only strings and booleans");
     (code, [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }

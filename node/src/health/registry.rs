@@ -2,9 +2,13 @@
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use tributary_admin_proto::ClusterHealth;
+use tributary_control::ClusterStatus;
 use tributary_proto::Clock;
+
+use super::cluster::ClusterCheck;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ComponentHealth {
@@ -34,6 +38,7 @@ struct Shared {
     /// The conditions that the node waits for before it is ready, by the name of the component.
     awaited: Mutex<BTreeMap<&'static str, String>>,
     components: Mutex<Vec<WatchedComponent>>,
+    cluster: OnceLock<ClusterCheck>,
 }
 
 struct WatchedComponent {
@@ -64,6 +69,7 @@ impl Health {
                 stopping: Default::default(),
                 awaited: Default::default(),
                 components: Default::default(),
+                cluster: OnceLock::new(),
             }),
         }
     }
@@ -103,6 +109,15 @@ impl Health {
         let check = Box::new(check);
         let health = ComponentHealth::Ok;
         self.shared.components.lock().push(WatchedComponent { name, check, health, since_ms });
+    }
+
+    pub fn watch_cluster(&self, status: ClusterStatus) {
+        self.shared.cluster.get_or_init(|| ClusterCheck::new(status));
+    }
+
+    /// Returns `None` on an edge, and on a core that is still starting.
+    pub(super) async fn of_cluster(&self) -> Option<ClusterHealth> {
+        Some(self.shared.cluster.get()?.health().await)
     }
 
     /// Reports the node as stopping from now on, so that load balancers send it no more requests.

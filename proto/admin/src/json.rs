@@ -7,7 +7,8 @@ use serde::Serialize;
 use ts_rs::TS;
 
 use crate::{
-    BackupStatus, CoreStatus, DiskStatus, EdgeStatus, ReplicaStatus, ShardStatus, StatusResponse,
+    BackupStatus, ClusterHealth, CoreStatus, DiskStatus, EdgeStatus, LossStatus, ReplicaStatus,
+    ShardStatus, StatusResponse,
 };
 
 #[derive(Serialize, TS)]
@@ -17,11 +18,23 @@ pub struct ClusterSummary<'a> {
     level: u32,
     node: &'a str,
     evaluator: Option<&'a str>,
-    well: bool,
+    health: ClusterHealth,
     warnings: &'a [String],
     cores: Vec<CoreSummary<'a>>,
     shards: Vec<ShardSummary<'a>>,
     backup: Option<BackupSummary<'a>>,
+    losses: Vec<LossSummary<'a>>,
+}
+
+#[derive(Serialize, TS)]
+pub struct LossSummary<'a> {
+    id: u64,
+    from_ms: Option<i64>,
+    to_ms: i64,
+    text: String,
+    shards: &'a [u32],
+    edges: &'a [String],
+    acknowledged: bool,
 }
 
 #[derive(Serialize, TS)]
@@ -66,6 +79,8 @@ pub struct ShardSummary<'a> {
     complete_to_ms: Option<i64>,
     failure: Option<&'a str>,
     shortage: Option<&'a str>,
+    /// Why the shard accepts no writes.
+    write_problem: Option<&'a str>,
     moving: bool,
     bytes: u64,
     bytes_to_copy: u64,
@@ -107,11 +122,12 @@ pub fn status_to_json(status: &StatusResponse) -> ClusterSummary<'_> {
         level: status.level,
         node: &status.node,
         evaluator: given(&status.evaluator).map(|node| name(status, node)),
-        well: is_healthy(status),
+        health: status.health(),
         warnings: &status.warnings,
         cores: cores_to_json(status),
         shards: shards_to_json(status),
         backup: status.backup.as_ref().map(backup_to_json),
+        losses: status.losses.iter().map(loss_to_json).collect(),
     }
 }
 
@@ -120,15 +136,16 @@ pub fn backup_to_json(backup: &BackupStatus) -> BackupSummary<'_> {
     BackupSummary { url, complete_ms, pending_shards, verified_ms }
 }
 
-/// Whether all cores are up, none is leaving, and every replica is caught up and on its assigned
-/// core.
-pub fn is_healthy(status: &StatusResponse) -> bool {
-    status.cores.iter().all(|core| core.is_up && core.phase().leaving().is_none())
-        && status.raft_groups().all(is_settled)
-}
-
-pub fn is_settled(shard: &ShardStatus) -> bool {
-    shard.shortage.is_empty() && !shard.is_moving && !shard.leader.is_empty()
+pub fn loss_to_json(loss: &LossStatus) -> LossSummary<'_> {
+    LossSummary {
+        id: loss.id,
+        from_ms: loss.from_ms,
+        to_ms: loss.to_ms,
+        text: loss.sentence(),
+        shards: &loss.shards,
+        edges: &loss.edges,
+        acknowledged: loss.is_acknowledged,
+    }
 }
 
 pub fn cores_to_json<'a>(status: &'a StatusResponse) -> Vec<CoreSummary<'a>> {
@@ -184,6 +201,7 @@ pub fn shards_to_json<'a>(status: &'a StatusResponse) -> Vec<ShardSummary<'a>> {
         complete_to_ms: shard.complete_to_ms,
         failure: given(&shard.failure),
         shortage: given(&shard.shortage),
+        write_problem: shard.write_problem(),
         moving: shard.is_moving,
         bytes: shard.bytes,
         bytes_to_copy: shard.bytes_to_copy,

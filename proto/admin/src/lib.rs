@@ -4,7 +4,10 @@
 //! Only the crates that serve or call this API depend on it, so a new field recompiles neither the
 //! store, nor replication, nor the edge.
 
+mod health;
 pub mod json;
+
+pub use health::{ClusterHealth, HealthLevel, ranges};
 
 include!(concat!(env!("OUT_DIR"), "/tributary.admin.v1.rs"));
 

@@ -99,6 +99,8 @@ fn exchanges() -> Vec<Exchange> {
             ResponseKind::ElectReplicas,
             [ElectedReplicas { elected: vec![ElectedReplica::default()] }],
         ),
+        exchange(ListProducers::default(), ResponseKind::ListProducers, [EdgeProducers::default()]),
+        exchange(ReportLoss::default(), ResponseKind::ReportLoss, [Empty {}]),
         exchange(Identify {}, ResponseKind::Identify, [identity]),
         exchange(Status {}, ResponseKind::Status, [BYTES]),
         exchange(ReadShards { shards: vec![2, 3] }, ResponseKind::ReadShards, reads),

@@ -5,6 +5,7 @@ mod ack;
 mod levels;
 #[cfg(test)]
 mod link_test;
+mod producers;
 mod request;
 mod watermarks;
 
@@ -22,7 +23,7 @@ pub use request::{Request, Welcome};
 
 /// The version of these messages. A core rejects edges of another version. A change that cores can
 /// make one after the other gets a new format level instead: see [`Levels`].
-pub const LINK_VERSION: u32 = 18;
+pub const LINK_VERSION: u32 = 19;
 
 /// The size of the largest response, in bytes.
 pub const MAX_RESPONSE_BYTES: usize = 256 << 20;

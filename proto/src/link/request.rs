@@ -73,6 +73,8 @@ requests! {
     ShareDecisions(ShareDecisions) -> SharedDecisions = |_, answer| Some(answer);
     ElectReplicas(ElectReplicas) -> ElectedReplicas =
         |request, answer| (answer.elected.len() == request.candidates.len()).then_some(answer);
+    ListProducers(ListProducers) -> EdgeProducers = |_, answer| Some(answer);
+    ReportLoss(ReportLoss) -> Empty = |_, answer| Some(answer);
     Identify(Identify) -> CoreIdentity = |_, answer| Some(answer);
     Status(Status) -> Bytes = |_, answer| Some(answer);
     ReadShards(ReadShards) -> read_response::Outcome =

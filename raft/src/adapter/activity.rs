@@ -21,6 +21,9 @@ pub(crate) struct Activity {
     pub(crate) writing: LastSeen,
     /// The state machine began to apply the entries on which it is working.
     pub(crate) applying: LastSeen,
+    /// The shard has refused a message because earlier batches are missing, and has begun to do so.
+    pub(crate) last_refusal: LastSeen,
+    first_refusal: LastSeen,
 }
 
 /// The time at which an event was last seen.
@@ -38,6 +41,23 @@ impl Activity {
         [&self.writing, &self.applying]
             .iter()
             .any(|work| work.at().is_some_and(|began| began.elapsed() >= RECENT))
+    }
+
+    /// A copy outlasts 20 seconds without a response, and pauses to keep to its rate.
+    pub(crate) fn is_being_copied(&self) -> bool {
+        self.copy.is_within(Duration::from_secs(60))
+    }
+
+    pub(crate) fn record_refusal(&self) {
+        if !self.last_refusal.is_recent() {
+            self.first_refusal.record();
+        }
+        self.last_refusal.record();
+    }
+
+    /// An edge repeats a refused message at least every two seconds.
+    pub(crate) fn is_refusing(&self) -> bool {
+        self.last_refusal.is_recent() && !self.first_refusal.is_recent()
     }
 }
 

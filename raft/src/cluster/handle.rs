@@ -3,15 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use tributary_access::Access;
 use tributary_metadata::{
     ClusterMetadata, Membership, MetadataCommand, RaftGroupId, Rejection, RuleChange, RuleStates,
     Topology,
 };
-use tributary_proto::link::{Identify, Request, RequestKind, ShardProgress};
-use tributary_proto::{Ack, Metric, ProducerMessage, ProposeError, ShardId, Shards};
+use tributary_proto::link::{Identify, Request, RequestKind};
+use tributary_proto::{Metric, ShardId};
 use tributary_store::{Replica, StoreHandle};
 
 use crate::error::ReplicationError;
@@ -285,21 +284,5 @@ impl Cluster {
     /// Reports an error in a part of a response that the link cannot check.
     pub fn report_protocol_error(&self, core: u64, what: &str) {
         self.node.report_protocol_error(core, what);
-    }
-}
-
-/// An edge in the process of a core proposes to the store directly.
-#[async_trait]
-impl Shards for Cluster {
-    async fn count(&self) -> u16 {
-        self.store.shards()
-    }
-
-    async fn propose(&self, shard: ShardId, message: ProducerMessage) -> Result<Ack, ProposeError> {
-        self.store.propose(shard, message).await
-    }
-
-    fn progress(&self, shard: ShardId) -> ShardProgress {
-        self.groups.progress(shard)
     }
 }

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tributary_model::codec::DecodeError;
+use tributary_proto::EdgeId;
 use tributary_proto::link::{
     Empty, ForwardResponse, ReadOutcome, ReadResponse, ReadShards, RequestKind, ResponseKind,
     ShardList,
@@ -39,6 +41,7 @@ impl ReplicaService {
             | RequestKind::Watch(_)
             | RequestKind::ShareDecisions(_)
             | RequestKind::ElectReplicas(_)
+            | RequestKind::ReportLoss(_)
             | RequestKind::Identify(_)
             | RequestKind::Join(_)
             | RequestKind::Status(_)
@@ -52,6 +55,11 @@ impl ReplicaService {
             RequestKind::ReadShards(request) => ResponseKind::ReadShards(ReadResponse {
                 outcome: Some(self.read(&request, bulk).await?),
             }),
+            RequestKind::ListProducers(request) => {
+                let shard = cluster.shard(request.shard)?;
+                let edge = request.edge[..].try_into().map_err(|_| DecodeError::Bad("edge id"))?;
+                ResponseKind::ListProducers(cluster.local_producers(shard, EdgeId(edge)).await?)
+            }
             RequestKind::Delete(request) => {
                 let shard = cluster.shard(request.shard)?;
                 // Without a running replica, the store would pass the delete on once more.
@@ -79,7 +87,7 @@ impl ReplicaService {
             ),
             RequestKind::ReplicaSize(request) => {
                 let shard = cluster.shard(request.shard)?;
-                let view = store.views().into_iter().find(|view| view.shard() == shard);
+                let view = store.view(shard);
                 let bytes =
                     view.ok_or(ReplicationError::NoReplica(shard.into()))?.total_bytes().await;
                 ResponseKind::ReplicaSize(bytes?)

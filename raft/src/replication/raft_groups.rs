@@ -68,6 +68,8 @@ pub struct RaftGroups {
     rule_states: RaftGroup,
     /// Held while this core reports the members of its Raft groups.
     pub(super) reporting: tokio::sync::Mutex<()>,
+    /// Held while this core records a loss.
+    pub(crate) recording_loss: tokio::sync::Mutex<()>,
     /// Signals that this core has won an election, so that it tells the others at once.
     pub(super) elected: watch::Sender<()>,
     /// A permit for each MiB of the shards that this core is copying. Further copies wait.
@@ -94,6 +96,7 @@ impl RaftGroups {
             meta: RaftGroup::new(RaftGroupId::METADATA, node.clone(), metadata_stage.clone()),
             rule_states: RaftGroup::new(RaftGroupId::RULE_STATES, node.clone(), metadata_stage),
             reporting: Default::default(),
+            recording_loss: Default::default(),
             elected: watch::Sender::default(),
             copying: Semaphore::new(COPY_BUDGET_MIB as usize),
             log_retention: LogRetention { entries, from: u64::MAX, bytes },

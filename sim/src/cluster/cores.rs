@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tributary_access::{Fingerprint, new_secret};
-use tributary_admin_proto::json::is_healthy;
 use tributary_admin_proto::{CreateTokenRequest, StatusResponse, TokenInfo};
 use tributary_core::CoreHandle;
 use tributary_identity::JoinToken;
@@ -140,7 +139,7 @@ impl Cores {
     /// or left over.
     pub(crate) async fn settle(&self) {
         self.await_status(|status| {
-            is_healthy(status)
+            status.is_settled()
                 && self
                     .in_use()
                     .map(|core| &core.machine.name)

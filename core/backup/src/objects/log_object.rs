@@ -131,7 +131,9 @@ mod tests {
 
     #[test]
     fn runs_round_trip_and_any_flipped_bit_is_noticed() {
-        let (shard, timeline, every) = (ShardId(3), Timeline(2), Duration::from_secs(10));
+        let shard = ShardId(3);
+        let timeline = Timeline(2);
+        let every = Duration::from_secs(10);
         let records = vec![Bytes::from("entry ".repeat(200)), Bytes::from("another")];
         let runs = [Run { shard, timeline, first: 40, records }];
         let object = encode(&runs, every);

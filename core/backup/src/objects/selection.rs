@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt, TryStreamExt, stream};
+use tributary_metadata::BackupState;
 use tributary_proto::{ShardId, Timeline};
 
 use super::bucket::{Bucket, SMALL_READS};
@@ -198,4 +199,13 @@ async fn look_beyond(
         }
     }
     Ok(())
+}
+
+/// Makes it a gap if a chain ends before what the cluster has recorded as uploaded.
+pub(crate) fn expect_uploaded(chains: &mut Chains, backup: &BackupState) {
+    for (shard, chain) in chains {
+        if let Some(uploaded) = backup.shards.get(&shard.0) {
+            chain.expect_entries(uploaded.timeline, uploaded.entries);
+        }
+    }
 }

@@ -13,7 +13,7 @@ use crate::objects::metadata_object;
 use crate::objects::names::{MANIFESTS, METADATA, RULES, StateName, newest_until};
 use crate::objects::restore_record::{NextBackup, RestoreRecord, valid_until_ms};
 use crate::objects::retention::earliest_ms;
-use crate::objects::selection::{Selector, all_shards};
+use crate::objects::selection::{Selector, all_shards, expect_uploaded};
 
 pub(super) struct Plan {
     pub(super) metadata: ClusterMetadata,
@@ -42,7 +42,14 @@ impl Plan {
         let mut plan = Plan::of_metadata(source, records, until_ms).await?;
         let shards = all_shards(plan.metadata.membership.shards);
         let mut selector = Selector::default();
-        let chains = selector.select(source, &shards, until_ms.unwrap_or(i64::MAX)).await?;
+        let mut chains = selector.select(source, &shards, until_ms.unwrap_or(i64::MAX)).await?;
+        // A restore to a point in time, now or since that upload, leaves out entries on purpose.
+        let generation = plan.metadata.membership.generation;
+        let went_back =
+            |record: &RestoreRecord| record.generation > generation && record.until_ms.is_some();
+        if until_ms.is_none() && !records.iter().any(went_back) {
+            expect_uploaded(&mut chains, &plan.metadata.backup);
+        }
         plan.gaps.extend(Gap::of_shards(shards.into_keys(), &chains));
         plan.end_ms = chains.values().map(|chain| chain.time_ms).min().unwrap_or(plan.end_ms);
         plan.table_bytes = chains.values().map(|chain| chain.table_bytes).sum();

@@ -1,11 +1,12 @@
 //! The first step of a restore, before the core starts.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tracing::{info, warn};
 use tributary_journal::disk::Files;
 use tributary_link::pki::CertificateAuthority;
-use tributary_metadata::{Membership, RestoredState};
+use tributary_metadata::{DataLoss, LossCause, Membership, RestoredState};
 use tributary_model::rfc3339;
 use tributary_raft::LinkedCore;
 
@@ -13,7 +14,6 @@ use super::pending::PendingRestore;
 use super::plan::Plan;
 use super::takeover::{check_abandoned, fence, last_generation, reserve_generation};
 use crate::error::{BackupError, Result};
-use crate::gap::Gap;
 use crate::objects::bucket::Bucket;
 use crate::objects::restore_record::{NextBackup, RestoreRecord};
 
@@ -61,7 +61,7 @@ impl Restore<'_> {
             plan.check_successor(&records, other.as_ref(), until_ms).await?;
         }
         plan.print(source);
-        let Plan { metadata, ca, rule_states, gaps, .. } = plan;
+        let Plan { mut metadata, ca, rule_states, gaps, .. } = plan;
         if !gaps.is_empty() && !self.accepts_loss {
             return Err(BackupError::Incomplete { gaps });
         }
@@ -77,10 +77,12 @@ impl Restore<'_> {
         });
         let url = source.url.clone();
         PendingRestore { url, accepts_loss: self.accepts_loss, record }.write(files).await?;
-        // A backup that has a successor ends at a point in the past. The edges may have closed its
-        // producers since, so queries must not wait for these.
-        let has_successor = gaps.iter().any(|gap| matches!(gap, Gap::LaterBackup { .. }));
-        let until_ms = until_ms.or(has_successor.then_some(i64::MAX));
+        let shards = metadata.membership.shards;
+        let losses = Arc::make_mut(&mut metadata.losses);
+        gaps.iter().filter_map(|gap| gap.loss(shards, now_ms)).for_each(|loss| losses.record(loss));
+        if let Some(until_ms) = until_ms.filter(|_| !is_copy) {
+            losses.record(DataLoss::after(LossCause::PointInTime, until_ms, now_ms, 0..shards));
+        }
         let state = RestoredState { metadata, rule_states, generation, until_ms, is_copy };
         LinkedCore::prepare_restore(files, &state).await?;
         Ok(ca)
@@ -124,7 +126,11 @@ impl Restore<'_> {
         };
         // A rehearsal without a backup of its own does not disturb a running cluster.
         let Some(backup) = backup else {
-            return reserve_generation(source, &old.cluster, last, false).await;
+            let generation = reserve_generation(source, &old.cluster, last, false).await?;
+            if takes_over {
+                fence(source, &old.cluster, generation).await?;
+            }
+            return Ok(generation);
         };
         let backup = &backup.retrying_for(RETRY_TIMEOUT);
         let is_same = backup.url == source.url;

@@ -7,7 +7,9 @@ use futures::future::try_join_all;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 use tributary_journal::disk::ErrorKind;
-use tributary_metadata::{ClusterMetadata, Membership, MetadataCommand, Rejection};
+use tributary_metadata::{
+    ClusterMetadata, DataLoss, LossCause, Membership, MetadataCommand, Rejection,
+};
 use tributary_model::rfc3339;
 use tributary_proto::{EdgeId, ShardId, Timeline};
 use tributary_raft::{ChangeError, Cluster, ParkedReplica};
@@ -17,7 +19,7 @@ use crate::error::{BackupError, Result};
 use crate::gap::Gap;
 use crate::objects::bucket::Bucket;
 use crate::objects::chain::Chain;
-use crate::objects::selection::{Chains, Selector};
+use crate::objects::selection::{Chains, Selector, expect_uploaded};
 
 /// A shard that fails again within this time after a repair is left to the operator.
 const REPAIR_EVERY: Duration = Duration::from_secs(3600);
@@ -62,9 +64,31 @@ pub(super) async fn rebuild(
     };
     timelines.retain(|shard, _| !gaps.iter().any(|gap| gap.affects(ShardId(*shard))));
     if !timelines.is_empty() {
+        record_losses_of_departed_edges(cluster, &state, &timelines).await?;
         cluster.change(MetadataCommand::FinishRebuilds { timelines }).await?;
     }
     if gaps.is_empty() { Ok(()) } else { Err(BackupError::IncompleteShards { gaps }) }
+}
+
+/// An edge that has signed off cannot report that a shard lacks its last batches.
+async fn record_losses_of_departed_edges(
+    cluster: &Cluster,
+    state: &ClusterMetadata,
+    timelines: &BTreeMap<u16, Timeline>,
+) -> Result<()> {
+    for (id, edge) in &state.edges {
+        let Some((id, to_ms)) = id.parse().ok().zip(edge.signed_off_ms) else { continue };
+        for &shard in timelines.keys() {
+            let known = cluster.store().view(ShardId(shard)).map(|view| view.producers_of(id));
+            if let Some(known) = known.filter(|known| !known.open.is_empty()) {
+                let from_ms = known.complete_to_ms().unwrap_or(0);
+                let mut loss = DataLoss::new(LossCause::MissingBatches, from_ms, to_ms, [shard]);
+                loss.edges.insert(edge.name.to_string());
+                cluster.record_loss(loss).await?;
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Returns the gaps of the shards that it has not sealed.
@@ -103,6 +127,14 @@ async fn fill_and_seal(
         None => (Chains::new(), unaccepted_gaps(&lost, &Chains::new(), state, purpose)),
     };
     lost.retain(|shard, _| !gaps.iter().any(|gap| gap.affects(*shard)));
+    // This comes first, since an attempt after a crash takes a sealed replica as it is. What a
+    // survivor lacks is reported by the edges.
+    let replaced = lost.iter().filter(|(_, (parked, _))| parked.position().is_none());
+    for gap in Gap::of_shards(replaced.map(|(shard, _)| *shard), &chains) {
+        if let Some(loss) = gap.loss(state.membership.shards, cluster.now_ms()) {
+            cluster.record_loss(loss).await?;
+        }
+    }
     let seals = lost.iter().map(|(shard, (parked, timeline))| {
         seal(parked, *timeline, chains.get(shard), state, until_ms)
     });
@@ -132,11 +164,7 @@ async fn fill(
     loop {
         let mut chains =
             filler.selector.select(bucket, &timelines, until_ms.unwrap_or(i64::MAX)).await?;
-        for (shard, chain) in &mut chains {
-            if let Some(uploaded) = state.backup.shards.get(&shard.0) {
-                chain.expect_entries(uploaded.timeline, uploaded.entries);
-            }
-        }
+        expect_uploaded(&mut chains, &state.backup);
         let gaps = unaccepted_gaps(lost, &chains, state, purpose);
         if !gaps.is_empty() && purpose != Purpose::Repair {
             return Err(BackupError::Incomplete { gaps });
@@ -164,7 +192,7 @@ fn unaccepted_gaps(
 ) -> Vec<Gap> {
     let accepts_loss = |shard: &ShardId| match purpose {
         Purpose::Restore { accepts_loss } => accepts_loss,
-        Purpose::Repair => state.membership.rebuilds[&shard.0].may_be_empty,
+        Purpose::Repair => state.membership.rebuilds[&shard.0].accepts_loss,
     };
     Gap::of_shards(lost.keys().copied().filter(|shard| !accepts_loss(shard)), chains)
 }
@@ -282,6 +310,6 @@ async fn order_rebuild(cluster: &Cluster, membership: &Membership, shard: u16) -
     let timeline = membership.timeline_of(shard).next();
     let timeline = timeline.ok_or(ChangeError::Refused(Rejection::TooManyRebuilds(shard)))?;
     let core = cluster.id();
-    let order = MetadataCommand::BeginRebuild { shard, timeline, core, may_be_empty: false };
+    let order = MetadataCommand::BeginRebuild { shard, timeline, core, accepts_loss: false };
     Ok(cluster.change(order).await?)
 }

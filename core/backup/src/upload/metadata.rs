@@ -54,14 +54,15 @@ impl MetadataUploads {
             return Ok(());
         }
         let id = uploader.connect().await?;
-        let metadata = cluster.latest_metadata().await?.for_backup();
+        // With the progress of the backup, the object also shows how far the log has to reach.
+        let metadata = cluster.latest_metadata().await?;
         // The name has to come after that of the last upload, even if that core's clock was ahead.
         let time_ms = uploader.now_ms().max(cluster.metadata().backup.metadata_ms + 1);
         let name =
             StateName { folder: METADATA, generation: metadata.membership.generation, time_ms };
         bucket.put_state(name, metadata_object::encode(&metadata, ca.as_ref())).await?;
         uploader.confirm(id, BackupChange::MetadataUploaded { now_ms: time_ms }).await?;
-        self.metadata = Some(metadata);
+        self.metadata = Some(metadata.for_backup());
         self.tables_round = state.backup.tables_round;
         Ok(())
     }

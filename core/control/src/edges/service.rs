@@ -14,8 +14,9 @@ use tributary_journal::message::{decode_message, inflated_bytes};
 use tributary_link::PeerIdentity;
 use tributary_metadata::{EdgeMember, MetadataCommand, RaftGroupId};
 use tributary_proto::link::{
-    CommandResponse, ElectReplicas, Hello, HelloResponse, LINK_VERSION, Levels, Propose,
-    ResponseKind, ShareDecisions, Watch, WatchResponse, Watermarks, WatermarksResponse,
+    CommandResponse, ElectReplicas, Empty, Hello, HelloResponse, LINK_VERSION, Levels,
+    ListProducers, Propose, ReportLoss, ResponseKind, ShareDecisions, Watch, WatchResponse,
+    Watermarks, WatermarksResponse,
 };
 use tributary_proto::{
     EdgeId, ProducerMessage, ProposeError, ReplicaElector, ShardId, Shards, off_runtime_if_large,
@@ -84,10 +85,7 @@ impl EdgeService<'_> {
         self.check_serving()?;
         self.check_majority()?;
         self.check_registered(EdgeRejection::Unavailable)?;
-        let id = edge[..]
-            .try_into()
-            .map(EdgeId)
-            .map_err(|_| EdgeRejection::Rejected("the edge's id is malformed".into()))?;
+        let id = edge_id(&edge)?;
         let membership = self.cluster.membership();
         let name = self.peer.name.clone();
         let levels = levels.unwrap_or_default();
@@ -175,18 +173,35 @@ impl EdgeService<'_> {
         elected.map(ResponseKind::ElectReplicas).map_err(EdgeRejection::Unavailable)
     }
 
+    pub(crate) async fn list_producers(&self, request: ListProducers) -> Answered<ResponseKind> {
+        let edge = edge_id(&request.edge)?;
+        self.check_majority()?;
+        self.admit(&request.cluster, edge).await?;
+        let producers = self.cluster.producers(self.shard(request.shard)?, edge).await;
+        producers.map(ResponseKind::ListProducers).map_err(EdgeRejection::Unavailable)
+    }
+
+    pub(crate) async fn report_loss(&self, request: ReportLoss) -> Answered<ResponseKind> {
+        let edge = edge_id(&request.edge)?;
+        self.check_majority()?;
+        self.admit(&request.cluster, edge).await?;
+        self.cluster.report_loss(edge, request).await.map_err(EdgeRejection::Unavailable)?;
+        Ok(ResponseKind::ReportLoss(Empty {}))
+    }
+
+    fn shard(&self, number: u32) -> Answered<ShardId> {
+        self.cluster.shard(number).map_err(|error| EdgeRejection::Rejected(error.to_string()))
+    }
+
     async fn propose_to(&self, shard: u32, message: ProducerMessage) -> Answered<CommandResponse> {
-        let shard = self
-            .cluster
-            .shard(shard)
-            .map_err(|error| EdgeRejection::Rejected(error.to_string()))?;
+        let shard = self.shard(shard)?;
         tokio::select! {
             biased;
             () = self.cluster.await_unavailable(shard) => {
                 self.check_majority()?;
                 Ok(Err(ProposeError::Unavailable { shard, reason: ReplicationError::NoLeader.to_string() }).into())
             }
-            answer = self.cluster.store().propose(shard, message) => {
+            answer = self.cluster.propose(shard, message) => {
                 let progress = answer.is_ok().then(|| self.cluster.progress(shard));
                 Ok(CommandResponse { progress, ..answer.into() })
             }
@@ -296,4 +311,9 @@ impl EdgeService<'_> {
             .unwrap_or_default()
             .to_be_bytes()
     }
+}
+
+fn edge_id(bytes: &[u8]) -> Answered<EdgeId> {
+    let malformed = |_| EdgeRejection::Rejected("the edge's id is malformed".into());
+    bytes.try_into().map(EdgeId).map_err(malformed)
 }

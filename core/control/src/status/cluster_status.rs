@@ -10,11 +10,12 @@ use prost::Message;
 use thiserror::Error;
 use tokio::time::timeout;
 use tributary_admin_proto::{
-    BackupStatus, CorePhase, CoreStatus, EdgeStatus, LogEntryId, ReplicaStatus, ShardStatus,
-    StatusResponse,
+    BackupStatus, CorePhase, CoreStatus, EdgeStatus, LogEntryId, LossStatus, ReplicaStatus,
+    ShardStatus, StatusResponse,
 };
 use tributary_link::pki::PeerName;
-use tributary_metadata::{Departure, RaftGroupId, id_text, newest_level};
+use tributary_metadata::{DataLoss, Departure, RaftGroupId, id_text, newest_level};
+use tributary_proto::ShardId;
 use tributary_proto::link::Status;
 use tributary_raft::{Cluster, ReplicationError};
 use tributary_store::{EntryId, ShardFailure};
@@ -119,6 +120,8 @@ impl ClusterStatus {
             })
             .collect();
         let name = membership.name(self.cluster.id());
+        let blocked =
+            (0..membership.shards).filter(|shard| self.cluster.is_blocked(ShardId(*shard)));
         StatusResponse {
             shards,
             cores: vec![CoreStatus {
@@ -126,6 +129,7 @@ impl ClusterStatus {
                 registry_version: self.cluster.access().tenant_registry().version,
                 backup_problem: (self.backup_problem)().unwrap_or_default(),
                 disk: self.disk.status(),
+                blocked_shards: blocked.map(u32::from).collect(),
                 ..CoreStatus::default()
             }],
             edges: self
@@ -185,12 +189,18 @@ impl ClusterStatus {
                     .map(|core| core.backup_problem.clone())
                     .unwrap_or_default(),
                 disk: reported.and_then(|core| core.disk),
+                blocked_shards: reported
+                    .map(|core| core.blocked_shards.clone())
+                    .unwrap_or_default(),
                 node,
             }
         });
         let mut cores: Vec<_> = cores.collect();
         cores.sort_by(|a, b| a.name.cmp(&b.name));
-        StatusResponse {
+        shards
+            .iter_mut()
+            .for_each(|shard| shard.refusal = self.refusal(shard.shard, &cores).into());
+        let mut status = StatusResponse {
             cluster: membership.cluster.clone(),
             version: env!("CARGO_PKG_VERSION").into(),
             node: id_text(self.cluster.id()),
@@ -198,17 +208,28 @@ impl ClusterStatus {
             registry_version: meta.tenant_registry.version,
             evaluator: if evaluator.epoch > 0 { id_text(evaluator.core) } else { String::new() },
             settings: membership.settings.by_name(),
-            warnings: [
-                warnings(&self.cluster, &cores, &shards),
-                backup_warnings(&meta, self.cluster.now_ms(), &cores),
-            ]
-            .concat(),
+            warnings: Vec::new(),
+            losses: meta.losses.all().iter().map(loss_status).collect(),
             backup: backup_status(&meta),
             cores,
             shards,
             state,
             rule_states,
             edges,
+        };
+        status.warnings = warnings(&self.cluster, &status);
+        status.warnings.extend(backup_warnings(&meta, self.cluster.now_ms(), &status.cores));
+        status
+    }
+
+    /// Why a shard refuses writes even with a leader. It is empty if the shard does not.
+    fn refusal(&self, shard: u32, cores: &[CoreStatus]) -> &'static str {
+        if !self.cluster.has_room(ShardId(shard as u16)) {
+            "most disks that hold them are nearly full"
+        } else if cores.iter().any(|core| core.blocked_shards.contains(&shard)) {
+            "they have lost batches that they had acknowledged"
+        } else {
+            ""
         }
     }
 
@@ -296,6 +317,19 @@ impl ClusterStatus {
             failure,
             ..ShardStatus::default()
         }
+    }
+}
+
+fn loss_status(loss: &DataLoss) -> LossStatus {
+    LossStatus {
+        id: loss.id,
+        from_ms: Some(loss.from_ms).filter(|from_ms| *from_ms > 0),
+        to_ms: loss.to_ms,
+        period: loss.period(),
+        shards: loss.shards.iter().copied().map(u32::from).collect(),
+        causes: loss.causes.iter().map(ToString::to_string).collect(),
+        edges: loss.edges.iter().cloned().collect(),
+        is_acknowledged: loss.is_acknowledged,
     }
 }
 

@@ -21,15 +21,20 @@ metric_specs! {
     Gauge "tributary_rollout_has_lock" ["node"] => HAS_LOCK;
     /// Releases that have failed on the node. `tributary ctl upgrade retry` resets it.
     Gauge "tributary_rollout_failed_releases" ["node"] => FAILED_RELEASES;
+    /// [Losses of data](../guides/operations.md#tributarydatalost) that no operator has
+    /// acknowledged yet.
+    Gauge "tributary_cluster_unacknowledged_losses" => LOSSES;
 }
 
 impl NodeMetrics<'_> {
-    /// The metrics about edges, the clocks of other cores and the rollout.
+    /// The metrics about edges, the clocks of other cores, the rollout and losses.
     pub(crate) fn collect(&self) -> Vec<Metric> {
         let now_ms = self.cluster.now_ms();
         let mut metrics = self.edge_lags(now_ms);
         metrics.extend(self.clock_offsets(now_ms));
         metrics.extend(self.installations(now_ms));
+        metrics
+            .push(LOSSES.of(&[], self.cluster.metadata().losses.unacknowledged().count() as f64));
         metrics
     }
 

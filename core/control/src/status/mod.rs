@@ -14,4 +14,4 @@ mod warnings;
 pub use cluster_status::{BackupProblem, ClusterStatus};
 pub(crate) use edge_reports::{EdgeReport, EdgeReports};
 pub(crate) use metrics::NodeMetrics;
-pub(crate) use readiness::{has_majority, is_heard};
+pub(crate) use readiness::{can_be_rebuilt, group_that_needs, has_majority, is_heard};

@@ -1,9 +1,8 @@
 //! Whether cores and shards work, according to the cluster status.
 
 use tributary_admin_proto::{ShardStatus, StatusResponse};
-use tributary_metadata::{Membership, RaftGroupId, id_text};
+use tributary_metadata::{ClusterMetadata, Placement, RaftGroupId, id_text, is_majority};
 use tributary_raft::Cluster;
-use tributary_ring::REPLICAS;
 
 /// Says what this core still waits for: that the running cores reach it, and that its replicas
 /// catch up.
@@ -18,7 +17,7 @@ pub(super) fn reason_not_ready(cluster: &Cluster, status: &StatusResponse) -> Op
     let needs_operator = |shard: &ShardStatus| {
         let has_stopped = shard.replicas.iter().any(|replica| replica.stopped_at.is_some());
         (has_stopped || status.cores.iter().all(|core| core.is_up))
-            && !has_majority(shard, &topology.membership)
+            && !has_majority(shard, &cluster.metadata())
     };
     let shards = status.shards.iter().filter(|shard| !needs_operator(shard));
     let lagging = shards.chain(&status.state).filter(|group| {
@@ -31,11 +30,37 @@ pub(super) fn reason_not_ready(cluster: &Cluster, status: &StatusResponse) -> Op
     }
 }
 
-/// A shard has no leader for a moment at every election, so a majority of healthy replicas counts
-/// too.
-pub(crate) fn has_majority(shard: &ShardStatus, membership: &Membership) -> bool {
-    let healthy = shard.replicas.iter().filter(|replica| replica.failure.is_empty()).count();
-    !shard.leader.is_empty() || 2 * healthy > membership.cores.len().min(REPLICAS)
+/// A Raft group has no leader for a moment at every election, so a majority of healthy replicas
+/// counts too.
+pub(crate) fn has_majority(group: &ShardStatus, metadata: &ClusterMetadata) -> bool {
+    let placement = metadata.placements.get(&RaftGroupId(group.shard));
+    !group.leader.is_empty() || placement.is_none_or(|placement| have_majority(placement, group))
+}
+
+/// A Raft group in which a core votes, and whose working replicas are no majority.
+pub(crate) fn group_that_needs<'a>(
+    core: u64,
+    status: &'a StatusResponse,
+    metadata: &ClusterMetadata,
+) -> Option<&'a ShardStatus> {
+    status.raft_groups().find(|group| {
+        let placement = metadata.placements.get(&RaftGroupId(group.shard));
+        placement.is_some_and(|known| known.voters.contains(&core) && !have_majority(known, group))
+    })
+}
+
+fn have_majority(Placement { voters, .. }: &Placement, group: &ShardStatus) -> bool {
+    is_majority(voters, |core| {
+        let mut replicas = group.replicas.iter();
+        replicas.any(|replica| replica.node == id_text(core) && replica.failure.is_empty())
+    })
+}
+
+/// Whether a healthy replica or the backup has a shard.
+pub(crate) fn can_be_rebuilt(shard: &ShardStatus, metadata: &ClusterMetadata) -> bool {
+    shard.replicas.iter().any(|replica| replica.failure.is_empty())
+        || (metadata.membership.backup_url().is_some()
+            && metadata.backup.shards.contains_key(&(shard.shard as u16)))
 }
 
 /// Whether a core has answered any other one within the last seconds.

@@ -1,10 +1,13 @@
-//! Warnings for operators. Each one says what to do.
+//! Warnings for operators. Each one says what to do, and recommends only commands that work in the
+//! present state.
 
-use tributary_admin_proto::{CoreStatus, DiskStatus, ShardStatus};
-use tributary_metadata::{Membership, Settings, id_text};
+use std::collections::BTreeSet;
+
+use tributary_admin_proto::{CoreStatus, DiskStatus, LossStatus, ShardStatus, StatusResponse};
+use tributary_metadata::{Settings, id_text};
 use tributary_raft::Cluster;
 
-use super::readiness::has_majority;
+use super::readiness::{can_be_rebuilt, group_that_needs, has_majority};
 
 /// A clock may differ from that of the core that responds by this many milliseconds without a
 /// warning.
@@ -14,28 +17,65 @@ const MIN_DAYS_UNTIL_FULL: u32 = 14;
 /// With less free space, a core has lost its reserve too.
 const MIN_WRITABLE_BYTES: u64 = 1 << 20;
 
-pub(super) fn warnings(
-    cluster: &Cluster,
-    cores: &[CoreStatus],
-    shards: &[ShardStatus],
-) -> Vec<String> {
+pub(super) fn warnings(cluster: &Cluster, status: &StatusResponse) -> Vec<String> {
     let membership = cluster.membership();
-    let mut warnings = Vec::from_iter(about_round_trips(&membership.settings, cores));
+    let mut warnings = Vec::new();
+    // Each of the commands that these warnings recommend changes the cluster metadata.
+    if status.state.iter().all(|group| has_majority(group, &cluster.metadata())) {
+        warnings.extend(about_round_trips(&membership.settings, &status.cores));
+        warnings.extend(about_shards(cluster, status));
+        warnings.extend(about_members(cluster, status));
+        let losses = status.losses.iter().filter(|loss| !loss.is_acknowledged);
+        warnings.extend(losses.map(|LossStatus { id, .. }| {
+            format!("queries warn of the loss {id}, and an alert fires: when you have taken note of it, run 'tributary ctl loss acknowledge {id}'")
+        }));
+    } else {
+        warnings.push("the cluster has no majority: start the cores that are down".into());
+    }
+    warnings.extend(about_machines(cluster, &status.cores));
+    warnings
+}
+
+fn about_shards(
+    cluster: &Cluster,
+    StatusResponse { shards, cores, .. }: &StatusResponse,
+) -> Vec<String> {
+    let metadata = cluster.metadata();
+    let mut warnings = Vec::new();
     for ShardStatus { replicas, .. } in shards {
         let stopped = replicas.iter().find(|replica| replica.stopped_at.is_some());
         warnings.extend(stopped.map(|replica| replica.failure.clone()));
     }
-    let is_lost = |shard: &&ShardStatus| {
-        !has_majority(shard, &membership)
+    let lost = Vec::from_iter(shards.iter().filter(|shard| {
+        !has_majority(shard, &metadata)
             && shard.replicas.iter().all(|replica| replica.stopped_at.is_none())
             && !shard.is_being_rebuilt
-    };
-    if let lost @ 1.. = shards.iter().filter(is_lost).count() {
+    }));
+    if !lost.is_empty() {
+        let advice = if lost.iter().all(|shard| can_be_rebuilt(shard, &metadata)) {
+            "run 'tributary ctl shard rebuild'"
+        } else {
+            "and you accept that those without a replica or a backup begin empty, run 'tributary ctl shard rebuild --force'"
+        };
         warnings.push(format!(
-            "{lost} of {} shards have no majority of healthy replicas: start the cores that are down, or run 'tributary ctl shard rebuild' if the replicas are lost",
+            "{} of {} shards have no majority of healthy replicas: start the cores that are down. If the replicas are lost, {advice}",
+            lost.len(),
             shards.len()
         ));
     }
+    let blocked = BTreeSet::from_iter(cores.iter().flat_map(|core| &core.blocked_shards));
+    if !blocked.is_empty() {
+        let numbers = Vec::from_iter(blocked.iter().map(ToString::to_string)).join(" ");
+        warnings.push(format!(
+            "some shards have lost acknowledged batches, and refuse later ones: put their data back. To go on with what the backup and the edges have, run 'tributary ctl shard rebuild --force {numbers}'"
+        ));
+    }
+    warnings
+}
+
+fn about_members(cluster: &Cluster, status: &StatusResponse) -> Vec<String> {
+    let membership = cluster.membership();
+    let mut warnings = Vec::new();
     if membership.staying().count() == 2 {
         warnings.push(
             "every shard has only two replicas, and stops when one fails: add a third core".into(),
@@ -45,10 +85,18 @@ pub(super) fn warnings(
         warnings.push("an upgrade is under way: once all cores and edges run the new build, run 'tributary ctl upgrade finish'".into());
     }
     for id in membership.cores.keys().copied().filter(|id| !membership.is_lost(*id)) {
-        let name = membership.name(id);
-        if cores.iter().any(|status| status.node == id_text(id) && !status.is_up) {
-            warnings.push(about_absence(cluster, &membership, id, &name));
+        if status.cores.iter().any(|core| core.node == id_text(id) && !core.is_up) {
+            warnings.push(about_absence(cluster, status, id));
         }
+    }
+    warnings
+}
+
+fn about_machines(cluster: &Cluster, cores: &[CoreStatus]) -> Vec<String> {
+    let membership = cluster.membership();
+    let mut warnings = Vec::new();
+    for id in membership.cores.keys().copied().filter(|id| !membership.is_lost(*id)) {
+        let name = membership.name(id);
         let disk = cores.iter().find(|core| core.node == id_text(id)).and_then(|core| core.disk);
         warnings.extend(about_disk(&name, cluster.is_low_on_space(id), disk));
         let offset_ms =
@@ -92,16 +140,24 @@ fn about_round_trips(settings: &Settings, cores: &[CoreStatus]) -> Option<String
     ))
 }
 
-fn about_absence(cluster: &Cluster, membership: &Membership, id: u64, name: &str) -> String {
-    if let Err(reason) = cluster.metadata().may_replace(id, |other| cluster.is_up(other)) {
+fn about_absence(cluster: &Cluster, status: &StatusResponse, id: u64) -> String {
+    let metadata = cluster.metadata();
+    let membership = cluster.membership();
+    let name = membership.name(id);
+    if group_that_needs(id, status, &metadata).is_some() {
         return format!(
-            "{name} is unreachable, and is not replaced, since {reason}: start it again, with an empty data folder if its disk is lost, or use 'tributary ctl node remove'"
+            "{name} is unreachable, and cannot be removed or replaced while its shards have no majority"
+        );
+    }
+    if let Err(reason) = metadata.may_replace(id, |other| cluster.is_up(other)) {
+        return format!(
+            "{name} is unreachable, and is not replaced, since {reason}: start it again, with an empty data folder if its disk is lost, or use 'tributary ctl node remove {name}'"
         );
     }
     let silence = cluster.silence(id);
     let left = membership.settings.replace_after().unwrap_or_default().saturating_sub(silence);
     format!(
-        "{name} is unreachable: unless it returns, the others replace it in about {} s, if its shards have a majority",
+        "{name} is unreachable: unless it returns, the others replace it in about {} s",
         left.as_secs()
     )
 }

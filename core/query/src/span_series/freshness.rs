@@ -29,7 +29,7 @@ impl SpanSeries {
     pub async fn freshness(&self) -> Result<Freshness, SourceError> {
         let nothing =
             Selection { tenant: Tenant::default(), matchers: Vec::new(), start: 0, end: 0 };
-        let shards = self.open_shards(&nothing).await?;
+        let shards = self.clone().ignoring_losses().open_shards(&nothing).await?;
         let mut lowest = BTreeMap::new();
         for completeness in shards.completeness() {
             for (producer, watermark_ms) in completeness.live.iter() {
@@ -52,6 +52,14 @@ impl SpanSeries {
     pub fn not_awaiting(mut self, edges: BTreeSet<EdgeId>) -> Self {
         let is_awaited = self.options.is_awaited;
         self.options.is_awaited = Arc::new(move |edge| !edges.contains(&edge) && is_awaited(edge));
+        self
+    }
+
+    /// Returns a source that does not warn of lost data, for readers that wait while there are
+    /// warnings.
+    #[must_use]
+    pub fn ignoring_losses(mut self) -> Self {
+        self.options.losses = Arc::new(|_, _| Vec::new());
         self
     }
 

@@ -103,6 +103,8 @@ pub struct Options {
     pub needs_all_shards: bool,
     /// How warnings call an edge.
     pub edge_name: EdgeName,
+    /// The warnings about data that the cluster has lost between two times.
+    pub losses: LossWarnings,
     /// Wraps these tasks, for example to count their memory.
     pub wrap_task: WrapTask,
 }
@@ -121,6 +123,7 @@ impl Default for Options {
             is_awaited: Arc::new(|_| true),
             needs_all_shards: false,
             edge_name: Arc::new(|edge| edge.to_string()),
+            losses: Arc::new(|_, _| Vec::new()),
             wrap_task: Arc::new(|task| task),
         }
     }
@@ -129,6 +132,7 @@ impl Default for Options {
 pub type ConfiguredBounds = Arc<dyn Fn(&Tenant) -> Option<Vec<u64>> + Send + Sync>;
 pub type IsAwaited = Arc<dyn Fn(EdgeId) -> bool + Send + Sync>;
 pub type EdgeName = Arc<dyn Fn(EdgeId) -> String + Send + Sync>;
+pub type LossWarnings = Arc<dyn Fn(i64, i64) -> Vec<String> + Send + Sync>;
 pub type WrapTask = Arc<dyn Fn(BoxFuture<'static, ()>) -> BoxFuture<'static, ()> + Send + Sync>;
 
 #[derive(Clone)]

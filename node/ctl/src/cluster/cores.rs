@@ -6,8 +6,8 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tokio::time::timeout;
-use tributary_admin_proto::json::{cores_to_json, is_healthy};
-use tributary_admin_proto::{DrainCoreRequest, RemoveCoreRequest};
+use tributary_admin_proto::json::cores_to_json;
+use tributary_admin_proto::{DrainCoreRequest, RemoveCoreRequest, StatusResponse};
 use tributary_identity::Role;
 
 use super::status::{print_status, table_of_cores};
@@ -91,7 +91,7 @@ async fn follow(LeaveArgs { core, no_wait, admin }: &LeaveArgs, id: &str) -> Res
     let status =
         wait_until(admin, |status| status.cores.iter().all(|core| core.node != id)).await?;
     eprintln!("{core} has left the cluster, and may be switched off.");
-    let settled = timeout(SETTLE_TIMEOUT, wait_until(admin, is_healthy)).await;
+    let settled = timeout(SETTLE_TIMEOUT, wait_until(admin, StatusResponse::is_settled)).await;
     print_status(&settled.ok().and_then(Result::ok).unwrap_or(status), admin.output);
     Ok(())
 }

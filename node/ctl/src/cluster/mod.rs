@@ -2,6 +2,7 @@
 
 pub(crate) mod cores;
 pub(crate) mod edges;
+pub(crate) mod losses;
 pub(crate) mod settings;
 pub(crate) mod shards;
 pub(crate) mod status;

@@ -4,9 +4,10 @@ use anyhow::Result;
 use clap::Subcommand;
 use serde_json::json;
 use tributary_admin_proto::json::{given, name, shards_to_json};
-use tributary_admin_proto::{RebuildShardsRequest, ReplicaStatus, ShardStatus, SkipEntryRequest};
+use tributary_admin_proto::{
+    RebuildShardsRequest, ReplicaStatus, ShardStatus, SkipEntryRequest, ranges,
+};
 
-use super::status::ranges;
 use crate::client::{AdminArgs, Output, print_json};
 use crate::progress::follow;
 use crate::table::{age, table};
@@ -108,7 +109,8 @@ async fn list(admin: AdminArgs) -> Result<()> {
         let number = shard.shard.to_string();
         let entries = shard.entries.to_string();
         let complete = age(shard.complete_to_ms);
-        let failure = given(&shard.failure).unwrap_or(&shard.shortage).to_owned();
+        let failure =
+            given(&shard.failure).or(given(&shard.refusal)).unwrap_or(&shard.shortage).to_owned();
         [number, leader.into(), replicas.join(", "), entries, complete, failure]
     };
     print!("{}", table([header].into_iter().chain(status.shards.iter().map(row)).collect()));

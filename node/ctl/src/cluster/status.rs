@@ -1,12 +1,10 @@
 //! `tributary ctl status`.
 
-use std::collections::BTreeMap;
-
 use anyhow::Result;
 use clap::Args;
 use serde_json::json;
-use tributary_admin_proto::json::{given, is_healthy, name, status_to_json};
-use tributary_admin_proto::{CoreStatus, StatusResponse};
+use tributary_admin_proto::json::{given, name, status_to_json};
+use tributary_admin_proto::{CoreStatus, HealthLevel, StatusResponse};
 
 use crate::client::{AdminArgs, Output, print_json};
 use crate::progress::{Backlog, wait_until};
@@ -22,17 +20,26 @@ pub struct StatusArgs {
     admin: AdminArgs,
 }
 
-pub(crate) async fn run(StatusArgs { wait, admin }: StatusArgs) -> Result<()> {
-    let status = if wait { wait_until(&admin, is_healthy).await? } else { admin.status().await? };
+/// Returns the exit code. The codes 1 and 2 mean that the command has failed or is malformed.
+pub(crate) async fn run(StatusArgs { wait, admin }: StatusArgs) -> Result<u8> {
+    let status = if wait {
+        wait_until(&admin, StatusResponse::is_settled).await?
+    } else {
+        admin.status().await?
+    };
     print_status(&status, admin.output);
-    Ok(())
+    Ok(match status.health().level {
+        HealthLevel::Healthy => 0,
+        HealthLevel::Degraded => 3,
+        HealthLevel::Unhealthy => 4,
+    })
 }
 
 pub(crate) fn print_status(status: &StatusResponse, output: Output) {
     if output == Output::Json {
         return print_json(&json!(status_to_json(status)));
     }
-    let open = status.shards.iter().filter(|shard| shard.failure.is_empty()).count();
+    let writable = status.shards.iter().filter(|shard| shard.write_problem().is_none()).count();
     let complete = status.shards.iter().filter_map(|shard| shard.complete_to_ms).min();
     println!("cluster   {}", status.cluster);
     println!(
@@ -47,23 +54,36 @@ pub(crate) fn print_status(status: &StatusResponse, output: Output) {
     println!("backup    {}", crate::backup::summary(status.backup.as_ref()));
     print_fullest_disk(status);
     println!(
-        "shards    {open} of {} open\ndata      latest complete time window: {}\n",
+        "shards    {writable} of {} accept writes\ndata      latest complete time window: {}\n",
         status.shards.len(),
         age(complete)
     );
     if status.cores.len() > 1 {
         println!("{}", table_of_cores(status));
     }
-    print_shortages(status);
+    let health = status.health();
+    health.problems.iter().for_each(|problem| println!("{problem}"));
+    if let bytes @ 1.. = Backlog::of(status).bytes {
+        println!("There are {} to copy. --wait shows the progress.", size(bytes));
+    }
     status.warnings.iter().for_each(|warning| println!("Warning: {warning}."));
-    if is_healthy(status) {
-        let replicas = match status.cores.len() {
-            1 => "has a single replica, on this core",
-            2 => "has two caught-up replicas",
-            _ => "has three caught-up replicas",
-        };
-        let verdict = if status.warnings.is_empty() { "Healthy" } else { "Otherwise healthy" };
-        println!("{verdict}: every shard {replicas}.");
+    match health.level {
+        HealthLevel::Healthy => {
+            let replicas = match status.cores.len() {
+                1 => "has a single replica, on this core",
+                2 => "has two caught-up replicas",
+                _ => "has three caught-up replicas",
+            };
+            let verdict = if status.warnings.is_empty() { "Healthy" } else { "Otherwise healthy" };
+            println!("{verdict}: every shard {replicas}.");
+        }
+        HealthLevel::Degraded => {
+            println!("Degraded: every shard accepts writes, but not all replicas are in place.");
+        }
+        HealthLevel::Unhealthy if health.accepts_writes => {
+            println!("Unhealthy: every shard accepts writes, but a loss is not acknowledged.");
+        }
+        HealthLevel::Unhealthy => println!("Unhealthy: writes fail."),
     }
 }
 
@@ -81,46 +101,6 @@ fn print_fullest_disk(status: &StatusResponse) {
             disk.forecast()
         );
     }
-}
-
-/// Names every shard that lacks a replica or a leader. Shards with the same reason share a line.
-fn print_shortages(status: &StatusResponse) {
-    let mut by_reason = BTreeMap::<_, Vec<_>>::new();
-    for shard in &status.shards {
-        let what =
-            if shard.leader.is_empty() { "accept no writes" } else { "are under-replicated" };
-        if let Some(reason) =
-            given(&shard.shortage).or(shard.leader.is_empty().then_some("they have no leader"))
-        {
-            by_reason.entry((what, reason)).or_default().push(shard.shard);
-        }
-    }
-    for ((what, reason), shards) in by_reason {
-        println!("These shards {what}, since {reason}: {}.", ranges(&shards));
-    }
-    for (what, group) in
-        [("cluster metadata", &status.state), ("state of the rules", &status.rule_states)]
-    {
-        if let Some(reason) = group.as_ref().and_then(|group| given(&group.shortage)) {
-            println!("The {what} is under-replicated, since {reason}.");
-        }
-    }
-    let moving = status.shards.iter().filter(|shard| shard.is_moving).count();
-    if moving > 0 {
-        println!(
-            "Shards that are moving: {moving}, with {} to copy. --wait shows the progress.",
-            size(Backlog::of(status).bytes)
-        );
-    }
-}
-
-/// Writes ascending numbers as in `0-3, 7`.
-pub(super) fn ranges(numbers: &[u32]) -> String {
-    let range = |run: &[u32]| match run {
-        [first, .., last] => format!("{first}-{last}"),
-        single => single[0].to_string(),
-    };
-    numbers.chunk_by(|a, b| a + 1 == *b).map(range).collect::<Vec<_>>().join(", ")
 }
 
 pub(crate) fn table_of_cores(status: &StatusResponse) -> String {

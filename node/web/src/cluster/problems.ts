@@ -1,7 +1,7 @@
 // The advice follows docs/guides/operations.md and docs/guides/cluster.md.
 import { isBehind } from "../core/completeness";
 import { bytes, duration, plural } from "../core/format";
-import type { ActiveTarget, CoreSummary, EdgeSummary, ShardSummary } from "../core/responses";
+import type { ActiveTarget, CoreSummary, EdgeSummary, LossSummary, ShardSummary } from "../core/responses";
 import { now } from "../core/status";
 import { type ClusterState, coreName, edgeName } from "./state";
 
@@ -16,15 +16,27 @@ export interface ClusterProblem {
 const FOLLOW: [string, string] = ["Follow the progress", "tributary ctl status --wait"];
 
 /** What needs attention, the most urgent first. */
-export function findProblems({ well, warnings, cores, shards, edges, targets }: ClusterState): ClusterProblem[] {
+export function findProblems(state: ClusterState): ClusterProblem[] {
+  const { health, warnings, cores, shards, edges, losses, targets } = state;
   // The server's warning about an unreachable core belongs to that core's problem.
   const fateOf = (core: CoreSummary) => warnings.find((text) => text.startsWith(`${coreName(core)} is unreachable`));
   const others = warnings.filter((text) => !cores.some((core) => !core.leaving && fateOf(core) === text));
-  const ofCores = [...cores.flatMap((core) => ofCore(core, fateOf(core))), ...ofShards(shards)];
-  if (!well && !ofCores.length)
-    ofCores.push({ level: "warn", text: "The cluster metadata is under-replicated.", steps: [FOLLOW] });
+  const ofCores = [
+    ...losses.flatMap(ofLoss),
+    ...cores.flatMap((core) => ofCore(core, fateOf(core))),
+    ...ofShards(shards),
+  ];
+  // The server decides whether the cluster is healthy, also for reasons that have no advice here.
+  const level: ClusterProblem["level"] = health.level === "unhealthy" ? "bad" : "warn";
+  if (!ofCores.some((problem) => problem.level === "bad" || problem.level === level))
+    ofCores.push(...health.problems.map((text) => ({ level, text, steps: [FOLLOW] })));
   const all = [...ofCores, ...edges.flatMap(ofEdge), ...others.map(ofWarning), ...targets.flatMap(ofTarget)];
   return all.sort((a, b) => a.level.localeCompare(b.level));
+}
+
+function ofLoss({ text, acknowledged }: LossSummary): ClusterProblem[] {
+  if (acknowledged) return [];
+  return [{ level: "bad", text, steps: [["See which shards and edges it concerns", "tributary ctl loss list"]] }];
 }
 
 function ofCore(core: CoreSummary, fate?: string): ClusterProblem[] {
@@ -35,21 +47,18 @@ function ofCore(core: CoreSummary, fate?: string): ClusterProblem[] {
   const zone = core.zone && ` --zone ${word(core.zone)}`;
   const steps: ClusterProblem["steps"] = [
     ["Check its log to see why it stopped, then restart it", "journalctl -u tributary"],
-    ["If its disk is lost, replace it", `tributary ctl core token --name ${word(name)}${zone} --host HOST`],
   ];
+  // A cluster without a majority says nothing about the core's fate, and cannot create a token.
+  if (fate)
+    steps.push(["If its disk is lost, replace it", `tributary ctl core token --name ${word(name)}${zone} --host HOST`]);
   return [{ level: "bad", text: `${name} is unreachable: ${core.problem}.`, detail: fate && `${fate}.`, steps }];
 }
 
 /** Shards with the same fault are one problem. */
 function ofShards(shards: ShardSummary[]): ClusterProblem[] {
   const list: [string, string] = ["See their replicas", "tributary ctl shard list"];
-  const fault = ({ failure, leader, shortage, moving }: ShardSummary): ClusterProblem | undefined => {
-    if (!leader)
-      return {
-        level: "bad",
-        text: `cannot accept writes: ${shortage ?? failure ?? "there is no leader"}`,
-        steps: [list],
-      };
+  const fault = ({ failure, write_problem, shortage, moving }: ShardSummary): ClusterProblem | undefined => {
+    if (write_problem) return { level: "bad", text: `cannot accept writes: ${write_problem}`, steps: [list] };
     if (failure) return { level: "bad", text: `cannot be read: ${failure}`, steps: [list] };
     if (shortage) return { level: "warn", text: `with too few replicas: ${shortage}`, steps: [FOLLOW] };
     if (moving) return { level: "warn", text: "moving to other cores", steps: [FOLLOW] };

@@ -72,8 +72,9 @@ export function Cores({ cores, shards }: ClusterState) {
 }
 
 function ShardTable({ shards }: { shards: ShardSummary[] }) {
-  const state = ({ failure, leader, shortage, moving }: ShardSummary) => {
+  const state = ({ failure, leader, write_problem, shortage, moving }: ShardSummary) => {
     if (failure || !leader) return badge("bad", failure ? "failed" : "no leader");
+    if (write_problem) return badge("bad", "refuses writes");
     return shortage || moving ? badge("warn", shortage ? "under-replicated" : "moving") : badge("good", "healthy");
   };
   const replicas = (shard: ShardSummary) =>

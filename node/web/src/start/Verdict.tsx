@@ -8,7 +8,7 @@ import { describeMissingData, describeUnexamined } from "../incidents/examinatio
 import { areOver, isOngoing, toneOf } from "./changes";
 
 interface Props {
-  overview: Overview;
+  overview: Overview & { warnings?: string[] };
   examination: Examination;
   /** The alerts and the other problems that belong to the range. */
   firing: Alert[];
@@ -17,7 +17,7 @@ interface Props {
 
 /** The headline of the overview. It says "Healthy" only if all data of the range has arrived and been examined. */
 export function Verdict({ overview, examination, firing, otherProblems }: Props) {
-  const { services, incidents, completeTo, end } = overview;
+  const { services, incidents, completeTo, end, warnings = [] } = overview;
   const ongoing = isLive.value ? incidents.filter(isOngoing).length : 0;
   const others = incidents.length - ongoing;
   const problems = [
@@ -27,9 +27,10 @@ export function Verdict({ overview, examination, firing, otherProblems }: Props)
     ...otherProblems,
   ].filter(Boolean);
 
+  const hasLoss = warnings.some((text) => text.includes("recorded this as loss"));
   let doubt: string | undefined;
   if (describeUnexamined(examination).length) doubt = "Not fully examined for incidents";
-  else if (describeMissingData(examination).length || (completeTo < end && isBehind(completeTo)))
+  else if (hasLoss || describeMissingData(examination).length || (completeTo < end && isBehind(completeTo)))
     doubt = "No incident found, but data is missing";
 
   let tone = problems.length || doubt ? "warn" : "good";

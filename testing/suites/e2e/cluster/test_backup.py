@@ -84,6 +84,9 @@ def test_a_delete_is_undone_in_a_copy_and_in_the_cluster(cluster, tmp_path):
     cluster.point_edges_at(cluster.cores[0])
     send(cluster, "later")
     await_services(cluster.cores[0], "deleted")
+    [loss] = cluster.cores[0].ctl("loss", "list")
+    assert "restored to an earlier time" in loss["text"]
+    cluster.cores[0].ctl("loss", "acknowledge", str(loss["id"]))
 
 
 def test_the_edge_sends_what_the_backup_lacks_after_all_cores_are_lost(cluster):
@@ -120,3 +123,4 @@ def test_queries_do_not_wait_for_what_only_an_earlier_restore_of_the_same_backup
         cluster.cores[0].ctl("backup", "create")
         edge.stop()
     assert f"{source}-first" in cluster.cores[0].log.read_text()
+    assert cluster.cores[0].ctl("status")["health"]["level"] == "unhealthy"

@@ -74,7 +74,7 @@ def test_upgrade_lock_goes_to_one_core_at_a_time_while_the_cluster_is_healthy_an
     assert "core-1" in installer(edge, "acquire-lock", "b2", fails=True)
     installer(first, *WAIT, "report", "b2", "--automatic")
     third.kill()
-    eventually(lambda: not any(core.ctl("status")["well"] for core in (first, second)), every=1)
+    eventually(lambda: all(core.ctl("status")["health"]["level"] == "degraded" for core in (first, second)), every=1)
     assert "a core is " in installer(second, "acquire-lock", "b2", fails=True)
     cluster.start(third)
     for node in (second, third, edge):

@@ -3,6 +3,7 @@
 import json
 
 from testing.harness import ports, write_file
+from testing.harness.server import ctl_successes
 from testing.harness.waiting import eventually
 from testing.suites.machines.clouds.apis import CloudApis
 from testing.suites.machines.clouds.network import Network
@@ -86,7 +87,8 @@ class Deployment:
     def tributary(self, *words, fails=False, core=0):
         environment = {"TRIBUTARY_KEY": self.operator["key"], "TRIBUTARY_CA": self.ca_file}
         environment["TRIBUTARY_ADDRESS"] = f"{self.machines('core')[core].address}:{ports.ADMIN}"
-        return run([self.archives.program, *words], fails, env=environment, timeout=900).stdout
+        options = {"env": environment, "timeout": 900, "successes": ctl_successes(words)}
+        return run([self.archives.program, *words], fails, **options).stdout
 
     def ctl(self, *words, core=0):
         return json.loads(self.tributary("ctl", *words, "-o", "json", core=core))

@@ -104,11 +104,12 @@ impl SpanSeries {
         &self,
         selection: &Selection,
     ) -> Result<OpenShards, SourceError> {
-        let shards = self.open_readable_shards(selection).await?;
-        match shards.warnings.first().filter(|_| self.options.needs_all_shards) {
-            Some(problem) => Err(SourceError::Store(problem.clone())),
-            None => Ok(shards),
+        let mut shards = self.open_readable_shards(selection).await?;
+        if let Some(problem) = shards.warnings.first().filter(|_| self.options.needs_all_shards) {
+            return Err(SourceError::Store(problem.clone()));
         }
+        shards.warnings.extend((self.options.losses)(selection.start, selection.end));
+        Ok(shards)
     }
 
     async fn open_readable_shards(&self, selection: &Selection) -> Result<OpenShards, SourceError> {

@@ -14,9 +14,13 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use tributary_proto::{Ack, Digest, EdgeId, ProducerId, ProducerMessage, Seq};
+use tributary_proto::link::{EdgeProducers, OpenProducer};
+use tributary_proto::{Ack, BootId, Digest, EdgeId, ProducerId, ProducerMessage, Seq};
 
 use crate::family::commit::{DIGESTS_KEPT, ExpiredProducers, ProducerState};
+
+/// The most open producers of one edge that are listed at a time.
+const MAX_LISTED: usize = 64;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Producers {
@@ -79,6 +83,22 @@ impl Producers {
 
     pub(crate) fn get(&self, producer: ProducerId) -> Option<&ProducerState> {
         self.live.get(&producer).or_else(|| self.closed.get(&producer)).map(|state| &**state)
+    }
+
+    pub(crate) fn of_edge(&self, edge: EdgeId) -> EdgeProducers {
+        let with_boot = |byte| ProducerId { edge, boot: BootId([byte; 8]) };
+        let all = with_boot(0)..=with_boot(u8::MAX);
+        let mut listed = EdgeProducers::default();
+        for (producer, state) in self.live.range(all.clone()).chain(self.closed.range(all)) {
+            let watermark_ms = Some(state.watermark_ms).filter(|time_ms| *time_ms > i64::MIN);
+            if state.closed && !state.is_suspended {
+                listed.closed_to_ms = listed.closed_to_ms.max(watermark_ms);
+            } else if listed.open.len() < MAX_LISTED {
+                let boot = u64::from_be_bytes(producer.boot.0);
+                listed.open.push(OpenProducer { boot, watermark_ms });
+            }
+        }
+        listed
     }
 
     pub(crate) fn completeness(&self) -> Completeness {

@@ -9,7 +9,8 @@ use tributary_journal::disk::{
     self, ColumnFamilyId, DiskError, ErrorKind, KeyRange, KeyValue, Snapshot,
 };
 use tributary_model::{GroupId, Layout, LayoutId, Tenant};
-use tributary_proto::{ProducerMessage, Seq, ShardId};
+use tributary_proto::link::EdgeProducers;
+use tributary_proto::{EdgeId, ProducerMessage, Seq, ShardId};
 
 use crate::definition::SeriesRef;
 use crate::delete::TimeRange;
@@ -160,6 +161,11 @@ impl View {
 
     pub fn completeness(&self) -> Completeness {
         self.producers.completeness()
+    }
+
+    /// The producers of one edge. The result has no timeline, which the store does not know.
+    pub fn producers_of(&self, edge: EdgeId) -> EdgeProducers {
+        self.producers.of_edge(edge)
     }
 
     /// Returns a `Close` message for each live producer, for a caller that knows that none of them

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_proto::link::ShardProgress;
+use tributary_proto::link::{ReportLoss, ShardProgress};
 use tributary_proto::testing::TokioClock;
 use tributary_proto::{BootId, Digest, EdgeId};
 
@@ -24,6 +24,7 @@ struct ScriptedShard {
     answers: Mutex<VecDeque<Answer>>,
     proposed: Mutex<Vec<(u128, ProducerMessage)>>,
     progress: Mutex<ShardProgress>,
+    is_refusing_reports: Mutex<bool>,
 }
 
 #[async_trait]
@@ -40,6 +41,10 @@ impl Shards for ScriptedShard {
 
     fn progress(&self, _: ShardId) -> ShardProgress {
         *self.progress.lock()
+    }
+
+    async fn report_loss(&self, _: EdgeId, _: ReportLoss) -> Result<(), String> {
+        if *self.is_refusing_reports.lock() { Err("no majority".into()) } else { Ok(()) }
     }
 }
 
@@ -64,6 +69,7 @@ async fn run(
         answers: Mutex::new(answers.into_iter().collect()),
         proposed: Mutex::default(),
         progress: Mutex::default(),
+        is_refusing_reports: Mutex::default(),
     });
     let metrics = Arc::new(EdgeMetrics::default());
     let disk = Arc::new(MemoryDisk::new());
@@ -81,6 +87,7 @@ async fn run(
         outbox: outbox.clone(),
         clock: Arc::new(TokioClock::starting_at_ns(20_000_000_000)),
         metrics: metrics.clone(),
+        edge: producer().edge,
         current: Some(producer()),
         damaged: Arc::new(BTreeSet::from([damaged()])),
         closed: closed.clone(),
@@ -88,6 +95,8 @@ async fn run(
         timeline: Timeline::default(),
         in_step: None,
         marks: BackupMarks::default(),
+        checked_timeline: Timeline::default(),
+        damage_report: None,
     };
     let (stop, stopped) = Shutdown::channel();
     let sender = tokio::spawn(sender.run(stopped));
@@ -292,4 +301,17 @@ async fn a_shutdown_does_not_wait_for_an_unavailable_shard() {
     let (proposed, _) = sender.finish().await;
     assert_eq!(stopping.elapsed(), Duration::ZERO);
     assert!(proposed.len() > 30, "expected one proposal every two seconds: {}", proposed.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gap_is_declared_only_after_the_cluster_has_recorded_the_loss() {
+    let refusals = std::iter::repeat_n(Ok(Ack::OutOfSequence(Seq(1))), 1000);
+    let running = run([batch_of(damaged(), 3)], refusals).await;
+    for is_refusing in [true, false] {
+        *running.shards.is_refusing_reports.lock() = is_refusing;
+        sleep(Duration::from_secs(10)).await;
+        let proposed = messages(running.shards.proposed.lock().clone());
+        let has_gap = proposed.iter().any(|message| matches!(message, ProducerMessage::Gap { .. }));
+        assert_eq!(has_gap, !is_refusing);
+    }
 }

@@ -14,6 +14,8 @@
 //! Later batches may refer to the labels in earlier ones. So the sender tells the outbox whenever
 //! the shard may not have stored all of a batch (decision 0084).
 
+mod losses;
+
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -27,11 +29,12 @@ use tributary_journal::decode_message;
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::StreamError;
 use tributary_proto::{
-    Ack, Backoff, Clock, DeltaBatch, ProducerId, ProducerMessage, ProposeError, Seq, ShardId,
-    Shards, Shutdown, Timeline,
+    Ack, Backoff, Clock, DeltaBatch, EdgeId, ProducerId, ProducerMessage, ProposeError, Seq,
+    ShardId, Shards, Shutdown, Timeline,
 };
 
 use crate::delivery::backup_marks::BackupMarks;
+use crate::delivery::damage_report::DamageReport;
 use crate::delivery::outbox::Outbox;
 use crate::metrics::EdgeMetrics;
 
@@ -43,6 +46,8 @@ pub(crate) struct Latest {
     pub(crate) exemplars: Option<Bytes>,
     /// Counts the exemplars that were set.
     pub(crate) exemplars_set: u64,
+    /// Whether the outbox has got all messages of earlier processes.
+    pub(crate) has_closed_earlier: bool,
 }
 
 /// The producer has sent all windows before `watermark_ms`, with the batches up to the number
@@ -59,6 +64,7 @@ pub(crate) struct ShardSender {
     pub(crate) outbox: Outbox,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) metrics: Arc<EdgeMetrics>,
+    pub(crate) edge: EdgeId,
     /// The producer of this process.
     pub(crate) current: Option<ProducerId>,
     /// Producers of earlier processes whose batches may have gaps, since records of the journal are
@@ -75,6 +81,10 @@ pub(crate) struct ShardSender {
     /// then.
     pub(crate) in_step: Option<(ProducerId, Timeline)>,
     pub(crate) marks: BackupMarks,
+    /// The timeline in which the shard is known to wait for no earlier process of this edge.
+    pub(crate) checked_timeline: Timeline,
+    /// One of the senders makes this report before it sends anything.
+    pub(crate) damage_report: Option<DamageReport>,
 }
 
 /// The shard has responded from another timeline than before, so it may lack messages that it had
@@ -141,6 +151,7 @@ impl ShardSender {
     }
 
     async fn serve(&mut self) {
+        self.report_damage().await;
         let cursor;
         (cursor, self.timeline) = self.outbox.saved_cursor(self.shard);
         if cursor > self.outbox.waiting(self.shard).start {
@@ -184,6 +195,9 @@ impl ShardSender {
                     )
                     .await?;
                     sent_exemplars = latest.exemplars_set;
+                }
+                if latest.has_closed_earlier {
+                    self.close_forgotten_producers(producer).await?;
                 }
             }
             self.metrics.unacked_since.clear(self.shard);
@@ -366,7 +380,7 @@ impl ShardSender {
                     return Ok(());
                 }
                 Ok(Ack::OutOfSequence(from)) if self.may_have_lost(message) => {
-                    if self.declare_gap(producer, from, message.after()).await {
+                    if self.declare_gap(from, message).await {
                         continue;
                     }
                 }
@@ -388,7 +402,7 @@ impl ShardSender {
                 // the shard has lost data that it had acknowledged.
                 Ok(Ack::OutOfSequence(from)) => {
                     if attempts.should_log() {
-                        error!(shard, %from, %producer, "the shard has lost acknowledged data, and accepts no new data: put its data back, or run 'tributary ctl shard rebuild --force' (docs/guides/backup.md)");
+                        error!(shard, %from, %producer, "the shard has lost acknowledged data, and accepts no new data: put its data back, or run 'tributary ctl shard rebuild --force {shard}' (docs/guides/backup.md)");
                     }
                 }
                 Err(reason @ ProposeError::Unavailable { .. }) => {
@@ -473,27 +487,6 @@ impl ShardSender {
             );
         }
         !matches!(message, ProducerMessage::Batch(_))
-    }
-
-    /// Whether there is a known reason why the shard lacks batches in front of this message. The
-    /// last batch before a `Close` may have been rejected and dropped.
-    fn may_have_lost(&self, message: &ProducerMessage) -> bool {
-        self.outbox.is_damaged
-            || self.damaged.contains(&message.producer())
-            || (self.timeline != Timeline::default()
-                && self.in_step != Some((message.producer(), self.timeline)))
-            || matches!(message, ProducerMessage::Close { .. })
-    }
-
-    /// Tells the shard to continue without some batches. Returns whether it has responded.
-    async fn declare_gap(&self, producer: ProducerId, from: Seq, until: Seq) -> bool {
-        let answer =
-            self.shards.propose(self.shard, ProducerMessage::Gap { producer, from, until }).await;
-        if answer == Ok(Ack::Applied) {
-            warn!(shard = self.shard.0, %producer, %from, %until, "the shard lacks batches that this edge no longer has, and goes on without their counts; if they had the labels of a series, its other samples of that day are not found until the series gets a new one");
-            self.metrics.batches_lost.add(until.next().0.saturating_sub(from.0));
-        }
-        matches!(answer, Ok(Ack::Applied | Ack::Duplicate))
     }
 }
 

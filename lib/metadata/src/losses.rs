@@ -1,0 +1,213 @@
+//! The periods for which the cluster knows that it may lack acknowledged data (decision 0087).
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use tributary_model::rfc3339;
+
+use crate::rejection::Rejection;
+
+/// With this many losses, a new one replaces the oldest acknowledged one, or widens the last one.
+const MAX_LOSSES: usize = 32;
+/// The most edges that one loss names.
+const MAX_EDGES: usize = 8;
+/// Periods are widened to whole minutes, so that the reports about one event overlap.
+const MINUTE_MS: i64 = 60_000;
+
+/// All recorded losses, in the order of their ids.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Losses(pub(crate) Vec<DataLoss>);
+
+/// Some shards may lack data that arrived in a period.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DataLoss {
+    /// The number by which an operator names it. It is zero until the loss is recorded.
+    pub id: u64,
+    /// It is zero if the beginning is unknown.
+    pub from_ms: i64,
+    pub to_ms: i64,
+    pub shards: BTreeSet<u16>,
+    pub causes: BTreeSet<LossCause>,
+    /// The names of the first edges that have reported it.
+    pub edges: BTreeSet<String>,
+    pub is_acknowledged: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LossCause {
+    IncompleteBackup,
+    PointInTime,
+    MissingBatches,
+    DamagedJournal,
+    SkippedEntry,
+    LostMajority,
+}
+
+impl Losses {
+    pub fn all(&self) -> &[DataLoss] {
+        &self.0
+    }
+
+    pub fn unacknowledged(&self) -> impl Iterator<Item = &DataLoss> {
+        self.0.iter().filter(|loss| !loss.is_acknowledged)
+    }
+
+    /// Whether recording a loss would add nothing. An acknowledged loss does not come back because
+    /// one more edge has noticed it.
+    pub fn has(&self, loss: &DataLoss) -> bool {
+        self.0.iter().any(|known| {
+            known.from_ms <= loss.from_ms
+                && loss.to_ms <= known.to_ms
+                && loss.shards.is_subset(&known.shards)
+                && (known.is_acknowledged || loss.causes.is_subset(&known.causes))
+        })
+    }
+
+    /// Adds a loss, or widens an unacknowledged one whose period overlaps.
+    pub fn record(&mut self, loss: DataLoss) {
+        if self.has(&loss) {
+            return;
+        }
+        let is_full = self.unacknowledged().count() == MAX_LOSSES;
+        let is_same_event = |known: &DataLoss| {
+            !known.is_acknowledged && (is_full || known.overlaps(loss.from_ms, loss.to_ms))
+        };
+        if let Some(position) = self.0.iter().rposition(is_same_event) {
+            return self.0[position].widen(loss);
+        }
+        let id = self.0.last().map_or(1, |last| last.id + 1);
+        if self.0.len() == MAX_LOSSES
+            && let Some(oldest) = self.0.iter().position(|known| known.is_acknowledged)
+        {
+            self.0.remove(oldest);
+        }
+        self.0.push(DataLoss { id, ..loss });
+    }
+
+    pub(crate) fn acknowledge(&mut self, id: u64) -> Result<(), Rejection> {
+        let loss = self.0.iter_mut().find(|loss| loss.id == id);
+        loss.ok_or(Rejection::UnknownLoss(id))?.is_acknowledged = true;
+        Ok(())
+    }
+}
+
+impl DataLoss {
+    pub fn new(
+        cause: LossCause,
+        from_ms: i64,
+        to_ms: i64,
+        shards: impl IntoIterator<Item = u16>,
+    ) -> Self {
+        let minute_of = |time_ms: i64| time_ms.max(0) / MINUTE_MS * MINUTE_MS;
+        DataLoss {
+            id: 0,
+            from_ms: minute_of(from_ms.min(to_ms)),
+            to_ms: minute_of(to_ms).saturating_add(MINUTE_MS),
+            shards: shards.into_iter().collect(),
+            causes: [cause].into(),
+            edges: BTreeSet::new(),
+            is_acknowledged: false,
+        }
+    }
+
+    /// The loss of what reached some shards after a time. That data has arrived at the edges a
+    /// little earlier, and has waited there for the end of its window.
+    pub fn after(
+        cause: LossCause,
+        stored_ms: i64,
+        to_ms: i64,
+        shards: impl IntoIterator<Item = u16>,
+    ) -> Self {
+        DataLoss::new(cause, stored_ms.saturating_sub(MINUTE_MS), to_ms, shards)
+    }
+
+    pub fn overlaps(&self, from_ms: i64, to_ms: i64) -> bool {
+        self.from_ms <= to_ms && from_ms <= self.to_ms
+    }
+
+    /// The period in words, to follow "data that arrived".
+    pub fn period(&self) -> String {
+        let to = rfc3339::format(self.to_ms);
+        match self.from_ms {
+            0 => format!("before {to}"),
+            from_ms => format!("between {} and {to}", rfc3339::format(from_ms)),
+        }
+    }
+
+    fn widen(&mut self, other: DataLoss) {
+        self.from_ms = self.from_ms.min(other.from_ms);
+        self.to_ms = self.to_ms.max(other.to_ms);
+        self.shards.extend(other.shards);
+        self.causes.extend(other.causes);
+        let room = MAX_EDGES.saturating_sub(self.edges.len());
+        self.edges.extend(other.edges.into_iter().take(room));
+    }
+}
+
+/// The text continues the sentence "Data may be missing, since …".
+impl fmt::Display for LossCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            LossCause::IncompleteBackup => "shards were restored without a complete backup",
+            LossCause::PointInTime => "the cluster was restored to an earlier time",
+            LossCause::MissingBatches => "shards lack batches that an edge no longer has",
+            LossCause::DamagedJournal => "the journal of an edge was damaged",
+            LossCause::SkippedEntry => "an operator has skipped a log entry",
+            LossCause::LostMajority => "most cores were lost without a backup",
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn loss(from_minute: i64, to_minute: i64, shard: u16) -> DataLoss {
+        let to_ms = to_minute * MINUTE_MS - 1;
+        DataLoss::new(LossCause::MissingBatches, from_minute * MINUTE_MS + 1, to_ms, [shard])
+    }
+
+    fn open(losses: &Losses) -> Vec<(u64, i64, i64, usize)> {
+        let brief = |loss: &DataLoss| {
+            (loss.id, loss.from_ms / MINUTE_MS, loss.to_ms / MINUTE_MS, loss.shards.len())
+        };
+        losses.unacknowledged().map(brief).collect()
+    }
+
+    #[test]
+    fn reports_of_one_event_are_one_loss() {
+        let mut losses = Losses::default();
+        for report in [loss(10, 12, 0), loss(11, 14, 1), loss(20, 21, 0), loss(10, 12, 0)] {
+            losses.record(report);
+        }
+        assert_eq!(open(&losses), [(1, 10, 14, 2), (2, 20, 21, 1)]);
+    }
+
+    #[test]
+    fn an_acknowledgement_covers_only_the_period_and_the_shards_of_its_loss() {
+        let mut losses = Losses::default();
+        losses.record(loss(10, 14, 0));
+        assert_eq!(losses.acknowledge(2), Err(Rejection::UnknownLoss(2)));
+        losses.acknowledge(1).unwrap();
+        losses.record(loss(11, 12, 0));
+        assert_eq!(open(&losses), []);
+        losses.record(loss(11, 12, 1));
+        losses.record(loss(13, 15, 0));
+        assert_eq!(open(&losses), [(2, 11, 12, 1), (3, 13, 15, 1)]);
+    }
+
+    #[test]
+    fn a_flood_of_reports_takes_bounded_space_and_hides_none() {
+        let mut losses = Losses::default();
+        losses.record(loss(1, 2, 0));
+        losses.acknowledge(1).unwrap();
+        let reports = (1..1000).map(|number| DataLoss {
+            edges: [number.to_string()].into(),
+            ..loss(10 * number, 10 * number + 1, 0)
+        });
+        reports.clone().for_each(|report| losses.record(report));
+        assert_eq!(losses.all().len(), MAX_LOSSES);
+        assert!(losses.all().iter().all(|loss| loss.edges.len() <= MAX_EDGES));
+        assert!(reports.into_iter().all(|report| losses.has(&report)));
+    }
+}

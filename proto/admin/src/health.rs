@@ -1,0 +1,168 @@
+//! Decides whether a cluster is healthy, for `tributary ctl status`, `tributary health`, the
+//! installer and the web UI.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use ts_rs::TS;
+
+use crate::{CoreStatus, LossStatus, ShardStatus, StatusResponse};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, TS)]
+#[serde(rename_all = "lowercase")]
+pub enum HealthLevel {
+    #[default]
+    Healthy,
+    /// All data is there and all writes succeed, but replicas are missing, lagging or moving.
+    Degraded,
+    /// Some writes fail, or data is missing.
+    Unhealthy,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, TS)]
+pub struct ClusterHealth {
+    pub level: HealthLevel,
+    /// Whether all writes succeed. A cluster is then unhealthy only because of a loss.
+    pub accepts_writes: bool,
+    /// The reasons for a level other than `healthy`, as whole sentences.
+    pub problems: Vec<String>,
+}
+
+impl StatusResponse {
+    pub fn health(&self) -> ClusterHealth {
+        let mut health = ClusterHealth::default();
+        self.cores.iter().for_each(|core| health.check_core(core));
+        health.check_shards(&self.shards);
+        for (name, group) in
+            [("cluster metadata", &self.state), ("state of the rules", &self.rule_states)]
+        {
+            if let Some((level, reason)) = group.as_ref().and_then(ShardStatus::problem) {
+                let state = match level {
+                    HealthLevel::Unhealthy => "cannot be changed",
+                    _ => "is under-replicated",
+                };
+                health.add(level, format!("The {name} {state}, since {reason}."));
+            }
+        }
+        if let moving @ 1.. = self.raft_groups().filter(|group| group.is_moving).count() {
+            health.add(HealthLevel::Degraded, format!("Raft groups that are moving: {moving}."));
+        }
+        health.accepts_writes = health.level < HealthLevel::Unhealthy;
+        for loss in self.losses.iter().filter(|loss| !loss.is_acknowledged) {
+            health.add(HealthLevel::Unhealthy, loss.sentence());
+        }
+        health
+    }
+
+    /// Whether all cores are up, none is leaving, and every replica is caught up and on its
+    /// assigned core. Any problem that remains then needs an operator.
+    pub fn is_settled(&self) -> bool {
+        self.cores.iter().all(|core| core.is_up && core.phase().leaving().is_none())
+            && self.raft_groups().all(ShardStatus::is_settled)
+    }
+}
+
+impl ShardStatus {
+    pub fn is_settled(&self) -> bool {
+        self.shortage.is_empty() && !self.is_moving && !self.leader.is_empty()
+    }
+
+    /// Why the Raft group accepts no writes, if it accepts none.
+    pub fn write_problem(&self) -> Option<&str> {
+        if !self.leader.is_empty() {
+            return Some(self.refusal.as_str()).filter(|reason| !reason.is_empty());
+        }
+        Some(if self.shortage.is_empty() { "there is no leader" } else { &self.shortage })
+    }
+
+    fn problem(&self) -> Option<(HealthLevel, &str)> {
+        match self.write_problem() {
+            Some(reason) => Some((HealthLevel::Unhealthy, reason)),
+            None if self.shortage.is_empty() => None,
+            None => Some((HealthLevel::Degraded, &self.shortage)),
+        }
+    }
+}
+
+impl LossStatus {
+    pub fn sentence(&self) -> String {
+        format!(
+            "Loss {}: data that arrived {} may be missing, since {}.",
+            self.id,
+            self.period,
+            self.causes.join(", and ")
+        )
+    }
+}
+
+impl ClusterHealth {
+    fn add(&mut self, level: HealthLevel, problem: String) {
+        self.level = self.level.max(level);
+        self.problems.push(problem);
+    }
+
+    fn check_core(&mut self, core: &CoreStatus) {
+        if let Some(state) = core.phase().leaving().or((!core.is_up).then_some("unreachable")) {
+            self.add(HealthLevel::Degraded, format!("The core {} is {state}.", core.name));
+        }
+    }
+
+    /// Shards with the same problem share a sentence.
+    fn check_shards(&mut self, shards: &[ShardStatus]) {
+        let mut by_problem = BTreeMap::<_, Vec<_>>::new();
+        for shard in shards {
+            if let Some(problem) = shard.problem() {
+                by_problem.entry(problem).or_default().push(shard.shard);
+            }
+        }
+        for ((level, reason), shards) in by_problem.into_iter().rev() {
+            let state = match level {
+                HealthLevel::Unhealthy => "accept no writes",
+                _ => "are under-replicated",
+            };
+            self.add(level, format!("These shards {state}, since {reason}: {}.", ranges(&shards)));
+        }
+    }
+}
+
+/// Writes ascending numbers as in `0-3, 7`.
+pub fn ranges(numbers: &[u32]) -> String {
+    let range = |run: &[u32]| match run {
+        [first, .., last] => format!("{first}-{last}"),
+        single => single[0].to_string(),
+    };
+    numbers.chunk_by(|a, b| a + 1 == *b).map(range).collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn level(change: impl FnOnce(&mut StatusResponse)) -> HealthLevel {
+        let group = ShardStatus { leader: "1".into(), ..ShardStatus::default() };
+        let mut status = StatusResponse {
+            cores: vec![CoreStatus { is_up: true, ..CoreStatus::default() }],
+            shards: vec![group.clone()],
+            state: Some(group),
+            losses: vec![LossStatus { is_acknowledged: true, ..LossStatus::default() }],
+            ..StatusResponse::default()
+        };
+        change(&mut status);
+        let health = status.health();
+        assert_eq!(health.problems.is_empty(), health.level == HealthLevel::Healthy);
+        health.level
+    }
+
+    #[test]
+    fn missing_replicas_degrade_a_cluster_and_failing_writes_or_a_loss_make_it_unhealthy() {
+        use HealthLevel::{Degraded, Healthy, Unhealthy};
+        assert_eq!(level(|_| {}), Healthy);
+        assert_eq!(level(|status| status.cores[0].is_up = false), Degraded);
+        assert_eq!(level(|status| status.shards[0].is_moving = true), Degraded);
+        assert_eq!(level(|status| status.shards[0].shortage = "it lags".into()), Degraded);
+        assert_eq!(level(|status| status.shards[0].leader.clear()), Unhealthy);
+        assert_eq!(level(|status| status.shards[0].refusal = "it is full".into()), Unhealthy);
+        assert_eq!(level(|status| status.state = Some(ShardStatus::default())), Unhealthy);
+        assert_eq!(level(|status| status.losses[0].is_acknowledged = false), Unhealthy);
+    }
+}

@@ -1,0 +1,119 @@
+//! The cluster as the target of an edge's messages, whether the edge is in this process or not.
+
+use async_trait::async_trait;
+use tracing::error;
+use tributary_metadata::{DataLoss, LossCause, MetadataCommand};
+use tributary_proto::link::{EdgeProducers, ListProducers, ReportLoss, ShardProgress};
+use tributary_proto::{Ack, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
+use tributary_store::Consensus;
+
+use crate::cluster::handle::Cluster;
+use crate::error::ReplicationError;
+use crate::replication::raft_groups::ChangeError;
+
+#[async_trait]
+impl Shards for Cluster {
+    async fn count(&self) -> u16 {
+        self.store.shards()
+    }
+
+    async fn propose(&self, shard: ShardId, message: ProducerMessage) -> Result<Ack, ProposeError> {
+        let is_gap = matches!(message, ProducerMessage::Gap { .. });
+        let ack = self.store.propose(shard, message).await?;
+        let activity = &self.groups.of(shard).activity;
+        match ack {
+            Ack::OutOfSequence(_) => activity.record_refusal(),
+            Ack::Applied if is_gap => activity.last_refusal.clear(),
+            _ => {}
+        }
+        Ok(ack)
+    }
+
+    fn progress(&self, shard: ShardId) -> ShardProgress {
+        self.groups.progress(shard)
+    }
+
+    async fn producers(&self, shard: ShardId, edge: EdgeId) -> Result<EdgeProducers, String> {
+        let listed = match self.leader(shard) {
+            Some(leader) if leader != self.id() => {
+                let edge = edge.0.to_vec().into();
+                let request = ListProducers { shard: shard.0.into(), edge, ..Default::default() };
+                self.ask(leader, request).await
+            }
+            _ => self.local_producers(shard, edge).await,
+        };
+        listed.map_err(|error| error.to_string())
+    }
+
+    async fn report_loss(&self, edge: EdgeId, report: ReportLoss) -> Result<(), String> {
+        let loss = self.loss_of(edge, &report).map_err(|error| error.to_string())?;
+        self.record_loss(loss).await.map_err(|error| error.to_string())
+    }
+}
+
+impl Cluster {
+    /// Records a loss in the cluster metadata, unless that has it.
+    pub async fn record_loss(&self, loss: DataLoss) -> Result<(), ChangeError> {
+        // After a restore, all edges report about the same for each shard.
+        let _turn = self.groups.recording_loss.lock().await;
+        if !self.metadata().losses.has(&loss) {
+            self.change(MetadataCommand::RecordLoss(loss.clone())).await?;
+            let DataLoss { shards, causes, .. } = &loss;
+            error!(
+                ?shards,
+                ?causes,
+                "data that arrived {} may be missing: see 'tributary ctl loss list'",
+                loss.period()
+            );
+        }
+        Ok(())
+    }
+
+    /// Whether a shard has refused the messages of an edge for seconds, because it lacks earlier
+    /// ones that it had acknowledged.
+    pub fn is_blocked(&self, shard: ShardId) -> bool {
+        self.groups.of(shard).activity.is_refusing()
+    }
+
+    /// Whether most disks that hold a shard have room for batches.
+    pub fn has_room(&self, shard: ShardId) -> bool {
+        self.groups.has_room(shard)
+    }
+
+    /// Reads the local replica, once it has all that was acknowledged before this call.
+    pub(super) async fn local_producers(
+        &self,
+        shard: ShardId,
+        edge: EdgeId,
+    ) -> Result<EdgeProducers, ReplicationError> {
+        let timeline = self.groups.of(shard).instance()?.timeline;
+        let is_caught_up = self.groups.caught_up(shard).await == Ok(true);
+        let view = self.store.view(shard).filter(|_| is_caught_up);
+        let producers = view.ok_or(ReplicationError::Lagging)?.producers_of(edge);
+        if self.groups.of(shard).instance()?.timeline != timeline {
+            return Err(ReplicationError::Rebuilt(shard.into()));
+        }
+        Ok(EdgeProducers { timeline: timeline.0, ..producers })
+    }
+
+    fn loss_of(&self, edge: EdgeId, report: &ReportLoss) -> Result<DataLoss, ChangeError> {
+        let metadata = self.metadata();
+        let to_ms = report.to_ms.min(self.now_ms());
+        let mut loss = match report.shard {
+            None => {
+                let shards = 0..self.store.shards();
+                DataLoss::new(LossCause::DamagedJournal, report.from_ms(), to_ms, shards)
+            }
+            Some(number) => {
+                let ShardId(shard) = self.shard(number)?;
+                // A shard that does not know the edge was restored to a time before the edge began.
+                let known =
+                    metadata.losses.all().iter().filter(|loss| loss.shards.contains(&shard));
+                let from_ms = report.from_ms.or(known.map(|loss| loss.from_ms).min());
+                DataLoss::new(LossCause::MissingBatches, from_ms.unwrap_or(0), to_ms, [shard])
+            }
+        };
+        loss.edges.extend(metadata.edges.get(&edge.to_string()).map(|edge| edge.name.to_string()));
+        Ok(loss)
+    }
+}
