@@ -12,6 +12,7 @@
 mod environment;
 mod error;
 mod joined_core;
+mod new_cluster;
 mod options;
 mod running;
 mod series;

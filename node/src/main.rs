@@ -18,7 +18,6 @@ use tributary_node::process::{Joining, RestoreSource};
 use tributary_node::{core, edge, kafka, local, logs, process, restore};
 use tributary_otlp::pod::{NAMESPACE, WORKLOAD};
 use tributary_proto::{Clock, SystemClock};
-use tributary_raft::MembershipError;
 
 /// How long a thread of the runtime waits for more blocking work before it ends. A long computation
 /// hands its thread's tasks to an idle one, so that in time all of them hold memory of the
@@ -370,15 +369,9 @@ fn run<F: Future<Output = Result<()>>>(
     runtime.shutdown_background();
     match (ended, format) {
         (Ok(()), _) => Ok(SUCCESS),
-        (Err(error), _)
-            if matches!(
-                error.downcast_ref(),
-                Some(CoreError::Membership(MembershipError::Replaced))
-            ) =>
+        (Err(error), _) if matches!(error.downcast_ref(), Some(CoreError::Membership(end)) if end.needs_restart()) =>
         {
-            tracing::warn!(
-                "the cluster has replaced this core while it was unreachable; it restarts, and joins under a new id"
-            );
+            tracing::warn!("{error}, and restarts now");
             Err(start_again()).context("cannot start again")
         }
         (Err(error), _) if error.is::<edge::Rejoined>() => {

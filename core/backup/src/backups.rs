@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 use tributary_link::pki::CertificateAuthority;
-use tributary_metadata::{BackupChange, BackupGap};
+use tributary_metadata::{BackupChange, BackupGap, RestoredState};
 use tributary_proto::{Backoff, Counter, Metric, metric_specs};
 use tributary_raft::Cluster;
 
@@ -20,6 +20,7 @@ use crate::objects::names::MANIFESTS;
 use crate::objects::retention::{Retention, daily_moments, earliest_ms};
 use crate::options::Options;
 use crate::restore::rebuild::{Rebuilds, Repairs};
+use crate::restore::survivors::{possible_loss, take_over};
 use crate::upload::log::LogUploads;
 use crate::upload::metadata::MetadataUploads;
 use crate::upload::tables;
@@ -184,6 +185,18 @@ impl Backups {
             let round = self.cluster.latest_metadata().await?.backup.verification.round + 1;
             uploader.record(id, BackupChange::RequestVerification { round }).await.map(|()| round)
         })
+    }
+
+    /// Gives the state of the surviving cores its new generation.
+    pub async fn begin_generation(&self, state: &mut RestoredState) -> Result<()> {
+        if let Some(bucket) = self.bucket() {
+            return Box::pin(take_over(bucket, state)).await;
+        }
+        state.generation = state.generation.checked_add(1).ok_or(BackupError::TooManyRestores)?;
+        // The operator may have taken the backup out of the configuration, since it is lost too.
+        state.metadata.backup = Arc::default();
+        Arc::make_mut(&mut state.metadata.losses).record(possible_loss(&self.cluster));
+        Ok(())
     }
 
     pub fn list(&self) -> BoxFuture<'_, Result<BackupListing>> {

@@ -120,7 +120,7 @@ impl CoreRegistry {
         Err(Rejection::NeededForMajority { group, core: name, shortage: needing.shortage.clone() })
     }
 
-    fn find_core(&self, wanted: &str) -> Result<u64, Rejection> {
+    pub(crate) fn find_core(&self, wanted: &str) -> Result<u64, Rejection> {
         let membership = self.cluster.membership();
         let name = match PeerName::parse_unchecked(wanted) {
             Some(PeerName::Core(name)) => name,

@@ -25,6 +25,7 @@ mod retention;
 mod settings;
 mod shard_repairs;
 mod status;
+mod survivors;
 mod tenants;
 mod tokens;
 mod upgrades;

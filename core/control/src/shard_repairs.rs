@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use tributary_admin_proto::StatusResponse;
+use tributary_admin_proto::{ShardStatus, StatusResponse};
 use tributary_metadata::{
     ClusterMetadata, DataLoss, LossCause, MetadataCommand, Rejection, SkippedEntry, id_text,
 };
 use tributary_proto::ShardId;
 use tributary_raft::{ChangeError, Cluster};
 
-use crate::status::{ClusterStatus, can_be_rebuilt, has_majority};
+use crate::status::{ClusterStatus, can_be_rebuilt, furthest_replica, has_majority};
 
 pub struct ShardRepairs {
     pub(crate) cluster: Cluster,
@@ -63,7 +63,7 @@ impl ShardRepairs {
     ) -> Result<BTreeMap<u32, String>, ChangeError> {
         let state = self.cluster.latest_metadata().await?;
         let status = self.status.get().await;
-        let lost = status.shards.iter().filter(|shard| !has_majority(shard, &state));
+        let lost = status.shards.iter().filter(|shard| !works(shard, &state));
         let lost = lost.map(|shard| shard.shard);
         let shards = if shards.is_empty() { lost.collect() } else { shards.to_vec() };
         let mut orders = BTreeMap::new();
@@ -97,13 +97,10 @@ impl ShardRepairs {
         force: bool,
     ) -> Result<u64, Rejection> {
         let of_shard = &status.shards[usize::from(shard.0)];
-        if !force && has_majority(of_shard, state) {
+        if !force && works(of_shard, state) {
             return Err(Rejection::ShardWorks(shard.0));
         }
-        let survivors = of_shard.replicas.iter().filter(|replica| replica.failure.is_empty());
-        let survivor = survivors.max_by_key(|replica| replica.entries).and_then(|replica| {
-            state.membership.cores.keys().copied().find(|core| id_text(*core) == replica.node)
-        });
+        let survivor = furthest_replica(of_shard, state.membership.cores.keys().copied());
         if !force && !can_be_rebuilt(of_shard, state) {
             return Err(Rejection::NothingToRebuildFrom(shard.0));
         }
@@ -115,4 +112,9 @@ impl ShardRepairs {
             .find(|core| self.cluster.is_up(*core));
         Ok(survivor.or(wanted).unwrap_or(self.cluster.id()))
     }
+}
+
+/// A rebuild that has stopped at a gap can be ordered again, although its only replica is healthy.
+fn works(shard: &ShardStatus, state: &ClusterMetadata) -> bool {
+    !shard.is_being_rebuilt && has_majority(shard, state)
 }

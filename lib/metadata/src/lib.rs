@@ -37,7 +37,7 @@ pub use metadata_command::MetadataCommand;
 pub use raft_group_id::RaftGroupId;
 pub use registrations::{Applicant, JoinRejection, Registration, Registrations, Token, TokenFault};
 pub use rejection::Rejection;
-pub use restored::RestoredState;
+pub use restored::{RestoredState, Survivors};
 pub use rollout::{Installation, LockRejection, Rollout, RolloutChange, UpgradeLock, archive_of};
 pub use rule_states::{DocumentChanges, Documents, Evaluator, RuleChange, RuleStates};
 pub use settings::{RetentionPolicy, Settings};

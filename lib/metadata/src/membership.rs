@@ -37,7 +37,7 @@ pub struct Membership {
     /// The entries that no replica could apply, and that an operator has skipped. A core needs them
     /// before it applies any log.
     pub skipped_entries: BTreeSet<SkippedEntry>,
-    /// A number that rises whenever the cluster is restored from its backup.
+    /// A number that rises whenever the cluster is restored, or goes on without most of its cores.
     pub generation: u16,
     /// The timelines of the shards that were rebuilt in this generation. A replica of an earlier
     /// timeline is deleted.

@@ -62,6 +62,20 @@ pub enum Rejection {
         "{group} has no majority without {core} ({shortage}): start the cores that are down first, or see 'When a shard is lost' in docs/guides/backup.md"
     )]
     NeededForMajority { group: RaftGroupId, core: String, shortage: String },
+    #[error(
+        "the cluster has a majority, so it needs no force: use 'tributary ctl node remove' for a core that is lost"
+    )]
+    HasMajority,
+    #[error("{0} has answered within the last seconds, so it is not lost")]
+    NotLost(String),
+    #[error("{0} does not answer: start it, or add it to --lost if it is lost for good")]
+    NotNamedAsLost(String),
+    #[error(
+        "{0} has the best copy of the cluster metadata: run this command there, or name it with --address"
+    )]
+    OtherSurvivor(String),
+    #[error("no core that answers has the cluster metadata: restore the cluster from its backup")]
+    NoMetadataLeft,
 
     #[error("the region of {edge} is longer than {max_bytes} bytes")]
     LongRegion { edge: PeerName, max_bytes: usize },

@@ -11,19 +11,19 @@ use tributary_admin_proto::admin_server::{Admin, AdminServer};
 use tributary_admin_proto::registration_server::RegistrationServer;
 use tributary_admin_proto::*;
 use tributary_api::Api;
-use tributary_backup::{BackupListing, Backups};
+use tributary_backup::BackupListing;
 use tributary_client::{ARCHIVE_PATH, SCRIPT_PATH};
 use tributary_config::{Config, change_setting};
-use tributary_control::{Control, ControlError};
+use tributary_control::ControlError;
+use tributary_core::CoreHandle;
 use tributary_identity::NodeIdentity;
 use tributary_model::Tenant;
-use tributary_raft::Cluster;
-use tributary_rules::{FileChange, Rules};
+use tributary_rules::FileChange;
 
 use super::archive::Archive;
 use super::registration::RegistrationService;
 use super::rules;
-use super::status::{Answer, answer, backup_answer, status};
+use super::status::{Answer, answer, backup_answer, core_answer, status};
 use crate::kubernetes::PodJoins;
 
 /// The size of the largest request that a caller without an API key may send, in bytes.
@@ -31,10 +31,7 @@ const MAX_REGISTRATION_BYTES: usize = 4 << 10;
 
 pub(crate) struct AdminService {
     pub(crate) api: Api,
-    pub(crate) cluster: Cluster,
-    pub(crate) control: Arc<Control>,
-    pub(crate) rules: Arc<Rules>,
-    pub(crate) backups: Arc<Backups>,
+    pub(crate) core: CoreHandle,
     pub(crate) identity: Option<Arc<NodeIdentity>>,
     pub(crate) archive: Arc<Archive>,
     /// Whether other nodes can join this core. Otherwise it takes its settings from its file at
@@ -45,17 +42,18 @@ pub(crate) struct AdminService {
 #[async_trait]
 impl Admin for AdminService {
     async fn status(&self, _: Request<StatusRequest>) -> Answer<StatusResponse> {
-        Ok(Response::new(self.control.status.get().await))
+        Ok(Response::new(self.core.control.status.get().await))
     }
 
     async fn list_edges(&self, _: Request<ListEdgesRequest>) -> Answer<ListEdgesResponse> {
-        Ok(Response::new(ListEdgesResponse { edges: self.control.edges.list().await }))
+        Ok(Response::new(ListEdgesResponse { edges: self.core.control.edges.list().await }))
     }
 
     async fn remove_edge(&self, request: Request<RemoveEdgeRequest>) -> Answer<RemoveEdgeResponse> {
         let RemoveEdgeRequest { edge, force } = request.into_inner();
         answer(
-            self.control
+            self.core
+                .control
                 .edges
                 .remove(&edge, force)
                 .await
@@ -65,18 +63,28 @@ impl Admin for AdminService {
 
     async fn drain_core(&self, request: Request<DrainCoreRequest>) -> Answer<LeavingCore> {
         let DrainCoreRequest { core, force } = request.into_inner();
-        let node = self.control.cores.drain(&core, force).await.map_err(status)?;
+        let node = self.core.control.cores.drain(&core, force).await.map_err(status)?;
         Ok(Response::new(LeavingCore { node }))
     }
 
     async fn remove_core(&self, request: Request<RemoveCoreRequest>) -> Answer<LeavingCore> {
-        let node = self.control.cores.remove(&request.get_ref().core).await.map_err(status)?;
+        let node = self.core.control.cores.remove(&request.get_ref().core).await.map_err(status)?;
         Ok(Response::new(LeavingCore { node }))
+    }
+
+    async fn force_new_cluster(
+        &self,
+        request: Request<ForceNewClusterRequest>,
+    ) -> Answer<ForceNewClusterResponse> {
+        let forced = Box::pin(self.core.force_new_cluster(&request.get_ref().lost)).await;
+        core_answer(
+            forced.map(|generation| ForceNewClusterResponse { generation: generation.into() }),
+        )
     }
 
     async fn skip_entry(&self, request: Request<SkipEntryRequest>) -> Answer<SkipEntryResponse> {
         let SkipEntryRequest { shard, index } = request.into_inner();
-        self.control.repairs.skip_entry(shard, index).await.map_err(status)?;
+        self.core.control.repairs.skip_entry(shard, index).await.map_err(status)?;
         Ok(Response::new(SkipEntryResponse {}))
     }
 
@@ -84,7 +92,7 @@ impl Admin for AdminService {
         &self,
         request: Request<AcknowledgeLossRequest>,
     ) -> Answer<AcknowledgeLossResponse> {
-        self.control.repairs.acknowledge_loss(request.get_ref().id).await.map_err(status)?;
+        self.core.control.repairs.acknowledge_loss(request.get_ref().id).await.map_err(status)?;
         Ok(Response::new(AcknowledgeLossResponse {}))
     }
 
@@ -93,20 +101,20 @@ impl Admin for AdminService {
         request: Request<RebuildShardsRequest>,
     ) -> Answer<RebuildShardsResponse> {
         let RebuildShardsRequest { shards, force } = request.into_inner();
-        let cores = self.control.repairs.rebuild(&shards, force).await;
+        let cores = self.core.control.repairs.rebuild(&shards, force).await;
         answer(cores.map(|cores| RebuildShardsResponse { cores }))
     }
 
     async fn list_backups(&self, _: Request<ListBackupsRequest>) -> Answer<ListBackupsResponse> {
-        backup_answer(self.backups.list().await.map(list_backups_answer))
+        backup_answer(self.core.backups.list().await.map(list_backups_answer))
     }
 
     async fn create_backup(&self, _: Request<CreateBackupRequest>) -> Answer<BackupRound> {
-        backup_answer(self.backups.create().await.map(|round| BackupRound { round }))
+        backup_answer(self.core.backups.create().await.map(|round| BackupRound { round }))
     }
 
     async fn verify_backup(&self, _: Request<VerifyBackupRequest>) -> Answer<BackupRound> {
-        backup_answer(self.backups.verify().await.map(|round| BackupRound { round }))
+        backup_answer(self.core.backups.verify().await.map(|round| BackupRound { round }))
     }
 
     async fn change_setting(
@@ -119,9 +127,9 @@ impl Admin for AdminService {
             ));
         }
         let ChangeSettingRequest { name, value, force } = request.into_inner();
-        let from = self.control.settings.get();
+        let from = self.core.control.settings.get();
         let to = change_setting(from, &name, &value).map_err(Status::invalid_argument)?;
-        self.control.settings.change(from, to, force).await.map_err(status)?;
+        self.core.control.settings.change(from, to, force).await.map_err(status)?;
         Ok(Response::new(ChangeSettingResponse {}))
     }
 
@@ -129,20 +137,22 @@ impl Admin for AdminService {
         &self,
         _: Request<FinishUpgradeRequest>,
     ) -> Answer<FinishUpgradeResponse> {
-        answer(self.control.upgrades.finish().await.map(|level| FinishUpgradeResponse { level }))
+        answer(
+            self.core.control.upgrades.finish().await.map(|level| FinishUpgradeResponse { level }),
+        )
     }
 
     async fn get_rollout(&self, _: Request<GetRolloutRequest>) -> Answer<RolloutStatus> {
-        Ok(Response::new(self.control.upgrades.status()))
+        Ok(Response::new(self.core.control.upgrades.status()))
     }
 
     async fn forget_failures(&self, _: Request<ForgetFailuresRequest>) -> Answer<RolloutStatus> {
-        self.control.upgrades.forget_failures().await.map_err(status)?;
-        Ok(Response::new(self.control.upgrades.status()))
+        self.core.control.upgrades.forget_failures().await.map_err(status)?;
+        Ok(Response::new(self.core.control.upgrades.status()))
     }
 
     async fn list_tenants(&self, _: Request<ListTenantsRequest>) -> Answer<ListTenantsResponse> {
-        Ok(Response::new(ListTenantsResponse { tenants: self.control.tenants.list().await }))
+        Ok(Response::new(ListTenantsResponse { tenants: self.core.control.tenants.list().await }))
     }
 
     async fn get_tenant(&self, request: Request<GetTenantRequest>) -> Answer<TenantFile> {
@@ -153,13 +163,13 @@ impl Admin for AdminService {
         let ApplyTenantRequest { yaml, force } = request.into_inner();
         // The file is checked against the settings, which may just have been changed through
         // another core.
-        self.cluster.latest_metadata().await.map_err(status)?;
-        let usual = Config::from_settings(&self.control.settings.get()).store.retention;
+        self.core.cluster.latest_metadata().await.map_err(status)?;
+        let usual = Config::from_settings(&self.core.control.settings.get()).store.retention;
         let file = tributary_config::TenantFile::parse("of the tenant".as_ref(), &yaml, &usual);
         let file = file.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let name = file.name();
         let spec = |revision| file.into_spec(revision);
-        self.control.tenants.apply(name.clone(), spec, force).await.map_err(status)?;
+        self.core.control.tenants.apply(name.clone(), spec, force).await.map_err(status)?;
         self.tenant_file(name.as_str())
     }
 
@@ -167,19 +177,19 @@ impl Admin for AdminService {
         &self,
         request: Request<DeleteTenantRequest>,
     ) -> Answer<RegistryChanged> {
-        answer(self.control.tenants.delete(&request.get_ref().name).await)
+        answer(self.core.control.tenants.delete(&request.get_ref().name).await)
     }
 
     async fn list_keys(&self, _: Request<ListKeysRequest>) -> Answer<ListKeysResponse> {
-        Ok(Response::new(ListKeysResponse { keys: self.control.api_keys.list() }))
+        Ok(Response::new(ListKeysResponse { keys: self.core.control.api_keys.list() }))
     }
 
     async fn create_key(&self, request: Request<CreateKeyRequest>) -> Answer<RegistryChanged> {
-        answer(self.control.api_keys.create(request.into_inner()).await)
+        answer(self.core.control.api_keys.create(request.into_inner()).await)
     }
 
     async fn revoke_key(&self, request: Request<RevokeKeyRequest>) -> Answer<RegistryChanged> {
-        answer(self.control.api_keys.revoke(&request.get_ref().name).await)
+        answer(self.core.control.api_keys.revoke(&request.get_ref().name).await)
     }
 
     async fn apply_rules(&self, request: Request<ApplyRulesRequest>) -> Answer<RulesChanged> {
@@ -188,40 +198,42 @@ impl Admin for AdminService {
             .into_iter()
             .map(|RuleFile { name, yaml }| FileChange { name, text: yaml })
             .collect();
-        self.rules.apply(&self.tenant(&tenant)?, files).await.map_err(status)?;
+        self.core.rules.apply(&self.tenant(&tenant)?, files).await.map_err(status)?;
         Ok(Response::new(RulesChanged {}))
     }
 
     async fn list_rules(&self, request: Request<RulesOfTenant>) -> Answer<ListRulesResponse> {
-        Ok(Response::new(rules::list(&self.rules, &self.tenant(&request.get_ref().tenant)?)))
+        Ok(Response::new(rules::list(&self.core.rules, &self.tenant(&request.get_ref().tenant)?)))
     }
 
     async fn get_rule_file(&self, request: Request<GetRuleFileRequest>) -> Answer<RuleFile> {
         let GetRuleFileRequest { tenant, name } = request.into_inner();
-        let yaml = self.rules.file(&self.tenant(&tenant)?, &name).map_err(status)?;
+        let yaml = self.core.rules.file(&self.tenant(&tenant)?, &name).map_err(status)?;
         Ok(Response::new(RuleFile { name, yaml }))
     }
 
     async fn delete_rules(&self, request: Request<DeleteRulesRequest>) -> Answer<RulesChanged> {
         let DeleteRulesRequest { tenant, names } = request.into_inner();
-        self.rules.delete(&self.tenant(&tenant)?, &names).await.map_err(status)?;
+        self.core.rules.delete(&self.tenant(&tenant)?, &names).await.map_err(status)?;
         Ok(Response::new(RulesChanged {}))
     }
 
     async fn start_backfill(&self, request: Request<BackfillRequest>) -> Answer<BackfillStatus> {
         let tenant = self.tenant(&request.get_ref().tenant)?;
-        rules::start_backfill(&self.rules, &tenant, request.into_inner()).await.map(Response::new)
+        rules::start_backfill(&self.core.rules, &tenant, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
     async fn apply_objectives(&self, request: Request<ObjectivesFile>) -> Answer<RulesChanged> {
         let ObjectivesFile { tenant, yaml } = request.into_inner();
-        self.rules.apply_objectives(&self.tenant(&tenant)?, yaml).await.map_err(status)?;
+        self.core.rules.apply_objectives(&self.tenant(&tenant)?, yaml).await.map_err(status)?;
         Ok(Response::new(RulesChanged {}))
     }
 
     async fn get_objectives(&self, request: Request<RulesOfTenant>) -> Answer<ObjectivesFile> {
         let tenant = request.into_inner().tenant;
-        let yaml = self.rules.objectives_text(&self.tenant(&tenant)?).map_err(status)?;
+        let yaml = self.core.rules.objectives_text(&self.tenant(&tenant)?).map_err(status)?;
         Ok(Response::new(ObjectivesFile { tenant, yaml }))
     }
 
@@ -238,7 +250,7 @@ impl Admin for AdminService {
     }
 
     async fn list_tokens(&self, _: Request<ListTokensRequest>) -> Answer<ListTokensResponse> {
-        Ok(Response::new(ListTokensResponse { tokens: self.control.tokens.list() }))
+        Ok(Response::new(ListTokensResponse { tokens: self.core.control.tokens.list() }))
     }
 
     async fn create_token(
@@ -251,11 +263,11 @@ impl Admin for AdminService {
                 "no node can join 'tributary dev': start it as 'tributary core --init' instead",
             ));
         };
-        let cores = self.control.tokens.create(request.into_inner()).await.map_err(status)?;
+        let cores = self.core.control.tokens.create(request.into_inner()).await.map_err(status)?;
         Ok(Response::new(CreateTokenResponse {
             ca_sha256: identity.ca.to_string(),
             cores,
-            archive: self.archive.describe(&self.cluster).await,
+            archive: self.archive.describe(&self.core.cluster).await,
         }))
     }
 
@@ -263,7 +275,7 @@ impl Admin for AdminService {
         &self,
         request: Request<RevokeTokenRequest>,
     ) -> Answer<RevokeTokenResponse> {
-        self.control.tokens.revoke(&request.get_ref().id).await.map_err(status)?;
+        self.core.control.tokens.revoke(&request.get_ref().id).await.map_err(status)?;
         Ok(Response::new(RevokeTokenResponse {}))
     }
 
@@ -276,8 +288,8 @@ impl Admin for AdminService {
 impl AdminService {
     pub(crate) fn router(self, pod_joins: Option<PodJoins>) -> Router {
         let registration = self.identity.is_some().then(|| RegistrationService {
-            cluster: self.cluster.clone(),
-            control: self.control.clone(),
+            cluster: self.core.cluster.clone(),
+            control: self.core.control.clone(),
             archive: self.archive.clone(),
             pod_joins,
         });
@@ -294,11 +306,11 @@ impl AdminService {
     }
 
     fn tenant(&self, name: &str) -> Result<Tenant, Status> {
-        self.control.tenants.find_in_use(name).map_err(status)
+        self.core.control.tenants.find_in_use(name).map_err(status)
     }
 
     fn tenant_file(&self, name: &str) -> Answer<TenantFile> {
-        let (tenant, spec) = self.control.tenants.get(name).map_err(status)?;
+        let (tenant, spec) = self.core.control.tenants.get(name).map_err(status)?;
         Ok(Response::new(TenantFile {
             yaml: tributary_config::TenantFile::new(&tenant, spec).to_yaml(),
         }))

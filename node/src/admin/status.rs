@@ -3,6 +3,7 @@
 use tonic::{Code, Response, Status};
 use tributary_backup::BackupError;
 use tributary_control::ControlError;
+use tributary_core::CoreError;
 use tributary_rules::RulesError;
 
 /// The message of a status is a header, whose size is limited.
@@ -20,6 +21,15 @@ pub(super) fn backup_answer<T>(result: Result<T, BackupError>) -> Answer<T> {
         BackupError::Bucket(_) => with_message(Code::Unavailable, &error),
         _ => with_message(Code::FailedPrecondition, &error),
     })
+}
+
+pub(super) fn core_answer<T>(result: Result<T, CoreError>) -> Answer<T> {
+    match result {
+        Ok(answer) => Ok(Response::new(answer)),
+        Err(CoreError::Control(error)) => Err(status(error)),
+        Err(CoreError::Restore(error)) => backup_answer(Err(error)),
+        Err(error) => Err(with_message(Code::Internal, &error)),
+    }
 }
 
 pub(crate) fn status(error: impl Into<ControlError>) -> Status {

@@ -106,7 +106,6 @@ impl CoreProcess {
     }
 
     fn serve_admin(&mut self, listeners: Vec<TcpListener>, api: Api, pod_joins: Option<PodJoins>) {
-        let CoreHandle { cluster, control, rules, .. } = self.core.handle().clone();
         let process = &mut self.process;
         let Protection { keys, tls } =
             process.endpoints().identity().map_or_else(Protection::default, |identity| {
@@ -120,10 +119,7 @@ impl CoreProcess {
         let archive = Arc::new(Archive::of_this_program());
         let service = AdminService {
             api,
-            cluster,
-            control,
-            rules,
-            backups: self.core.handle().backups.clone(),
+            core: self.core.handle().clone(),
             identity,
             archive,
             is_peer: self.profile.has(Role::Peer),

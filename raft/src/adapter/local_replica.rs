@@ -61,6 +61,13 @@ impl LocalReplica {
         }
     }
 
+    pub(crate) async fn discard(&self) {
+        match self {
+            LocalReplica::Shard(replica) => replica.discard().await,
+            LocalReplica::Meta(replica) => replica.discard(),
+        }
+    }
+
     /// Marks the replica as failed, since its log cannot be read.
     pub(crate) async fn log_is_damaged(&self, reason: String) {
         match self {

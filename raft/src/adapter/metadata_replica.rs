@@ -2,10 +2,11 @@
 //! last checkpoint is a file.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use openraft::EntryPayload;
+use openraft::{EntryPayload, RaftLogReader};
 use tokio::sync::{Mutex, watch};
 use tracing::{error, warn};
 use tributary_access::stored::Stored;
@@ -15,7 +16,7 @@ use tributary_journal::log::streams::{MetadataKey, StreamId, StreamsHandle};
 use tributary_metadata::{Checkpoint, Content, RaftGroupId, Rejection};
 use tributary_store::{Leader, LogPosition, ReplicaState};
 
-use crate::adapter::types::{Entry, Proposal, leader_of};
+use crate::adapter::types::{Entry, Proposal, TypeConfig, leader_of};
 use crate::node::raft_node::RaftNode;
 
 pub(crate) const METADATA_FILE: &str = "META";
@@ -24,6 +25,7 @@ pub(crate) const RULE_STATES_FILE: &str = "RULES";
 const OUTCOMES_KEPT: usize = 1000;
 /// The most entries between two checkpoints.
 const CHECKPOINT_ENTRIES: u64 = 1000;
+const UNKNOWN_COMMAND: &str = "this build cannot read a command";
 
 pub(crate) struct MetadataReplica {
     pub(crate) id: RaftGroupId,
@@ -81,17 +83,35 @@ impl MetadataReplica {
         self.state.send_replace(None);
     }
 
+    /// Closes the replica, so that it is copied from its leader.
+    pub(crate) fn discard(&self) {
+        self.state.send_replace(None);
+    }
+
+    /// The content that the replica would have if all entries of its log were committed.
+    pub(crate) async fn with_whole_log(
+        &self,
+        mut log: impl RaftLogReader<TypeConfig>,
+    ) -> io::Result<Content> {
+        let Checkpoint { entries, mut content, .. } = self.applied.lock().await.clone();
+        for entry in log.try_get_log_entries(entries..).await? {
+            if let Some(command) = command_of(&entry)
+                && content.apply(command).is_none()
+            {
+                return Err(io::Error::other(UNKNOWN_COMMAND));
+            }
+        }
+        Ok(content)
+    }
+
     pub(crate) async fn apply(&self, entries: &[Entry]) -> Result<(), &'static str> {
         let mut applied = self.applied.lock().await;
         let registry_version = applied.content.registry_version();
         // After an error, openraft starts again with entries that are applied already.
         let next = applied.entries;
         for entry in entries.iter().filter(|entry| entry.log_id.index >= next) {
-            if let EntryPayload::Normal(Proposal::Inline(command)) = &entry.payload
-                && !command.is_empty()
-            {
-                let outcome =
-                    applied.content.apply(command).ok_or("this build cannot read a command")?;
+            if let Some(command) = command_of(entry) {
+                let outcome = applied.content.apply(command).ok_or(UNKNOWN_COMMAND)?;
                 let mut outcomes = self.outcomes.lock().await;
                 outcomes.insert(entry.log_id.index, outcome);
                 if outcomes.len() > OUTCOMES_KEPT {
@@ -141,6 +161,8 @@ impl MetadataReplica {
         metadata: Vec<(MetadataKey, Bytes)>,
     ) -> tributary_journal::log::streams::Result<()> {
         self.state.send_replace(None);
+        // The log of a new generation begins with low indexes again.
+        self.outcomes.lock().await.clear();
         self.log.drop_stream(StreamId(self.id.0)).await?;
         self.disk.replace(self.file, checkpoint.encode()).await?;
         self.log.restart(StreamId(self.id.0), Index(checkpoint.entries)).await?;
@@ -174,6 +196,11 @@ impl MetadataReplica {
             checkpoint,
         }));
     }
+}
+
+fn command_of(entry: &Entry) -> Option<&Bytes> {
+    let EntryPayload::Normal(Proposal::Inline(command)) = &entry.payload else { return None };
+    Some(command).filter(|command| !command.is_empty())
 }
 
 pub(crate) fn position_of(checkpoint: &Checkpoint) -> LogPosition {

@@ -11,8 +11,9 @@ use tributary_metadata::{
 };
 use tributary_proto::link::{Identify, Request, RequestKind};
 use tributary_proto::{Metric, ShardId};
-use tributary_store::{Replica, StoreHandle};
+use tributary_store::{LogPosition, Replica, StoreHandle};
 
+use crate::adapter::types::leader_of;
 use crate::error::ReplicationError;
 use crate::node::peer::Traffic;
 use crate::node::raft_node::RaftNode;
@@ -163,6 +164,21 @@ impl Cluster {
     /// The number of entries that the local replica has applied. It is `None` unless one runs.
     pub fn applied_entries(&self, group: RaftGroupId) -> Option<u64> {
         Some(self.group(group).running()?.applied().entries)
+    }
+
+    /// The end of the local log. For a shard on which Raft does not run, it is that of the applied
+    /// entries.
+    pub fn log_end(&self, group: RaftGroupId) -> Option<LogPosition> {
+        match self.group(group).running() {
+            Some(instance) => {
+                let last = instance.log.last()?;
+                Some(LogPosition { entries: last.index + 1, leader: leader_of(&last) })
+            }
+            None if group.is_shard() => {
+                self.replica(ShardId(group.number())).state.borrow().map(|state| state.applied)
+            }
+            None => None,
+        }
     }
 
     /// Waits until a shard has been without a working leader for longer than an election takes.

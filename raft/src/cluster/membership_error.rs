@@ -48,4 +48,13 @@ pub enum MembershipError {
     Replaced,
     #[error("another core with the same name has replaced this one: switch this one off")]
     NameTaken,
+    #[error("this core begins the new cluster at its next start")]
+    NewCluster,
+}
+
+impl MembershipError {
+    /// Whether the core should start again at once.
+    pub fn needs_restart(&self) -> bool {
+        matches!(self, MembershipError::Replaced | MembershipError::NewCluster)
+    }
 }

@@ -9,6 +9,7 @@
 pub(crate) mod handle;
 pub(crate) mod linked_core;
 pub(crate) mod membership_error;
+mod new_cluster;
 mod producers;
 pub(crate) mod replica_service;
 pub(crate) mod shard_reads;

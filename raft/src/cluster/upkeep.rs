@@ -15,7 +15,7 @@ use crate::node::raft_node::RaftNode;
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// Keeps the core's entry in the membership up to date, and finds cores that have moved. Returns
-/// when this core is no member any more.
+/// when this core is no member any more, or has to start again.
 pub async fn maintain_membership(cluster: &Cluster) -> MembershipError {
     let node = &cluster.node;
     let work = Box::pin(async {
@@ -28,6 +28,7 @@ pub async fn maintain_membership(cluster: &Cluster) -> MembershipError {
     let check = |membership: &Membership| check_membership(node.id, &node.options, membership);
     tokio::select! {
         never = work => never,
+        () = node.new_cluster.notified() => MembershipError::NewCluster,
         () = node.await_membership(|membership| check(membership).is_err()) => {
             check(&node.membership()).expect_err("a removed core never becomes a member again")
         }

@@ -52,8 +52,13 @@ impl NodeFile {
     /// Saves a newer membership. If that fails, the old one does no harm, unless it makes the core
     /// believe after a restart that it is alone. Only then is the error returned.
     pub(crate) async fn save_membership(&self, membership: &Membership) -> disk::Result<()> {
-        let saved = self.update(|record| record.membership = Some(membership.clone())).await;
-        let Err(error) = saved else { return Ok(()) };
+        let saved = self.update(|record| {
+            // An operator may have forced a new cluster, which this process does not use yet.
+            if record.membership.as_ref().is_none_or(|saved| saved.version < membership.version) {
+                record.membership = Some(membership.clone());
+            }
+        });
+        let Err(error) = saved.await else { return Ok(()) };
         warn!(%error, "the list of the cluster's cores cannot be saved");
         let is_alone = self.record().membership.is_none_or(|saved| saved.cores.len() == 1);
         if is_alone { Err(error) } else { Ok(()) }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
 use tributary_access::Access;
 use tributary_metadata::{ClusterMetadata, Membership, RuleStates, Topology};
@@ -48,6 +48,8 @@ pub struct RaftNode {
     /// its copy.
     pub(crate) state: watch::Sender<Arc<ClusterMetadata>>,
     pub(crate) rule_states: watch::Sender<Arc<RuleStates>>,
+    /// Signals that the data folder has a new cluster, for which the core has to start again.
+    pub(crate) new_cluster: Notify,
     peers: Mutex<BTreeMap<u64, Arc<Peer>>>,
     /// The longest time that a task has lately waited for a processor, and when that was.
     lag: Mutex<(Duration, Instant)>,
@@ -76,6 +78,7 @@ impl RaftNode {
             newest_membership: watch::Sender::new(membership.clone()),
             state: watch::Sender::default(),
             rule_states: watch::Sender::default(),
+            new_cluster: Notify::new(),
             peers: Mutex::default(),
             lag: Mutex::new((Duration::ZERO, Instant::now())),
             is_low_on_space: AtomicBool::new(false),

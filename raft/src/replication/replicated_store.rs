@@ -11,11 +11,11 @@ use tributary_journal::disk::{self, Disk};
 use tributary_journal::log::streams::{StreamError, StreamsHandle};
 use tributary_metadata::{ClusterMetadata, Content, Membership, Placement};
 use tributary_proto::{Clock, ShardId, Shutdown};
-use tributary_store::{Options, Store, StoreHandle};
+use tributary_store::{Options, ReplicaState, Store, StoreHandle};
 
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::metadata_replica::MetadataReplica;
-use crate::adapter::types::{MEMBERS, encode_members, first_members};
+use crate::adapter::types::{MEMBERS, VOTE, encode_members, encode_vote, first_members, sole_vote};
 use crate::node::options::CoreOptions;
 use crate::node::raft_node::RaftNode;
 use crate::node::restore_file::{RESTORE_FILE, read_restore_file};
@@ -61,7 +61,7 @@ impl ReplicatedStore {
                 if record.lacks_first_replicas { record.membership } else { None };
             let restored = read_restore_file(&*disk).await?;
             let first_state = first_membership.map(|membership| match &restored {
-                Some(restored) => restored.first_metadata(membership),
+                Some(restored) => restored.first_metadata(node.id, membership),
                 None => ClusterMetadata::first(membership),
             });
             let to_create: Vec<_> = if node.is_alone() {
@@ -154,10 +154,17 @@ async fn create_first_replicas(
     replicas: &[LocalReplica],
     state: &ClusterMetadata,
 ) -> Result<(), StreamError> {
-    let writes = replicas.iter().filter_map(|replica| {
-        let Placement { voters, learners, .. } = state.placements[&replica.id()].clone();
-        let members = encode_members(&first_members(voters, learners));
-        Some(replica.streams().put_metadata(replica.state()?.stream, MEMBERS, members))
+    let writes = replicas.iter().map(|replica| async move {
+        let Some(ReplicaState { stream, .. }) = replica.state() else { return Ok(()) };
+        let Placement { timeline, voters, learners, .. } = state.placements[&replica.id()].clone();
+        let log = replica.streams();
+        if !replica.id().is_shard() {
+            // A core that has survived its cluster still has the log of that one.
+            log.drop_stream(stream).await?;
+            let vote = sole_vote(node.id, timeline.first_term());
+            log.put_metadata(stream, VOTE, encode_vote(&vote)).await?;
+        }
+        log.put_metadata(stream, MEMBERS, encode_members(&first_members(voters, learners))).await
     });
     join_all(Vec::from_iter(writes)).await.into_iter().collect::<Result<(), _>>()?;
     let file = node.file.as_ref().expect("the first state is from this file");

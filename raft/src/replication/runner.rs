@@ -81,11 +81,9 @@ impl Runner {
                 continue;
             }
             let timeline = membership.timeline_of(id.number());
-            if let LocalReplica::Shard(shard) = &self.replica
-                && self.replica.timeline().is_some_and(|own| own < timeline)
-            {
+            if self.replica.timeline().is_some_and(|own| own < timeline) {
                 info!("{id} was rebuilt on another core, and its old replica is deleted here");
-                shard.discard().await;
+                self.replica.discard().await;
             }
             let opened = self.replica.state();
             let (job, log) = match opened {

@@ -12,7 +12,6 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tributary_core::CoreError;
 use tributary_proto::Shutdown;
-use tributary_raft::MembershipError;
 
 use crate::bucket::UNREACHABLE;
 use crate::disk::SimDisk;
@@ -178,7 +177,7 @@ impl<L: Clone + Send + 'static> Machine<L> {
                     || format!("{error:#}").contains(UNREACHABLE)
                     || matches!(
                         error.downcast_ref(),
-                        Some(CoreError::Membership(MembershipError::Replaced))
+                        Some(CoreError::Membership(end)) if end.needs_restart()
                     )
             });
             machine.kill(

@@ -11,4 +11,5 @@ pub(crate) mod pending;
 mod plan;
 pub(crate) mod prepare;
 pub(crate) mod rebuild;
+pub(crate) mod survivors;
 mod takeover;

@@ -21,7 +21,7 @@ pub(super) struct Plan {
     pub(super) rule_states: RuleStates,
     pub(super) gaps: Vec<Gap>,
     /// The time up to which all shards with tables are restored.
-    end_ms: i64,
+    pub(super) end_ms: i64,
     table_bytes: u64,
     log_bytes: u64,
 }
@@ -103,7 +103,7 @@ impl Plan {
 
     /// The cluster metadata is that of the time, with the latest nodes, since these are the ones
     /// that run now.
-    async fn of_metadata(
+    pub(super) async fn of_metadata(
         source: &Bucket,
         records: &[RestoreRecord],
         until_ms: Option<i64>,

@@ -77,6 +77,7 @@ impl Restore<'_> {
         });
         let url = source.url.clone();
         PendingRestore { url, accepts_loss: self.accepts_loss, record }.write(files).await?;
+        metadata.backup = Arc::default();
         let shards = metadata.membership.shards;
         let losses = Arc::make_mut(&mut metadata.losses);
         gaps.iter().filter_map(|gap| gap.loss(shards, now_ms)).for_each(|loss| losses.record(loss));

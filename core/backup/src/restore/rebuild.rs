@@ -15,6 +15,7 @@ use tributary_proto::{EdgeId, ShardId, Timeline};
 use tributary_raft::{ChangeError, Cluster, ParkedReplica};
 
 use super::fill::Filler;
+use super::takeover::fence;
 use crate::error::{BackupError, Result};
 use crate::gap::Gap;
 use crate::objects::bucket::Bucket;
@@ -99,20 +100,18 @@ async fn fill_and_seal(
     timelines: &BTreeMap<u16, Timeline>,
     purpose: Purpose,
 ) -> Result<Vec<Gap>> {
+    let uploaded = Box::pin(uploaded_positions(bucket, state, timelines, purpose)).await?;
     let mut lost = Lost::new();
     for (shard, timeline) in timelines {
         let parked = cluster.parked(ShardId(*shard)).await;
-        let has_backup = state.membership.backup_url().is_some();
-        let backed_up = if has_backup { state.backup.shards.get(shard) } else { None };
+        let backed_up = uploaded.get(shard);
         match parked.position() {
             // An earlier attempt has sealed it.
             Some((own, _)) if own == *timeline => {}
             // The edges have dropped what the backup has, so a survivor that lacks some of it does
             // not suffice.
-            Some(own)
-                if backed_up.is_none_or(|backup| own >= (backup.timeline, backup.entries)) =>
-            {
-                parked.seal(*timeline, Vec::new()).await?;
+            Some(own) if backed_up.is_none_or(|backed_up| own >= *backed_up) => {
+                parked.seal(*timeline, awaited_edges(state)).await?;
                 info!(shard, %timeline, "the shard is rebuilt from the replica that has survived");
             }
             _ if backed_up.is_some() && bucket.is_none() => return Err(BackupError::NotConfigured),
@@ -147,6 +146,39 @@ async fn fill_and_seal(
         );
     }
     Ok(gaps)
+}
+
+/// The timeline and the number of entries up to which each shard is in the backup.
+async fn uploaded_positions(
+    bucket: Option<&Bucket>,
+    ClusterMetadata { membership, backup, .. }: &ClusterMetadata,
+    timelines: &BTreeMap<u16, Timeline>,
+    purpose: Purpose,
+) -> Result<BTreeMap<u16, (Timeline, u64)>> {
+    let recorded = backup.shards.iter().filter(|_| membership.backup_url().is_some());
+    let mut positions = BTreeMap::from_iter(
+        recorded.map(|(shard, known)| (*shard, (known.timeline, known.entries))),
+    );
+    // After a forced new cluster, only the bucket knows what the lost cores have uploaded last.
+    // The fence keeps them from adding to it.
+    let is_forced = |shard: &u16| {
+        positions.get(shard).map_or(0, |(timeline, _)| timeline.generation())
+            < membership.generation
+    };
+    if let Some(bucket) = bucket
+        && purpose == Purpose::Repair
+        && timelines.keys().any(is_forced)
+    {
+        fence(bucket, &membership.cluster, membership.generation).await?;
+        let shards = timelines.iter().map(|(shard, timeline)| (ShardId(*shard), *timeline));
+        for (shard, chain) in
+            Selector::default().select(bucket, &shards.collect(), i64::MAX).await?
+        {
+            let position = positions.entry(shard.0).or_default();
+            *position = (*position).max((chain.tables.timeline, chain.entries));
+        }
+    }
+    Ok(positions)
 }
 
 /// Returns the chains from which it has filled replicas, and the gaps at which it has stopped.
@@ -229,13 +261,15 @@ async fn seal(
             );
         }
         Some(_) if until_ms.is_some() => {}
-        // The edges have all that is missing, and queries wait until they have sent it.
-        Some(_) => {
-            let edges = state.edges.iter().filter(|(_, edge)| edge.is_awaited());
-            awaited.extend(edges.filter_map(|(id, _)| id.parse::<EdgeId>().ok()));
-        }
+        Some(_) => awaited = awaited_edges(state),
     }
     Ok(parked.seal(timeline, awaited).await?)
+}
+
+/// Queries and rules wait until these edges have sent what a rebuilt shard lacks.
+fn awaited_edges(state: &ClusterMetadata) -> Vec<EdgeId> {
+    let edges = state.edges.iter().filter(|(_, edge)| edge.is_awaited());
+    edges.filter_map(|(id, _)| id.parse().ok()).collect()
 }
 
 /// Carries out the orders for a running core.

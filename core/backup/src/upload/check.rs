@@ -28,10 +28,8 @@ pub(super) async fn check_restore(
         return Ok(vec![OTHER_CLUSTER.into()]);
     }
     let mut problems = Vec::new();
-    let uploaded = (membership.generation, backup.metadata_ms);
-    if backup.metadata_ms > 0
-        && metadata.last().is_none_or(|name| (name.generation, name.time_ms) < uploaded)
-    {
+    // Just after a forced new cluster, the last upload is one of the generation before.
+    if metadata.last().map_or(0, |name| name.time_ms) < backup.metadata_ms {
         problems.push("the latest cluster metadata is missing".into());
     }
     // A shard that has been rebuilt meanwhile has objects that only some of the listings show.

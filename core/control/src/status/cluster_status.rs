@@ -205,6 +205,7 @@ impl ClusterStatus {
             version: env!("CARGO_PKG_VERSION").into(),
             node: id_text(self.cluster.id()),
             level: membership.level,
+            generation: membership.generation.into(),
             registry_version: meta.tenant_registry.version,
             evaluator: if evaluator.epoch > 0 { id_text(evaluator.core) } else { String::new() },
             settings: membership.settings.by_name(),
@@ -302,6 +303,7 @@ impl ClusterStatus {
         let stopped_at = stopped_at.map(|EntryId { index, hash }| LogEntryId { index, hash });
         let failure = failure.map(ToString::to_string).unwrap_or_default();
         let node = id_text(self.cluster.id());
+        let log_end = self.cluster.log_end(group).unwrap_or_default();
         let is_leader = self.cluster.is_confirmed_leader(group);
         ShardStatus {
             shard: group.0,
@@ -313,6 +315,8 @@ impl ClusterStatus {
                 failure: failure.clone(),
                 is_current: self.cluster.is_current(group),
                 stopped_at,
+                log_term: log_end.leader.term,
+                log_entries: log_end.entries,
             }],
             failure,
             ..ShardStatus::default()

@@ -14,4 +14,7 @@ mod warnings;
 pub use cluster_status::{BackupProblem, ClusterStatus};
 pub(crate) use edge_reports::{EdgeReport, EdgeReports};
 pub(crate) use metrics::NodeMetrics;
-pub(crate) use readiness::{can_be_rebuilt, group_that_needs, has_majority, is_heard};
+pub(crate) use readiness::{
+    best_survivor, can_be_rebuilt, can_change, furthest_replica, group_that_needs, has_majority,
+    is_heard,
+};

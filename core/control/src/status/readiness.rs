@@ -56,6 +56,18 @@ fn have_majority(Placement { voters, .. }: &Placement, group: &ShardStatus) -> b
     })
 }
 
+/// The one of these cores whose healthy replica would win an election.
+pub(crate) fn furthest_replica(
+    group: &ShardStatus,
+    cores: impl Iterator<Item = u64>,
+) -> Option<u64> {
+    let ranked = cores.filter_map(|core| {
+        let replica = group.replicas.iter().find(|replica| replica.node == id_text(core))?;
+        replica.failure.is_empty().then_some((replica.log_term, replica.log_entries, core))
+    });
+    ranked.max().map(|(_, _, core)| core)
+}
+
 /// Whether a healthy replica or the backup has a shard.
 pub(crate) fn can_be_rebuilt(shard: &ShardStatus, metadata: &ClusterMetadata) -> bool {
     shard.replicas.iter().any(|replica| replica.failure.is_empty())
@@ -66,4 +78,16 @@ pub(crate) fn can_be_rebuilt(shard: &ShardStatus, metadata: &ClusterMetadata) ->
 /// Whether a core has answered any other one within the last seconds.
 pub(crate) fn is_heard(status: &StatusResponse, id: u64) -> bool {
     status.cores.iter().any(|core| core.round_trips_us.contains_key(&id_text(id)))
+}
+
+/// Whether the cluster metadata and the states of rules have a majority.
+pub(crate) fn can_change(status: &StatusResponse, metadata: &ClusterMetadata) -> bool {
+    status.state.iter().chain(&status.rule_states).all(|group| has_majority(group, metadata))
+}
+
+/// The core that would begin a new cluster without the majority. All survivors choose the same one.
+pub(crate) fn best_survivor(cluster: &Cluster, status: &StatusResponse) -> Option<u64> {
+    let membership = cluster.membership();
+    let cores = membership.cores.keys().copied().filter(|id| !membership.is_lost(*id));
+    furthest_replica(status.state.as_ref()?, cores)
 }

@@ -7,7 +7,7 @@ use tributary_admin_proto::{CoreStatus, DiskStatus, LossStatus, ShardStatus, Sta
 use tributary_metadata::{Settings, id_text};
 use tributary_raft::Cluster;
 
-use super::readiness::{can_be_rebuilt, group_that_needs, has_majority};
+use super::readiness::{best_survivor, can_be_rebuilt, can_change, group_that_needs, has_majority};
 
 /// A clock may differ from that of the core that responds by this many milliseconds without a
 /// warning.
@@ -21,16 +21,16 @@ pub(super) fn warnings(cluster: &Cluster, status: &StatusResponse) -> Vec<String
     let membership = cluster.membership();
     let mut warnings = Vec::new();
     // Each of the commands that these warnings recommend changes the cluster metadata.
-    if status.state.iter().all(|group| has_majority(group, &cluster.metadata())) {
+    if can_change(status, &cluster.metadata()) {
         warnings.extend(about_round_trips(&membership.settings, &status.cores));
         warnings.extend(about_shards(cluster, status));
         warnings.extend(about_members(cluster, status));
         let losses = status.losses.iter().filter(|loss| !loss.is_acknowledged);
         warnings.extend(losses.map(|LossStatus { id, .. }| {
-            format!("queries warn of the loss {id}, and an alert fires: when you have taken note of it, run 'tributary ctl loss acknowledge {id}'")
+            format!("queries warn of the loss {id}, and an alert fires: once all edges are connected, run 'tributary ctl loss acknowledge {id}'")
         }));
     } else {
-        warnings.push("the cluster has no majority: start the cores that are down".into());
+        warnings.push(about_lost_majority(cluster, status));
     }
     warnings.extend(about_machines(cluster, &status.cores));
     warnings
@@ -159,5 +159,23 @@ fn about_absence(cluster: &Cluster, status: &StatusResponse, id: u64) -> String 
     format!(
         "{name} is unreachable: unless it returns, the others replace it in about {} s",
         left.as_secs()
+    )
+}
+
+fn about_lost_majority(cluster: &Cluster, status: &StatusResponse) -> String {
+    let membership = cluster.membership();
+    let is_lost = |core: &&CoreStatus| {
+        !core.is_up && membership.id_of(&core.name).is_some_and(|id| id_text(id) == core.node)
+    };
+    let lost = Vec::from_iter(status.cores.iter().filter(is_lost).map(|core| core.name.as_str()));
+    let flag = if lost.is_empty() { String::new() } else { format!(" --lost {}", lost.join(",")) };
+    let run = format!("run 'tributary ctl node force-new-cluster{flag}'");
+    let way_out = match best_survivor(cluster, status) {
+        None => "restore the cluster from its backup".to_owned(),
+        Some(id) if id == cluster.id() => run,
+        Some(id) => format!("then on {}, {run}", membership.name(id)),
+    };
+    format!(
+        "the cluster has no majority: start the cores that are down. If their data is lost for good, {way_out}"
     )
 }

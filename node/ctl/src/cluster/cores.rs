@@ -2,22 +2,27 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use tokio::time::timeout;
 use tributary_admin_proto::json::cores_to_json;
-use tributary_admin_proto::{DrainCoreRequest, RemoveCoreRequest, StatusResponse};
+use tributary_admin_proto::{
+    DrainCoreRequest, ForceNewClusterRequest, RemoveCoreRequest, StatusResponse,
+};
 use tributary_identity::Role;
 
 use super::status::{print_status, table_of_cores};
 use super::tokens::TokenArgs;
 use crate::client::{AdminArgs, Output, print_json};
-use crate::progress::wait_until;
+use crate::progress::{self, once_reachable, wait_until};
 
 /// How long to wait for the last leadership transfers after a core has left. A drained core serves
 /// requests for only a little longer than this.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a core may take to start again. It reads its whole log.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(900);
 
 #[derive(Subcommand)]
 pub enum NodeCommand {
@@ -43,6 +48,15 @@ pub enum NodeCommand {
     /// Removes a permanently lost core and its node registration. The other cores take over its
     /// shards
     Remove(LeaveArgs),
+    /// Makes a cluster of the cores that are left, after most cores were lost for good. The lost
+    /// cores are refused if they return
+    ForceNewCluster {
+        /// Names of all cores that do not answer
+        #[arg(long, value_name = "CORES", value_delimiter = ',')]
+        lost: Vec<String>,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
 }
 
 #[derive(Args)]
@@ -77,7 +91,30 @@ pub(crate) async fn run(command: NodeCommand) -> Result<()> {
             let leaving = leave.admin.call(async |core| core.remove_core(request).await).await?;
             follow(&leave, &leaving.node).await
         }
+        NodeCommand::ForceNewCluster { lost, admin } => force_new_cluster(lost, &admin).await,
     }
+}
+
+async fn force_new_cluster(lost: Vec<String>, admin: &AdminArgs) -> Result<()> {
+    let request = ForceNewClusterRequest { lost };
+    let forced = admin.call(async |core| core.force_new_cluster(request).await).await?;
+    eprintln!("The core restarts, and rebuilds the shards. That continues after Ctrl+C.");
+    once_reachable(RESTART_TIMEOUT, || async {
+        let generation = admin.status().await?.generation;
+        ensure!(generation >= forced.generation, "the core has not restarted: see its log");
+        Ok(())
+    })
+    .await?;
+    let status = progress::follow(admin, |status| {
+        let left = status.shards.iter().filter(|shard| shard.leader.is_empty()).count();
+        (left > 0).then(|| format!("shards left: {left} of {}", status.shards.len()))
+    })
+    .await?;
+    print_status(&status, admin.output);
+    eprintln!(
+        "Add new cores with 'tributary ctl node token'. Check the latest changes of tenants and API keys, which this core may have missed."
+    );
+    Ok(())
 }
 
 /// Shows the progress until the core with this id has left.

@@ -1,0 +1,55 @@
+//! The backup's part when the surviving cores begin a new generation of their cluster.
+
+use std::time::Duration;
+
+use tracing::info;
+use tributary_metadata::{DataLoss, LossCause, RestoredState};
+use tributary_raft::Cluster;
+
+use super::plan::Plan;
+use super::takeover::{last_generation, reserve_generation};
+use crate::error::{BackupError, Result};
+use crate::objects::bucket::Bucket;
+
+/// An operator waits for the result.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Gives the state a new generation. The lost cores may have gone on without the survivors for a
+/// while, so the state also gets newer metadata from the bucket. Only the rebuild of the shards ends
+/// their uploads, since the new cluster may still fail to begin.
+pub(crate) async fn take_over(bucket: &Bucket, state: &mut RestoredState) -> Result<()> {
+    let bucket = &bucket.retrying_for(RETRY_TIMEOUT);
+    let cluster = state.metadata.membership.cluster.clone();
+    bucket.claim(&cluster).await?;
+    let uploaded = match Plan::of_metadata(bucket, &[], None).await {
+        Err(BackupError::NoBackup { .. }) => None,
+        plan => Some(plan?),
+    };
+    if let Some(Plan { metadata, end_ms, .. }) = uploaded {
+        let generation = metadata.membership.generation;
+        if generation > state.generation {
+            return Err(BackupError::Superseded { url: bucket.url.clone() });
+        }
+        let own = &state.metadata;
+        if generation == state.generation
+            && end_ms > own.backup.metadata_ms
+            && metadata.tenant_registry.version >= own.tenant_registry.version
+        {
+            info!("the backup has newer cluster metadata than this core, which goes on with that");
+            state.metadata = metadata;
+        }
+    }
+    let last = state.generation.max(last_generation(bucket).await?);
+    state.generation = reserve_generation(bucket, &cluster, last, true).await?;
+    Ok(())
+}
+
+/// Without a backup, nothing shows what the lost cores have acknowledged since the local replicas
+/// last heard of an edge. Not all edges return to report it.
+pub(crate) fn possible_loss(cluster: &Cluster) -> DataLoss {
+    let heard_ms = cluster.store().views().into_iter().map(|view| {
+        view.completeness().live.iter().map(|(_, watermark_ms)| *watermark_ms).max().unwrap_or(0)
+    });
+    let shards = 0..cluster.store().shards();
+    DataLoss::after(LossCause::LostMajority, heard_ms.min().unwrap_or(0), cluster.now_ms(), shards)
+}
