@@ -102,6 +102,7 @@ pub(crate) fn core(config: &Config, usual_shards: u16) -> CoreOptions {
         shards: if config.store.shards == 0 { usual_shards } else { config.store.shards as u16 },
         settings: config.settings(),
         levels: crate::levels(),
+        copy_bytes_per_second: config.store.copy_rate.get(),
         ..CoreOptions::default()
     }
 }

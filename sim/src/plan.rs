@@ -74,6 +74,7 @@ pub struct Plan {
     pub(crate) log_segment_bytes: u64,
     /// The number of entries that a log keeps for members that are down.
     pub(crate) entries_kept: u64,
+    pub(crate) keeps_missed_entries: bool,
     /// How long an edge recognises a repeated request.
     pub(crate) dedup_window: Duration,
     pub(crate) replace_after_s: u64,
@@ -116,6 +117,7 @@ impl Plan {
             replace_after_s: pick(&[0, 10, 15]),
             backup_every_s: pick(&[0, 0, 1, 3, 10]),
             before_midnight_s: pick(&[0, 0, 0, 0, 25, 60]),
+            keeps_missed_entries: pick(&[0, 1]) > 0,
         }
     }
 
@@ -131,6 +133,7 @@ impl Plan {
             head_bytes: 1 << 20,
             log_segment_bytes: 64 << 20,
             entries_kept: 1000,
+            keeps_missed_entries: false,
             dedup_window: Duration::ZERO,
             replace_after_s: 0,
             backup_every_s: 0,

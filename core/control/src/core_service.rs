@@ -33,7 +33,7 @@ impl LinkService for CoreService {
     }
 
     async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> ResponseKind {
-        self.control.cluster.count_request(&request);
+        self.control.cluster.count_request(&request, bulk.len());
         let edges = self.edge_service(peer);
         let answer = match request {
             RequestKind::Hello(request) => edges.hello(request).await,

@@ -39,7 +39,8 @@ pub struct Options {
 impl Default for Options {
     fn default() -> Self {
         // So that the largest batches, of a million groups, fit into a segment many times.
-        let log = streams::Options { segment_bytes: 64 << 20, ..Default::default() };
+        let log =
+            streams::Options { segment_bytes: 64 << 20, max_bytes: 16 << 30, ..Default::default() };
         Options {
             shards: 16,
             head_bytes: 128 << 20,
@@ -48,6 +49,14 @@ impl Default for Options {
             writers: 2,
             log,
         }
+    }
+}
+
+impl Options {
+    /// A shard's share of the log for the entries after its checkpoint. It may keep as much again
+    /// in front of the checkpoint. The rest of the log is for members that are down.
+    pub fn usual_log_bytes(&self) -> u64 {
+        (self.log.max_bytes / 4).min(1 << 30) / u64::from(self.shards)
     }
 }
 
@@ -102,7 +111,7 @@ impl Store {
             let exports = Arc::new(Exports::open(disk.clone()).await);
             let all = || (0..options.shards).map(ShardId);
             let opening = all().map(|shard| {
-                let part = options.log.max_bytes / (4 * u64::from(options.shards));
+                let part = options.usual_log_bytes();
                 let options = ShardOptions {
                     shard,
                     shards: options.shards,

@@ -14,14 +14,13 @@ use crate::adapter::types::{Entry, LogId, Members, Proposal, decode_members, las
 
 /// The size of one read of the log, in bytes.
 pub(crate) const READ_BYTES: usize = 1 << 20;
+/// Limits the memory for the entries in front of a checkpoint, to about 4 MiB for each shard.
+const MAX_KEPT_ENTRIES: usize = 60_000;
 
-/// How much of the log is kept for members that are down or unreachable, and for the backup,
-/// although a checkpoint contains it.
+/// The entries from an index on are kept although a checkpoint contains them, but only the last so
+/// many bytes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct LogRetention {
-    /// The last this many entries are kept, and all from the index `from` on, but never more than
-    /// `bytes`.
-    pub(crate) entries: u64,
+pub(crate) struct KeptEntries {
     pub(crate) from: u64,
     pub(crate) bytes: u64,
 }
@@ -137,16 +136,15 @@ impl LogIndex {
         self.purged = Some(last);
     }
 
-    /// Allows the purge of the first `durable` entries, except for those that are kept for other
-    /// members.
-    pub(crate) fn release(&mut self, durable: u64, kept: LogRetention) {
+    /// Allows the purge of the first `durable` entries, except for those that any of `kept` has.
+    pub(crate) fn release(&mut self, durable: u64, kept: &[KeptEntries]) {
         let held = durable.saturating_sub(self.first()).min(self.entries.len() as u64);
         let mut entries = 0;
         let mut bytes = 0;
-        for entry in self.entries.range(..held as usize).rev() {
+        for entry in self.entries.range(..held as usize).rev().take(MAX_KEPT_ENTRIES) {
             bytes += u64::from(entry.bytes);
-            let is_needed = entries < kept.entries || self.first() + held - entries > kept.from;
-            if !is_needed || bytes > kept.bytes {
+            let index = self.first() + held - entries - 1;
+            if !kept.iter().any(|kept| index >= kept.from && bytes <= kept.bytes) {
                 break;
             }
             entries += 1;

@@ -66,8 +66,8 @@ impl Cluster {
     }
 
     /// Counts a request of another node in the metrics.
-    pub fn count_request(&self, request: &RequestKind) {
-        self.groups.metrics.count_request(request.name());
+    pub fn count_request(&self, request: &RequestKind, bulk_bytes: usize) {
+        self.groups.metrics.count_request(request.name(), bulk_bytes as u64);
     }
 
     /// The metrics of replication.
@@ -280,6 +280,12 @@ impl Cluster {
     /// disks are.
     pub fn set_low_on_space(&self, is_low: bool) {
         self.node.set_low_on_space(is_low);
+    }
+
+    /// Says how much of this core's disk is free. The log takes only a part of that for members
+    /// that are down.
+    pub fn set_free_bytes(&self, bytes: u64) {
+        self.groups.log_budget.set_available_bytes(bytes + self.store.log().bytes);
     }
 
     /// Whether a core answers this one now. It does so even while it opens its data.

@@ -29,9 +29,13 @@ pub struct CoreOptions {
     pub levels: Levels,
     /// Gets each version of the tenant registry.
     pub access: Arc<Access>,
-    /// The number of entries of each log that are kept for members that are down or unreachable,
-    /// although a checkpoint contains them.
+    /// The number of entries of each log that are kept although a checkpoint contains them, and
+    /// no member is known to lack them.
     pub entries_kept: u64,
+    /// Whether a shard also keeps the entries that a member lacks. Tests switch this off in order
+    /// to cause copies.
+    pub keeps_missed_entries: bool,
+    pub copy_bytes_per_second: u64,
 }
 
 impl Default for CoreOptions {
@@ -50,6 +54,8 @@ impl Default for CoreOptions {
             levels: Levels::SUPPORTED,
             access: Arc::default(),
             entries_kept: 10_000,
+            keeps_missed_entries: true,
+            copy_bytes_per_second: 100 << 20,
         }
     }
 }

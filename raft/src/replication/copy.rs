@@ -10,6 +10,7 @@
 //! openraft could install a snapshot by itself, but the member would not respond meanwhile. To
 //! openraft, the copy looks like a restart of the member.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ use tributary_link::LinkError;
 use tributary_metadata::Checkpoint;
 use tributary_proto::link::{Export, ExportResponse, ReadFile, ReleaseExport};
 use tributary_proto::{Gauge, Shutdown, Timeline};
-use tributary_store::export::{Import, Manifest, ReadExported};
+use tributary_store::export::{Import, Manifest, Part, ReadExported};
 use tributary_store::{LogPosition, Replica};
 
 use crate::adapter::local_replica::LocalReplica;
@@ -35,6 +36,7 @@ use crate::error::ReplicationError;
 use crate::node::peer::{Peer, Traffic};
 use crate::node::raft_node::RaftNode;
 use crate::replication::copy_error::CopyError;
+use crate::replication::copy_limits::CopyLimits;
 use crate::replication::metrics::ReplicationMetrics;
 
 /// How long a file is asked for again while the other core does not respond. The copies of other
@@ -50,6 +52,7 @@ pub(crate) struct ReplicaCopy<'a> {
     pub(crate) node: &'a Arc<RaftNode>,
     pub(crate) from: Arc<Peer>,
     pub(crate) metrics: &'a Arc<ReplicationMetrics>,
+    pub(crate) limits: &'a Arc<CopyLimits>,
     pub(crate) bytes_to_copy: &'a Arc<Gauge>,
     pub(crate) shutdown: &'a Shutdown,
 }
@@ -114,7 +117,7 @@ impl ReplicaCopy<'_> {
         let bytes = part.bytes();
         let metadata = self.metadata(export, LogPosition { entries, leader: part.leader })?;
         self.bytes_to_copy.set(bytes);
-        let import = Import { part, read: self.file_reader(export.name.clone()) };
+        let import = Import { read: self.file_reader(export.name.clone(), &part), part };
         let replaced = replica.replace(Some(import), metadata).await;
         self.bytes_to_copy.set(0);
         replaced?;
@@ -126,7 +129,10 @@ impl ReplicaCopy<'_> {
     }
 
     /// Returns the function by which the store reads the files of an export.
-    fn file_reader(&self, export: String) -> ReadExported {
+    fn file_reader(&self, export: String, part: &Part) -> ReadExported {
+        let sizes =
+            BTreeMap::from_iter(part.files.iter().map(|file| (file.name.clone(), file.bytes)));
+        let limits = self.limits.clone();
         let shard = self.replica.id().0;
         let from = self.from.clone();
         let node = self.node.clone();
@@ -135,16 +141,21 @@ impl ReplicaCopy<'_> {
         let shutdown = self.shutdown.clone();
         Arc::new(move |file: String| {
             let request = ReadFile { shard, export: export.clone(), file: file.clone() };
-            let read = read_file(from.clone(), request, shutdown.clone());
+            let read = read_file(from.clone(), request, sizes[&file], limits.clone());
+            let shutdown = shutdown.clone();
             let metrics = metrics.clone();
             let bytes_to_copy = bytes_to_copy.clone();
             let is_low_on_space = node.is_low_on_space(node.id);
             Box::pin(async move {
-                let failed = |reason| DiskError::new(ErrorKind::Io, file, "copy", reason);
+                let failed = |kind, reason| DiskError::new(kind, file, "copy", reason);
                 if is_low_on_space {
-                    return Err(failed("the disk is nearly full".to_owned()));
+                    return Err(failed(ErrorKind::Full, "the disk is nearly full".to_owned()));
                 }
-                let content = read.await.map_err(|error| failed(error.to_string()))?;
+                let read = tokio::select! {
+                    read = read => read,
+                    () = shutdown.requested() => Err(ReplicationError::Stopping.into()),
+                };
+                let content = read.map_err(|error| failed(ErrorKind::Io, error.to_string()))?;
                 metrics.copied_bytes.add(content.len() as u64);
                 bytes_to_copy.sub(content.len() as u64);
                 Ok(Some(content))
@@ -157,15 +168,13 @@ impl ReplicaCopy<'_> {
 async fn read_file(
     from: Arc<Peer>,
     request: ReadFile,
-    shutdown: Shutdown,
+    bytes: u64,
+    limits: Arc<CopyLimits>,
 ) -> Result<Bytes, CopyError> {
+    limits.admit_file(bytes).await;
     let began = Instant::now();
     loop {
-        let answer = tokio::select! {
-            answer = from.ask(Traffic::Bulk, request.clone(), Bytes::new()) => answer,
-            () = shutdown.requested() => return Err(ReplicationError::Stopping.into()),
-        };
-        match answer {
+        match from.ask(Traffic::Bulk, request.clone(), Bytes::new()).await {
             Ok(content) => return Ok(content),
             Err(error @ LinkError::Rejected(_)) => return Err(error.into()),
             Err(error) if began.elapsed() >= FILE_TIMEOUT => return Err(error.into()),

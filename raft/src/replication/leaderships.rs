@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::LogIdOptionExt;
+use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 use tributary_proto::Timeline;
 use tributary_proto::link::{FollowerState, LedGroup, Role};
@@ -86,7 +87,22 @@ impl RaftGroup {
             term,
             applied: leadership.applied,
             role: role.into(),
+            replicated: if role == Role::Member { self.replicated(&leadership) } else { 0 },
         })
+    }
+
+    /// The number of entries that all members have. For a member that has not responded to this
+    /// leader, the word of the one before counts.
+    fn replicated(&self, leadership: &Leadership) -> u64 {
+        let membership = self.node.membership();
+        let metrics = leadership.instance.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let mut heard = self.heard();
+        let members = metrics.replication.iter().flatten();
+        let staying = members.filter(|(core, _)| !membership.is_lost(**core));
+        let lengths = staying.map(|(_, last)| last.map_or(heard.replicated, |last| last.index + 1));
+        heard.replicated = lengths.min().unwrap_or(heard.replicated);
+        heard.replicated
     }
 
     /// Records a core's response to `lead`.
@@ -172,6 +188,7 @@ impl RaftGroup {
         if vote != instance.vote() {
             return FollowerState::OtherVote;
         }
+        self.heard().replicated = lead.replicated;
         let Some(applied) = lead.applied else { return FollowerState::Behind };
         // A follower of a busy shard always lags a little behind the latest heartbeat, so the one
         // before counts.

@@ -22,8 +22,14 @@ metrics! {
         Counter "tributary_raft_copied_bytes_total" => pub(crate) copied_bytes;
     } and {
         /// The requests of other nodes, by kind.
-        requests: Mutex<BTreeMap<&'static str, u64>>,
+        requests: Mutex<BTreeMap<&'static str, Requests>>,
     }
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Requests {
+    count: u64,
+    bulk_bytes: u64,
 }
 
 metric_specs! {
@@ -42,11 +48,16 @@ metric_specs! {
     Gauge "tributary_raft_bytes_to_copy" => BYTES_TO_COPY;
     /// Requests that this core received from edges and other cores.
     Counter "tributary_link_requests_total" ["kind"] => REQUESTS;
+    /// Bytes of batches, log entries and queries in those requests.
+    Counter "tributary_link_request_bytes_total" ["kind"] => REQUEST_BYTES;
 }
 
 impl ReplicationMetrics {
-    pub(crate) fn count_request(&self, kind: &'static str) {
-        *self.requests.lock().entry(kind).or_default() += 1;
+    pub(crate) fn count_request(&self, kind: &'static str, bulk_bytes: u64) {
+        let mut requests = self.requests.lock();
+        let of_kind = requests.entry(kind).or_default();
+        of_kind.count += 1;
+        of_kind.bulk_bytes += bulk_bytes;
     }
 
     pub(crate) fn collect(&self, node: &RaftNode, shards: &[RaftGroup]) -> Vec<Metric> {
@@ -78,7 +89,10 @@ impl ReplicationMetrics {
             BYTES_TO_COPY.of(&[], bytes_to_copy as f64),
         ]);
         metrics.extend(others.map(|(id, core)| CORE_UP.of(&[&core.name], node.is_up(id).into())));
-        metrics.extend(requests.iter().map(|(kind, count)| REQUESTS.of(&[kind], *count as f64)));
+        for (kind, Requests { count, bulk_bytes }) in requests {
+            metrics.push(REQUESTS.of(&[kind], count as f64));
+            metrics.extend((bulk_bytes > 0).then(|| REQUEST_BYTES.of(&[kind], bulk_bytes as f64)));
+        }
         metrics
     }
 }

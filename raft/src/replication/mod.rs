@@ -14,10 +14,12 @@
 pub(crate) mod applied_log;
 pub(crate) mod copy;
 pub(crate) mod copy_error;
+mod copy_limits;
 pub(crate) mod election;
 pub(crate) mod exports;
 pub(crate) mod heartbeats;
 pub(crate) mod leaderships;
+mod log_budget;
 pub(crate) mod metrics;
 pub(crate) mod parked_replica;
 pub(crate) mod plan;

@@ -71,6 +71,8 @@ pub(super) enum Order {
 pub(super) struct Heard {
     /// The number of entries that the leader had applied.
     pub(super) applied: Option<(u64, Instant)>,
+    /// The number of entries that all members have. It is zero while that is unknown.
+    pub(super) replicated: u64,
     /// The follower state of each other core.
     pub(super) followers: BTreeMap<u64, (FollowerState, Instant)>,
 }

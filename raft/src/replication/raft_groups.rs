@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use thiserror::Error;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 use tributary_access::stored::Stored;
@@ -21,10 +21,11 @@ use tributary_proto::{Metric, ProposeError, ShardId};
 use tributary_store::{Answer, Consensus, DeleteRequest, EntryId, Options, Replica};
 
 use crate::adapter::local_replica::LocalReplica;
-use crate::adapter::log_index::LogRetention;
 use crate::error::ReplicationError;
 use crate::node::peer::Traffic;
 use crate::node::raft_node::RaftNode;
+use crate::replication::copy_limits::CopyLimits;
+use crate::replication::log_budget::LogBudget;
 use crate::replication::metrics::ReplicationMetrics;
 use crate::replication::proposals::PROPOSE_TIMEOUT;
 use crate::replication::raft_group::{RaftGroup, Stage};
@@ -38,10 +39,6 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// With this many watermarks in a window, each waits for a second. With fewer there is less to
 /// gain, and they wait less.
 const WATERMARKS_FOR_LONGEST_DELAY: u32 = 100 * 64;
-
-/// The size of the shards that a core copies at the same time. Small copies mostly wait for round
-/// trips, so many run at once. A shard above this size is copied alone.
-pub(super) const COPY_BUDGET_MIB: u64 = 64;
 
 /// Why the cluster metadata was not changed.
 #[derive(Clone, Debug, Error)]
@@ -72,9 +69,10 @@ pub struct RaftGroups {
     pub(crate) recording_loss: tokio::sync::Mutex<()>,
     /// Signals that this core has won an election, so that it tells the others at once.
     pub(super) elected: watch::Sender<()>,
-    /// A permit for each MiB of the shards that this core is copying. Further copies wait.
-    pub(crate) copying: Semaphore,
-    pub(crate) log_retention: LogRetention,
+    pub(super) copy_limits: Arc<CopyLimits>,
+    /// The bytes that each log may keep in front of its checkpoint, whatever `log_budget` allows.
+    pub(super) usual_log_bytes: u64,
+    pub(crate) log_budget: LogBudget,
     pub(crate) metrics: Arc<ReplicationMetrics>,
     /// The size of the largest entry that the log takes.
     max_entry_bytes: usize,
@@ -86,10 +84,6 @@ impl RaftGroups {
             .map(|shard| RaftGroup::new(ShardId(shard).into(), node.clone(), Stage::Starting));
         let metadata_stage = if node.file.is_some() { Stage::Starting } else { Stage::Closed };
         let segment_bytes = usize::try_from(options.log.segment_bytes).unwrap_or(usize::MAX);
-        // All shards together keep up to a quarter of the log for members that are down or
-        // unreachable, and for the backup.
-        let bytes = options.log.max_bytes / (4 * u64::from(options.shards));
-        let entries = node.options.entries_kept;
         Arc::new(RaftGroups {
             by_shard: by_shard.collect(),
             replicas: OnceLock::new(),
@@ -98,8 +92,9 @@ impl RaftGroups {
             reporting: Default::default(),
             recording_loss: Default::default(),
             elected: watch::Sender::default(),
-            copying: Semaphore::new(COPY_BUDGET_MIB as usize),
-            log_retention: LogRetention { entries, from: u64::MAX, bytes },
+            copy_limits: Arc::new(CopyLimits::new(node.options.copy_bytes_per_second)),
+            usual_log_bytes: options.usual_log_bytes(),
+            log_budget: LogBudget::new(options.log.max_bytes),
             metrics: Arc::default(),
             max_entry_bytes: segment_bytes.min(MAX_RECORD_BYTES) - ENTRY_OVERHEAD_BYTES,
             node,

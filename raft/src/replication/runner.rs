@@ -17,7 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::SemaphorePermit;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{info, warn};
 use tributary_proto::link::ReplicaSize;
 use tributary_proto::{Backoff, Shutdown, Timeline};
@@ -26,12 +26,14 @@ use tributary_store::{LogPosition, Replica, ReplicaState};
 use crate::adapter::instance::Instance;
 use crate::adapter::local_replica::LocalReplica;
 use crate::adapter::log::RaftLog;
+use crate::adapter::log_index::KeptEntries;
 use crate::error::ReplicationError;
 use crate::node::peer::Traffic;
 use crate::replication::copy::ReplicaCopy;
 use crate::replication::copy_error::CopyError;
+use crate::replication::log_budget::Need;
 use crate::replication::raft_group::{Order, RaftGroup, Stage};
-use crate::replication::raft_groups::{COPY_BUDGET_MIB, RaftGroups};
+use crate::replication::raft_groups::RaftGroups;
 
 /// How long a stopping core waits for openraft, which waits for the disk.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -47,8 +49,9 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a sole member waits for its own election, which needs two writes. If its disk takes
 /// none, it serves reads after this time.
 const SOLE_ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
-/// The log of a shard keeps this many times as many bytes while another member copies the shard.
-const RETENTION_FACTOR_FOR_COPIES: u64 = 8;
+/// How often a log is purged between checkpoints, since a member may have caught up, or the disk
+/// may have become tight.
+const PURGE_EVERY: Duration = Duration::from_secs(60);
 
 pub(super) struct Runner {
     pub(super) replica: LocalReplica,
@@ -224,6 +227,7 @@ impl Runner {
         let mut server = instance.server.clone();
         let mut checkpoint = opened.checkpoint;
         let mut leaders_vote = None;
+        let mut purge_at = Instant::now() + PURGE_EVERY;
         loop {
             let now = *state.borrow_and_update();
             let Some(now) = now.filter(|now| now.stream == opened.stream) else { return };
@@ -235,11 +239,13 @@ impl Runner {
                     self.groups.elected.send_replace(());
                 }
             }
-            if now.checkpoint != checkpoint {
+            if now.checkpoint != checkpoint || Instant::now() >= purge_at {
+                purge_at = Instant::now() + PURGE_EVERY;
                 checkpoint = now.checkpoint;
                 self.purge(instance, checkpoint).await;
             }
             tokio::select! {
+                () = sleep_until(purge_at) => {}
                 changed = state.changed() => if changed.is_err() {
                     return;
                 },
@@ -254,29 +260,54 @@ impl Runner {
 
     /// Lets openraft purge the entries that a checkpoint contains, except for those that are kept
     /// for other members or the backup.
-    async fn purge(
-        &self,
-        Instance { raft, log, timeline, .. }: &Instance,
-        checkpoint: LogPosition,
-    ) {
-        let mut retention = self.groups.log_retention;
-        if let Some(backed_up) = self.replica.backed_up(&self.groups.node, *timeline) {
-            // After a restart, the first entry of the log only gives its id.
-            retention.from = backed_up.saturating_sub(1);
-        }
-        if self.groups.node.is_alone() {
-            retention.entries = 0;
-        } else if self.group().activity.copy.is_recent() {
-            retention.from = 0;
-            retention.bytes *= RETENTION_FACTOR_FOR_COPIES;
-        }
-        log.index().release(checkpoint.entries, retention);
+    async fn purge(&self, instance: &Instance, checkpoint: LogPosition) {
+        let Instance { raft, log, .. } = instance;
+        let kept = self.kept_entries(instance, checkpoint).await;
+        log.index().release(checkpoint.entries, &kept);
         let released = log.index().last_released();
+        if released == log.index().purged {
+            return;
+        }
         // If openraft has ended, the caller notices it. It ignores a trigger while it works on the
         // last one, hence the wait.
         let _ = raft.trigger().snapshot().await;
         let wait = raft.wait(Some(SNAPSHOT_TIMEOUT));
         let _ = wait.metrics(|metrics| metrics.snapshot >= released, "a snapshot").await;
+    }
+
+    /// What the backup and the other members may still need. After a restart, the first entry of
+    /// the log only gives its id, so one more is kept.
+    async fn kept_entries(&self, instance: &Instance, checkpoint: LogPosition) -> Vec<KeptEntries> {
+        let RaftGroups { node, usual_log_bytes, log_budget, .. } = &*self.groups;
+        let usual = |from| KeptEntries { from, bytes: *usual_log_bytes };
+        let backed_up = self.replica.backed_up(node, instance.timeline);
+        let voters = &node.topology().voters;
+        let replicas =
+            voters.iter().filter(|(id, cores)| id.is_shard() && cores.contains(&node.id));
+        let replicas = replicas.count() as u64;
+        let mut kept = Vec::new();
+        if let Some(from) = backed_up.map(|entries| entries.saturating_sub(1)) {
+            kept.extend([usual(from), log_budget.kept_for(Need::Backup { from }, replicas)]);
+        }
+        if node.is_alone() {
+            return kept;
+        }
+        kept.push(usual(checkpoint.entries.saturating_sub(node.options.entries_kept)));
+        let replicated = self.group().heard().replicated;
+        let needs_copy = (1..instance.log.index().first()).contains(&replicated);
+        let need = match &self.replica {
+            _ if self.group().activity.is_being_copied() => Need::AfterCopy,
+            LocalReplica::Shard(shard) if node.options.keeps_missed_entries && !needs_copy => {
+                Need::Entries {
+                    from: replicated.saturating_sub(1),
+                    copy_bytes: shard.bytes().await,
+                }
+            }
+            _ => return kept,
+        };
+        let for_members = log_budget.kept_for(need, replicas);
+        kept.extend([for_members, usual(for_members.from)]);
+        kept
     }
 
     /// Waits for an order of the leader that the replica can carry out. A copy does not begin
@@ -295,7 +326,7 @@ impl Runner {
                 _ if !needs_copy(order) || Instant::now() < copy_at => {}
                 (_, LocalReplica::Meta(_)) => return Job::Copy { _permit: None },
                 (_, LocalReplica::Shard(_)) => {
-                    let _permit = self.copy_permit().await;
+                    let _permit = Some(self.copy_permit().await);
                     // Much can change while other shards are copied.
                     let has_leader = self.group().leader().is_some_and(|leader| node.is_up(leader));
                     if needs_copy(*orders.borrow()) && has_leader && !node.is_low_on_space(node.id)
@@ -309,12 +340,11 @@ impl Runner {
 
     /// Waits until the budget for copies has room for this shard. A shard whose size is unknown
     /// counts as large.
-    async fn copy_permit(&self) -> Option<SemaphorePermit<'_>> {
+    async fn copy_permit(&self) -> SemaphorePermit<'_> {
         let leader = self.group().leader().unwrap_or_default();
         let request = ReplicaSize { shard: self.replica.id().0 };
         let bytes = self.groups.node.ask(leader, Traffic::Entries, request, Bytes::new()).await;
-        let mib = bytes.unwrap_or(u64::MAX).div_ceil(1 << 20).clamp(1, COPY_BUDGET_MIB);
-        self.groups.copying.acquire_many(mib as u32).await.ok()
+        self.groups.copy_limits.admit_shard(bytes.unwrap_or(u64::MAX)).await
     }
 
     /// Stops openraft. Returns `job` unless the stop hangs: other shards must not wait for that.
@@ -347,6 +377,7 @@ impl Runner {
                 .node
                 .peer(self.group().leader().ok_or(ReplicationError::UnknownLeader)?)?,
             metrics: &self.groups.metrics,
+            limits: &self.groups.copy_limits,
             bytes_to_copy: &self.group().bytes_to_copy,
             shutdown: &self.shutdown,
         };

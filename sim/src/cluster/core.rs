@@ -199,6 +199,7 @@ impl CoreSetup {
             levels,
             shards: plan.shards,
             entries_kept: plan.entries_kept,
+            keeps_missed_entries: plan.keeps_missed_entries,
             ..CoreOptions::default()
         };
         let mut options = Options { member, ..Options::default() };

@@ -52,6 +52,7 @@ impl DiskMonitor {
             _ => {}
         }
         self.cluster.set_low_on_space(space.is_nearly_full());
+        self.cluster.set_free_bytes(space.free_bytes.saturating_sub(space.margin_bytes()));
     }
 
     /// Says what is wrong and what to do, as long as the disk is nearly full.

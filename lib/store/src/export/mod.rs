@@ -18,17 +18,18 @@
 //! switches to the imported data.
 
 mod error;
+mod import;
 mod manifest;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
 use tokio::sync::{Mutex, MutexGuard};
 use tracing::warn;
 use tributary_proto::ShardId;
 
 pub use error::ExportError;
+pub use import::{Import, ReadExported};
 pub use manifest::{FileSum, Manifest, Part};
 
 use tributary_journal::disk::{self, Disk, Files};
@@ -204,32 +205,6 @@ async fn read(disk: &dyn Files, dir: &str) -> Result<Option<Manifest>> {
     let path = format!("{dir}/{MANIFEST}");
     let Some(text) = disk.read(&path).await? else { return Ok(None) };
     Ok(Some(Manifest::parse(&text).map_err(|reason| damaged(&path, reason))?))
-}
-
-/// Reads a file of an exported shard by its name. `None` if it is missing.
-pub type ReadExported =
-    Arc<dyn Fn(String) -> BoxFuture<'static, disk::Result<Option<Bytes>>> + Send + Sync>;
-
-/// An exported shard, with the way to its files.
-pub struct Import {
-    pub part: Part,
-    pub read: ReadExported,
-}
-
-/// Copies a shard's files from an export to the folder `to`, which is created. Checks each file
-/// against the manifest. All are durable on return.
-pub(crate) async fn copy(Import { part, read }: &Import, disk: &dyn Disk, to: &str) -> Result<()> {
-    disk.create_dir(to).await?;
-    for file in &part.files {
-        let name = &file.name;
-        let bytes = read(name.clone()).await?;
-        let bytes = bytes.ok_or_else(|| damaged(name, "the file is missing"))?;
-        if FileSum::of(name.clone(), &bytes) != *file {
-            return Err(damaged(name, "the file is not as it was exported"));
-        }
-        disk.open(&format!("{to}/{}", file.name)).await?.append_sync(bytes).await?;
-    }
-    Ok(disk.sync_dir(to).await?)
 }
 
 fn dir_of(name: &str) -> Result<String> {

@@ -4,11 +4,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::join;
 use tokio::task::yield_now;
+use tokio::time::advance;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_journal::disk::{
     self, ColumnFamilies, Disk, DiskError, ErrorKind, File, Files, Lock,
@@ -52,6 +54,32 @@ async fn the_first_watermark_of_a_producer_holds_completeness_back_after_a_crash
         assert_eq!(speak(&store, 9).await, Ok(Ack::Applied));
         assert_eq!(store.views()[0].completeness().complete_to_ms, Some(1), "seed {seed}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_interrupted_import_does_not_fetch_its_files_again_after_a_crash() {
+    let source_disk = MemoryDisk::new();
+    let source = open(&source_disk, 1).await;
+    speak(&source, 1).await.expect("it is well");
+    let manifest = source.export("one", &[SHARD]).await.expect("it is well");
+    let last = manifest.part(SHARD).and_then(|part| part.files.last()).expect("it has files");
+    let in_export = |name: &str| format!("exports/one/00000/{name}");
+    source_disk.rename(&in_export(&last.name), &in_export("aside")).await.expect("it exists");
+    let disk = MemoryDisk::new();
+    let store = open(&disk, 1).await;
+    store.import(SHARD, &source, "one").await.expect_err("a file is missing");
+    disk.crash(1);
+
+    let disk = disk.reopen();
+    let fetched = disk.list("shards/00000.partial").await.expect("lists");
+    assert!(!fetched.is_empty());
+    for name in fetched {
+        source_disk.remove(&in_export(&name)).await.expect("it exists");
+    }
+    source_disk.rename(&in_export("aside"), &in_export(&last.name)).await.expect("it exists");
+    let store = open(&disk, 1).await;
+    store.import(SHARD, &source, "one").await.expect("it has the other files");
+    assert_eq!(heard(&store), [1]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -258,7 +286,11 @@ async fn a_crash_at_any_turn_leaves_what_a_shard_held_or_what_it_is_to_hold() {
             (true, true) => &[&[1, 2]],
         };
         assert!(possible.contains(&&*heard_of), "{turns} yields, {moved:?}: {heard_of:?}");
-        assert_eq!(speak(&store, 4).await, Ok(Ack::Applied), "{turns} yields");
+        // The files of an interrupted import are kept until the first write after six hours.
+        advance(Duration::from_secs(6 * 3600)).await;
+        for edge in [4, 5] {
+            assert_eq!(speak(&store, edge).await, Ok(Ack::Applied), "{turns} yields");
+        }
         let folders = disk.list("shards").await.expect("lists");
         let folders =
             folders.iter().filter(|name| name.starts_with('0') && !name.ends_with("place"));

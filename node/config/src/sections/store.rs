@@ -17,9 +17,11 @@ section! {
         /// Overrides the share of `memory` for data that is in the log and not yet in tables. With
         /// less, a restart is quicker, and the shards write more. 0: derived from `memory`.
         pub head_size: Size = Size::bytes(0),
-        /// Maximum size of the shards' write-ahead log. A full log rejects batches, which edges
-        /// send again, until tables are written.
-        pub log_size: Size = Size::gib(4),
+        /// Maximum size of the shards' write-ahead log. Usually it takes up to 2GiB. Half of this size
+        /// is for the entries that a stopped core has missed, so that it need not copy its shards.
+        pub log_size: Size = Size::gib(16),
+        /// The most bytes per second with which this core copies shards from other cores.
+        pub copy_rate: Size = Size::mib(100),
         /// Reads all stored data from time to time, to find damage.
         pub scrub: Scrub = Scrub::default(),
         /// How long data is retained, by resolution, unless its tenant says otherwise.
@@ -45,6 +47,7 @@ impl Store {
         checks.within("shards", self.shards, 0..=1024);
         checks.within("head_size", self.head_size, Size::bytes(0)..=Size::gib(16));
         checks.within("log_size", self.log_size, LEAST_LOG..=Size::gib(1 << 10));
+        checks.within("copy_rate", self.copy_rate, Size::mib(1)..=Size::gib(100));
         if self.scrub.every != Duration::ZERO {
             checks.within(
                 "scrub.every",

@@ -4,6 +4,7 @@
 //! removed. It is copied in any of these cases:
 //!
 //! - *Few*: at most a quarter of it is live. Each byte that is written frees four.
+//! - *Wasteful*: half of the log is dead, and that is 32 segments or more.
 //! - *Near*: the log has reached three quarters of the limit for appends, and a quarter of the log
 //!   is dead.
 //! - *Full*: appends may be rejected, and a sixteenth of the limit is dead. Space is freed although
@@ -49,10 +50,11 @@ pub(super) fn due(
     let segment_bytes = options.segment_bytes;
     let dead = bytes.saturating_sub(state.segments.live_bytes());
     let few = oldest.live_bytes <= oldest.bytes / 4;
+    let wasteful = dead >= (bytes / 2).max(32 * segment_bytes);
     let near = bytes >= limit / 4 * 3 && dead >= bytes / 4;
     let full = bytes + segment_bytes > limit && dead >= (limit / 16).max(2 * segment_bytes);
     let kept_back = bytes > limit && dead >= 2 * segment_bytes;
-    (few || near || full || kept_back).then_some(oldest.first)
+    (few || wasteful || near || full || kept_back).then_some(oldest.first)
 }
 
 impl CopyBatch {

@@ -88,6 +88,22 @@ impl Place {
         if number == 0 { format!("{DIR}/{shard:05}") } else { format!("{DIR}/{shard:05}.{number}") }
     }
 
+    /// The folder in which the files of an import gather. It outlives a failed attempt.
+    pub(crate) fn partial_dir(self) -> String {
+        format!("{DIR}/{:05}.partial", self.shard.0)
+    }
+
+    pub(crate) async fn has_partial(self, disk: &dyn Disk) -> disk::Result<bool> {
+        let dir = self.partial_dir();
+        Ok(disk.list(DIR).await?.iter().any(|name| format!("{DIR}/{name}") == dir))
+    }
+
+    /// Makes the folder of a complete import that of this place.
+    pub(crate) async fn adopt_partial(self, disk: &dyn Disk) -> disk::Result<()> {
+        disk.rename(&self.partial_dir(), &self.dir()).await?;
+        disk.sync_dir(DIR).await
+    }
+
     pub(crate) fn stream(self) -> StreamId {
         StreamId(u32::from(self.number) << 16 | u32::from(self.shard.0))
     }
@@ -145,7 +161,7 @@ mod tests {
             assert_eq!(Place::parse(place.dir().trim_start_matches("shards/")), Some(place));
         }
         assert_eq!(Place { number: u16::MAX, ..first }.next(), first);
-        for other in ["COUNT", "00003.place", "00003.probe", "00003.place.new"] {
+        for other in ["COUNT", "00003.place", "00003.partial", "00003.probe", "00003.place.new"] {
             assert_eq!(Place::parse(other), None, "{other}");
         }
     }

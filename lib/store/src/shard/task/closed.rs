@@ -153,6 +153,9 @@ impl ClosedShard {
                     Ok(opened) => return Some((opened, answer)),
                     Err(error) => drop(answer.send(Err(error))),
                 }
+                if self.failure.is_none() {
+                    self.publish(None, None);
+                }
             }
         }
         None

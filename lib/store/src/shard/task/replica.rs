@@ -101,6 +101,12 @@ impl Replica {
         })
     }
 
+    /// The approximate size of the shard's files, or zero if they cannot be read.
+    pub async fn bytes(&self) -> u64 {
+        let Some(Ok(view)) = self.published.borrow().clone() else { return 0 };
+        view.total_bytes().await.unwrap_or(0)
+    }
+
     /// Whether the node has no data of the shard, not even damaged data.
     pub fn is_absent(&self) -> bool {
         self.published.borrow().is_none()

@@ -2,13 +2,15 @@
 //! queries still read.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use tokio::time::Instant;
 use tributary_journal::disk::{self, Disk, DiskError, ErrorKind};
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{MetadataKey, StreamsHandle};
 
-use crate::export::{self, ExportError, Import, Part};
+use crate::export::{ExportError, Import, Part};
 use crate::family::commit::CheckpointRow;
 use crate::metrics::StoreMetrics;
 use crate::shard::apply::state::ShardState;
@@ -18,6 +20,9 @@ use crate::shard::storage::load::load;
 use crate::shard::storage::place::Place;
 use crate::shard::storage::shard_log::ShardLog;
 use crate::shard::writer::Writer as RowWriter;
+
+/// The files of an interrupted import are deleted if no attempt has continued it for this long.
+const PARTIAL_LIFETIME: Duration = Duration::from_secs(6 * 3600);
 
 pub(crate) struct ShardStorage {
     pub(crate) disk: Arc<dyn Disk>,
@@ -31,6 +36,8 @@ pub(crate) struct ShardStorage {
     /// Whether the shard starts empty if it has no folder. Otherwise it is absent then.
     pub(crate) may_create: bool,
     old: Vec<OldFolder>,
+    /// When the files of an interrupted import are to be deleted, if there are any.
+    partial_expires: Option<Instant>,
 }
 
 /// A folder that held the shard's data before it was replaced.
@@ -65,6 +72,7 @@ impl ShardStorage {
             is_uncertain: false,
             may_create: false,
             old: Vec::new(),
+            partial_expires: None,
         }
     }
 
@@ -75,6 +83,8 @@ impl ShardStorage {
         self.place = place;
         // An earlier attempt to switch folders may have failed with an unknown result.
         self.confirm_current().await?;
+        let has_partial = place.has_partial(&*self.disk).await?;
+        self.partial_expires = has_partial.then(|| Instant::now() + PARTIAL_LIFETIME);
         let is_here = self.may_create || Place::all(&*self.disk).await?.contains(&place);
         let opened = if is_here { Some(self.open(place).await?) } else { None };
         // Only after the data could be opened: until then, other folders may help to repair the
@@ -124,6 +134,7 @@ impl ShardStorage {
         let before = self.place;
         let next = self.next_unused().await?;
         self.may_create = false;
+        self.partial_expires = self.partial_expires.map(|_| Instant::now());
         self.switch_to(next, dir).await?;
         // An error does no harm: the next start drops the stream as well.
         let _ = self.streams.drop_lazily(before.stream()).await;
@@ -132,19 +143,19 @@ impl ShardStorage {
     }
 
     pub(crate) fn has_old_folders(&self) -> bool {
-        !self.old.is_empty()
+        !self.old.is_empty() || self.partial_expires.is_some()
     }
 
     /// Writes the new data completely into an unused folder and stream.
     async fn write_new(
-        &self,
+        &mut self,
         next: Place,
         import: Option<Import>,
         metadata: Vec<(MetadataKey, Bytes)>,
     ) -> Result<OpenShard, ExportError> {
         let mut row = CheckpointRow::default();
         if let Some(import) = import {
-            export::copy(&import, &*self.disk, &next.dir()).await?;
+            self.import(&import, next).await?;
             let Part { commit, entries, leader, .. } = import.part;
             row = CheckpointRow { id: commit, applied: entries, leader };
         }
@@ -161,6 +172,19 @@ impl ShardStorage {
             return Err(DiskError::new(ErrorKind::Corrupt, next.dir(), "import", reason).into());
         }
         Ok(opened)
+    }
+
+    async fn import(&mut self, import: &Import, next: Place) -> Result<(), ExportError> {
+        let copied = import.copy(&*self.disk, &self.place.dir(), &next.partial_dir()).await;
+        let is_full =
+            matches!(&copied, Err(ExportError::Disk(error)) if error.kind == ErrorKind::Full);
+        let lifetime = if is_full { Duration::ZERO } else { PARTIAL_LIFETIME };
+        self.partial_expires = Some(Instant::now() + lifetime);
+        self.remove_old_folders().await;
+        copied?;
+        next.adopt_partial(&*self.disk).await?;
+        self.partial_expires = None;
+        Ok(())
     }
 
     /// Finds the next unused folder. Leftovers of earlier attempts are kept until the next start:
@@ -192,8 +216,12 @@ impl ShardStorage {
         Ok(())
     }
 
-    /// Deletes old folders that no query reads any more.
+    /// Deletes old folders that no query reads any more, and an import that was given up.
     pub(crate) async fn remove_old_folders(&mut self) {
+        if self.partial_expires.take_if(|expires| *expires <= Instant::now()).is_some() {
+            // After an error, the next start finds the folder again.
+            let _ = self.disk.remove_dir(&self.place.partial_dir()).await;
+        }
         let (held, free) = std::mem::take(&mut self.old)
             .into_iter()
             .partition(|old| Arc::strong_count(&old.dir) > 1);
