@@ -38,7 +38,7 @@ impl LinkService for CoreService {
         let answer = match request {
             RequestKind::Hello(request) => edges.hello(request).await,
             RequestKind::Propose(request) => edges.propose(request, bulk).await,
-            RequestKind::Watermarks(request) => edges.watermarks(request).await,
+            RequestKind::ProposeBundle(request) => edges.propose_bundle(request, bulk).await,
             RequestKind::Watch(request) => edges.watch(request).await,
             RequestKind::ShareDecisions(request) if !peer.name.is_core() => {
                 edges.share_decisions(request).await

@@ -1,10 +1,10 @@
 //! The way of batches from the outbox to the shards, and what the edge keeps of its cluster.
 
 pub(crate) mod backup_marks;
+pub(crate) mod bundles;
 pub(crate) mod damage_report;
 pub(crate) mod joined_cluster;
 pub(crate) mod outbox;
 pub(crate) mod registry_file;
 pub(crate) mod remote_shards;
 pub(crate) mod shard_sender;
-pub(crate) mod watermark_bundles;

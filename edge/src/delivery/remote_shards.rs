@@ -28,9 +28,9 @@ use tributary_proto::{
     Ack, DecisionRelay, EdgeId, ProducerMessage, ProposeError, ReplicaElector, ShardId, Shards,
 };
 
+use crate::delivery::bundles::{self, Bundles};
 use crate::delivery::joined_cluster::{ClusterId, JoinedCluster};
 use crate::delivery::registry_file;
-use crate::delivery::watermark_bundles::{BundleKey, WatermarkBundles};
 use crate::metrics::EdgeMetrics;
 
 /// This file exists from before the edge signs off until the cluster has heard from it again.
@@ -38,7 +38,7 @@ const SIGNED_OFF: &str = "SIGNED_OFF";
 
 pub struct RemoteShards {
     link: Arc<Link>,
-    watermarks: Arc<WatermarkBundles>,
+    bundles: Arc<Bundles>,
     region: String,
     levels: Levels,
     /// The format level of the cluster, or zero while no core has accepted this build.
@@ -77,10 +77,10 @@ impl RemoteShards {
         let joined_cluster = watch::Sender::new(JoinedCluster::load(&*files).await?);
         let problem = watch::Sender::new(Some("none was reached yet".into()));
         let is_signed_off = watch::Sender::new(files.read(SIGNED_OFF).await?.is_some());
-        let watermarks = WatermarkBundles::new(link.clone());
+        let bundles = Bundles::new(link.clone());
         Ok(RemoteShards {
             link,
-            watermarks,
+            bundles,
             region,
             levels,
             level: watch::Sender::new(0),
@@ -289,16 +289,11 @@ impl Shards for RemoteShards {
         let joined_cluster = *self.joined_cluster.borrow();
         let cluster =
             joined_cluster.ok_or_else(|| unavailable("no core was reached yet".into()))?;
-        let cluster = cluster.cluster.0.to_vec().into();
-        if let ProducerMessage::Watermark { producer, after, watermark_ms } = message
-            && level >= Levels::BUNDLED_WATERMARKS
-        {
-            let key = BundleKey { cluster, producer, watermark_ms };
-            return self.ack_of(
-                shard,
-                self.watermarks.send(key, shard, after).await.map_err(unavailable)?,
-            );
+        if level >= Levels::BUNDLES && message.payload_bytes() <= bundles::MAX_PAYLOAD_BYTES {
+            let answer = self.bundles.send(cluster, shard, &message).await;
+            return self.ack_of(shard, answer.map_err(unavailable)?);
         }
+        let cluster = cluster.cluster.0.to_vec().into();
         let request = Propose { cluster, shard: shard.0.into() };
         match self.link.ask(request, encode_message(&message)).await {
             Ok(answer) => self.ack_of(shard, answer),

@@ -139,6 +139,33 @@ pub fn inflated_bytes(record: &[u8]) -> usize {
     stated.filter(|len| COMPRESSED_BYTES.contains(len)).unwrap_or(0)
 }
 
+/// The most bytes to which the batches of one bundle may inflate.
+pub const MAX_BUNDLE_BYTES: usize = 2 << 20;
+
+/// Joins encoded messages, for one request.
+pub fn encode_bundle<'a>(records: impl Iterator<Item = &'a Bytes>) -> Bytes {
+    let mut w = Writer::new();
+    records.for_each(|record| w.bytes(record));
+    w.into_bytes().into()
+}
+
+/// Decodes a bundle that has exactly so many messages.
+pub fn decode_bundle(bundle: &Bytes, count: usize) -> Result<Vec<ProducerMessage>, DecodeError> {
+    if inflated_bundle_bytes(bundle, count) > MAX_BUNDLE_BYTES {
+        return Err(DecodeError::Bad("bundle: it is too large"));
+    }
+    let mut r = Reader::new(bundle);
+    let messages = (0..count).map(|_| decode_message(&bundle.slice_ref(r.bytes()?)));
+    let messages = messages.collect::<Result<_, _>>()?;
+    r.finish().map(|()| messages)
+}
+
+/// The sum of [`inflated_bytes`] over the first messages of a bundle.
+pub fn inflated_bundle_bytes(bundle: &[u8], count: usize) -> usize {
+    let mut r = Reader::new(bundle);
+    std::iter::from_fn(|| r.bytes().ok()).take(count).map(inflated_bytes).sum()
+}
+
 /// Lengths of payloads that are compressed, in bytes. Shorter ones gain too little. Longer ones
 /// exceed the limit of a log record, and a damaged length must not make the decoder allocate more.
 const COMPRESSED_BYTES: RangeInclusive<usize> = 512..=MAX_RECORD_BYTES;

@@ -76,7 +76,7 @@ fn exchanges() -> Vec<Exchange> {
     let exported = ExportResponse { name: "e".into(), content: BYTES, vote, members: BYTES };
     let file = ReadFile { shard: 3, export: "e".into(), file: "f".into() };
     let closed = ShardList { shards: vec![3] };
-    let watermarks = Watermarks { shards: (0..8).collect(), ..Default::default() };
+    let bundle = ProposeBundle { shards: (0..8).collect(), ..Default::default() };
     let heartbeat = Heartbeat { leaderships: vec![LedGroup::default()], ..Default::default() };
     let followed =
         HeartbeatResponse { followers: vec![FollowerState::Current.into()], ..Default::default() };
@@ -84,9 +84,9 @@ fn exchanges() -> Vec<Exchange> {
         exchange(hello, ResponseKind::Hello, [welcome]),
         exchange(Propose { cluster: BYTES, shard: 3 }, ResponseKind::Propose, commands.clone()),
         exchange(
-            watermarks,
-            ResponseKind::Watermarks,
-            [WatermarksResponse { answers: commands.to_vec() }],
+            bundle,
+            ResponseKind::ProposeBundle,
+            [BundleResponse { answers: commands.to_vec() }],
         ),
         exchange(Watch::default(), ResponseKind::Watch, [WatchResponse::default()]),
         exchange(
@@ -168,7 +168,7 @@ fn no_request_allows_an_incomplete_answer() {
     for answer in [
         ResponseKind::Hello(HelloResponse { cluster: BYTES, ..HelloResponse::default() }),
         ResponseKind::Propose(CommandResponse::default()),
-        ResponseKind::Watermarks(WatermarksResponse::default()),
+        ResponseKind::ProposeBundle(BundleResponse::default()),
         ResponseKind::Heartbeat(HeartbeatResponse::default()),
         ResponseKind::ReadShards(lags_in(&[])),
         ResponseKind::ReadShards(lags_in(&[9])),

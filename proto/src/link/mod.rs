@@ -7,7 +7,6 @@ mod levels;
 mod link_test;
 mod producers;
 mod request;
-mod watermarks;
 
 use std::collections::BTreeMap;
 

@@ -67,7 +67,7 @@ macro_rules! requests {
 requests! {
     Hello(Hello) -> Welcome = |_, answer| welcome(&answer);
     Propose(Propose) -> CommandResponse = |_, answer| answer.outcome.is_some().then_some(answer);
-    Watermarks(Watermarks) -> Vec<CommandResponse> =
+    ProposeBundle(ProposeBundle) -> Vec<CommandResponse> =
         |request, answer| Some(answer.answers).filter(|answers| answers_each_shard(request, answers));
     Watch(Watch) -> WatchResponse = |_, answer| Some(answer);
     ShareDecisions(ShareDecisions) -> SharedDecisions = |_, answer| Some(answer);
@@ -111,7 +111,7 @@ fn welcome(answer: &HelloResponse) -> Option<Welcome> {
     Some(Welcome { cluster, shards, level: answer.level })
 }
 
-fn answers_each_shard(request: &Watermarks, answers: &[CommandResponse]) -> bool {
+fn answers_each_shard(request: &ProposeBundle, answers: &[CommandResponse]) -> bool {
     answers.len() == request.shards.len() && answers.iter().all(|answer| answer.outcome.is_some())
 }
 

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use tracing::info;
 use tributary_access::stored::Stored;
 use tributary_journal::disk::{self, Disk, Files};
-use tributary_journal::message::inflated_bytes;
+use tributary_journal::message::{inflated_bundle_bytes, inflated_bytes};
 use tributary_link::pki::PeerName;
 use tributary_link::{LinkError, LinkService, PeerIdentity};
 use tributary_metadata::{Departure, Membership, RestoredState};
@@ -273,7 +273,11 @@ impl LinkService for LinkedCore {
     }
 
     fn inflated_bytes(&self, request: &RequestKind, bulk: &[u8]) -> usize {
-        if matches!(request, RequestKind::Propose(_)) { inflated_bytes(bulk) } else { 0 }
+        match request {
+            RequestKind::Propose(_) => inflated_bytes(bulk),
+            RequestKind::ProposeBundle(bundle) => inflated_bundle_bytes(bulk, bundle.shards.len()),
+            _ => 0,
+        }
     }
 
     async fn answer(&self, peer: &PeerIdentity, request: RequestKind, bulk: Bytes) -> ResponseKind {

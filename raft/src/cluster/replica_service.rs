@@ -37,7 +37,7 @@ impl ReplicaService {
         Ok(match request {
             RequestKind::Hello(_)
             | RequestKind::Propose(_)
-            | RequestKind::Watermarks(_)
+            | RequestKind::ProposeBundle(_)
             | RequestKind::Watch(_)
             | RequestKind::ShareDecisions(_)
             | RequestKind::ElectReplicas(_)

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 use tributary_access::Fingerprint;
 use tributary_core::CoreHandle;
-use tributary_journal::decode_message;
+use tributary_journal::message::{decode_bundle, decode_message};
 use tributary_link::pki::PeerName;
 use tributary_link::{LinkService, PeerIdentity};
 use tributary_proto::link::{RequestKind, ResponseKind};
@@ -134,8 +134,10 @@ impl ObservedService {
                 ShardId(propose.shard as u16),
                 decode_message(&bulk).expect("edges send valid messages"),
             )],
-            RequestKind::Watermarks(bundle) => {
-                bundle.messages().expect("edges send valid messages")
+            RequestKind::ProposeBundle(bundle) => {
+                let messages = decode_bundle(&bulk, bundle.shards.len());
+                let shards = bundle.shards.iter().map(|shard| ShardId(*shard as u16));
+                shards.zip(messages.expect("edges send valid messages")).collect()
             }
             _ => Vec::new(),
         };
@@ -150,7 +152,7 @@ impl ObservedService {
         for (position, (shard, message)) in messages.into_iter().enumerate() {
             let ack = match answer.clone() {
                 ResponseKind::Propose(answer) => answer.into_ack(shard),
-                ResponseKind::Watermarks(mut bundle) => {
+                ResponseKind::ProposeBundle(mut bundle) => {
                     bundle.answers.swap_remove(position).into_ack(shard)
                 }
                 ResponseKind::Rejected(reason) => Err(ProposeError::Malformed { shard, reason }),

@@ -1,7 +1,10 @@
 //! Any bytes as the stream of a request from an edge. What a core inflates is what it has reserved
 //! memory for.
 
-use tributary_journal::message::{decode_message, encode_message, inflated_bytes};
+use tributary_journal::message::{
+    MAX_BUNDLE_BYTES, decode_bundle, decode_message, encode_message, inflated_bundle_bytes,
+    inflated_bytes,
+};
 use tributary_link::frame::{MAX_REQUEST_BYTES, read_content, read_lengths};
 use tributary_model::{DeltaSet, decode_exemplars, sections};
 use tributary_proto::ProducerMessage;
@@ -15,8 +18,12 @@ pub fn check(mut data: &[u8]) {
         return;
     };
     assert_eq!(bulk.len(), lengths.bulk);
-    if let Some(RequestKind::Watermarks(watermarks)) = &request.kind {
-        drop(watermarks.messages());
+    if let Some(RequestKind::ProposeBundle(bundle)) = &request.kind
+        && let Ok(messages) = decode_bundle(&bulk, bundle.shards.len())
+    {
+        let bytes: usize = messages.iter().map(ProducerMessage::payload_bytes).sum();
+        assert!(bytes <= bulk.len() + inflated_bundle_bytes(&bulk, messages.len()));
+        assert!(bytes <= bulk.len() + MAX_BUNDLE_BYTES);
     }
     let reserved = inflated_bytes(&bulk).max(bulk.len());
     let Ok(message) = decode_message(&bulk) else { return };

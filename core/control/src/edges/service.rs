@@ -10,13 +10,16 @@ use futures::future::join_all;
 use tokio::time::{Instant, timeout};
 use tracing::info;
 use tributary_access::stored::Stored;
-use tributary_journal::message::{decode_message, inflated_bytes};
+use tributary_journal::message::{
+    decode_bundle, decode_message, inflated_bundle_bytes, inflated_bytes,
+};
 use tributary_link::PeerIdentity;
 use tributary_metadata::{EdgeMember, MetadataCommand, RaftGroupId};
+use tributary_model::codec::DecodeError;
 use tributary_proto::link::{
-    CommandResponse, ElectReplicas, Empty, Hello, HelloResponse, LINK_VERSION, Levels,
-    ListProducers, Propose, ReportLoss, ResponseKind, ShareDecisions, Watch, WatchResponse,
-    Watermarks, WatermarksResponse,
+    BundleResponse, CommandResponse, ElectReplicas, Empty, Hello, HelloResponse, LINK_VERSION,
+    Levels, ListProducers, Propose, ProposeBundle, ReportLoss, ResponseKind, ShareDecisions, Watch,
+    WatchResponse,
 };
 use tributary_proto::{
     EdgeId, ProducerMessage, ProposeError, ReplicaElector, ShardId, Shards, off_runtime_if_large,
@@ -133,25 +136,34 @@ impl EdgeService<'_> {
 
     pub(crate) async fn propose(&self, request: Propose, encoded: Bytes) -> Answered<ResponseKind> {
         let message = off_runtime_if_large(inflated_bytes(&encoded), || decode_message(&encoded));
-        let message = message.map_err(|invalid| {
-            EdgeRejection::Elsewhere(format!("this core cannot read the edge's messages ({invalid}): run the same release on both"))
-        })?;
+        let message = message.map_err(unreadable)?;
         self.admit(&request.cluster, message.producer().edge).await?;
         Ok(ResponseKind::Propose(self.propose_to(request.shard, message).await?))
     }
 
-    pub(crate) async fn watermarks(&self, request: Watermarks) -> Answered<ResponseKind> {
-        let messages = request.messages().filter(|messages| {
-            (1..=self.cluster.store().shards().into()).contains(&messages.len())
-        });
-        let messages = messages
-            .ok_or_else(|| EdgeRejection::Rejected("the watermarks are malformed".into()))?;
-        self.admit(&request.cluster, messages[0].1.producer().edge).await?;
-        let proposals = messages
-            .into_iter()
-            .map(|(ShardId(shard), message)| self.propose_to(shard.into(), message));
+    pub(crate) async fn propose_bundle(
+        &self,
+        request: ProposeBundle,
+        bulk: Bytes,
+    ) -> Answered<ResponseKind> {
+        let malformed = || EdgeRejection::Rejected("the bundle is malformed".into());
+        let count = request.shards.len();
+        if !(1..=self.cluster.store().shards().into()).contains(&count) {
+            self.check_cluster(&request.cluster)?;
+            return Err(malformed());
+        }
+        let decode = || decode_bundle(&bulk, count);
+        let messages = off_runtime_if_large(inflated_bundle_bytes(&bulk, count), decode);
+        let messages = messages.map_err(unreadable)?;
+        let edge = messages[0].producer().edge;
+        if messages.iter().any(|message| message.producer().edge != edge) {
+            return Err(malformed());
+        }
+        self.admit(&request.cluster, edge).await?;
+        let proposals = request.shards.into_iter().zip(messages);
+        let proposals = proposals.map(|(shard, message)| self.propose_to(shard, message));
         let answers = join_all(proposals).await.into_iter().collect::<Answered<_>>()?;
-        Ok(ResponseKind::Watermarks(WatermarksResponse { answers }))
+        Ok(ResponseKind::ProposeBundle(BundleResponse { answers }))
     }
 
     pub(crate) async fn share_decisions(&self, request: ShareDecisions) -> Answered<ResponseKind> {
@@ -311,6 +323,12 @@ impl EdgeService<'_> {
             .unwrap_or_default()
             .to_be_bytes()
     }
+}
+
+fn unreadable(error: DecodeError) -> EdgeRejection {
+    EdgeRejection::Elsewhere(format!(
+        "this core cannot read the edge's messages ({error}): run the same release on both"
+    ))
 }
 
 fn edge_id(bytes: &[u8]) -> Answered<EdgeId> {

@@ -3,11 +3,12 @@
 use prost::Message;
 use prost::encoding::{bytes, double, int64, uint32};
 use tributary_journal::encode_message;
+use tributary_journal::message::encode_bundle;
 use tributary_model::{
     BatchWriter, Delta, DeltaSet, Group, GroupContent, Layout, RequestSamplesBuilder, Tenant,
     WindowEnd,
 };
-use tributary_proto::link::{Hello, LinkRequest, Propose, RequestKind, Watermarks};
+use tributary_proto::link::{Hello, LinkRequest, Propose, ProposeBundle, RequestKind};
 use tributary_proto::{
     BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
@@ -95,8 +96,10 @@ pub(super) fn link_frames() -> Vec<Vec<u8>> {
     let hello = frame(RequestKind::Hello(Hello::default()), &[]);
     // The larger batch is compressed.
     let batches = [deltas(1), deltas(30), samples_with_references()].map(propose);
-    let watermarks = frame(RequestKind::Watermarks(Watermarks::default()), &[]);
-    batches.into_iter().chain([hello, watermarks]).collect()
+    let records = [deltas(1), deltas(30)].map(|payload| encode_message(&batch(payload)));
+    let request = ProposeBundle { shards: vec![0, 1], ..ProposeBundle::default() };
+    let bundle = frame(request.into(), &encode_bundle(records.iter()));
+    batches.into_iter().chain([hello, bundle]).collect()
 }
 
 /// A batch with four series, of which three are named by their ids.

@@ -265,6 +265,11 @@ impl StateChange {
         context: ApplyContext<'_>,
         until_ms: i64,
     ) -> Result<Ack, ProposeError> {
+        let before = self.expired_producers.unwrap_or(context.producers.expired);
+        // Most of these commands are repeated ones, which must not look at all producers.
+        if until_ms <= before.until_ms {
+            return Ok(Ack::Duplicate);
+        }
         let known = || {
             let before = context.producers.iter().map(|(producer, _)| *producer);
             let all: BTreeSet<_> = before.chain(self.producers.keys().copied()).collect();
@@ -273,7 +278,6 @@ impl StateChange {
         };
         let live = known().filter(|(_, state)| !state.closed).map(|(_, state)| state.watermark_ms);
         let until_ms = live.fold(until_ms, i64::min);
-        let before = self.expired_producers.unwrap_or(context.producers.expired);
         if until_ms <= before.until_ms {
             return Ok(Ack::Duplicate);
         }

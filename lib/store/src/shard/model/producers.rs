@@ -11,9 +11,9 @@
 //!
 //! Producers that were closed long ago expire. Only the highest of their watermarks is kept.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use rpds::RedBlackTreeMapSync;
 use tributary_proto::link::{EdgeProducers, OpenProducer};
 use tributary_proto::{Ack, BootId, Digest, EdgeId, ProducerId, ProducerMessage, Seq};
 
@@ -22,14 +22,15 @@ use crate::family::commit::{DIGESTS_KEPT, ExpiredProducers, ProducerState};
 /// The most open producers of one edge that are listed at a time.
 const MAX_LISTED: usize = 64;
 
+/// Each published view has its own version. The maps share their nodes with earlier versions, so a
+/// change copies only the path to one producer.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Producers {
-    /// Copied for each published view.
-    live: BTreeMap<ProducerId, Arc<ProducerState>>,
+    live: RedBlackTreeMapSync<ProducerId, ProducerState>,
     /// The watermarks of `live`, once a query has asked for them.
     watermarks: OnceLock<Arc<[(ProducerId, i64)]>>,
-    /// Each restart of an edge adds one, so they are copied only when one of them changes.
-    closed: Arc<BTreeMap<ProducerId, Arc<ProducerState>>>,
+    /// Each restart of an edge adds one.
+    closed: RedBlackTreeMapSync<ProducerId, ProducerState>,
     pub(crate) expired: ExpiredProducers,
     /// The epoch of the newest evaluator of rules. The writes of earlier ones are rejected.
     pub(crate) evaluator_epoch: Option<u64>,
@@ -64,25 +65,27 @@ impl Completeness {
 
 impl Producers {
     pub(crate) fn insert(&mut self, producer: ProducerId, state: ProducerState) {
-        self.remove(producer);
-        let all = if state.closed { Arc::make_mut(&mut self.closed) } else { &mut self.live };
-        all.insert(producer, Arc::new(state));
+        if self.get(producer).is_some_and(|known| known.closed != state.closed) {
+            self.remove(producer);
+        }
+        self.watermarks.take();
+        let all = if state.closed { &mut self.closed } else { &mut self.live };
+        all.insert_mut(producer, state);
     }
 
     pub(crate) fn remove(&mut self, producer: ProducerId) {
         self.watermarks.take();
-        if self.live.remove(&producer).is_none() && self.closed.contains_key(&producer) {
-            Arc::make_mut(&mut self.closed).remove(&producer);
-        }
+        self.live.remove_mut(&producer);
+        self.closed.remove_mut(&producer);
     }
 
     /// The live producers in ascending order, and then the closed ones.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&ProducerId, &ProducerState)> {
-        self.live.iter().chain(&*self.closed).map(|(producer, state)| (producer, &**state))
+        self.live.iter().chain(&self.closed)
     }
 
     pub(crate) fn get(&self, producer: ProducerId) -> Option<&ProducerState> {
-        self.live.get(&producer).or_else(|| self.closed.get(&producer)).map(|state| &**state)
+        self.live.get(&producer).or_else(|| self.closed.get(&producer))
     }
 
     pub(crate) fn of_edge(&self, edge: EdgeId) -> EdgeProducers {
@@ -144,10 +147,10 @@ pub(crate) fn decide(known: Option<&ProducerState>, message: &ProducerMessage) -
         ProducerMessage::Batch(batch) => {
             let watermark_ms = state.watermark_ms.max(batch.watermark_ms);
             let mut next = ProducerState { last: batch.seq, watermark_ms, ..live() };
-            next.digests.push_back(batch.digest);
-            if next.digests.len() > DIGESTS_KEPT {
+            if next.digests.len() >= DIGESTS_KEPT {
                 next.digests.pop_front();
             }
+            next.digests.push_back(batch.digest);
             next
         }
     };
@@ -273,7 +276,7 @@ mod tests {
         producers.insert(producer(1), closed);
         let published = producers.clone();
         producers.insert(producer(2), ProducerState::default());
-        assert!(Arc::ptr_eq(&published.closed, &producers.closed));
+        assert!(published.closed.ptr_eq(&producers.closed));
         // A suspended producer becomes live again.
         producers.insert(producer(1), ProducerState::default());
         assert_eq!([&published, &producers].map(|all| all.completeness().live.len()), [0, 2]);

@@ -87,6 +87,11 @@ const ENTRY_BYTES: usize = 512 << 10;
 const NO_ROOM: &str = "most disks that hold it are nearly full: enlarge them, add cores, delete data or shorten the retention";
 /// Most commands in an entry.
 const ENTRY_COMMANDS: usize = 256;
+/// Batches wait for others only this fraction of the time that watermarks do. An edge that flushes
+/// every second has to get ahead of its backlog.
+const BATCH_DELAY_DIVISOR: u32 = 4;
+/// A batch that arrives this long after its watermark is part of a backlog, and does not wait.
+const BACKLOG_AGE_MS: i64 = 30_000;
 /// Least time between two warnings that commands are rejected. Edges propose them again every few
 /// seconds.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
@@ -135,8 +140,7 @@ impl Proposer {
         let mut next = None;
         let mut is_full = is_alone(&first.command.command);
         let delay = self.consensus.watermark_delay();
-        let mut deadline =
-            (is_watermark(&first) && !delay.is_zero()).then(|| Instant::now() + delay);
+        let mut deadline = deadline_of(&first, delay);
         let mut bytes = payload_bytes(&first.command.command);
         is_full |= bytes >= ENTRY_BYTES;
         off_runtime_if_large(bytes, || push_command(&first.command, &mut w));
@@ -148,7 +152,7 @@ impl Proposer {
                         && payload_bytes(&proposal.command.command) < ENTRY_BYTES
                         && !self.lacks_room_for(&proposal) =>
                 {
-                    deadline = deadline.filter(|_| is_watermark(&proposal));
+                    deadline = deadline.min(deadline_of(&proposal, delay));
                     bytes += payload_bytes(&proposal.command.command);
                     push_command(&proposal.command, &mut w);
                     waiting.push((proposal.answer, proposal._queue_permit));
@@ -294,6 +298,21 @@ impl Proposer {
     }
 }
 
-fn is_watermark(proposal: &Proposal) -> bool {
-    matches!(proposal.command.command, ShardCommand::FromEdge(ProducerMessage::Watermark { .. }))
+/// Until when a command waits for others to share its entry. `None` if it does not wait.
+fn deadline_of(proposal: &Proposal, watermark_delay: Duration) -> Option<Instant> {
+    let TimestampedCommand { command, received_ms } = &proposal.command;
+    let ShardCommand::FromEdge(message) = command else { return None };
+    let delay = match message {
+        ProducerMessage::Watermark { .. } => watermark_delay,
+        ProducerMessage::Batch(batch)
+            if received_ms.saturating_sub(batch.watermark_ms) > BACKLOG_AGE_MS =>
+        {
+            return None;
+        }
+        ProducerMessage::Batch(_) | ProducerMessage::Exemplars { .. } => {
+            watermark_delay / BATCH_DELAY_DIVISOR
+        }
+        ProducerMessage::Gap { .. } | ProducerMessage::Close { .. } => return None,
+    };
+    (!delay.is_zero()).then(|| Instant::now() + delay)
 }
