@@ -1,5 +1,7 @@
 //! The way to shards that a node cannot read itself.
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 use bytes::Bytes;
 
@@ -15,6 +17,13 @@ pub trait OtherNodes: Send + Sync {
     /// Asks few nodes that together have the shards. This returns soon, also if some do not
     /// respond.
     async fn find(&self, shards: Vec<ShardId>, request: Bytes) -> FoundNodes;
+
+    /// The longest round trip to another node that runs, if there is any.
+    fn round_trip(&self) -> Option<Duration>;
+
+    /// Asks each other node for the shards that it leads. Returns the responses of those whose
+    /// replicas have all that the ones of this node have.
+    async fn share(&self, request: Bytes) -> Vec<NodeResponse>;
 
     /// Asks a node that was found. Its response may take long.
     async fn ask(&self, node: u64, shards: &[ShardId], request: Bytes) -> Result<Bytes, String>;

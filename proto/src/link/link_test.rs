@@ -103,7 +103,11 @@ fn exchanges() -> Vec<Exchange> {
         exchange(ReportLoss::default(), ResponseKind::ReportLoss, [Empty {}]),
         exchange(Identify {}, ResponseKind::Identify, [identity]),
         exchange(Status {}, ResponseKind::Status, [BYTES]),
-        exchange(ReadShards { shards: vec![2, 3] }, ResponseKind::ReadShards, reads),
+        exchange(
+            ReadShards { shards: vec![2, 3], entries: vec![7, 8] },
+            ResponseKind::ReadShards,
+            reads,
+        ),
         exchange(CloseEdges { ids: vec!["07".into()] }, ResponseKind::CloseEdges, [closed]),
         exchange(Delete { shard: 3 }, ResponseKind::Delete, commands),
         exchange(Join { node: 7, member: Some(core) }, ResponseKind::Join, [BYTES]),

@@ -1,6 +1,7 @@
 //! Answers the requests of other cores for the replicas of this one.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use tributary_model::codec::DecodeError;
@@ -15,6 +16,9 @@ use crate::cluster::handle::Cluster;
 use crate::cluster::shard_reads::ShardReader;
 use crate::error::ReplicationError;
 use crate::replication::exports::ReplicaExports;
+
+/// How long a read waits for entries that the asking core has applied already.
+const APPLY_TIMEOUT: Duration = Duration::from_millis(100);
 
 pub struct ReplicaService {
     cluster: Cluster,
@@ -120,8 +124,17 @@ impl ReplicaService {
     ) -> Result<ReadOutcome, ReplicationError> {
         let shards = request.shards.iter().map(|shard| self.cluster.shard(*shard));
         let shards = shards.collect::<Result<Vec<_>, _>>()?;
-        let lagging = shards.iter().filter(|shard| !self.cluster.is_current(**shard));
-        let lagging: Vec<u32> = lagging.map(|shard| shard.0.into()).collect();
+        let mut lagging = Vec::new();
+        for (position, shard) in shards.iter().enumerate() {
+            let group = self.cluster.groups.of(*shard);
+            let has_entries = match request.entries.get(position) {
+                Some(entries @ 1..) => group.await_applied(entries - 1, APPLY_TIMEOUT).await,
+                _ => true,
+            };
+            if !has_entries || !group.is_current() {
+                lagging.push(shard.0.into());
+            }
+        }
         if !lagging.is_empty() {
             return Ok(ReadOutcome::LagsIn(ShardList { shards: lagging }));
         }

@@ -1,7 +1,7 @@
 //! Reading shards through other cores: which of them to ask, and what to do when one does not
 //! respond.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -46,19 +46,8 @@ impl ShardReads {
         shards: &[ShardId],
         failed: &HashSet<(u64, ShardId)>,
     ) -> Vec<(u64, Vec<ShardId>)> {
-        let now = Instant::now();
-        let mut avoided: HashSet<u64> = {
-            let mut avoided = self.avoided.lock();
-            avoided.retain(|_, until| *until > now);
-            avoided.keys().copied().collect()
-        };
-        let node = &self.cluster.node;
+        let avoided = self.avoided();
         let cores = self.cluster.other_cores();
-        avoided.extend(
-            cores
-                .iter()
-                .filter(|core| node.report_of(**core).is_none_or(|report| report.is_stopping)),
-        );
         let holders: HashMap<_, _> = shards
             .iter()
             .map(|shard| (*shard, self.cluster.groups.of(*shard).other_holders()))
@@ -81,6 +70,20 @@ impl ShardReads {
             }
         }
         parts
+    }
+
+    /// The cores that have failed lately, are down, or are stopping.
+    fn avoided(&self) -> HashSet<u64> {
+        let mut failed = self.avoided.lock();
+        failed.retain(|_, until| *until > Instant::now());
+        let is_away =
+            |core: &u64| self.cluster.node.report_of(*core).is_none_or(|report| report.is_stopping);
+        self.cluster
+            .other_cores()
+            .into_iter()
+            .filter(is_away)
+            .chain(failed.keys().copied())
+            .collect()
     }
 
     fn avoid(&self, core: u64) {
@@ -113,7 +116,7 @@ impl OtherNodes for ShardReads {
                     // is gone.
                     let answer = timeout(
                         self.cluster.node.election_timeout(),
-                        self.read(core, &part, request),
+                        self.read(core, &part, Vec::new(), request),
                     )
                     .await;
                     let late = |_| Err(ReadFailure::Failed("it does not answer".to_owned()));
@@ -144,8 +147,42 @@ impl OtherNodes for ShardReads {
         found
     }
 
+    fn round_trip(&self) -> Option<Duration> {
+        let running =
+            self.cluster.other_cores().into_iter().filter(|core| self.cluster.is_up(*core));
+        running.filter_map(|core| self.cluster.round_trip(core)).max()
+    }
+
+    /// The leaderships are spread evenly and seldom move, so the caches of a core hold only a part
+    /// of its shards.
+    async fn share(&self, request: Bytes) -> Vec<NodeResponse> {
+        let cluster = &self.cluster;
+        let avoided = self.avoided();
+        let mut by_leader = BTreeMap::<u64, Vec<ShardId>>::new();
+        for shard in (0..cluster.store.shards()).map(ShardId) {
+            if let Some(leader) = cluster.leader(shard)
+                && leader != cluster.id()
+                && !avoided.contains(&leader)
+            {
+                by_leader.entry(leader).or_default().push(shard);
+            }
+        }
+        let request = &request;
+        let ask = |(node, shards): (u64, Vec<ShardId>)| async move {
+            let applied = |shard: &ShardId| cluster.applied_entries((*shard).into()).unwrap_or(0);
+            let entries = shards.iter().map(applied).collect();
+            let read = self.read(node, &shards, entries, request.clone());
+            let answer = timeout(cluster.node.election_timeout(), read).await;
+            if let Err(_) | Ok(Err(ReadFailure::Failed(_))) = answer {
+                self.avoid(node);
+            }
+            Some(NodeResponse { answer: answer.ok()?.ok()?, node, shards })
+        };
+        join_all(by_leader.into_iter().map(ask)).await.into_iter().flatten().collect()
+    }
+
     async fn ask(&self, core: u64, shards: &[ShardId], request: Bytes) -> Result<Bytes, String> {
-        self.read(core, shards, request).await.map_err(|refusal| match refusal {
+        self.read(core, shards, Vec::new(), request).await.map_err(|refusal| match refusal {
             ReadFailure::LagsIn(_) => "it is lagging".into(),
             ReadFailure::Failed(error) => {
                 self.avoid(core);
@@ -178,10 +215,16 @@ impl ShardReads {
         &self,
         core: u64,
         shards: &[ShardId],
+        entries: Vec<u64>,
         request: Bytes,
     ) -> Result<Bytes, ReadFailure> {
         let shards = shards.iter().map(|shard| shard.0.into()).collect();
-        match self.cluster.node.ask(core, Traffic::Bulk, ReadShards { shards }, request).await {
+        match self
+            .cluster
+            .node
+            .ask(core, Traffic::Bulk, ReadShards { shards, entries }, request)
+            .await
+        {
             Ok(ReadOutcome::Data(answer)) => Ok(answer),
             Ok(ReadOutcome::LagsIn(ShardList { shards })) => {
                 Err(ReadFailure::LagsIn(shards.into_iter().map(|id| ShardId(id as u16)).collect()))

@@ -43,6 +43,7 @@ mod samples;
 mod select_span;
 mod service_graph;
 mod shard_reader;
+mod sharing;
 mod statistics;
 mod stretches;
 mod sums;
@@ -53,6 +54,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::FutureExt;
 use futures::future::{BoxFuture, try_join, try_join_all};
 use thiserror::Error;
 use tracing::{Instrument, debug_span};
@@ -71,6 +73,7 @@ use self::nodes::with_retries;
 use self::reading::{ReadRequest, Reading};
 use self::requested_series::RequestedSeries;
 use self::shard_reader::ShardReader;
+use self::sharing::HeavyAggregations;
 use self::sums::{NeedsLabelSets, exact_name};
 use crate::fine::{FineHistograms, Statistic, StepSums};
 use crate::memory::{MemoryCheck, POINT_BYTES};
@@ -97,6 +100,8 @@ pub struct Options {
     pub memory: MemoryCheck,
     /// The most tasks on which one aggregation runs.
     pub parallel_tasks: usize,
+    /// An aggregation that takes longer is shared with the other cores. With zero, each one is.
+    pub heavy_after: Duration,
     /// Whether answers wait for the data of an edge.
     pub is_awaited: IsAwaited,
     /// Whether a shard that cannot be read is an error, and not only a warning.
@@ -120,6 +125,7 @@ impl Default for Options {
             max_points: 50_000_000,
             memory: MemoryCheck::default(),
             parallel_tasks: 1,
+            heavy_after: Duration::from_millis(150),
             is_awaited: Arc::new(|_| true),
             needs_all_shards: false,
             edge_name: Arc::new(|edge| edge.to_string()),
@@ -143,6 +149,9 @@ pub struct SpanSeries {
     clock: Arc<dyn Clock>,
     /// `None` if this node has all shards.
     others: Option<Arc<dyn OtherNodes>>,
+    heavy: Arc<HeavyAggregations>,
+    /// Whether each shard is read by its leader, even if this node could read it.
+    is_shared: bool,
 }
 
 /// The series of some shards.
@@ -155,7 +164,7 @@ struct PartOfSeries {
 
 impl SpanSeries {
     pub fn new(store: StoreHandle, options: Options, clock: Arc<dyn Clock>) -> Self {
-        SpanSeries { store, options, clock, others: None }
+        SpanSeries { store, options, clock, others: None, heavy: Arc::default(), is_shared: false }
     }
 
     /// The check by which this source's reads end if their query has too much memory.
@@ -278,7 +287,11 @@ impl SeriesSource for SpanSeries {
             return Ok(None);
         }
         let span = select_span::of_samples(request);
-        with_retries(|| Box::pin(self.read_sample_aggregates(request))).instrument(span).await
+        let read =
+            |source: Self| async move { source.read_sample_aggregates(request).await }.boxed();
+        self.read_on_best_cores(request.selection(), request.aggregation.as_ref(), read)
+            .instrument(span)
+            .await
     }
 
     fn computes(&self, request: &AggregateRequest) -> bool {
@@ -292,7 +305,10 @@ impl SeriesSource for SpanSeries {
 
     async fn aggregate(&self, request: &AggregateRequest) -> Result<AggregatedSeries, SourceError> {
         let span = select_span::of_request("", request);
-        with_retries(|| Box::pin(self.read_aggregate(request, None))).instrument(span).await
+        let read = |source: Self| async move { source.read_aggregate(request, None).await }.boxed();
+        self.read_on_best_cores(request.selection(), request.aggregation.as_ref(), read)
+            .instrument(span)
+            .await
     }
 
     async fn aggregate_leading(
@@ -301,8 +317,12 @@ impl SeriesSource for SpanSeries {
         leading: Leading,
     ) -> Result<AggregatedSeries, SourceError> {
         let span = select_span::of_request("", request);
-        let read = || Box::pin(self.read_aggregate(request, Some(leading))) as _;
-        with_retries(read).instrument(span).await
+        let read = |source: Self| {
+            async move { source.read_aggregate(request, Some(leading)).await }.boxed()
+        };
+        self.read_on_best_cores(request.selection(), request.aggregation.as_ref(), read)
+            .instrument(span)
+            .await
     }
 
     async fn aggregate_beside_stored(
@@ -319,14 +339,23 @@ impl SeriesSource for SpanSeries {
         request: &AggregateRequest,
     ) -> Result<FineHistograms, SourceError> {
         let span = select_span::of_request("fine buckets of ", request);
-        let read = || Box::pin(self.read_fine_histograms(request, StepSums::packed)) as _;
-        with_retries(read).instrument(span).await
+        let read = |source: Self| {
+            async move { source.read_fine_histograms(request, StepSums::packed).await }.boxed()
+        };
+        self.read_on_best_cores(request.selection(), request.aggregation.as_ref(), read)
+            .instrument(span)
+            .await
     }
 
     async fn fine_totals(&self, request: &AggregateRequest) -> Result<FineHistograms, SourceError> {
         let span = select_span::of_request("fine buckets of ", request);
-        let read = || Box::pin(self.read_fine_histograms(request, StepSums::packed_total)) as _;
-        with_retries(read).instrument(span).await
+        let read = |source: Self| {
+            async move { source.read_fine_histograms(request, StepSums::packed_total).await }
+                .boxed()
+        };
+        self.read_on_best_cores(request.selection(), request.aggregation.as_ref(), read)
+            .instrument(span)
+            .await
     }
 
     async fn statistic(
@@ -335,7 +364,11 @@ impl SeriesSource for SpanSeries {
         statistic: Statistic,
     ) -> Result<Option<AggregatedSeries>, SourceError> {
         let span = select_span::of_request("fine buckets of ", request);
-        with_retries(|| Box::pin(self.read_statistic(request, statistic))).instrument(span).await
+        let read =
+            |source: Self| async move { source.read_statistic(request, statistic).await }.boxed();
+        self.read_on_best_cores(request.selection(), request.aggregation.as_ref(), read)
+            .instrument(span)
+            .await
     }
 
     async fn labels(&self, request: &LabelsRequest) -> Result<ListedLabels, SourceError> {

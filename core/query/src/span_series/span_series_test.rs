@@ -167,6 +167,14 @@ impl OtherNodes for HalfElsewhere {
         found
     }
 
+    fn round_trip(&self) -> Option<Duration> {
+        None
+    }
+
+    async fn share(&self, _: Bytes) -> Vec<NodeResponse> {
+        Vec::new()
+    }
+
     async fn ask(&self, node: u64, shards: &[ShardId], request: Bytes) -> Result<Bytes, String> {
         assert!(shards.iter().all(|shard| u64::from(shard.0 % 4).div_ceil(2) == node));
         if let Some(forged) = &self.forged {

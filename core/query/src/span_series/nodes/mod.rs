@@ -127,14 +127,20 @@ impl SpanSeries {
             elsewhere.dedup();
             (others, elsewhere)
         });
-        let Some((others, elsewhere)) = others.filter(|(_, elsewhere)| !elsewhere.is_empty())
+        let Some((others, mut elsewhere)) =
+            others.filter(|(_, elsewhere)| !elsewhere.is_empty() || self.is_shared)
         else {
             return Ok(OpenShards { views, parts: Vec::new(), warnings: missing(&failed) });
         };
         let deletes = DeletedServices::relevant(selection, self.idle_ms());
-        let FoundNodes { parts, missing: unread, reason } =
-            others.find(elsewhere.clone(), open_request(&selection.tenant, Some(deletes))).await;
-        let is_ours = |shard| !elsewhere.contains(&shard) || unread.contains(&shard);
+        let request = open_request(&selection.tenant, Some(deletes));
+        let mut parts =
+            if self.is_shared { others.share(request.clone()).await } else { Vec::new() };
+        elsewhere.retain(|shard| !parts.iter().any(|part| part.shards.contains(shard)));
+        let FoundNodes { parts: found, missing: unread, reason } =
+            others.find(elsewhere, request).await;
+        parts.extend(found);
+        let is_ours = |shard| !parts.iter().any(|part| part.shards.contains(&shard));
         views.retain(|view| is_ours(view.shard()));
         failed.retain(|failure| is_ours(failure.shard));
         let mut warnings = missing(&failed);
