@@ -131,6 +131,9 @@ impl Core {
                     Reader { series: series.clone(), executor: environment.query_executor };
                 joined.linked.serve(CoreService::new(control.clone(), Arc::new(reader)));
                 series = series.with_others(ShardReads::new(cluster.clone()));
+                let reports =
+                    report_requests(control.clone(), edge.clone(), member.name.to_string());
+                stages.services.spawn_endless("the sample of requests", reports);
                 let registration = register_edge(cluster.clone(), edge.id().to_string(), member);
                 stages.services.spawn_finite("the registration of the built-in edge", registration);
             }
@@ -336,6 +339,14 @@ async fn renew_certificates(
     let lifetime = || control.settings.get().certificate_lifetime.get();
     if let Err(error) = renew_as_core(identity, lifetime, link).await {
         error!("the core cannot issue its certificates: {error}");
+    }
+}
+
+/// Passes on the built-in edge's sample of requests, as other edges do with their reports.
+async fn report_requests(control: Arc<Control>, edge: EdgeHandle, name: String) {
+    loop {
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        control.duplicates.add(name.clone(), edge.metrics().sampled_requests.take());
     }
 }
 

@@ -163,6 +163,16 @@ groups:
           description: "'tributary ctl loss list' shows the periods. This alert fires until an operator acknowledges each loss."
           runbook: docs/guides/operations.md#tributarydatalost
 
+      # One in 256 requests is sampled. A single duplicate can come from the crash of an edge.
+      - alert: TributaryRetriesCountedTwice
+        expr: sum(increase(tributary_cluster_sampled_duplicates_total[1h])) >= 2
+        labels:
+          severity: warning
+        annotations:
+          summary: "Several edges count the same requests."
+          description: "A load balancer sends retries to another edge, so some hundred requests or more have counted twice within an hour."
+          runbook: docs/guides/operations.md#tributaryretriescountedtwice
+
       - alert: TributaryTenantAtLimit
         expr: sum by (tenant) (increase(tributary_tenant_requests_refused_total[2m])) > 0
         for: 5m

@@ -44,6 +44,7 @@ pub mod remote_write;
 mod sequencer;
 mod totals;
 
+pub use dedup::FingerprintSample;
 pub use delivery::joined_cluster::{ClusterId, JoinedCluster};
 pub use delivery::remote_shards::{RemoteShards, Removed};
 pub use departure::{LeaveError, leave};

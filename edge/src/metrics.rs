@@ -9,6 +9,7 @@ use tributary_otlp::Walked;
 use tributary_proto::{Histogram, Metric, ShardId, metric_specs, metrics};
 use tributary_receivers::{IngestError, ReceiverMetrics};
 
+use crate::dedup::FingerprintSample;
 use crate::input::answer::TraceResponse;
 
 metrics! {
@@ -159,6 +160,7 @@ metrics! {
     } and {
         pub receivers: Arc<ReceiverMetrics>,
         pub journal_error: JournalError,
+        pub sampled_requests: FingerprintSample,
         pub(crate) unacked_since: UnackedSince,
         pub(crate) ack_seconds: AckSeconds,
     }

@@ -13,7 +13,7 @@ use tributary_rules::Rules;
 use crate::api_keys::ApiKeys;
 use crate::core_registry::CoreRegistry;
 use crate::disk::DiskMonitor;
-use crate::edges::{EdgeRegistry, RelayService};
+use crate::edges::{DuplicateFinder, EdgeRegistry, RelayService};
 use crate::registrations::Registrations;
 use crate::settings::ClusterSettings;
 use crate::shard_repairs::ShardRepairs;
@@ -41,6 +41,7 @@ pub struct Control {
     pub upgrades: Upgrades,
     pub settings: ClusterSettings,
     pub relay: Arc<RelayService>,
+    pub duplicates: DuplicateFinder,
     pub(crate) cluster: Cluster,
     pub(crate) reports: Arc<EdgeReports>,
 }
@@ -74,6 +75,7 @@ impl Control {
             upgrades: Upgrades { cluster: cluster.clone(), status: status.clone() },
             settings: ClusterSettings { cluster: cluster.clone() },
             relay: Arc::new(RelayService::new(cluster.clone())),
+            duplicates: DuplicateFinder::new(cluster.clone()),
             status,
             disk,
             usage,
@@ -90,6 +92,7 @@ impl Control {
                 self.cores.replace_dead_core().await;
                 self.edges.expire().await;
                 self.relay.expire();
+                self.duplicates.send_to_leader().await;
                 sleep(CHECK_EVERY).await;
             }
         });
@@ -105,6 +108,7 @@ impl Control {
         let mut metrics = self.usage.collect_limits();
         metrics.extend(NodeMetrics { cluster: &self.cluster }.collect());
         metrics.push(self.relay.metric());
+        metrics.push(self.duplicates.metric());
         metrics.extend(self.disk.metric());
         metrics
     }

@@ -8,7 +8,7 @@ use prost::Message;
 use tributary_access::stored::Stored;
 use tributary_link::{LinkService, PeerIdentity};
 use tributary_proto::link::{
-    FollowerState, HeartbeatResponse, RequestKind, ResponseKind, ShardList,
+    Empty, FollowerState, HeartbeatResponse, RequestKind, ResponseKind, ShardList,
 };
 use tributary_raft::{MembershipError, ReplicaService, ShardReader};
 
@@ -89,6 +89,10 @@ impl CoreService {
             RequestKind::Usage(request) => {
                 usage.own_usage(&request).await.map_or_else(unavailable, ResponseKind::Usage)
             }
+            RequestKind::CompareRequests(request) => {
+                self.control.duplicates.compare(&request);
+                ResponseKind::CompareRequests(Empty {})
+            }
             RequestKind::CloseEdges(request) => match edges.close_here(&request.ids).await {
                 Ok(shards) => ResponseKind::CloseEdges(ShardList { shards }),
                 Err(error) => unavailable(error),
@@ -98,8 +102,8 @@ impl CoreService {
     }
 
     fn edge_service<'a>(&'a self, peer: &'a PeerIdentity) -> EdgeService<'a> {
-        let Control { cluster, reports, relay, .. } = &*self.control;
-        EdgeService { cluster, reports, relay, peer }
+        let Control { cluster, reports, relay, duplicates, .. } = &*self.control;
+        EdgeService { cluster, reports, relay, duplicates, peer }
     }
 
     fn is_revoked(&self, core: &PeerIdentity) -> bool {

@@ -36,7 +36,7 @@ pub use control::Control;
 pub use core_registry::CoreRegistry;
 pub use core_service::CoreService;
 pub use disk::{DiskMonitor, DiskSpace};
-pub use edges::{EdgeRegistry, RelayService};
+pub use edges::{DuplicateFinder, EdgeRegistry, RelayService};
 pub use error::ControlError;
 pub use ha_pairs::HaPairs;
 pub use registrations::Registrations;
@@ -50,5 +50,10 @@ pub use upgrades::{UpgradeWait, Upgrades};
 pub use usage::{ClusterUsage, UsageService};
 
 /// The declarations of this crate's metrics.
-pub const METRICS: &[&[tributary_proto::MetricSpec]] =
-    &[status::metrics::SPECS, edges::relay::SPECS, usage::SPECS, disk::monitor::SPECS];
+pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[
+    status::metrics::SPECS,
+    edges::relay::SPECS,
+    edges::duplicates::SPECS,
+    usage::SPECS,
+    disk::monitor::SPECS,
+];

@@ -157,6 +157,10 @@ impl Dedup {
 }
 
 impl RegistrationGuard {
+    pub(crate) fn fingerprint(&self) -> Fingerprint {
+        self.fingerprint
+    }
+
     /// Notes that the request is on disk, with this uptime and this response.
     pub(crate) fn complete(mut self, uptime: Uptime, answer: TraceResponse) {
         self.is_open = false;

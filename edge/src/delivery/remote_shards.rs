@@ -162,6 +162,7 @@ impl RemoteShards {
                 waiting_messages: metrics.outbox_messages.get(),
                 waiting_bytes: metrics.outbox_bytes.get(),
                 tenants: self.access.current_use(),
+                sampled_requests: metrics.sampled_requests.take(),
                 ..self.hello(edge)
             };
             let found = self.join(hello.clone()).await;

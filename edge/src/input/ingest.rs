@@ -80,6 +80,7 @@ pub enum SampleDelivery {
 
 /// A request whose record is being written. It is merged into the open windows after the sync.
 pub(crate) struct PendingRequest {
+    pub(crate) tenant: Tenant,
     pub(crate) deltas: RequestDeltas,
     /// The configuration of the request's tenant, which has the layout of the deltas.
     pub(crate) config: Arc<Config>,

@@ -69,6 +69,7 @@ impl EdgeHandle {
         }
         let items = answer.spans() + walked.invalid;
         let pending = PendingRequest {
+            tenant: sender.account.tenant.clone(),
             counts: RequestCounts::of(&walked),
             deltas: walked.partial,
             config: sender.walkers.config.clone(),

@@ -43,6 +43,7 @@ impl EdgeHandle {
             (None, Some(guard))
         } else {
             let pending = PendingRequest {
+                tenant: sender.account.tenant.clone(),
                 deltas,
                 config: sender.walkers.config.clone(),
                 exemplars: Default::default(),

@@ -355,6 +355,7 @@ impl Sequencer {
             match command.payload {
                 CommandPayload::Request(waiting) => {
                     let PendingRequest {
+                        tenant,
                         mut deltas,
                         config,
                         exemplars,
@@ -377,6 +378,9 @@ impl Sequencer {
                     let left_out = self.exemplars.add(&deltas, &exemplars, &self.groups);
                     self.metrics.exemplars_left_out.add(left_out);
                     self.metrics.count(&counts, self.is_group_memory_full);
+                    if !deltas.cells.is_empty() {
+                        self.metrics.sampled_requests.add(&tenant, registered.fingerprint());
+                    }
                     registered.complete(uptime, counts.answer);
                 }
                 CommandPayload::Samples(content, delivery) => {

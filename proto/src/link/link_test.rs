@@ -113,6 +113,7 @@ fn exchanges() -> Vec<Exchange> {
         exchange(Join { node: 7, member: Some(core) }, ResponseKind::Join, [BYTES]),
         exchange(heartbeat, ResponseKind::Heartbeat, [followed]),
         exchange(Usage::default(), ResponseKind::Usage, [UsageResponse::default()]),
+        exchange(CompareRequests::default(), ResponseKind::CompareRequests, [Empty {}]),
         exchange(append, ResponseKind::AppendEntries, appended),
         exchange(
             RequestVote { raft_group: 3, vote, last: ENTRY, is_pre_vote: true },

@@ -9,6 +9,7 @@ mod producers;
 mod request;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 pub use crate::generated::link::v1::append_response::Outcome as AppendOutcome;
 pub use crate::generated::link::v1::catch_up_response::Outcome as CatchUpOutcome;
@@ -29,3 +30,13 @@ pub const MAX_RESPONSE_BYTES: usize = 256 << 20;
 
 /// The cores of a cluster, by their ids.
 pub type Cores = BTreeMap<u64, CoreMember>;
+
+impl SampledRequests {
+    /// The most fingerprints in one report of an edge.
+    pub const MAX_FINGERPRINTS: usize = 1024;
+}
+
+impl ProposeBundle {
+    /// How long a core waits for the other shards of a bundle, once half of them have responded.
+    pub const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(2);
+}

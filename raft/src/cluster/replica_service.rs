@@ -50,6 +50,7 @@ impl ReplicaService {
             | RequestKind::Join(_)
             | RequestKind::Status(_)
             | RequestKind::Usage(_)
+            | RequestKind::CompareRequests(_)
             | RequestKind::CloseEdges(_) => {
                 ResponseKind::Rejected(format!("{} is no request for a replica", request.name()))
             }

@@ -4,10 +4,12 @@
 //! - `registry` lists, removes and expires edges.
 //! - `relay` passes the decisions of tail sampling from edge to edge.
 
+pub(crate) mod duplicates;
 mod registry;
 pub(crate) mod relay;
 mod service;
 
+pub use duplicates::DuplicateFinder;
 pub use registry::EdgeRegistry;
 pub use relay::RelayService;
 pub(crate) use service::EdgeService;

@@ -3,11 +3,14 @@
 //! An edge changes its core after the response `Elsewhere`. So a core gives that response only for
 //! reasons of its own, and never because one shard is unavailable.
 
+use std::collections::BTreeMap;
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::join_all;
-use tokio::time::{Instant, timeout};
+use futures::stream::FuturesUnordered;
+use futures::{StreamExt, TryFutureExt, TryStreamExt};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::info;
 use tributary_access::stored::Stored;
 use tributary_journal::message::{
@@ -26,6 +29,7 @@ use tributary_proto::{
 };
 use tributary_raft::{ChangeError, Cluster, ReplicationError};
 
+use super::duplicates::DuplicateFinder;
 use super::relay::RelayService;
 use crate::ha_pairs::HaPairs;
 use crate::status::{EdgeReport, EdgeReports};
@@ -64,6 +68,7 @@ pub(crate) struct EdgeService<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) reports: &'a EdgeReports,
     pub(crate) relay: &'a RelayService,
+    pub(crate) duplicates: &'a DuplicateFinder,
     pub(crate) peer: &'a PeerIdentity,
 }
 
@@ -79,6 +84,7 @@ impl EdgeService<'_> {
             registry_version,
             tenants,
             is_signing_off,
+            sampled_requests,
         } = hello;
         if version != LINK_VERSION {
             return Err(EdgeRejection::Elsewhere(format!(
@@ -94,6 +100,7 @@ impl EdgeService<'_> {
         let levels = levels.unwrap_or_default();
         let signed_off_ms = is_signing_off.then(|| self.cluster.now_ms());
         self.join(id, EdgeMember { name, region: region.clone(), levels, signed_off_ms }).await?;
+        self.duplicates.add(self.peer.name.to_string(), sampled_requests);
         let report =
             EdgeReport { waiting_messages, waiting_bytes, registry_version, tenants, at_ms: 0 };
         if self.reports.add(id, report) {
@@ -160,9 +167,7 @@ impl EdgeService<'_> {
             return Err(malformed());
         }
         self.admit(&request.cluster, edge).await?;
-        let proposals = request.shards.into_iter().zip(messages);
-        let proposals = proposals.map(|(shard, message)| self.propose_to(shard, message));
-        let answers = join_all(proposals).await.into_iter().collect::<Answered<_>>()?;
+        let answers = self.propose_to_each(&request.shards, messages).await?;
         Ok(ResponseKind::ProposeBundle(BundleResponse { answers }))
     }
 
@@ -203,6 +208,32 @@ impl EdgeService<'_> {
 
     fn shard(&self, number: u32) -> Answered<ShardId> {
         self.cluster.shard(number).map_err(|error| EdgeRejection::Rejected(error.to_string()))
+    }
+
+    /// Gives up on shards that take much longer than most, since the edge waits for all of them.
+    async fn propose_to_each(
+        &self,
+        shards: &[u32],
+        messages: Vec<ProducerMessage>,
+    ) -> Answered<Vec<CommandResponse>> {
+        let mut waiting = FuturesUnordered::new();
+        for (position, message) in messages.into_iter().enumerate() {
+            waiting.push(
+                self.propose_to(shards[position], message).map_ok(move |answer| (position, answer)),
+            );
+        }
+        let mut answers: BTreeMap<_, _> =
+            waiting.by_ref().take(shards.len().div_ceil(2)).try_collect().await?;
+        let mut others = pin!(waiting.take_until(sleep(ProposeBundle::STRAGGLER_TIMEOUT)));
+        while let Some((position, answer)) = others.try_next().await? {
+            answers.insert(position, answer);
+        }
+        let answer_at = |position| {
+            let shard = self.shard(shards[position])?;
+            let is_slow = || ProposeError::Unavailable { shard, reason: "it is slow".into() };
+            Ok(answers.remove(&position).unwrap_or_else(|| Err(is_slow()).into()))
+        };
+        (0..shards.len()).map(answer_at).collect()
     }
 
     async fn propose_to(&self, shard: u32, message: ProducerMessage) -> Answered<CommandResponse> {
