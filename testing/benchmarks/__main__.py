@@ -23,6 +23,8 @@ NAMES = (
     "remote-write",
     "failover",
     "backup",
+    "recovery",
+    "many-edges",
     "latencies",
     "noisy-neighbour",
     "incidents",
