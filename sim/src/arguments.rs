@@ -3,7 +3,7 @@
 use clap::Parser;
 use clap::builder::PossibleValuesParser;
 use tributary_model::Duration;
-use tributary_sim::{Fault, InjectedBug, SCRIPTS};
+use tributary_sim::{Fault, InjectedBug, SCRIPTS, Scale};
 
 use crate::job::Job;
 
@@ -49,9 +49,22 @@ pub(crate) struct Arguments {
     /// Injects this bug
     #[arg(long)]
     bug: Option<InjectedBug>,
+    /// Measures the traffic of a cluster with so many cores, without faults
+    #[arg(long, value_name = "N")]
+    cores: Option<u8>,
+    /// The shards of that cluster
+    #[arg(long, default_value_t = 64, value_name = "N", requires = "cores")]
+    shards: u16,
+    /// The edges of that cluster
+    #[arg(long, default_value_t = 200, value_name = "N", requires = "cores")]
+    edges: u16,
 }
 
 impl Arguments {
+    pub(crate) fn scale(&self) -> Option<Scale> {
+        Some(Scale { cores: self.cores?, shards: self.shards, edges: self.edges })
+    }
+
     pub(crate) fn job(&self, seed: u64) -> Job {
         Job {
             seed,

@@ -5,12 +5,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use futures::stream::BoxStream;
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{
     CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta,
-    ObjectStore, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
+    ObjectStore, ObjectStoreExt, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
 
 use crate::random::{between, one_in, pause};
@@ -25,6 +25,15 @@ pub(crate) struct SimBucket {
 }
 
 impl SimBucket {
+    pub(crate) async fn names(&self, folder: &str) -> Vec<Path> {
+        let names = self.objects.list(Some(&folder.into())).map_ok(|object| object.location);
+        names.try_collect().await.expect("the objects are in memory")
+    }
+
+    pub(crate) async fn lose(&self, object: &Path) {
+        self.objects.delete(object).await.expect("the objects are in memory");
+    }
+
     /// One way of a request. Both ways can fail, so an upload may take effect although its sender
     /// gets an error.
     async fn travel(&self) -> Result<()> {

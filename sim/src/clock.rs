@@ -43,6 +43,13 @@ impl SteppingClock {
         inner.off_ms = off_ms;
     }
 
+    /// The most by which the clock has ever been ahead or behind.
+    pub(crate) fn largest_error_ms(&self) -> i64 {
+        let present_ms = (self.now_ms() - now_ms()).abs();
+        let inner = self.inner.lock();
+        inner.steps.iter().map(|step| (step.said_ms - step.at_ms).abs()).fold(present_ms, i64::max)
+    }
+
     /// The highest time that the clock has shown since a moment of simulated time.
     pub(crate) fn furthest_ms_since(&self, moment_ms: i64) -> i64 {
         let now_ms = self.now_ms();

@@ -42,6 +42,10 @@ pub const RARE_PATHS: &[&str] = &[
     "from the replica that has survived",
     "gets the messages again",
     "the backup goes on with new tables",
+    "has forced a new cluster",
+    "see 'tributary ctl loss list'",
+    "lacks the end of an earlier process",
+    "the result of a rule was checked",
 ];
 
 /// Prints each rare path when it is first reached. With `RUST_LOG=tributary=debug`, it prints the

@@ -7,6 +7,7 @@ use tributary_proto::DAY_MS;
 
 use crate::clock::now_ms;
 use crate::plan::Plan;
+use crate::scale::Scale;
 use crate::scripts::Script;
 use crate::trace::Trace;
 use crate::{coverage, entropy, scenario};
@@ -17,28 +18,31 @@ const LONGEST: Duration = Duration::from_secs(900);
 pub enum Run {
     Scenario(Plan),
     Script(&'static Script),
+    Scale(Scale),
 }
 
 /// Runs once in this process, and returns whether all invariants have held. Each line of the output
-/// begins with a word that says what it is: `timeline`, `reached`, `simulated`, `trace` or
-/// `violated`. `print` adds all events.
+/// begins with a word that says what it is: `timeline`, `reached`, `scale`, `simulated`, `trace`
+/// or `violated`. `print` adds all events.
 pub fn run(seed: u64, run: Run, print: bool) -> bool {
     entropy::install();
     on_a_fresh_thread(move || {
         let mut world = madsim::runtime::Runtime::with_seed_and_config(seed, Default::default());
-        let skipped = match &run {
+        let extra = match &run {
             Run::Scenario(plan) if plan.before_midnight_s > 0 => {
                 world.block_on(skip_to_before_midnight(plan.before_midnight_s))
             }
+            Run::Script(script) => (script.plan)().duration,
             _ => Duration::ZERO,
         };
-        world.set_time_limit(skipped + LONGEST);
+        world.set_time_limit(extra + LONGEST);
         let is_good = world.block_on(async move {
             coverage::install();
             let trace = Trace::new(print);
             let began = Instant::now();
             let verdict = match run {
                 Run::Scenario(plan) => Box::pin(scenario::run(plan, trace.clone())).await,
+                Run::Scale(scale) => Box::pin(scale.measure(trace.clone())).await,
                 Run::Script(script) => Box::pin(script.run(trace.clone())).await,
             };
             println!(

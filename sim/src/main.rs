@@ -11,9 +11,12 @@ mod runner;
 #[cfg(madsim)]
 fn main() -> anyhow::Result<std::process::ExitCode> {
     let arguments = <arguments::Arguments as clap::Parser>::parse();
-    let is_good = match arguments.seed {
-        Some(seed) => arguments.job(seed).run_here(arguments.print),
-        None => runner::run(&arguments)?,
+    let is_good = if let Some(scale) = arguments.scale() {
+        tributary_sim::run(arguments.seed.unwrap_or(1), tributary_sim::Run::Scale(scale), false)
+    } else if let Some(seed) = arguments.seed {
+        arguments.job(seed).run_here(arguments.print)
+    } else {
+        runner::run(&arguments)?
     };
     Ok(u8::from(!is_good).into())
 }

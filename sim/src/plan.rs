@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use tributary_metadata::RetentionPolicy;
 
 use crate::bug::InjectedBug;
 
@@ -47,7 +48,7 @@ pub enum Fault {
     Upgrades,
     /// Certificates live for 20 seconds
     ShortCertificates,
-    /// Recording and alerting rules are evaluated every two seconds
+    /// Recording and alerting rules are evaluated, and their results are sent by remote write
     Rules,
     /// The cores upload backups to a bucket that fails
     BucketOutages,
@@ -55,6 +56,10 @@ pub enum Fault {
     ShardLosses,
     /// All cores are lost for good, and others restore the cluster
     Disasters,
+    /// All cores but one are lost for good, and that one forces a new cluster
+    MajorityLosses,
+    /// Objects vanish from the bucket
+    ObjectLosses,
 }
 
 #[derive(Clone, Debug)]
@@ -67,7 +72,7 @@ pub struct Plan {
     pub(crate) shards: u16,
     /// The time of a datagram from one node to another.
     pub(crate) latency: Duration,
-    /// The time during which new faults begin.
+    /// The time during which new faults begin. A script may take this much longer than usual.
     pub(crate) duration: Duration,
     /// The size at which a shard writes a checkpoint.
     pub(crate) head_bytes: usize,
@@ -83,6 +88,13 @@ pub struct Plan {
     pub(crate) backup_every_s: u64,
     /// The run begins so long before midnight UTC. With zero, it begins at a random time.
     pub(crate) before_midnight_s: u64,
+    /// Whether each aggregation counts as heavy, so that the cores share it.
+    pub(crate) shares_queries: bool,
+    pub(crate) copy_bytes_per_second: u64,
+    /// Without a policy, nothing expires.
+    pub(crate) retention: Option<RetentionPolicy>,
+    /// Whether the requests to the cores are recorded and checked.
+    pub(crate) is_observed: bool,
 }
 
 impl Plan {
@@ -93,14 +105,14 @@ impl Plan {
         // With all faults on, little would work, and so little could go wrong.
         let share = pick(&[1, 2, 2, 3]);
         let faults = Fault::value_variants().iter().filter_map(|fault| {
-            // Damage excuses missing spans, and a restore switches other checks off, so these have
-            // to be rare.
-            let draw =
-                if [Fault::JournalDamage, Fault::ShardLosses, Fault::Disasters].contains(fault) {
+            let draw = match fault {
+                // These excuse missing spans or rule out other faults, so they have to be rarer.
+                Fault::JournalDamage | Fault::ObjectLosses | Fault::MajorityLosses => {
                     pick(&[0, 3, 3, 3, 3, 3])
-                } else {
-                    pick(&[0, 1, 2, 3])
-                };
+                }
+                Fault::Disasters | Fault::ShardLosses => pick(&[0, 3, 3]),
+                _ => pick(&[0, 1, 2, 3]),
+            };
             (draw < share).then(|| (*fault, pick(&[1, 2, 4])))
         });
         Plan {
@@ -118,6 +130,8 @@ impl Plan {
             backup_every_s: pick(&[0, 0, 1, 3, 10]),
             before_midnight_s: pick(&[0, 0, 0, 0, 25, 60]),
             keeps_missed_entries: pick(&[0, 1]) > 0,
+            shares_queries: pick(&[0, 1]) > 0,
+            ..Plan::calm()
         }
     }
 
@@ -138,17 +152,23 @@ impl Plan {
             replace_after_s: 0,
             backup_every_s: 0,
             before_midnight_s: 0,
+            shares_queries: false,
+            copy_bytes_per_second: 100 << 20,
+            retention: None,
+            is_observed: true,
         }
     }
 
     /// Makes the plan consistent, once its faults are chosen.
     #[must_use]
     pub fn reconciled(mut self) -> Self {
-        if self.backup_every_s == 0 && (self.has(Fault::BucketOutages) || self.restores()) {
+        let of_backup =
+            [Fault::BucketOutages, Fault::ShardLosses, Fault::Disasters, Fault::ObjectLosses];
+        if self.backup_every_s == 0 && of_backup.iter().any(|fault| self.has(*fault)) {
             self.backup_every_s = 10;
         }
-        if self.has(Fault::Disasters) {
-            // These rely on the last changes of the cluster metadata, which a disaster may lose.
+        if self.loses_metadata() {
+            // These rely on the last changes of the cluster metadata.
             let lost =
                 [Fault::Resizing, Fault::Losses, Fault::Tenants, Fault::Tokens, Fault::Upgrades];
             self.faults.retain(|fault, _| !lost.contains(fault));
@@ -156,9 +176,9 @@ impl Plan {
         self
     }
 
-    /// Whether shards go back to an earlier state, which the edges then have to bring up to date.
-    pub(crate) fn restores(&self) -> bool {
-        self.has(Fault::Disasters) || self.has(Fault::ShardLosses)
+    /// Whether the last changes of the cluster metadata may get lost.
+    pub(crate) fn loses_metadata(&self) -> bool {
+        self.has(Fault::Disasters) || self.has(Fault::MajorityLosses)
     }
 
     pub(crate) fn has(&self, fault: Fault) -> bool {

@@ -163,7 +163,8 @@ impl Exporter {
         life: &Life,
         patience: Duration,
     ) -> Result<Option<Result<TraceResponse, IngestError>>, Violation> {
-        let sending = clients.oracle.borrow_mut().sends(self.request);
+        let sending =
+            clients.oracle.borrow_mut().sends(self.request, clients.is_damaged(self.edge));
         let is_repeat = self.is_acked(clients);
         let answering = clients.front.send(self.number, &self.sent, life, is_repeat);
         let answer = timeout(patience, answering).await.ok();
@@ -194,7 +195,8 @@ impl Exporter {
         let first = clients.oracle.borrow().first_answer(self.request);
         let possible = self.sent.possible_answers();
         // The edge treats a request as new if its record in the journal was lost.
-        let known = if self.is_forgettable.get() || clients.is_damaged { None } else { first };
+        let known =
+            if self.is_forgettable.get() || clients.is_damaged(self.edge) { None } else { first };
         invariants::same_answer_again(self.number, &possible, known, answer)?;
         let edge = &clients.edges[self.edge];
         let began_ms = self.first.get().map_or(life.began_ms, |first| first.life_began_ms);
@@ -202,7 +204,7 @@ impl Exporter {
             producer: life.producer,
             furthest_ms: edge.clock.furthest_ms_since(began_ms),
             grace_ms: GRACE.as_millis() as i64,
-            known: &clients.observed.known(),
+            known: &clients.observed.known(life.producer),
         };
         clients.oracle.borrow_mut().acked(sending, answer, &at);
         Ok(())

@@ -39,7 +39,7 @@ impl Clients {
         let version = one_of([Version::One, Version::Two]);
         let body = Bytes::from(encode_write_request(&series, version));
         self.metrics_oracle.borrow_mut().note_samples(&series);
-        let write = async |life: Life| -> Result<Option<String>, IngestError> {
+        let write = async |edge: usize, life: Life| -> Result<Option<String>, IngestError> {
             let request = WriteRequest {
                 tenant: metrics_tenant(),
                 format: WriteFormat { is_version_2: version == Version::Two, is_zstd: false },
@@ -50,7 +50,7 @@ impl Clients {
             };
             life.remote_write.admit(&request.tenant)?;
             let outcome = life.remote_write.write(request).await?;
-            self.metrics_oracle.borrow_mut().samples_acked(&series);
+            self.metrics_oracle.borrow_mut().samples_acked(&series, self.edges[edge].region);
             Ok(outcome.rejection)
         };
         self.repeat("samples", &[0, 1], write).await
@@ -61,16 +61,17 @@ impl Clients {
         let number = self.metrics_oracle.borrow().next_export();
         let deltas = deltas(number);
         let body = encode_deltas(&deltas);
-        self.metrics_oracle.borrow_mut().note_export(deltas);
-        let export = async |life: Life| -> Result<Option<String>, IngestError> {
-            self.metrics_oracle.borrow_mut().sends_export(number);
+        let edge = one_of([0, 1]);
+        self.metrics_oracle.borrow_mut().note_export(deltas, self.edges[edge].region);
+        let export = async |edge: usize, life: Life| -> Result<Option<String>, IngestError> {
+            self.metrics_oracle.borrow_mut().sends_export(number, self.is_damaged(edge));
             let request = ExportRequest::new(Signal::Metrics, metrics_tenant(), body.clone());
             life.handle.admit(Signal::Metrics, &request.tenant)?;
             let partial = life.handle.consume(request).await?;
             self.metrics_oracle.borrow_mut().export_acked(number);
             Ok(partial.map(|partial| partial.message))
         };
-        self.repeat(&format!("deltas {number}"), &[one_of([0, 1])], export).await
+        self.repeat(&format!("deltas {number}"), &[edge], export).await
     }
 
     /// Sends a request with a random habit, but only while an edge still recognises it. `attempt`
@@ -79,7 +80,7 @@ impl Clients {
         &self,
         what: &str,
         edges: &[usize],
-        attempt: impl AsyncFn(Life) -> Result<Option<String>, IngestError>,
+        attempt: impl AsyncFn(usize, Life) -> Result<Option<String>, IngestError>,
     ) -> Result<(), Violation> {
         let habit = Habit::random();
         let began = Instant::now();
@@ -89,7 +90,7 @@ impl Clients {
             let edge = *one_of(edges);
             let mut answer = None;
             if let Some(life) = self.life(edge) {
-                answer = timeout(habit.patience(round), attempt(life)).await.ok();
+                answer = timeout(habit.patience(round), attempt(edge, life)).await.ok();
                 self.trace.event(format_args!("{what} to {}: {answer:?}", self.edges[edge].region));
             }
             match answer {

@@ -26,7 +26,7 @@ pub(crate) use habit::Habit;
 use crate::cluster::{EdgeNode, Life};
 use crate::invariants::{Observed, Violation};
 use crate::oracle::{MetricsOracle, Oracle};
-use crate::plan::{Fault, Plan};
+use crate::plan::Plan;
 use crate::trace::Trace;
 use crate::traffic;
 use exporter::Exporter;
@@ -43,7 +43,6 @@ pub(crate) struct Clients {
     pub(crate) oracle: RefCell<Oracle>,
     pub(crate) metrics_oracle: RefCell<MetricsOracle>,
     front: Front,
-    is_damaged: bool,
     shards: u16,
     /// The time for which an edge remembers its responses.
     memory: Duration,
@@ -58,15 +57,13 @@ pub(crate) struct Clients {
 
 impl Clients {
     pub(crate) fn new(trace: Trace, observed: Observed, edges: [EdgeNode; 2], plan: &Plan) -> Self {
-        let oracle = Oracle::new(plan.has(Fault::JournalDamage));
         Clients {
             trace,
             observed,
             edges,
-            oracle: RefCell::new(oracle),
-            metrics_oracle: RefCell::new(MetricsOracle::new(plan.has(Fault::JournalDamage))),
+            oracle: RefCell::default(),
+            metrics_oracle: RefCell::default(),
             front: Front::new(plan.bug),
-            is_damaged: plan.has(Fault::JournalDamage),
             shards: plan.shards,
             memory: plan.dedup_window,
             requests: Cell::new(0),
@@ -136,6 +133,11 @@ impl Clients {
         let exporters = self.exporters.borrow();
         let remembered = exporters.iter().filter(|one| one.edge == edge && one.is_remembered(self));
         remembered.map(Rc::clone).collect()
+    }
+
+    /// Whether an edge may have lost its record of a request.
+    pub(crate) fn is_damaged(&self, edge: usize) -> bool {
+        self.observed.dangers().damaged_edges.contains(self.edges[edge].region)
     }
 
     pub(crate) fn life(&self, edge: usize) -> Option<Life> {

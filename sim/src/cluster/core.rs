@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tributary_backup::{BackupError, Gap, Restore, RestoreTarget};
+use tributary_backup::{BackupError, Gap, PendingRestore, Restore, RestoreTarget};
 use tributary_core::{Core, CoreError, CoreHandle, Environment, LinkPort, Options};
 use tributary_identity::{JoinToken, Role};
 use tributary_journal::DataDir;
@@ -15,7 +15,7 @@ use tributary_proto::{Clock, Shutdown};
 use tributary_raft::{CoreOptions, MembershipError};
 
 use super::admin_ports::AdminPorts;
-use super::machine::Machine;
+use super::machine::{Machine, StartedAgain};
 use super::observed_service::ObservedService;
 use super::surroundings::Surroundings;
 use crate::bug::InjectedBug;
@@ -96,6 +96,15 @@ impl CoreNode {
     pub(crate) fn handle(&self) -> CoreHandle {
         self.machine.life().expect("the core runs")
     }
+
+    /// The number of requests of some kinds that the running process has received.
+    pub(crate) fn requests(&self, is_counted: impl Fn(&str) -> bool) -> u64 {
+        let metrics = self.handle().cluster.collect_replication();
+        let counted = metrics.iter().filter(|metric| {
+            metric.name == "tributary_link_requests_total" && is_counted(&metric.labels[0].1)
+        });
+        counted.map(|metric| metric.samples()[0].value as u64).sum()
+    }
 }
 
 impl CoreSetup {
@@ -110,7 +119,7 @@ impl CoreSetup {
         }
         let _lock = DataDir::take(&disk).await?;
         let started = tokio::select! {
-            started = Box::pin(self.start(&machine, disk)) => started,
+            started = Box::pin(self.start(&machine, disk.clone())) => started,
             () = shutdown.requested() => return Ok(()),
         };
         let mut core = match started {
@@ -118,6 +127,13 @@ impl CoreSetup {
             Err(CoreError::Membership(MembershipError::Drained)) => {
                 self.config.lock().is_in_use = false;
                 return Ok(());
+            }
+            // An object has vanished after the plan was made.
+            Err(CoreError::Restore(BackupError::Incomplete { .. })) if self.has_lost_objects() => {
+                if let Some(pending) = PendingRestore::read(&disk).await? {
+                    pending.accept_loss(&disk).await?;
+                }
+                return Err(StartedAgain.into());
             }
             started => started?,
         };
@@ -150,9 +166,9 @@ impl CoreSetup {
                 RestoreTarget::Cluster { backup: Some(source), takes_over: config.takes_over };
             let restore = Restore { source, until_ms: None, accepts_loss: false, target };
             ca = match restore.prepare(&disk, self.clock.now_ms()).await {
-                // The cores were lost before their first upload, so the edges still have everything.
+                // Tables are also missing if the cores were lost before their first upload.
                 Err(BackupError::Incomplete { gaps })
-                    if matches!(gaps[..], [Gap::Tables { .. }]) =>
+                    if self.has_lost_objects() || matches!(gaps[..], [Gap::Tables { .. }]) =>
                 {
                     let accepting = Restore { accepts_loss: true, ..restore };
                     accepting.prepare(&disk, self.clock.now_ms()).await?
@@ -176,6 +192,9 @@ impl CoreSetup {
             endpoint,
             protocol_errors: observed.protocol_errors,
             middleware: Box::new(|core| {
+                if !surroundings.plan.is_observed {
+                    return core;
+                }
                 ObservedService { core, machine, surroundings, voted, appended }.start()
             }),
         });
@@ -184,6 +203,10 @@ impl CoreSetup {
         let environment =
             Environment { identity: Some(identity), link, backup, restore_from, ..usual };
         Core::start(environment, options).await
+    }
+
+    fn has_lost_objects(&self) -> bool {
+        self.surroundings.observed.dangers().has_lost_objects
     }
 
     fn options(
@@ -200,6 +223,7 @@ impl CoreSetup {
             shards: plan.shards,
             entries_kept: plan.entries_kept,
             keeps_missed_entries: plan.keeps_missed_entries,
+            copy_bytes_per_second: plan.copy_bytes_per_second,
             ..CoreOptions::default()
         };
         let mut options = Options { member, ..Options::default() };
@@ -213,11 +237,22 @@ impl CoreSetup {
         if plan.has(Fault::ShortCertificates) {
             settings.certificate_lifetime = Duration::seconds(20);
         }
+        if let Some(retention) = plan.retention {
+            settings.retention = retention;
+            // The fast clock skips whole days, in which no node can renew its certificate.
+            settings.certificate_lifetime = Duration::days(6);
+            options.backup.daily = retention.minutes.get();
+        }
+        if plan.shares_queries {
+            options.series.heavy_after = std::time::Duration::ZERO;
+        }
         options.backup.every = std::time::Duration::from_secs(plan.backup_every_s);
         options.store.head_bytes = usize::from(plan.shards) * plan.head_bytes;
         options.store.log.segment_bytes = plan.log_segment_bytes;
-        options.rules.own_alerts =
-            plan.has(Fault::Rules).then(|| (Tenant::system(), invariants::RULES));
+        if plan.has(Fault::Rules) {
+            options.rules.own_alerts = Some((Tenant::system(), invariants::RULES));
+            options.rules.remote_write = vec![self.surroundings.observed.remote_store.target()];
+        }
         options.rules.alertmanagers = vec![self.surroundings.observed.delivered.target()];
         options
     }

@@ -1,5 +1,6 @@
 //! All machines for cores, and what an operator does with them.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +23,8 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 pub(crate) struct Cores {
     pub(crate) surroundings: Arc<Surroundings>,
     pub(crate) all: [CoreNode; 6],
+    /// The further machines of a large cluster, which no fault hits.
+    more: Vec<CoreNode>,
 }
 
 impl Cores {
@@ -29,19 +32,25 @@ impl Cores {
     /// have joined.
     pub(crate) async fn start(plan: Plan, trace: Trace) -> Self {
         let surroundings = Surroundings::new(plan, trace);
+        let machine = |number| CoreNode::new(number, surroundings.clone());
         let cores = Cores {
-            all: [1, 2, 3, 4, 5, 6].map(|number| CoreNode::new(number, surroundings.clone())),
+            all: [1, 2, 3, 4, 5, 6].map(machine),
+            more: (7..=surroundings.plan.cores).map(machine).collect(),
             surroundings,
         };
         cores.install(&cores.all[0], None).await;
-        for core in &cores.all[1..cores.surroundings.plan.cores.into()] {
+        for core in cores.machines().take(cores.surroundings.plan.cores.into()).skip(1) {
             cores.install(core, Some(cores.token_for(&core.machine.name, true).await)).await;
         }
         cores
     }
 
     pub(crate) fn in_use(&self) -> impl Iterator<Item = &CoreNode> {
-        self.all.iter().filter(|core| core.is_in_use())
+        self.machines().filter(|core| core.is_in_use())
+    }
+
+    fn machines(&self) -> impl Iterator<Item = &CoreNode> {
+        self.all.iter().chain(&self.more)
     }
 
     /// Runs a future on a random core that is up. Returns `None` if there is none, or if it goes
@@ -122,7 +131,7 @@ impl Cores {
     pub(crate) fn update_peers(&self) {
         let addresses =
             Vec::from_iter(self.in_use().map(|core| core.setup.config.lock().address.to_string()));
-        self.all.iter().for_each(|core| core.setup.config.lock().peers.clone_from(&addresses));
+        self.machines().for_each(|core| core.setup.config.lock().peers.clone_from(&addresses));
     }
 
     pub(crate) async fn status(&self) -> Option<StatusResponse> {
@@ -140,9 +149,8 @@ impl Cores {
     pub(crate) async fn settle(&self) {
         self.await_status(|status| {
             status.is_settled()
-                && self
-                    .in_use()
-                    .map(|core| &core.machine.name)
+                && BTreeSet::from_iter(self.in_use().map(|core| &core.machine.name))
+                    .into_iter()
                     .eq(status.cores.iter().map(|core| &core.name))
                 && self
                     .in_use()

@@ -5,6 +5,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use madsim::rand::{Rng, thread_rng};
 use tributary_access::Access;
 use tributary_edge::remote_write::RemoteWrite;
@@ -16,11 +17,13 @@ use tributary_forward::{
 use tributary_identity::{JoinToken, Role, follow_cores, renew_as_edge};
 use tributary_journal::DataDir;
 use tributary_link::Link;
-use tributary_model::Labels;
+use tributary_model::{Labels, Signal, Tenant};
 use tributary_otlp::Config;
 use tributary_proto::link::Levels;
 use tributary_proto::node::CoreAddress;
 use tributary_proto::{Clock, ProducerId, Shutdown};
+use tributary_receivers::{Consumer, ExportRequest};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::admin_ports::AdminPorts;
 use super::cores::Cores;
@@ -30,7 +33,7 @@ use super::surroundings::Surroundings;
 use crate::clock::{self, SteppingClock};
 use crate::disk::SimDisk;
 use crate::oracle::{FUTURE_S, LATENESS_S};
-use crate::random::{between, one_of};
+use crate::random::{between, one_of, pause};
 use crate::{invariants, network};
 
 pub(crate) const GRACE: Duration = Duration::from_secs(3);
@@ -75,7 +78,7 @@ struct EdgeSetup {
 }
 
 impl EdgeNode {
-    pub(crate) async fn start(number: u8, region: &'static str, cores: &Cores) -> Self {
+    pub(crate) async fn start(number: u16, region: &'static str, cores: &Cores) -> Self {
         let clock = SteppingClock::new(thread_rng().gen_range(-2_000..=2_000));
         let surroundings = cores.surroundings.clone();
         let token = cores.token_for(region, false).await;
@@ -84,9 +87,10 @@ impl EdgeNode {
         let used = number.is_multiple_of(2).then(|| destination.clone());
         let setup =
             EdgeSetup { surroundings, token, clock: clock.clone(), region, destination: used };
+        let [high, low] = number.to_be_bytes();
         let machine = Machine::new(
             region.into(),
-            Ipv4Addr::new(10, 0, 1, number).into(),
+            Ipv4Addr::new(10, 1, high, low).into(),
             disk,
             Box::new(move |machine, disk, shutdown| {
                 Box::pin(setup.clone().run(machine, disk, shutdown))
@@ -94,6 +98,18 @@ impl EdgeNode {
         );
         machine.come_up();
         EdgeNode { machine, region, clock, destination }
+    }
+
+    /// Sends spans of the default tenant, until the edge has acknowledged them.
+    pub(crate) async fn send(&self, body: Bytes) {
+        loop {
+            let request = ExportRequest::new(Signal::Traces, Tenant::default(), body.clone());
+            let sent = self.machine.call(|life| async move { life.handle.consume(request).await });
+            if let Some(Ok(_)) = sent.await {
+                return;
+            }
+            pause(100..1_000).await;
+        }
     }
 }
 
@@ -110,8 +126,12 @@ impl EdgeSetup {
         let admin = AdminPorts { surroundings: self.surroundings.clone(), caller: machine.ip };
         let identity =
             admin.identity(Role::Edge, self.region, Some(self.token.clone()), None, &disk).await?;
-        let addresses =
-            |cores: &[CoreAddress]| cores.iter().map(|core| core.link.clone()).collect();
+        // As in the binary, each edge prefers the cores in an order of its own.
+        let addresses = |cores: &[CoreAddress]| {
+            let mut addresses = Vec::from_iter(cores.iter().map(|core| core.link.clone()));
+            addresses.sort_by_key(|address| xxh3_64((address.clone() + self.region).as_bytes()));
+            addresses
+        };
         let endpoint =
             network::endpoint(network, (machine.ip, between(10_000..60_000) as u16).into(), None);
         let link = Arc::new(Link::new(
@@ -141,9 +161,6 @@ impl EdgeSetup {
         let (edge, handle) =
             Edge::open(options.clone(), fresh, files.clone(), clock.clone(), shards.clone())
                 .await?;
-        if handle.metrics().journal_records_damaged.get() > 0 {
-            observed.tell_damage();
-        }
         let producer = ProducerId { edge: handle.id(), boot };
         let (forwarder, to_forwarder) =
             Box::pin(self.open_forwarder(files.clone(), access.clone())).await?;

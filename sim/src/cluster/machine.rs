@@ -14,7 +14,7 @@ use tributary_core::CoreError;
 use tributary_proto::Shutdown;
 
 use crate::bucket::UNREACHABLE;
-use crate::disk::SimDisk;
+use crate::disk::{SimDisk, Step};
 use crate::random::{between, one_in, one_of};
 
 /// The longest wait for a disk to reach the step at which the outage begins.
@@ -25,10 +25,10 @@ const RESTART_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Outage {
-    /// The power fails after the node's disk has made this many more steps under a path.
-    Power { steps: u64, under: &'static str },
+    /// The power fails at a step of the node's disk.
+    Power(Step),
     /// The process is killed at such a step, and the machine's page cache survives.
-    Process { steps: u64, under: &'static str },
+    Process(Step),
     /// The process shuts down gracefully.
     Stop,
 }
@@ -40,6 +40,11 @@ pub(crate) enum Exit {
     Ended,
     Failed(String),
 }
+
+/// The operator has dealt with the error by which a process has ended, and starts it again.
+#[derive(Debug, thiserror::Error)]
+#[error("the operator starts the node again")]
+pub(super) struct StartedAgain;
 
 /// One node with its disk. `L` is what its process offers once it has started.
 pub(crate) struct Machine<L> {
@@ -63,15 +68,17 @@ type Program<L> = Box<
 >;
 
 impl Outage {
-    /// `rare` are paths that are seldom written, so that a random step would hardly ever hit them.
-    pub(crate) fn random(rare: &[&'static str]) -> Self {
-        let under = if one_in(3) { *one_of(rare) } else { "" };
-        // Few steps hit a start, many hit normal operation.
-        let steps = between(if !under.is_empty() || one_in(4) { 1..12 } else { 1..250 });
+    pub(crate) fn random() -> Self {
+        let step = if one_in(3) {
+            // Few steps hit a start, many hit normal operation.
+            Step::After { steps: between(one_of([1..20, 1..300])), under: "" }
+        } else {
+            Step::Rare { odds: one_of([2, 5, 15]) }
+        };
         match between(0..5) {
             0 => Outage::Stop,
-            1 => Outage::Process { steps, under },
-            _ => Outage::Power { steps, under },
+            1 => Outage::Process(step),
+            _ => Outage::Power(step),
         }
     }
 }
@@ -128,24 +135,34 @@ impl<L: Clone + Send + 'static> Machine<L> {
         }
     }
 
-    /// Brings the node down and leaves it there.
-    pub(crate) async fn go_down(&self, outage: Outage) {
-        match outage {
-            Outage::Power { steps, under } | Outage::Process { steps, under } => {
-                _ = timeout(PATIENCE, self.disk.trap().set(steps, under)).await;
-            }
+    /// Brings the node down and leaves it there. Returns a description for the timeline.
+    pub(crate) async fn go_down(&self, outage: Outage) -> String {
+        let reach = async |step| {
+            let place = timeout(PATIENCE, self.disk.trap().set(step)).await;
+            place.unwrap_or_else(|_| "between two writes".into())
+        };
+        let how = match outage {
+            Outage::Power(step) => format!("power loss {}", reach(step).await),
+            Outage::Process(step) => format!("killed {}", reach(step).await),
             Outage::Stop => {
-                self.stop.send_replace(true);
+                self.stop();
                 let _ = timeout(STOP_TIMEOUT, self.await_exit()).await;
+                "stopped".into()
             }
-        }
+        };
         self.disk.trap().unset();
-        if let Outage::Power { .. } = outage {
+        if let Outage::Power(_) = outage {
             self.lose_power();
         } else {
             self.kill(Exit::Killed);
             self.disk.lose_process();
         }
+        how
+    }
+
+    /// Asks the process to shut down gracefully.
+    pub(crate) fn stop(&self) {
+        self.stop.send_replace(true);
     }
 
     pub(crate) fn lose_power(&self) {
@@ -175,6 +192,7 @@ impl<L: Clone + Send + 'static> Machine<L> {
             let may_recover = ended.as_ref().is_err_and(|error| {
                 machine.disk.was_troubled_since(began)
                     || format!("{error:#}").contains(UNREACHABLE)
+                    || error.is::<StartedAgain>()
                     || matches!(
                         error.downcast_ref(),
                         Some(CoreError::Membership(end)) if end.needs_restart()

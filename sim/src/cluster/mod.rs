@@ -3,13 +3,16 @@
 mod admin_ports;
 mod core;
 mod cores;
+mod dangers;
 mod destination;
 mod edge;
 mod machine;
 mod observed_service;
+mod operator;
 mod surroundings;
 
 pub(crate) use cores::Cores;
+pub(crate) use dangers::Dangers;
 pub(crate) use destination::SimDestination;
 pub(crate) use edge::{EdgeNode, GRACE, Life};
 pub(crate) use machine::{Exit, Machine, Outage};

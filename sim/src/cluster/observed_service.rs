@@ -15,12 +15,13 @@ use tributary_link::pki::PeerName;
 use tributary_link::{LinkService, PeerIdentity};
 use tributary_proto::link::{RequestKind, ResponseKind};
 use tributary_proto::{
-    BootId, DeltaBatch, ProducerId, ProducerMessage, ProposeError, Seq, ShardId,
+    BootId, DeltaBatch, ProducerId, ProducerMessage, ProposeError, Seq, ShardId, Timeline,
 };
 
 use super::machine::Machine;
 use super::surroundings::Surroundings;
 use crate::bug::InjectedBug;
+use crate::invariants::Exchange;
 
 /// The service of production, behind a front that sees all responses.
 pub(super) struct ObservedService {
@@ -141,24 +142,32 @@ impl ObservedService {
             }
             _ => Vec::new(),
         };
-        let mut were_closed = Vec::new();
+        let mut promises = Vec::new();
         for (shard, message) in &messages {
             if bug == Some(InjectedBug::DuplicateApplied) && observed.is_counted(message) {
                 self.count_again(*shard, message).await;
             }
-            were_closed.push(observed.is_closed(*shard, message));
+            promises.push(observed.promise(*shard, message));
         }
         let answer = self.core.answer(peer, request, bulk).await;
         for (position, (shard, message)) in messages.into_iter().enumerate() {
-            let ack = match answer.clone() {
-                ResponseKind::Propose(answer) => answer.into_ack(shard),
-                ResponseKind::ProposeBundle(mut bundle) => {
-                    bundle.answers.swap_remove(position).into_ack(shard)
+            let response = match &answer {
+                ResponseKind::Propose(response) => Ok(response.clone()),
+                ResponseKind::ProposeBundle(bundle) => Ok(bundle.answers[position].clone()),
+                ResponseKind::Rejected(reason) => {
+                    Err(ProposeError::Malformed { shard, reason: reason.clone() })
                 }
-                ResponseKind::Rejected(reason) => Err(ProposeError::Malformed { shard, reason }),
                 other => Err(ProposeError::Unavailable { shard, reason: format!("{other:?}") }),
             };
-            observed.check_answer(shard, &message, were_closed[position], &ack);
+            let progress = response.as_ref().ok().and_then(|response| response.progress);
+            observed.check_exchange(&Exchange {
+                region: peer.name.short(),
+                shard,
+                message,
+                promise: promises[position],
+                timeline: Timeline(progress.unwrap_or_default().timeline),
+                answer: response.and_then(|response| response.into_ack(shard)),
+            });
         }
         answer
     }

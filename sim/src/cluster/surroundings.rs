@@ -33,7 +33,7 @@ impl Surroundings {
         Arc::new(Surroundings {
             network: Network::new(plan.latency),
             bucket: Arc::default(),
-            observed: Observed::new(trace.clone(), &plan),
+            observed: Observed::new(trace.clone()),
             admin_ports: Mutex::default(),
             lost_requests: Mutex::new(|_, _| false),
             plan,
@@ -42,7 +42,7 @@ impl Surroundings {
     }
 
     /// The bucket as a core uses it, if the plan has a backup.
-    pub(super) fn backup(&self) -> Option<Bucket> {
+    pub(crate) fn backup(&self) -> Option<Bucket> {
         let key = || EncryptionKey::new(&"key ".repeat(8)).expect("it is long enough");
         (self.plan.backup_every_s > 0)
             .then(|| Bucket::new("memory://".into(), self.bucket.clone(), key()))

@@ -43,20 +43,18 @@ impl SimColumnFamilies {
 #[async_trait]
 impl ColumnFamilies for SimColumnFamilies {
     async fn write(&self, batch: Batch) -> Result<()> {
-        self.disk.trap.step(&self.dir).await;
-        match self.disk.bug {
-            Some(InjectedBug::WatermarkApart) => self.write_apart(batch).await?,
-            _ => self.memory.write(batch).await?,
-        }
-        self.disk.trap.step(&self.dir).await;
-        Ok(())
+        let write = async {
+            match self.disk.bug {
+                Some(InjectedBug::WatermarkApart) => self.write_apart(batch).await,
+                _ => self.memory.write(batch).await,
+            }
+        };
+        self.disk.trap.around("a write", &self.dir, write).await
     }
 
     async fn flush(&self) -> Result<()> {
         self.disk.spin().await;
-        self.memory.flush().await?;
-        self.disk.trap.step(&self.dir).await;
-        Ok(())
+        self.disk.trap.around("a flush", &self.dir, self.memory.flush()).await
     }
 
     fn snapshot(&self) -> Arc<dyn Snapshot> {

@@ -31,28 +31,21 @@ impl File for SimFile {
     }
 
     async fn append(&self, bytes: Bytes) -> Result<()> {
-        self.disk.trap.step(&self.path).await;
-        self.memory.append(bytes).await
+        self.disk.trap.around("an append", &self.path, self.memory.append(bytes)).await
     }
 
     async fn sync(&self) -> Result<()> {
-        self.disk.trap.step(&self.path).await;
         self.disk.spin().await;
-        if !self.skips_sync {
-            self.memory.sync().await?;
-        }
-        self.disk.trap.step(&self.path).await;
-        Ok(())
+        let sync = async { if self.skips_sync { Ok(()) } else { self.memory.sync().await } };
+        self.disk.trap.around("a sync", &self.path, sync).await
     }
 
     async fn truncate(&self, len: u64) -> Result<()> {
-        self.disk.trap.step(&self.path).await;
-        self.memory.truncate(len).await
+        self.disk.trap.around("a truncation", &self.path, self.memory.truncate(len)).await
     }
 
     async fn rewrite(&self, offset: u64) -> Result<()> {
-        self.disk.trap.step(&self.path).await;
-        self.memory.rewrite(offset).await
+        self.disk.trap.around("a rewrite", &self.path, self.memory.rewrite(offset)).await
     }
 
     async fn read_at(&self, offset: u64, len: usize) -> Result<Bytes> {

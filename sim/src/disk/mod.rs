@@ -20,7 +20,7 @@ mod harm;
 mod trap;
 mod trouble;
 
-pub(crate) use trap::Trap;
+pub(crate) use trap::{Step, Trap};
 pub(crate) use trouble::{FINGERPRINTS, Trouble};
 
 use crate::bug::InjectedBug;
@@ -148,9 +148,8 @@ impl Files for SimDisk {
     }
 
     async fn replace(&self, path: &str, bytes: Bytes) -> Result<()> {
-        self.trap.step(path).await;
         self.spin().await;
-        self.memory.replace(path, bytes).await
+        self.trap.around("a replacement", path, self.memory.replace(path, bytes)).await
     }
 
     async fn list(&self, dir: &str) -> Result<Vec<String>> {
@@ -162,25 +161,23 @@ impl Files for SimDisk {
     }
 
     async fn sync_dir(&self, dir: &str) -> Result<()> {
-        self.trap.step(dir).await;
         self.spin().await;
         if self.carries_nothing(dir) {
             return Ok(());
         }
-        self.memory.sync_dir(dir).await
+        self.trap.around("a sync", dir, self.memory.sync_dir(dir)).await
     }
 
     async fn rename(&self, from: &str, to: &str) -> Result<()> {
-        self.memory.rename(from, to).await
+        self.trap.around("a renaming", from, self.memory.rename(from, to)).await
     }
 
     async fn remove(&self, path: &str) -> Result<()> {
-        self.trap.step(path).await;
-        self.memory.remove(path).await
+        self.trap.around("a removal", path, self.memory.remove(path)).await
     }
 
     async fn remove_dir(&self, dir: &str) -> Result<()> {
-        self.memory.remove_dir(dir).await
+        self.trap.around("a removal", dir, self.memory.remove_dir(dir)).await
     }
 
     async fn link(&self, from: &str, to: &str) -> Result<()> {

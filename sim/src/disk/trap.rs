@@ -1,61 +1,83 @@
-//! Stops a node at a chosen step of its disk.
+//! Stops a node just before or just after a chosen write of its disk.
 //!
 //! The moments between a write and its sync are few milliseconds in many seconds: a crash at a
-//! random time hardly meets them, one at a random step does. Steps may be counted in one folder
-//! alone, so that what is written there rarely is met too. The chosen step never returns, and the
+//! random time hardly meets them, one at a random step does. The chosen step never returns, and the
 //! task that set the trap is notified and crashes the node.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::oneshot;
+
+use crate::random::one_in;
 
 #[derive(Clone, Default)]
-pub(crate) struct Trap {
-    inner: Arc<Inner>,
+pub(crate) struct Trap(Arc<Mutex<Inner>>);
+
+/// The step at which a trap springs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Step {
+    /// The last of so many steps on paths that begin with `under`.
+    After { steps: u64, under: &'static str },
+    /// A step whose kind has occurred `n` times is chosen in one of `n * odds` cases. So all kinds
+    /// are met about equally often, also those that only a start, a copy or a restore has.
+    Rare { odds: u32 },
 }
 
 #[derive(Default)]
 struct Inner {
-    /// The number of steps until the trap springs, or zero if it is not set.
-    steps_left: AtomicU64,
-    /// Only steps on paths that start like this count.
-    under: Mutex<&'static str>,
-    sprung: AtomicBool,
-    told: Notify,
+    /// The chosen step, and the task that waits for its description.
+    set: Option<(Step, oneshot::Sender<String>)>,
+    /// How often each kind of step has occurred. A kind has a name, and a path without numbers.
+    counts: BTreeMap<(&'static str, bool, String), u32>,
 }
 
 impl Trap {
-    /// Sets the trap, and waits until the node is stopped at the `steps`-th step under a path,
-    /// counted from one.
-    pub(crate) async fn set(&self, steps: u64, under: &'static str) {
-        *self.inner.under.lock() = under;
-        self.inner.sprung.store(false, Ordering::Relaxed);
-        self.inner.steps_left.store(steps, Ordering::Relaxed);
-        // A notification of an earlier trap may still be there.
-        while !self.inner.sprung.load(Ordering::Relaxed) {
-            self.inner.told.notified().await;
-        }
+    /// Sets the trap, and waits until the node is stopped. Returns where that is.
+    pub(crate) async fn set(&self, step: Step) -> String {
+        let (sender, sprung) = oneshot::channel();
+        self.0.lock().set = Some((step, sender));
+        sprung.await.unwrap_or_default()
     }
 
     pub(crate) fn unset(&self) {
-        self.inner.steps_left.store(0, Ordering::Relaxed);
+        self.0.lock().set = None;
     }
 
-    pub(super) async fn step(&self, path: &str) {
-        let under = *self.inner.under.lock();
-        if !path.starts_with(under) {
-            return;
+    /// Runs an operation on a path, with a step before it and one after it.
+    pub(super) async fn around<T>(
+        &self,
+        name: &'static str,
+        path: &str,
+        operation: impl Future<Output = T>,
+    ) -> T {
+        self.step(name, false, path).await;
+        let result = operation.await;
+        self.step(name, true, path).await;
+        result
+    }
+
+    async fn step(&self, name: &'static str, is_done: bool, path: &str) {
+        if self.0.lock().springs(name, is_done, path) {
+            std::future::pending::<()>().await;
         }
-        let left = self.inner.steps_left.load(Ordering::Relaxed);
-        if left > 0 {
-            self.inner.steps_left.store(left - 1, Ordering::Relaxed);
-            if left == 1 {
-                self.inner.sprung.store(true, Ordering::Relaxed);
-                self.inner.told.notify_one();
-                std::future::pending::<()>().await;
+    }
+}
+
+impl Inner {
+    fn springs(&mut self, name: &'static str, is_done: bool, path: &str) -> bool {
+        let shape = path.replace(|letter: char| letter.is_ascii_hexdigit(), "");
+        let count = self.counts.entry((name, is_done, shape)).or_default();
+        *count += 1;
+        let sprung = self.set.take_if(|(step, _)| match step {
+            Step::After { steps, under } => {
+                *steps = steps.saturating_sub(path.starts_with(*under).into());
+                *steps == 0
             }
-        }
+            Step::Rare { odds } => one_in(*count * *odds),
+        });
+        let when = if is_done { "after" } else { "before" };
+        sprung.is_some_and(|(_, sender)| sender.send(format!("{when} {name} of {path}")).is_ok())
     }
 }

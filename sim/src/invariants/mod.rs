@@ -3,14 +3,18 @@
 
 use thiserror::Error;
 
+mod backup_has_all;
 mod edges;
+mod losses_are_reported;
 mod observed;
 mod protocol_is_kept;
 mod raft_is_safe;
 mod registries_agree;
+mod remote_write_has_no_gap;
 mod rules_run_once;
 mod shards;
 
+pub(crate) use backup_has_all::backup_has_all;
 pub(crate) use edges::acked_is_forwarded::acked_is_forwarded;
 pub(crate) use edges::at_most_once::at_most_once;
 pub(crate) use edges::exactly_once::exactly_once;
@@ -21,12 +25,15 @@ pub(crate) use edges::recovers::{RECOVERY, clients_get_through, does_not_recover
 pub(crate) use edges::refused_leaves_no_trace::{refused_leaves_no_trace, refused_retryably};
 pub(crate) use edges::repeats_count_once::repeats_count_once;
 pub(crate) use edges::same_answer_again::same_answer_again;
-pub(crate) use observed::Observed;
+pub(crate) use losses_are_reported::{Excuses, losses_are_reported};
+pub(crate) use observed::{Exchange, Observed};
 pub(crate) use raft_is_safe::RaftHistory;
 pub(crate) use registries_agree::{Entry, registries_agree};
+pub(crate) use remote_write_has_no_gap::{RemoteStore, remote_write_has_no_gap};
 pub(crate) use rules_run_once::{Delivered, RULES, rules_run_once};
 pub(crate) use shards::acked_batches_stay::{acked_batches_stay, acked_metrics_stay};
 pub(crate) use shards::aggregates_are_sums::aggregates_are_sums;
+pub(crate) use shards::answers_are_complete::{Answers, RULE_OF_MARKERS, answers_are_complete};
 pub(crate) use shards::closed_refuses_batches::closed_refuses_batches;
 pub(crate) use shards::closed_stays_closed::closed_is_not_live;
 pub(crate) use shards::completeness_covers::completeness_covers;

@@ -3,77 +3,85 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
 use tributary_link::ProtocolErrors;
 use tributary_model::BatchDecoder;
-use tributary_proto::{Ack, DeltaBatch, ProducerId, ProducerMessage, ProposeError, Seq, ShardId};
-use tributary_store::StoreHandle;
+use tributary_proto::{
+    Ack, DeltaBatch, ProducerId, ProducerMessage, ProposeError, Seq, ShardId, Timeline,
+};
 
 use super::shards::{closed_stays_closed, never_forked};
-use super::{Delivered, RaftHistory, Violation, protocol_is_kept};
+use super::{Delivered, RaftHistory, RemoteStore, Violation, protocol_is_kept};
+use crate::cluster::Dangers;
 use crate::oracle::{HeldMetrics, Tally, tally_of};
-use crate::plan::{Fault, Plan};
 use crate::trace::Trace;
 
 #[derive(Clone)]
 pub(crate) struct Observed {
     trace: Trace,
-    /// Whether journals are damaged, so that shards may know batches that their edge has lost.
-    is_damaged: bool,
-    /// Whether shards are restored, so that they may contradict their earlier responses until the
-    /// edges have caught them up.
-    restores: bool,
     /// All links of all nodes report here.
     pub(crate) protocol_errors: ProtocolErrors,
-    /// The Alertmanager of all cores.
+    /// The Alertmanager of all cores, and the server to which they send series.
     pub(crate) delivered: Delivered,
+    pub(crate) remote_store: RemoteStore,
     pub(crate) raft: RaftHistory,
+    /// Signals a step of a recovery, which is a good moment for the next fault.
+    pub(crate) recovering: Arc<Notify>,
+    dangers: Arc<Mutex<Dangers>>,
     inner: Arc<Mutex<Inner>>,
+}
+
+/// What a shard has acknowledged of one producer, in the latest timeline in which it has.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Promise {
+    timeline: Timeline,
+    last_batch: u64,
+    is_closed: bool,
+}
+
+/// A message of an edge, with the response.
+pub(crate) struct Exchange<'a> {
+    pub(crate) region: &'a str,
+    pub(crate) shard: ShardId,
+    pub(crate) message: ProducerMessage,
+    /// What the shard had acknowledged before the message arrived.
+    pub(crate) promise: Promise,
+    pub(crate) timeline: Timeline,
+    pub(crate) answer: Result<Ack, ProposeError>,
 }
 
 #[derive(Default)]
 struct Inner {
-    /// Producers of which a shard has acknowledged something.
-    known: BTreeSet<(ShardId, ProducerId)>,
-    closed: BTreeSet<(ShardId, ProducerId)>,
+    promises: BTreeMap<(ProducerId, ShardId), Promise>,
     counted: BTreeSet<(ShardId, ProducerId, Seq)>,
     /// The content of the batches that each shard has acknowledged.
     acked: BTreeMap<ShardId, (Tally, HeldMetrics)>,
     /// The labels of the acknowledged batches, to which later ones may refer.
     decoder: BatchDecoder,
     violation: Option<Violation>,
-    /// Whether an edge has reported at startup that it lost records.
-    damage_told: bool,
 }
 
 impl Observed {
-    pub(crate) fn new(trace: Trace, plan: &Plan) -> Self {
+    pub(crate) fn new(trace: Trace) -> Self {
         Observed {
             trace,
-            is_damaged: plan.has(Fault::JournalDamage),
-            restores: plan.restores(),
             protocol_errors: ProtocolErrors::default(),
             delivered: Delivered::default(),
+            remote_store: RemoteStore::default(),
             raft: RaftHistory::default(),
+            recovering: Arc::default(),
+            dangers: Arc::default(),
             inner: Arc::default(),
         }
     }
 
-    /// Proposes an entry to a shard, and records and checks the response.
-    pub(crate) async fn propose(
-        &self,
-        store: &StoreHandle,
-        shard: ShardId,
-        entry: ProducerMessage,
-    ) -> Result<Ack, ProposeError> {
-        let was_closed = self.is_closed(shard, &entry);
-        let answer = store.propose(shard, entry.clone()).await;
-        self.check_answer(shard, &entry, was_closed, &answer);
-        answer
+    pub(crate) fn dangers(&self) -> MutexGuard<'_, Dangers> {
+        self.dangers.lock()
     }
 
-    pub(crate) fn is_closed(&self, shard: ShardId, entry: &ProducerMessage) -> bool {
-        self.inner.lock().closed.contains(&(shard, entry.producer()))
+    pub(crate) fn promise(&self, shard: ShardId, message: &ProducerMessage) -> Promise {
+        self.inner.lock().promises.get(&(message.producer(), shard)).copied().unwrap_or_default()
     }
 
     /// Whether a shard has acknowledged this batch before.
@@ -82,58 +90,51 @@ impl Observed {
         self.inner.lock().counted.contains(&(batch.shard, batch.producer, batch.seq))
     }
 
-    /// Records and checks a response. `was_closed`: whether the shard had closed the producer
-    /// before.
-    pub(crate) fn check_answer(
-        &self,
-        shard: ShardId,
-        entry: &ProducerMessage,
-        was_closed: bool,
-        answer: &Result<Ack, ProposeError>,
-    ) {
+    /// Records and checks a response.
+    pub(crate) fn check_exchange(&self, exchange: &Exchange<'_>) {
+        let Exchange { region, shard, ref message, promise, timeline, ref answer } = *exchange;
         self.trace.event(format_args!(
-            "shard {shard}: {} -> {}",
-            brief(entry),
+            "shard {shard}: {} -> {} in {timeline}",
+            brief(message),
             brief_answer(answer)
         ));
-        let forked =
-            if self.is_damaged { Ok(()) } else { never_forked::check(shard, entry, answer) };
-        let checked =
-            forked.and_then(|()| closed_stays_closed::check(was_closed, shard, entry, answer));
-        let mut inner = self.inner.lock();
-        if let Err(violation) = checked
-            && !self.restores
-        {
-            inner.violation.get_or_insert(violation);
+        if timeline > promise.timeline || matches!(message, ProducerMessage::Close { .. }) {
+            self.recovering.notify_waiters();
+        }
+        let promise = if promise.timeline == timeline { promise } else { Promise::default() };
+        let mut checked = closed_stays_closed::check(promise.is_closed, shard, message, answer);
+        // A shard may know batches that an edge has lost with a part of its journal.
+        if !self.dangers().damaged_edges.contains(region) {
+            let kept = if timeline == Timeline::default() { u64::MAX } else { promise.last_batch };
+            checked = checked.and(never_forked::check(shard, Seq(kept), message, answer));
+        }
+        if let Err(violation) = checked {
+            self.report(violation);
         }
         if matches!(answer, Ok(Ack::Applied | Ack::AppliedInPart | Ack::Duplicate)) {
-            inner.took(shard, entry);
+            self.inner.lock().took(shard, timeline, message);
         }
     }
 
-    pub(crate) fn known(&self) -> BTreeSet<(ShardId, ProducerId)> {
-        self.inner.lock().known.clone()
+    /// The shards that know a producer, with the timelines in which they do.
+    pub(crate) fn known(&self, producer: ProducerId) -> BTreeMap<ShardId, Timeline> {
+        let inner = self.inner.lock();
+        let own = inner.promises.range((producer, ShardId(0))..=(producer, ShardId(u16::MAX)));
+        own.map(|((_, shard), promise)| (*shard, promise.timeline)).collect()
     }
 
     pub(crate) fn closed(&self) -> BTreeSet<(ShardId, ProducerId)> {
-        self.inner.lock().closed.clone()
+        let inner = self.inner.lock();
+        let closed = inner.promises.iter().filter(|(_, promise)| promise.is_closed);
+        closed.map(|((producer, shard), _)| (*shard, *producer)).collect()
     }
 
-    pub(crate) fn acked(&self) -> BTreeMap<ShardId, (Tally, HeldMetrics)> {
-        self.inner.lock().acked.clone()
+    pub(crate) fn acked(&self, shard: ShardId) -> (Tally, HeldMetrics) {
+        self.inner.lock().acked.get(&shard).cloned().unwrap_or_default()
     }
 
     pub(crate) fn report(&self, violation: Violation) {
         self.inner.lock().violation.get_or_insert(violation);
-    }
-
-    pub(crate) fn tell_damage(&self) {
-        self.inner.lock().damage_told = true;
-    }
-
-    /// Whether acked spans may be missing.
-    pub(crate) fn is_damage_told(&self) -> bool {
-        self.inner.lock().damage_told
     }
 
     /// The first violation that was observed.
@@ -144,26 +145,24 @@ impl Observed {
 }
 
 impl Inner {
-    fn took(&mut self, shard: ShardId, entry: &ProducerMessage) {
-        let producer = entry.producer();
-        self.known.insert((shard, producer));
-        match entry {
-            ProducerMessage::Watermark { .. }
-            | ProducerMessage::Gap { .. }
-            | ProducerMessage::Exemplars { .. } => {}
-            ProducerMessage::Close { .. } => {
-                self.closed.insert((shard, producer));
-            }
-            ProducerMessage::Batch(DeltaBatch { seq, payload, .. }) => {
-                if self.counted.insert((shard, producer, *seq)) {
-                    let content = self.decoder.decode(payload);
-                    let content =
-                        content.expect("the shard has acknowledged the labels of its ids");
-                    let (spans, metrics) = self.acked.entry(shard).or_default();
-                    spans.merge(&tally_of(&content));
-                    metrics.add(&content);
-                }
-            }
+    fn took(&mut self, shard: ShardId, timeline: Timeline, message: &ProducerMessage) {
+        let producer = message.producer();
+        let promise = self.promises.entry((producer, shard)).or_default();
+        if promise.timeline < timeline {
+            *promise = Promise { timeline, ..Promise::default() };
+        }
+        let is_latest = promise.timeline == timeline;
+        promise.is_closed |= is_latest && matches!(message, ProducerMessage::Close { .. });
+        let ProducerMessage::Batch(DeltaBatch { seq, payload, .. }) = message else { return };
+        if is_latest {
+            promise.last_batch = promise.last_batch.max(seq.0);
+        }
+        if self.counted.insert((shard, producer, *seq)) {
+            let content = self.decoder.decode(payload);
+            let content = content.expect("the shard has acknowledged the labels of its ids");
+            let (spans, metrics) = self.acked.entry(shard).or_default();
+            spans.merge(&tally_of(&content));
+            metrics.add(&content);
         }
     }
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -85,18 +86,25 @@ impl AlertmanagerClient for Delivered {
     }
 }
 
-/// Checks the time from `from_ms` to `to_ms`, in which the rules have run for some time already.
+/// The samples that the rule `clock` records after the beginning of a period.
+pub(super) fn clock_samples(
+    period_ms: &RangeInclusive<i64>,
+) -> impl Iterator<Item = (i64, f64)> + use<> {
+    let steps = period_ms.start() / INTERVAL_MS + 1..=period_ms.end() / INTERVAL_MS;
+    steps.map(|step| (step * INTERVAL_MS, (step * INTERVAL_MS / 1000) as f64))
+}
+
+/// Checks a period before which the rules have run for some time already.
 pub(crate) async fn rules_run_once(
     core: CoreHandle,
     delivered: Delivered,
-    (from_ms, to_ms): (i64, i64),
+    period_ms: RangeInclusive<i64>,
 ) -> Result<(), Violation> {
-    let timestamps =
-        (from_ms / INTERVAL_MS + 1..=to_ms / INTERVAL_MS).map(|step| step * INTERVAL_MS);
-    let clock = timestamps.clone().map(|time_ms| (time_ms, (time_ms / 1000) as f64));
-    let firing = timestamps
-        .filter(|time_ms| FIRING_MS.contains(&(time_ms % PERIOD_MS)))
-        .map(|time_ms| (time_ms, 1.0));
+    let clock = clock_samples(&period_ms);
+    let firing = clock_samples(&period_ms)
+        .filter(|(time_ms, _)| FIRING_MS.contains(&(time_ms % PERIOD_MS)))
+        .map(|(time_ms, _)| (time_ms, 1.0));
+    let (from_ms, to_ms) = period_ms.into_inner();
     for (selector, expected) in
         [("copy", Vec::from_iter(clock)), ("ALERTS{alertstate='firing'}", firing.collect())]
     {

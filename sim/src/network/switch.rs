@@ -19,6 +19,13 @@ pub(crate) struct Network {
     /// The pairs of a sender and a receiver between which nothing arrives.
     pub(crate) blocked: Mutex<Vec<(IpAddr, IpAddr)>>,
     sockets: Mutex<BTreeMap<SocketAddr, Weak<Mutex<Inbox>>>>,
+    received: Mutex<BTreeMap<IpAddr, Traffic>>,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Traffic {
+    pub(crate) datagrams: u64,
+    pub(crate) bytes: u64,
 }
 
 impl Network {
@@ -29,6 +36,10 @@ impl Network {
     /// Whether a message that is sent now arrives.
     pub(crate) fn delivers(&self, from: IpAddr, to: IpAddr) -> bool {
         !self.blocked.lock().contains(&(from, to)) && between(0..100) >= *self.loss_percent.lock()
+    }
+
+    pub(crate) fn received_by(&self, node: IpAddr) -> Traffic {
+        self.received.lock().get(&node).copied().unwrap_or_default()
     }
 
     /// The new socket replaces that of an earlier process.
@@ -42,6 +53,10 @@ impl Network {
         if self.delivers(from.ip(), to.ip())
             && let Some(inbox) = self.sockets.lock().get(&to).and_then(Weak::upgrade)
         {
+            let mut received = self.received.lock();
+            let traffic = received.entry(to.ip()).or_default();
+            traffic.datagrams += 1;
+            traffic.bytes += content.len() as u64;
             inbox.lock().push(Datagram {
                 arrives: Instant::now() + self.latency,
                 from,

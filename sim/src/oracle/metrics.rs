@@ -33,8 +33,6 @@ pub(crate) struct HeldMetrics {
 
 #[derive(Default)]
 pub(crate) struct MetricsOracle {
-    /// Whether edges may have lost their record of a request, so that a repeat counts again.
-    repeats_may_count: bool,
     pub(crate) samples: BTreeMap<(Labels, i64), SentSample>,
     exports: Vec<Export>,
 }
@@ -43,7 +41,8 @@ pub(crate) struct MetricsOracle {
 pub(crate) struct SentSample {
     /// The bits of the values that may be stored.
     pub(crate) values: BTreeSet<u64>,
-    pub(crate) is_acked: bool,
+    /// The regions of the edges that have acknowledged it.
+    pub(crate) acked_by: BTreeSet<&'static str>,
 }
 
 #[derive(Clone, Debug)]
@@ -56,7 +55,9 @@ pub(crate) struct SentDelta {
 /// An OTLP request, whose first delta is its marker.
 struct Export {
     deltas: Vec<SentDelta>,
-    tries: u64,
+    region: &'static str,
+    /// How often it may count.
+    most_times: u64,
     is_acked: bool,
 }
 
@@ -89,10 +90,6 @@ impl HeldMetrics {
 }
 
 impl MetricsOracle {
-    pub(crate) fn new(repeats_may_count: bool) -> Self {
-        MetricsOracle { repeats_may_count, ..MetricsOracle::default() }
-    }
-
     /// Notes samples that are about to be sent. Within a request, only the first value of a series
     /// and time counts.
     pub(crate) fn note_samples(&mut self, request: &[SeriesPoints]) {
@@ -107,10 +104,10 @@ impl MetricsOracle {
         }
     }
 
-    pub(crate) fn samples_acked(&mut self, request: &[SeriesPoints]) {
+    pub(crate) fn samples_acked(&mut self, request: &[SeriesPoints], region: &'static str) {
         for (labels, points) in request {
             for (time_ms, _) in points {
-                self.samples.entry((labels.clone(), *time_ms)).or_default().is_acked = true;
+                self.samples.entry((labels.clone(), *time_ms)).or_default().acked_by.insert(region);
             }
         }
     }
@@ -120,12 +117,14 @@ impl MetricsOracle {
         self.exports.len()
     }
 
-    pub(crate) fn note_export(&mut self, deltas: Vec<SentDelta>) {
-        self.exports.push(Export { deltas, tries: 0, is_acked: false });
+    pub(crate) fn note_export(&mut self, deltas: Vec<SentDelta>, region: &'static str) {
+        self.exports.push(Export { deltas, region, most_times: 0, is_acked: false });
     }
 
-    pub(crate) fn sends_export(&mut self, number: usize) {
-        self.exports[number].tries += 1;
+    /// An edge with a damaged journal may have forgotten the request, and count it again.
+    pub(crate) fn sends_export(&mut self, number: usize, is_damaged: bool) {
+        let most_times = &mut self.exports[number].most_times;
+        *most_times += u64::from(*most_times == 0 || is_damaged);
     }
 
     pub(crate) fn export_acked(&mut self, number: usize) {
@@ -134,20 +133,24 @@ impl MetricsOracle {
 
     /// The sums that the shards may have at most.
     pub(crate) fn greatest_deltas(&self) -> DeltaSums {
-        self.sums(|export| self.most_times(export))
+        self.sums(|export| export.most_times)
     }
 
-    /// The sums that the shards must have. The markers in `held` tell which of the requests with an
-    /// unknown outcome were counted.
-    pub(crate) fn exact_deltas(&self, held: &DeltaSums) -> DeltaSums {
-        self.sums(|export| {
+    /// The sums that the shards must have at least and at most, which differ only after a loss. The
+    /// markers in `held` tell which of the requests with an unknown outcome were counted.
+    pub(crate) fn bounds_of_deltas(
+        &self,
+        held: &DeltaSums,
+        is_intact: impl Fn(&str) -> bool,
+    ) -> [DeltaSums; 2] {
+        let exact = |export: &Export| {
             let times = held.get(&export.deltas[0].key()).copied().unwrap_or(0);
-            times.clamp(export.is_acked.into(), self.most_times(export))
-        })
-    }
-
-    fn most_times(&self, export: &Export) -> u64 {
-        if self.repeats_may_count { export.tries } else { export.tries.min(1) }
+            is_intact(export.region).then(|| times.clamp(export.is_acked.into(), export.most_times))
+        };
+        [
+            self.sums(|export| exact(export).unwrap_or(0)),
+            self.sums(|export| exact(export).unwrap_or(export.most_times)),
+        ]
     }
 
     /// Counts each request as often as `times` returns.

@@ -5,12 +5,13 @@
 //! shows which is the case. So at the end there is exactly one correct result, which
 //! [`tributary_oracle`] computes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use tributary_edge::TraceResponse;
 use tributary_oracle::{Series, WindowEnd};
-use tributary_proto::{ProducerId, ShardId};
+use tributary_proto::{ProducerId, ShardId, Timeline};
 
 mod metrics;
 mod request;
@@ -24,14 +25,15 @@ pub(crate) use metrics::{
 use request::{Expected, Outcome, Request};
 pub(crate) use request::{Fate, Moment};
 pub(crate) use span::{FUTURE_S, LATENESS_S, Limits, MODEL, SentSpan};
-pub(crate) use tally::{CROWDED, OF_CALL, OF_INSTANCE, OF_TOKENS, Tally, of_call, tally_of};
+pub(crate) use tally::{
+    CROWDED, OF_CALL, OF_INSTANCE, OF_TOKENS, Tally, of_call, of_regions, tally_of,
+};
 
+use crate::clock::now_ms;
 use crate::traffic::Sent;
 
 #[derive(Default)]
 pub(crate) struct Oracle {
-    /// Whether edges may have lost their record of a request, so that a repeat counts again.
-    repeats_may_count: bool,
     requests: Vec<Request>,
     /// The tally of all spans that were sent, with each request as often as it may count.
     greatest: Tally,
@@ -55,15 +57,11 @@ pub(crate) struct AckedAt<'a> {
     /// received the request.
     pub(crate) furthest_ms: i64,
     pub(crate) grace_ms: i64,
-    /// Producers that shards know.
-    pub(crate) known: &'a BTreeSet<(ShardId, ProducerId)>,
+    /// The shards that know the producer, with the timelines in which they do.
+    pub(crate) known: &'a BTreeMap<ShardId, Timeline>,
 }
 
 impl Oracle {
-    pub(crate) fn new(repeats_may_count: bool) -> Self {
-        Oracle { repeats_may_count, ..Oracle::default() }
-    }
-
     /// Notes a request that is about to be sent. `region`: the label of the edge that it goes to.
     pub(crate) fn note(&mut self, sent: &Sent, region: &str, shards: u16) -> usize {
         self.requests.push(Request::new(sent, region, shards));
@@ -72,12 +70,13 @@ impl Oracle {
         request
     }
 
-    /// Records that an attempt to send the request has begun.
-    pub(crate) fn sends(&mut self, request: usize) -> Try {
+    /// Records that an attempt to send the request has begun. An edge with a damaged journal may
+    /// have forgotten the earlier ones.
+    pub(crate) fn sends(&mut self, request: usize, is_damaged: bool) -> Try {
         let tries = &mut self.requests[request].tries;
         tries.push(Outcome::Unknown);
         let number = tries.len() - 1;
-        if number > 0 && self.repeats_may_count {
+        if number > 0 && is_damaged {
             self.sends_beyond_memory(request);
         }
         Try { request, number, began: self.moment() }
@@ -101,12 +100,16 @@ impl Oracle {
             return;
         }
         request.answer = Some(answer);
+        request.acked_ms = now_ms();
+        if sent.number == 0 && at.furthest_ms < request.marker_window_ms + at.grace_ms {
+            request.awaited_in = at.known.values().copied().collect();
+        }
         // The completeness time covers a window's spans if the shard knew their producer, and if
         // they were accepted before the producer could have flushed the window. The shard of a
         // span that may overflow is not known.
         for span in &mut request.spans {
             span.is_covered = at.furthest_ms < WindowEnd::of(span.end_ns).0 + at.grace_ms
-                && at.known.contains(&(span.shard, at.producer))
+                && at.known.contains_key(&span.shard)
                 && span.series.tenant != CROWDED;
         }
     }
@@ -125,14 +128,24 @@ impl Oracle {
         self.requests[request].answer
     }
 
-    /// The counts that the shards must have at least.
-    pub(crate) fn acked_tally(&self) -> Tally {
+    /// The counts that the shards must have at least. `is_due` chooses spans by their region, their
+    /// shard if that is known, and the period from their arrival to the end of their window.
+    pub(crate) fn acked_tally(
+        &self,
+        is_due: impl Fn(&str, Option<ShardId>, RangeInclusive<i64>) -> bool,
+    ) -> Tally {
         let takes = |request: &Request, span: &Expected| {
             !span.is_borderline || request.takes_borderline() == Some(true)
         };
         self.tally(|request, span| {
             let (least, _) = request.may_count(self.fate(request));
-            if takes(request, span) { least } else { 0 }
+            let shard = (span.series.tenant != CROWDED).then_some(span.shard);
+            let period_ms = request.sent_ms..=request.acked_ms.max(WindowEnd::of(span.end_ns).0);
+            if takes(request, span) && is_due(&span.series.region, shard, period_ms) {
+                least
+            } else {
+                0
+            }
         })
     }
 
@@ -174,7 +187,8 @@ impl Oracle {
             let fate = self.fate(request);
             let (least, most) = request.may_count(fate);
             let tries = request.tries.len();
-            Marker { series: &request.marker, fate, tries, least, most }
+            let window_ms = request.marker_window_ms;
+            Marker { request, series: &request.marker, window_ms, fate, tries, least, most }
         })
     }
 
@@ -209,10 +223,20 @@ impl Oracle {
 
 /// The span that tells how often its request counts.
 pub(crate) struct Marker<'a> {
+    request: &'a Request,
     pub(crate) series: &'a Arc<Series>,
+    /// The end of its window.
+    pub(crate) window_ms: i64,
     pub(crate) fate: Fate,
     /// The number of attempts to send the request.
     pub(crate) tries: usize,
     pub(crate) least: u64,
     pub(crate) most: u64,
+}
+
+impl Marker<'_> {
+    /// Whether all shards have been waiting for this span since a time, in these timelines.
+    pub(crate) fn is_awaited(&self, timelines: &[Timeline], since_ms: i64) -> bool {
+        self.request.awaited_in == timelines && self.request.acked_ms <= since_ms
+    }
 }

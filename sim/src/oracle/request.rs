@@ -5,17 +5,24 @@ use std::iter::repeat_n;
 use std::sync::Arc;
 
 use tributary_edge::TraceResponse;
-use tributary_oracle::Series;
-use tributary_proto::{ProducerId, ShardId};
+use tributary_oracle::{Series, WindowEnd};
+use tributary_proto::{ProducerId, ShardId, Timeline};
 
 use super::Limits;
 use super::tally::series_of;
+use crate::clock::now_ms;
 use crate::traffic::Sent;
 
 pub(crate) struct Request {
     pub(super) spans: Vec<Expected>,
     /// The group that only this request has a span in.
     pub(super) marker: Arc<Series>,
+    pub(super) marker_window_ms: i64,
+    /// The times of the first attempt and of the first acknowledgement.
+    pub(super) sent_ms: i64,
+    pub(super) acked_ms: i64,
+    /// The timelines of the shards that knew its producer, if the marker came in time for its window.
+    pub(super) awaited_in: Vec<Timeline>,
     /// The group of its borderline spans, if it has any.
     pub(super) borderline: Option<Arc<Series>>,
     pub(super) tries: Vec<Outcome>,
@@ -87,6 +94,10 @@ impl Request {
         Request {
             borderline: borderline.map(|span| Arc::clone(&span.series)),
             marker: series_of(&sent.tenant, &sent.marker.groups(region)[0].0),
+            marker_window_ms: WindowEnd::of(sent.marker.end_ns).0,
+            sent_ms: now_ms(),
+            acked_ms: now_ms(),
+            awaited_in: Vec::new(),
             spans,
             tries: Vec::new(),
             answer: None,

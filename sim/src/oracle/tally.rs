@@ -46,6 +46,14 @@ pub(crate) fn tally_of(content: &DeltaSet) -> Tally {
     tally
 }
 
+pub(crate) fn of_regions(tally: &Tally, is_chosen: impl Fn(&str) -> bool) -> Tally {
+    let mut chosen = Tally::default();
+    for (series, end, delta) in tally.deltas().filter(|(series, ..)| is_chosen(&series.region)) {
+        chosen.add(Arc::clone(series), end, delta);
+    }
+    chosen
+}
+
 /// Returns the pseudo span name for the series of a dependency.
 pub(crate) fn of_call(span_name: &str, peer: &str) -> String {
     format!("{OF_CALL}{span_name} to {peer}")

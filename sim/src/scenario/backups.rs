@@ -1,13 +1,20 @@
 //! Faults of the bucket, and losses that only the backup and the edges together make up for.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tributary_proto::ShardId;
 
+use super::machines::{crash_edge, stay_down};
 use super::world::World;
-use crate::random::{between, fault_time, one_in, one_of, pause};
+use crate::cluster::{CoreNode, Outage};
+use crate::plan::Fault;
+use crate::random::{any_of, between, fault_time, one_in, one_of, pause};
+
+/// An edge finds the cores of a restored cluster within this time.
+const RECONNECTION_TIME: Duration = Duration::from_secs(40);
 
 /// Tables are uploaded only once a day, so an operator asks for them in between.
 pub(super) async fn fail_bucket(world: &World) {
@@ -26,6 +33,16 @@ pub(super) async fn fail_bucket(world: &World) {
     bucket.is_failing.store(false, Ordering::Relaxed);
 }
 
+pub(super) async fn lose_object(world: &World) {
+    let bucket = &world.cores.surroundings.bucket;
+    let folder = one_of(["log", "log", "tables", "manifests"]);
+    if let Some(object) = any_of(bucket.names(folder).await) {
+        world.trace.fault(format_args!("the object {object} vanishes"));
+        world.observed.dangers().has_lost_objects = true;
+        bucket.lose(&object).await;
+    }
+}
+
 pub(super) async fn lose_shard(world: &World) {
     let cores = &world.cores;
     let _changing = world.changing_members.lock().await;
@@ -37,6 +54,7 @@ pub(super) async fn lose_shard(world: &World) {
         "shard {shard} is lost on {:?}",
         Vec::from_iter(lives.iter().map(|(machine, _)| &machine.name))
     ));
+    world.observed.dangers().has_gone_back = true;
     for (machine, life) in lives {
         world.observed.raft.forget(life.cluster.id());
         // A single core would begin an absent shard anew, and repairs a damaged one by itself.
@@ -51,25 +69,81 @@ pub(super) async fn lose_shard(world: &World) {
         lose.await;
     }
     pause(1..5_000).await;
-    while !matches!(
-        cores
-            .call(|core| async move { core.control.repairs.rebuild(&[shard.0.into()], true).await })
-            .await,
-        Some(Ok(_))
-    ) {
-        pause(100..1_000).await;
-    }
+    cores
+        .insist(|core| async move { core.control.repairs.rebuild(&[shard.0.into()], true).await })
+        .await;
+    disturb_resending(world).await;
 }
 
 pub(super) async fn lose_all_cores(world: &World) {
     let cores = &world.cores;
     let _changing = world.changing_members.lock().await;
-    let reserved = join_all(cores.all.iter().map(|core| core.machine.reserved.lock())).await;
-    world.trace.fault("all cores are lost");
-    cores.all.iter().for_each(|core| core.machine.lose_power());
-    sleep(fault_time()).await;
+    switch_off(world, &Vec::from_iter(&cores.all)).await;
+    while one_in(4) {
+        world.trace.fault("a core begins a restore, which is repeated on a new disk");
+        cores.restore(&cores.all[..1], true).await;
+        pause(one_of([1..1_000, 1..8_000])).await;
+        switch_off(world, &[&cores.all[0]]).await;
+    }
     let count = between(1..6) as usize;
     world.trace.fault(format_args!("{count} cores restore the cluster"));
-    drop(reserved);
-    cores.restore(&cores.all[..count], one_in(2)).await;
+    let restore = cores.restore(&cores.all[..count], !one_in(3));
+    tokio::join!(restore, interrupt(world, &cores.all[0]), disturb_resending(world));
+}
+
+pub(super) async fn lose_majority(world: &World) {
+    let cores = &world.cores;
+    let _changing = world.changing_members.lock().await;
+    // The survivor has to have been a member, but may have fallen behind since.
+    if cores.in_use().count() < 3 || world.during_faults(cores.settle()).await.is_none() {
+        return;
+    }
+    pause(1..15_000).await;
+    let survivor = one_of(cores.in_use());
+    let others = cores.in_use().filter(|core| core.machine.name != survivor.machine.name);
+    let lost = Vec::from_iter(others);
+    world.observed.dangers().has_lost_unsaved_data |= world.plan.backup_every_s == 0;
+    switch_off(world, &lost).await;
+    world.trace.fault(format_args!("{} forces a new cluster", survivor.machine.name));
+    tokio::join!(cores.force_new_cluster(), interrupt(world, survivor));
+    tokio::join!(cores.finish_rebuilds(), disturb_resending(world));
+    for core in &lost[..2] {
+        let token = cores.token_for(&core.machine.name, true).await;
+        let _reserved = core.machine.reserved.lock().await;
+        cores.install(core, Some(token)).await;
+    }
+}
+
+/// Takes cores away for good, and lets some time pass.
+async fn switch_off(world: &World, lost: &[&CoreNode]) {
+    let _reserved = join_all(lost.iter().map(|core| core.machine.reserved.lock())).await;
+    let names = Vec::from_iter(lost.iter().map(|core| &core.machine.name));
+    world.trace.fault(format_args!("{names:?} are lost"));
+    world.observed.dangers().has_gone_back = true;
+    if lost.len() < world.cores.in_use().count() {
+        world.cores.lose_for_good(lost);
+    }
+    lost.iter().for_each(|core| core.machine.lose_power());
+    sleep(fault_time()).await;
+}
+
+/// Often crashes the core that begins the new cluster.
+async fn interrupt(world: &World, CoreNode { machine, .. }: &CoreNode) {
+    if one_in(2) {
+        pause(1..1_000).await;
+        let _reserved = machine.reserved.lock().await;
+        let how = machine.go_down(Outage::random()).await;
+        stay_down(world, machine, how).await;
+    }
+}
+
+/// Often crashes an edge when it may just have learned that it has to send its batches again. That
+/// is mostly after the time for other faults.
+async fn disturb_resending(world: &World) {
+    if world.plan.has(Fault::EdgeCrashes)
+        && one_in(2)
+        && timeout(RECONNECTION_TIME, world.observed.recovering.notified()).await.is_ok()
+    {
+        crash_edge(world).await;
+    }
 }

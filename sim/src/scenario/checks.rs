@@ -1,73 +1,34 @@
-//! Looks at the nodes during the faults and after them, and hands what it sees to the invariants.
+//! Looks at the nodes after the faults, and hands what it sees to the invariants.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use tributary_backup::Bucket;
 use tributary_oracle::WINDOW_MS;
 use tributary_store::{StoreHandle, View};
 
 use super::world::World;
 use crate::clock::now_ms;
-use crate::cluster::{EdgeNode, GRACE, Life};
-use crate::invariants::{self, Counted, Healed, RECOVERY, Violation, violated};
-use crate::oracle::{HeldMetrics, Tally, tally_of};
+use crate::cluster::{CoreNode, EdgeNode, GRACE, Life};
+use crate::invariants::{self, Counted, Excuses, Healed, RECOVERY, Violation, violated};
+use crate::oracle::{HeldMetrics, Tally, of_regions, tally_of};
 use crate::plan::Fault;
-use crate::random::{between, one_in, one_of, pause};
+use crate::random::{between, pause};
 
 /// How long requests that the faults have delayed may still take effect, such as a drain or the
 /// replacement of a core.
 const AFTERMATH: Duration = Duration::from_secs(5);
+/// How long after a restore the rules and their alert are checked again, and then for how long.
+const RULES_PERIOD_MS: i64 = 20_000;
 
 impl World {
-    /// Checks the invariants of safety until one is violated.
-    pub(super) async fn watch(&self) -> Result<(), Violation> {
-        let mut registry_versions = BTreeMap::new();
-        let are_disks_sound =
-            !self.plan.has(Fault::CoreDiskErrors) && !self.plan.has(Fault::Losses);
-        loop {
-            pause(20..200).await;
-            self.check()?;
-            if are_disks_sound {
-                for core in self.cores.all.iter().filter_map(|core| core.machine.life()) {
-                    let id = core.cluster.id();
-                    let version = core.cluster.access().tenant_registry().version;
-                    if let Some(before) =
-                        registry_versions.insert(id, version).filter(|before| *before > version)
-                    {
-                        return violated(
-                            "revoked API keys stay revoked",
-                            format!("core {id} goes back from version {before} to {version}"),
-                        );
-                    }
-                }
-            }
-            // With several cores, one may not yet have applied what another has acknowledged.
-            let shard = one_of(0..self.plan.shards);
-            let views = || {
-                let core =
-                    self.cores.all[0].machine.life().filter(|core| core.cluster.is_alone())?;
-                Some(
-                    core.cluster
-                        .store()
-                        .views()
-                        .into_iter()
-                        .filter(|view| view.shard().0 == shard)
-                        .collect(),
-                )
-            };
-            if one_in(20) && !self.plan.has(Fault::CoreDiskErrors) && !self.plan.restores() {
-                self.check_views(views).await?;
-            }
-        }
-    }
-
     /// Waits until the cluster has healed, restarts the edges to check what they remember, and then
     /// checks the final result.
     pub(super) async fn heal(&self) -> Result<(), Violation> {
         self.trace.fault("all faults are over");
         self.clients.edges.iter().for_each(|edge| edge.clock.step_to(0));
         self.clients.calm_down();
+        self.cores.finish_rebuilds().await;
         self.cores.settle().await;
         sleep(AFTERMATH).await;
         self.cores.settle().await;
@@ -89,24 +50,46 @@ impl World {
             of_cores.chain(lives.iter().map(|life| life.access.tenant_registry())).collect()
         };
         invariants::registries_agree(registries, self.promised.take()).await?;
-        for core in self.cores.in_use() {
-            if let Some(problem) =
-                core.handle().cluster.metadata().backup.verification.problems.first()
-            {
-                return violated("the backup is intact", problem);
-            }
-        }
-        // A restore repeats the last evaluations, and a rebuild may lose their samples.
-        if self.plan.has(Fault::Rules) && !self.plan.restores() {
-            let delivered = self.observed.delivered.clone();
-            self.cores
-                .call(|core| {
-                    invariants::rules_run_once(core, delivered, (self.began_ms, settled_ms))
-                })
-                .await
-                .expect("the cores run")?;
+        if self.plan.has(Fault::Rules) {
+            Box::pin(self.check_rules(settled_ms)).await?;
         }
         Ok(())
+    }
+
+    async fn check_rules(&self, settled_ms: i64) -> Result<(), Violation> {
+        let mut period_ms = self.began_ms..=settled_ms;
+        // A restore repeats the last evaluations, and a rebuild may lose their samples.
+        if self.observed.dangers().has_gone_back {
+            period_ms = settled_ms + RULES_PERIOD_MS..=settled_ms + 2 * RULES_PERIOD_MS;
+        }
+        invariants::remote_write_has_no_gap(&self.observed.remote_store, period_ms.clone()).await?;
+        let delivered = self.observed.delivered.clone();
+        let checked =
+            self.cores.call(|core| invariants::rules_run_once(core, delivered, period_ms));
+        checked.await.expect("the cores run")
+    }
+
+    /// Acknowledges the losses that the cluster reports, and returns what they excuse.
+    async fn excuses(&self) -> Result<Excuses, Violation> {
+        let losses = self.cores.acknowledge_losses().await;
+        let endangered = self.regions().filter(|region| !self.observed.dangers().is_safe(region));
+        let clock_errors = self.clients.edges.iter().map(|edge| edge.clock.largest_error_ms());
+        Excuses::new(endangered.collect(), losses, clock_errors.max().unwrap_or(0))
+    }
+
+    /// Restores a copy of the cluster, after a verification has made up for vanished objects.
+    /// Returns a time at which the backup has had all of `held`.
+    async fn check_backup(&self, source: &Bucket, held: &Tally) -> Result<i64, Violation> {
+        let cluster = self.cores.in_use().next().expect("there is a core").handle().cluster;
+        if self.observed.dangers().has_lost_objects {
+            self.cores.verify_backup().await;
+        } else if let Some(problem) = cluster.metadata().backup.verification.problems.first() {
+            return violated("the backup is intact", problem);
+        }
+        self.cores.await_backup().await;
+        let complete_ms = now_ms();
+        invariants::backup_has_all(source, self.plan.shards, None, held).await?;
+        Ok(complete_ms)
     }
 
     async fn check_counts(&self, lives: &[Life]) -> Result<(), Violation> {
@@ -125,49 +108,43 @@ impl World {
         let stores =
             Vec::from_iter(self.cores.in_use().map(|core| core.handle().cluster.store().clone()));
         invariants::replicas_are_alike(&stores).await?;
-        let mut held = Tally::default();
-        for replica in 0..stores.len().min(3) {
-            held =
-                self.check_views(|| Some(replicas(&stores, replica))).await?.expect("all are up");
-            if !self.observed.is_damage_told() {
-                invariants::exactly_once(&held, &oracle.borrow())?;
-                invariants::aggregates_are_sums(&replicas(&stores, replica)).await?;
+        // The replicas are alike, so one of each shard stands for all.
+        let held = self.check_views(|| Some(replicas(&stores))).await?.expect("all are up");
+        let excuses = self.excuses().await?;
+        invariants::losses_are_reported(&held, &oracle.borrow(), &excuses)?;
+        let exact = invariants::exactly_once(&held, &oracle.borrow(), &excuses)?;
+        invariants::aggregates_are_sums(&replicas(&stores), &excuses).await?;
+        for core in self.cores.in_use().map(CoreNode::handle) {
+            // A shard may have lost all that it knew of a producer.
+            if !self.observed.dangers().may_lack_batches() {
+                invariants::closed_refuses_batches(&self.observed, core.cluster.store()).await?;
             }
+            invariants::promql_agrees(core.series, &held, complete_to_ms).await?;
         }
-        let exact = if self.plan.has(Fault::JournalDamage) {
-            held
-        } else {
-            oracle.borrow().exact_tally(&held)
-        };
-        for core in self.cores.in_use() {
-            invariants::closed_refuses_batches(&self.observed, core.handle().cluster.store())
-                .await?;
-            invariants::promql_agrees(core.handle().series, &exact, complete_to_ms).await?;
-        }
-        Box::pin(self.check_metrics(&stores, complete_to_ms)).await?;
-        // A damaged record may have had the batch of an aggregate, or that of one of its members.
-        if !self.observed.is_damage_told() {
-            Box::pin(self.check_rates(&stores, &exact, complete_to_ms)).await?;
-        }
-        Ok(())
+        Box::pin(self.check_metrics(&stores, &excuses, complete_to_ms)).await?;
+        let rates = Box::pin(self.check_rates(&stores, &exact, &excuses, complete_to_ms));
+        let Some(source) = self.cores.surroundings.backup() else { return rates.await };
+        let before_deletes_ms = Box::pin(self.check_backup(&source, &held)).await?;
+        rates.await?;
+        self.cores.await_backup().await;
+        invariants::backup_has_all(&source, self.plan.shards, Some(before_deletes_ms), &held).await
     }
 
     /// Checks the samples and the OTLP deltas of replicas that are alike, and queries every core.
     async fn check_metrics(
         &self,
         stores: &[StoreHandle],
+        excuses: &Excuses,
         complete_to_ms: i64,
     ) -> Result<(), Violation> {
         let mut held = HeldMetrics::default();
-        for view in replicas(stores, 0) {
+        for view in replicas(stores) {
             let content = view.content().await;
             held.add(&content.map_err(|error| invariants::stays_readable(view.shard(), &error))?);
         }
         let samples = held.samples.len();
         self.trace.event(format_args!("{samples} samples, {} deltas are there", held.deltas.len()));
-        if !self.observed.is_damage_told() {
-            invariants::metrics_count_once(&held, &self.clients.metrics_oracle.borrow())?;
-        }
+        invariants::metrics_count_once(&held, &self.clients.metrics_oracle.borrow(), excuses)?;
         for core in self.cores.in_use() {
             invariants::metric_rates_are_exact(core.handle().series, &held, complete_to_ms).await?;
         }
@@ -176,7 +153,7 @@ impl World {
 
     /// Checks some shards once, and returns their content. Returns `None` if the core went down
     /// meanwhile.
-    async fn check_views(
+    pub(super) async fn check_views(
         &self,
         views: impl Fn() -> Option<Vec<View>>,
     ) -> Result<Option<Tally>, Violation> {
@@ -184,7 +161,6 @@ impl World {
         let oracle = &self.clients.oracle;
         // Everything that was known before the views are taken must show in them: no waiting
         // between.
-        let acked = self.observed.acked();
         let closed = self.observed.closed();
         let Some(taken) = views() else { return Ok(None) };
         let taken: Vec<_> = taken.into_iter().map(|view| (view.shard(), view)).collect();
@@ -192,11 +168,12 @@ impl World {
             .iter()
             .map(|(shard, view)| {
                 let complete_to_ms = view.completeness().complete_to_ms.unwrap_or(i64::MIN);
-                (complete_to_ms, oracle.borrow().covered_tally(*shard, complete_to_ms))
+                let covered = oracle.borrow().covered_tally(*shard, complete_to_ms);
+                (complete_to_ms, covered, self.observed.acked(*shard))
             })
             .collect();
         let mut all = Tally::default();
-        for ((shard, view), (complete_to_ms, covered)) in taken.iter().zip(covered) {
+        for ((shard, view), (complete_to_ms, covered, acked)) in taken.iter().zip(covered) {
             let content = match view.content().await {
                 Ok(content) => content,
                 Err(error) if views().is_some() => {
@@ -209,13 +186,14 @@ impl World {
             invariants::closed_is_not_live(&closed, *shard, view)?;
             let metrics = HeldMetrics::of(&content);
             invariants::metrics_were_sent(&metrics, &self.clients.metrics_oracle.borrow())?;
-            if let Some((acked_spans, acked_metrics)) = acked.get(shard) {
+            let dangers = self.observed.dangers();
+            if !dangers.may_lack_batches() {
+                let (acked_spans, acked_metrics) = &acked;
                 invariants::acked_batches_stay(*shard, &held, acked_spans)?;
                 invariants::acked_metrics_stay(*shard, &metrics, acked_metrics)?;
             }
-            if !self.plan.has(Fault::JournalDamage) {
-                invariants::completeness_covers(*shard, complete_to_ms, &held, &covered)?;
-            }
+            let covered = of_regions(&covered, |region| dangers.is_safe(region));
+            invariants::completeness_covers(*shard, complete_to_ms, &held, &covered)?;
         }
         invariants::repeats_count_once(&all, &oracle.borrow())?;
         invariants::at_most_once(&all, &oracle.borrow())?;
@@ -252,7 +230,7 @@ impl World {
             let answer = exporter.send_again(&self.clients, &life).await?;
             let after = Counted::by(life.handle.metrics());
             let request = exporter.number();
-            if !self.plan.has(Fault::JournalDamage) {
+            if !self.clients.is_damaged(edge) {
                 invariants::memory_survives(request, region, &answer, before, after)?;
             }
         }
@@ -261,11 +239,11 @@ impl World {
 }
 
 /// One replica of each shard.
-fn replicas(cores: &[StoreHandle], number: usize) -> Vec<View> {
+fn replicas(cores: &[StoreHandle]) -> Vec<View> {
     let mut views: Vec<_> = cores.iter().flat_map(StoreHandle::views).collect();
     views.sort_by_key(View::shard);
-    let of_shards = views.chunk_by(|a, b| a.shard() == b.shard());
-    of_shards.map(|replicas| replicas[number].clone()).collect()
+    views.dedup_by_key(|view| view.shard());
+    views
 }
 
 /// When all accepted spans are flushed, in the world's time: with the last window, or with the next

@@ -18,23 +18,27 @@ use crate::random::{between, fault_time, one_in, one_of, pause};
 pub(super) async fn crash_edge(world: &World) {
     let machine = &one_of(&world.clients.edges).machine;
     let Ok(_reserved) = machine.reserved.try_lock() else { return };
-    let outage = Outage::random(&[FINGERPRINTS, "forwarding"]);
-    machine.go_down(outage).await;
-    for _ in 0..if world.plan.has(Fault::JournalDamage) { between(0..3) } else { 0 } {
+    if one_in(6) {
+        // The crash then hits the edge while it closes its producer and signs off.
+        machine.stop();
+    }
+    let how = machine.go_down(Outage::random()).await;
+    // The other edge keeps its journal, so that all invariants hold for its region.
+    let is_damaged = world.plan.has(Fault::JournalDamage) && machine.name == world.fragile_region;
+    for _ in 0..if is_damaged { between(0..3) } else { 0 } {
         if let Some(record) = machine.disk.harm(JOURNAL).await {
             world.trace.fault(format_args!("{}: record {record} is damaged", machine.name));
+            world.observed.dangers().damaged_edges.insert(machine.name.clone());
         }
     }
-    stay_down(world, machine, format!("{outage:?}")).await;
+    stay_down(world, machine, how).await;
 }
 
 pub(super) async fn crash_core(world: &World) {
     let CoreNode { machine, setup } = one_of(world.cores.in_use());
     let Ok(_reserved) = machine.reserved.try_lock() else { return };
     let how = if one_in(2) {
-        let outage = Outage::random(&["shards", "META", "NODE"]);
-        machine.go_down(outage).await;
-        format!("{outage:?}")
+        machine.go_down(Outage::random()).await
     } else {
         let (promised, what) = one_of([(&setup.voted, "a vote"), (&setup.appended, "an append")]);
         if timeout(Duration::from_secs(10), promised.notified()).await.is_err() {
@@ -118,13 +122,21 @@ async fn fail_disk<L>(world: &World, machine: &Machine<L>, folders: &[&'static s
     machine.disk.end_trouble();
 }
 
-async fn stay_down<L: Clone + Send + 'static>(
+/// Starts a machine after a while. Now and then it crashes again while it recovers.
+pub(super) async fn stay_down<L: Clone + Send + 'static>(
     world: &World,
     machine: &Arc<Machine<L>>,
-    how: String,
+    mut how: String,
 ) {
-    let time = fault_time();
-    world.trace.fault(format_args!("{} is down for {time:?}: {how}", machine.name));
-    sleep(time).await;
-    machine.come_up();
+    loop {
+        let time = fault_time();
+        world.trace.fault(format_args!("{} is down for {time:?}: {how}", machine.name));
+        sleep(time).await;
+        machine.come_up();
+        world.observed.recovering.notify_waiters();
+        if !one_in(4) {
+            return;
+        }
+        how = machine.go_down(Outage::random()).await;
+    }
 }

@@ -76,6 +76,7 @@ pub(super) async fn lose(world: &World) {
         }
     }
     world.observed.raft.forget(life.cluster.id());
+    world.registry_versions.borrow_mut().remove(&life.cluster.id());
     match loss {
         Loss::Machine => return replace(world, core).await,
         Loss::Disk => cores.install(core, Some(token)).await,

@@ -13,6 +13,7 @@ mod rates;
 mod tenants;
 mod tokens;
 mod upgrades;
+mod watch;
 mod world;
 
 use std::rc::Rc;
@@ -25,7 +26,7 @@ use tokio::time::{sleep, sleep_until};
 use self::world::World;
 use crate::invariants::{Violation, violated};
 use crate::plan::{Fault, Plan};
-use crate::random::pause;
+use crate::random::{one_in, one_of, pause};
 use crate::trace::Trace;
 
 /// How long the faults that are under way, the healing and the final checks may take together.
@@ -40,6 +41,7 @@ pub(crate) async fn run(plan: Plan, trace: Trace) -> Result<(), Violation> {
     });
     let verdict = tokio::select! {
         violation = Box::pin(world.watch()) => violation,
+        violation = Box::pin(world.keep_querying()) => violation,
         verdict = storm_and_heal => verdict,
         _ = deadline => violated("the cluster settles", world.describe().await),
     };
@@ -71,13 +73,28 @@ async fn repeat(world: Rc<World>, fault: Fault, intensity: u64) {
         Fault::Tenants => 6_000,
         Fault::Blackouts => 80_000,
         // The first one always comes in time.
-        Fault::Disasters => intensity * world.plan.duration.as_millis() as u64 - 1,
+        Fault::Disasters | Fault::MajorityLosses => {
+            intensity * world.plan.duration.as_millis() as u64 - 1
+        }
         _ => 24_000,
     } / intensity;
-    while world.during_faults(pause(1..longest_pause_ms)).await.is_some() {
+    while world.during_faults(await_next_fault(&world, longest_pause_ms)).await.is_some() {
         if let Err(violation) = Box::pin(inject(&world, fault)).await {
             return world.observed.report(violation);
         }
+    }
+}
+
+/// Often a fault comes early, in order to hit the recovery from another one.
+async fn await_next_fault(world: &World, longest_pause_ms: u64) {
+    let during_recovery = async {
+        pause(0..longest_pause_ms / 3).await;
+        world.observed.recovering.notified().await;
+        pause(one_of([0..1, 0..50, 0..1_500])).await;
+    };
+    tokio::select! {
+        () = pause(1..longest_pause_ms) => {}
+        () = during_recovery, if one_in(2) => {}
     }
 }
 
@@ -101,6 +118,8 @@ async fn inject(world: &World, fault: Fault) -> Result<(), Violation> {
         Fault::BucketOutages => backups::fail_bucket(world).await,
         Fault::ShardLosses => backups::lose_shard(world).await,
         Fault::Disasters => backups::lose_all_cores(world).await,
+        Fault::MajorityLosses => backups::lose_majority(world).await,
+        Fault::ObjectLosses => backups::lose_object(world).await,
         // These last for the whole run.
         Fault::PacketLoss | Fault::ShortCertificates | Fault::Rules => {}
     }

@@ -1,19 +1,14 @@
 //! The final check of rates before and after some deletes.
 
-use std::time::Duration;
-
-use tokio::time::sleep;
-use tributary_core::CoreHandle;
 use tributary_model::{Naming, Tenant};
 use tributary_oracle::{Series, WINDOW_MS};
 use tributary_store::{DeleteId, DeleteRequest, MatchOp, Matcher, StoreHandle, TimeRange};
 
 use super::world::World;
-use crate::invariants::{self, ExpectedRates, Violation};
+use crate::invariants::{self, Excuses, ExpectedRates, Violation};
 use crate::oracle::{CROWDED, Tally, of_call};
 use crate::random::{between, one_of};
 
-const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 const TENANTS: [&str; 3] = ["default", "shop", CROWDED];
 
 impl World {
@@ -22,11 +17,14 @@ impl World {
         &self,
         stores: &[StoreHandle],
         exact: &Tally,
+        excuses: &Excuses,
         complete_to_ms: i64,
     ) -> Result<(), Violation> {
-        let mut expected = ExpectedRates::new(exact, complete_to_ms);
+        let regions = Vec::from_iter(self.regions().filter(|region| excuses.is_intact(region)));
+        let mut expected = ExpectedRates::new(exact, &regions, complete_to_ms);
         self.ask_for_rates(&expected).await?;
 
+        self.is_deleting.set(true);
         // The range ends inside a window, so that it never ends with a day of the index.
         let to_ms = complete_to_ms - between(0..15) as i64 * WINDOW_MS + 1;
         let from_ms = to_ms - one_of([WINDOW_MS, 45_000, 1_000_000]);
@@ -65,14 +63,11 @@ impl World {
             series: matchers,
             range,
         };
-        loop {
-            let request = request.clone();
-            let delete =
-                |core: CoreHandle| async move { core.cluster.store().delete(request).await };
-            if let Some(Ok(())) = self.cores.call(delete).await {
-                return;
-            }
-            sleep(RETRY_BACKOFF).await;
-        }
+        self.cores
+            .insist(|core| {
+                let request = request.clone();
+                async move { core.cluster.store().delete(request).await }
+            })
+            .await;
     }
 }

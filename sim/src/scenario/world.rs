@@ -1,6 +1,6 @@
 //! The nodes and clients of the scenario, and what its faults share.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,14 +10,15 @@ use tokio::time::{Instant, sleep, timeout};
 use tributary_access::{Limits, TenantSpec};
 use tributary_core::CoreHandle;
 use tributary_model::Tenant;
+use tributary_rules::FileChange;
 
 use crate::clients::Clients;
 use crate::clock::now_ms;
 use crate::cluster::{Cores, EdgeNode, Exit};
-use crate::invariants::{Entry, Observed, Violation, violated};
+use crate::invariants::{Entry, Observed, RULE_OF_MARKERS, Violation, violated};
 use crate::oracle::CROWDED;
 use crate::plan::{Fault, Plan};
-use crate::random::one_in;
+use crate::random::{one_in, one_of};
 use crate::trace::Trace;
 
 /// How long the rules run before the first fault, so that the first period of their alert is over.
@@ -40,6 +41,12 @@ pub(super) struct World {
     pub(super) promised: RefCell<BTreeMap<Entry, bool>>,
     /// Held while cores are added, drained or lost.
     pub(super) changing_members: Mutex<()>,
+    /// The last version of the tenant registry that each core has had.
+    pub(super) registry_versions: RefCell<BTreeMap<u64, u64>>,
+    /// The region of the edge whose journal may be damaged.
+    pub(super) fragile_region: &'static str,
+    /// Whether the last check has begun to delete data.
+    pub(super) is_deleting: Cell<bool>,
 }
 
 impl World {
@@ -50,17 +57,19 @@ impl World {
         limit_groups(&cores).await;
         // Otherwise the faults hit a cluster that is still forming.
         if plan.has(Fault::Rules) {
+            record_markers(&cores).await;
             sleep(RULES_WARM_UP).await;
         } else if one_in(2) {
             cores.settle().await;
         }
-        if plan.has(Fault::Disasters) {
+        if plan.loses_metadata() {
             // Edges cannot make up for the loss of their own registrations.
             while edges.iter().any(|edge| edge.machine.life().is_none()) {
                 sleep(METADATA_UPLOAD_TIME).await;
             }
             sleep(METADATA_UPLOAD_TIME).await;
-            while cores.all[0].handle().cluster.metadata().backup.metadata_ms == 0 {
+            let uploaded_ms = || cores.all[0].handle().cluster.metadata().backup.metadata_ms;
+            while plan.backup_every_s > 0 && uploaded_ms() == 0 {
                 sleep(METADATA_UPLOAD_TIME).await;
             }
         }
@@ -71,12 +80,19 @@ impl World {
             calm_at: Instant::now() + plan.duration,
             promised: RefCell::default(),
             changing_members: Mutex::default(),
+            registry_versions: RefCell::default(),
+            fragile_region: one_of(&clients.edges).region,
+            is_deleting: Cell::default(),
             plan,
             trace,
             observed,
             cores,
             clients,
         }
+    }
+
+    pub(super) fn regions(&self) -> impl Iterator<Item = &'static str> {
+        self.clients.edges.iter().map(|edge| edge.region)
     }
 
     /// Runs a future, unless the time for faults ends first.
@@ -103,7 +119,10 @@ impl World {
         let status = self.cores.status().await.unwrap_or_default();
         let machines =
             self.cores.in_use().map(|core| (&core.machine.name, core.machine.life().is_some()));
-        let cores = status.cores.iter().map(|core| (&core.name, core.phase(), &core.problem));
+        let cores = status
+            .cores
+            .iter()
+            .map(|core| (&core.name, core.phase(), &core.problem, &core.backup_problem));
         let groups = status
             .raft_groups()
             .map(|group| (group.shard, group.replicas.len(), group.is_moving, &group.shortage));
@@ -123,7 +142,13 @@ async fn limit_groups(cores: &Cores) {
         let spec = |revision| TenantSpec { revision, limits, ..TenantSpec::default() };
         core.control.tenants.apply(Tenant::new(CROWDED).expect("a valid name"), spec, false).await
     };
-    while !matches!(cores.call(apply).await, Some(Ok(_))) {
-        sleep(Duration::from_millis(500)).await;
-    }
+    cores.insist(apply).await;
+}
+
+async fn record_markers(cores: &Cores) {
+    let apply = |core: CoreHandle| async move {
+        let file = FileChange { name: "markers.yml".into(), text: RULE_OF_MARKERS.into() };
+        core.rules.apply(&Tenant::default(), vec![file]).await
+    };
+    cores.insist(apply).await;
 }

@@ -6,39 +6,25 @@ use tokio::time::sleep;
 use tributary_core::testing::{batch, watermark};
 use tributary_proto::ShardId;
 
-use super::steps::until;
-use crate::clock::now_ms;
-use crate::cluster::{CoreNode, Cores, Exit};
-
-async fn await_backup(core: &CoreNode) {
-    let now_ms = now_ms();
-    until(|| {
-        core.handle()
-            .control
-            .status
-            .backup()
-            .is_some_and(|backup| backup.complete_ms > Some(now_ms))
-    })
-    .await;
-}
+use crate::cluster::{Cores, Exit};
 
 pub(super) async fn a_new_leader_that_has_copied_its_shard_leaves_no_gap_in_the_backup(
     cores: &Cores,
 ) {
     let [first, _, _, fourth, fifth, _] = &cores.all;
-    await_backup(first).await;
+    cores.await_backup().await;
     cores.send(4..=6).await;
     tokio::join!(cores.add(fourth), cores.add(fifth));
     cores.send(7..=9).await;
     cores.agree_on(9).await;
-    await_backup(first).await;
+    cores.await_backup().await;
     assert_eq!(first.handle().cluster.metadata().backup.gap, None);
 }
 
 pub(super) async fn old_cores_that_still_run_are_fenced_off_by_a_restore(cores: &Cores) {
     let [old, ..] = &cores.all;
     let new = &cores.all[3..];
-    await_backup(old).await;
+    cores.await_backup().await;
     let old_core = old.handle();
     let backed_up = || old.handle().cluster.metadata().backup.shards[&0].entries;
     // The new cores ask their own cluster first, since the old one does not know their tokens.

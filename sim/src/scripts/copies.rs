@@ -12,6 +12,7 @@ use tributary_raft::ShardReads;
 
 use super::steps::{raft_group_of, until};
 use crate::cluster::{CoreNode, Cores, Outage};
+use crate::random::one_in;
 
 pub(super) async fn distant_cores_replicate_64_shards_within_30_seconds(cores: &Cores) {
     let [_, second, third, ..] = &cores.all;
@@ -34,8 +35,51 @@ pub(super) async fn a_stop_keeps_the_entries_that_a_member_lacks(cores: &Cores) 
     assert_eq!(second.metric("tributary_raft_copies_total"), 0.0);
 }
 
+pub(super) async fn a_core_catches_up_from_the_log_although_all_leaders_have_restarted(
+    cores: &Cores,
+) {
+    let [first, second, third, ..] = &cores.all;
+    second.machine.lose_power();
+    cores.send(4..=10).await;
+    for core in [first, third] {
+        sleep(Duration::from_secs(10)).await;
+        core.machine.lose_power();
+        core.start().await;
+    }
+    cores.send(11..=15).await;
+    // The logs are purged at least once in this time.
+    sleep(Duration::from_secs(70)).await;
+    second.start().await;
+    cores.agree_on(15).await;
+    assert_eq!(second.metric("tributary_raft_copies_total"), 0.0);
+}
+
+pub(super) async fn a_copy_keeps_to_its_rate(cores: &Cores) {
+    let second = &cores.all[1];
+    let began = Instant::now();
+    cores.add(second).await;
+    cores.agree_on(3).await;
+    let seconds = second.metric("tributary_raft_copied_bytes_total")
+        / cores.surroundings.plan.copy_bytes_per_second as f64;
+    // The last file does not wait for its own time.
+    assert!(seconds > 10.0 && began.elapsed().as_secs_f64() > seconds / 2.0, "{seconds} s");
+}
+
+pub(super) async fn the_leaders_share_an_aggregation_unless_they_fail(cores: &Cores) {
+    let all = "sum(llm_traces_span_metrics_calls_total @ 100)";
+    let before = cores.requests("ReadShards");
+    assert_eq!(cores.total(all).await, Some(u64::from(3 * SHARDS)));
+    assert!(cores.requests("ReadShards") > before);
+    cores.lose(|_, request| matches!(request, RequestKind::ReadShards(_)) && one_in(2));
+    for _ in 0..20 {
+        assert_eq!(cores.total(all).await, Some(u64::from(3 * SHARDS)));
+    }
+}
+
 pub(super) async fn a_busy_shard_is_copied_without_beginning_again(cores: &Cores) {
     let [first, second, ..] = &cores.all;
+    // For a minute after the first copies, the leaders keep all entries.
+    sleep(Duration::from_secs(60)).await;
     second.machine.lose_power();
     cores.send(4..=20).await;
     // The leaders purge their logs once their appends to the second core have failed.

@@ -7,9 +7,12 @@
 mod backups;
 mod changes;
 mod copies;
+mod edges;
 mod faults;
+mod months;
 mod sampling;
 mod steps;
+mod survivors;
 
 use std::time::Duration;
 
@@ -26,7 +29,7 @@ const LONGEST: Duration = Duration::from_secs(200);
 
 pub struct Script {
     pub name: &'static str,
-    plan: fn() -> Plan,
+    pub(crate) plan: fn() -> Plan,
     steps: fn(&Cores) -> LocalBoxFuture<'_, ()>,
 }
 
@@ -42,6 +45,7 @@ macro_rules! scripts {
 }
 
 pub static SCRIPTS: &[Script] = scripts! {
+    months::months_pass_and_the_backup_has_what_has_not_expired { shards: 1, backup_every_s: 3, retention: Some(months::RETENTION), duration: months::LENGTH }
     backups::a_new_leader_that_has_copied_its_shard_leaves_no_gap_in_the_backup { backup_every_s: 10, entries_kept: 0, head_bytes: 0 }
     backups::old_cores_that_still_run_are_fenced_off_by_a_restore { backup_every_s: 10 }
     changes::one_core_grows_to_four_and_is_drained { cores: 1, entries_kept: 0 }
@@ -56,9 +60,15 @@ pub static SCRIPTS: &[Script] = scripts! {
     changes::a_drain_waits_until_the_built_in_edge_has_sent_everything { cores: 4 }
     copies::distant_cores_replicate_64_shards_within_30_seconds { cores: 1, shards: 64, latency: Duration::from_millis(140) }
     copies::a_stop_keeps_the_entries_that_a_member_lacks {}
+    copies::a_core_catches_up_from_the_log_although_all_leaders_have_restarted { entries_kept: 0, head_bytes: 0, keeps_missed_entries: true }
+    copies::a_copy_keeps_to_its_rate { cores: 1, entries_kept: 0, copy_bytes_per_second: 100 }
+    copies::the_leaders_share_an_aggregation_unless_they_fail { shares_queries: true }
     copies::a_busy_shard_is_copied_without_beginning_again { entries_kept: 0, head_bytes: 0 }
     copies::a_core_that_missed_purged_metadata_follows_again { entries_kept: 20 }
     copies::a_core_that_lags_in_one_shard_answers_for_the_others {}
+    edges::a_flush_for_many_shards_takes_a_few_requests { cores: 1, shards: 64 }
+    edges::requests_that_two_edges_count_are_noticed { shards: 1, dedup_window: Duration::from_secs(600) }
+    edges::one_server_of_an_ha_pair_counts_at_a_time_and_none_is_missed { shards: 1, duration: LONGEST }
     faults::one_clock_that_is_ahead_does_not_move_the_agreed_time {}
     faults::a_leader_that_lost_the_end_of_its_log_does_not_lead_on {}
     faults::an_isolated_leader_neither_answers_queries_nor_applies_its_entries {}
@@ -71,6 +81,11 @@ pub static SCRIPTS: &[Script] = scripts! {
     faults::a_leader_whose_log_or_tables_fail_gives_up_leadership { head_bytes: 0 }
     faults::an_entry_that_panics_stops_only_its_shard_until_it_is_skipped {}
     sampling::traces_stay_whole_when_an_edge_and_the_relay_lose_power {}
+    survivors::one_survivor_goes_on_and_the_old_cores_are_refused {}
+    survivors::a_survivor_loses_power_again_and_again_while_it_goes_on { duration: LONGEST }
+    survivors::two_survivors_of_four_rebuild_the_shards_that_each_has { cores: 4 }
+    survivors::the_backup_makes_up_for_what_a_survivor_has_missed { backup_every_s: 3 }
+    survivors::what_a_survivor_has_missed_is_a_loss_until_it_is_acknowledged { shards: 2 }
 };
 
 impl Script {
@@ -85,8 +100,9 @@ impl Script {
             sleep(Duration::from_secs(10)).await;
             (self.steps)(&cores).await;
         };
-        let ended = timeout(LONGEST, steps).await;
+        let longest = LONGEST + cores.surroundings.plan.duration;
+        let ended = timeout(longest, steps).await;
         cores.surroundings.observed.check()?;
-        ended.or_else(|_| violated("the script ends", format!("it still waits after {LONGEST:?}")))
+        ended.or_else(|_| violated("the script ends", format!("it still waits after {longest:?}")))
     }
 }

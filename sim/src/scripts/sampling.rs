@@ -17,6 +17,7 @@ use tributary_receivers::{Consumer, ExportRequest};
 use super::steps::until;
 use crate::clock::now_ms;
 use crate::cluster::{Cores, EdgeNode, Outage};
+use crate::disk::Step;
 use crate::random::{between, one_in, pause};
 
 pub(super) async fn traces_stay_whole_when_an_edge_and_the_relay_lose_power(cores: &Cores) {
@@ -53,7 +54,10 @@ pub(super) async fn traces_stay_whole_when_an_edge_and_the_relay_lose_power(core
     });
     let faults = async {
         pause(5_000..10_000).await;
-        edges[0].machine.go_down(Outage::Power { steps: between(0..30), under: "sampling" }).await;
+        edges[0]
+            .machine
+            .go_down(Outage::Power(Step::After { steps: between(0..30), under: "sampling" }))
+            .await;
         // The first relay has the decisions of this time, and the edge that is down can only get
         // them from the second.
         pause(5_000..10_000).await;
@@ -64,7 +68,7 @@ pub(super) async fn traces_stay_whole_when_an_edge_and_the_relay_lose_power(core
         edges[0].machine.come_up();
         edges[1]
             .machine
-            .go_down(Outage::Power { steps: between(0..10), under: "forwarding" })
+            .go_down(Outage::Power(Step::After { steps: between(0..10), under: "forwarding" }))
             .await;
         edges[1].machine.come_up();
     };

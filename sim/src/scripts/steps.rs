@@ -8,12 +8,16 @@ use tokio::time::sleep;
 use tributary_core::testing::{SHARDS, batch, watermark};
 use tributary_journal::disk::Files;
 use tributary_metadata::MetadataCommand;
+use tributary_model::Tenant;
 use tributary_proto::link::RequestKind;
 use tributary_proto::{Ack, ShardId};
+use tributary_query::{Engine, Params, QueryResult, Value};
 use tributary_store::StoreHandle;
 
-use crate::cluster::{CoreNode, Cores, Exit, RequestFilter};
+use crate::clock::now_ms;
+use crate::cluster::{CoreNode, Cores, EdgeNode, Exit, RequestFilter};
 use crate::invariants;
+use crate::traffic::plain_request;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 const SOUND: &str = "the disk is sound";
@@ -78,6 +82,42 @@ impl Cores {
         })
         .await;
         invariants::replicas_are_alike(&stores).await.expect("the replicas are equal");
+    }
+
+    /// The number of requests of one kind that the running cores have received.
+    pub(super) fn requests(&self, kind: &str) -> u64 {
+        self.in_use().map(|core| core.requests(|found| found == kind)).sum()
+    }
+
+    /// Evaluates a query of the default tenant now, on any core.
+    pub(super) async fn query(&self, query: &str) -> Option<QueryResult> {
+        let query = query.to_owned();
+        let answer = self.call(|core| async move {
+            let engine = Engine::default();
+            let tenant = Tenant::default();
+            engine.instant(&core.series, &tenant, &query, now_ms(), &Params::default()).await
+        });
+        answer.await?.ok()
+    }
+
+    pub(super) async fn total(&self, query: &str) -> Option<u64> {
+        let Value::Vector(samples) = self.query(query).await?.value else { return None };
+        Some(samples.iter().map(|sample| sample.value as u64).sum())
+    }
+
+    /// Waits until the services that match a pattern have so many calls.
+    pub(super) async fn await_calls(&self, services: &str, calls: u64) {
+        let query =
+            format!("sum(llm_traces_span_metrics_calls_total{{service_name=~{services:?}}})");
+        while self.total(&query).await != Some(calls) {
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
+}
+
+impl EdgeNode {
+    pub(super) async fn send_span(&self, service: &str) {
+        self.send(plain_request(&[service.into()])).await;
     }
 }
 

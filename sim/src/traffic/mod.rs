@@ -23,7 +23,7 @@ const NAMES: [&str; 4] = ["GET /", "POST /pay", "render", "ü \"quoted\""];
 const LONGEST_NAME_BYTES: usize = 1024;
 const SECOND_NS: u64 = 1_000_000_000;
 /// The maximum time by which a counted span ends in the future.
-const AHEAD_S: u64 = 60;
+const AHEAD_S: u64 = 25;
 
 #[derive(Clone)]
 pub(crate) struct Sent {
@@ -76,6 +76,24 @@ pub(crate) fn request(number: usize) -> Sent {
         spans.extend(borderline(&tenant, number));
     }
     Sent { tenant, body: encode(&spans).into(), spans, marker }
+}
+
+/// A request with one ordinary span of each service, which ends now.
+pub(crate) fn plain_request(services: &[String]) -> Bytes {
+    let plain = |service: &String| SentSpan {
+        tenant: Tenant::default(),
+        service: service.clone(),
+        name: NAMES[0].into(),
+        kind: 2,
+        status: None,
+        start_ns: now_ns() - SECOND_NS,
+        end_ns: now_ns(),
+        limits: Limits::Within,
+        calls: 1,
+        pod: None,
+        tokens: None,
+    };
+    encode(&Vec::from_iter(services.iter().map(plain))).into()
 }
 
 fn span(tenant: &Tenant) -> SentSpan {

@@ -2,18 +2,20 @@
 //! their own windows. Any other request is stored completely or not at all. Counts, sums and
 //! buckets are exact.
 
-use crate::invariants::{Violation, violated};
-use crate::oracle::{Marker, Oracle, Tally};
+use crate::invariants::{Excuses, Violation, violated};
+use crate::oracle::{Marker, Oracle, Tally, of_regions};
 
 const NAME: &str = "exactly once";
 
-/// `held` is the content of all shards.
-pub(crate) fn exactly_once(held: &Tally, oracle: &Oracle) -> Result<(), Violation> {
-    if let Some(what) = held.falls_short_of(&oracle.acked_tally()) {
-        return violated(NAME, format!("an acked span is missing: {what}"));
-    }
+/// `held` is the content of all shards. Returns the part of the regions without a loss.
+pub(crate) fn exactly_once(
+    held: &Tally,
+    oracle: &Oracle,
+    excuses: &Excuses,
+) -> Result<Tally, Violation> {
+    let held = &of_regions(held, |region| excuses.is_intact(region));
     let there = held.spans_by_group();
-    for marker in oracle.markers() {
+    for marker in oracle.markers().filter(|marker| excuses.is_intact(&marker.series.region)) {
         let spans = there.get(marker.series).copied().unwrap_or(0);
         if !(marker.least..=marker.most).contains(&spans) {
             let Marker { series, fate, tries, .. } = marker;
@@ -23,9 +25,9 @@ pub(crate) fn exactly_once(held: &Tally, oracle: &Oracle) -> Result<(), Violatio
             );
         }
     }
-    let exact = oracle.exact_tally(held);
+    let exact = of_regions(&oracle.exact_tally(held), |region| excuses.is_intact(region));
     match held.falls_short_of(&exact).or_else(|| exact.falls_short_of(held)) {
-        None => Ok(()),
+        None => Ok(exact),
         Some(what) => violated(NAME, format!("a request counts in part: {what}")),
     }
 }

@@ -1,7 +1,7 @@
 //! Invariant 3 for samples and OTLP deltas: what was acknowledged is stored, a delta counts once,
 //! and nothing is stored that no client has sent.
 
-use crate::invariants::{Violation, violated};
+use crate::invariants::{Excuses, Violation, violated};
 use crate::oracle::{DeltaSums, HeldMetrics, MetricsOracle};
 
 const NAME: &str = "metrics count once";
@@ -27,16 +27,19 @@ pub(crate) fn metrics_were_sent(
 pub(crate) fn metrics_count_once(
     held: &HeldMetrics,
     oracle: &MetricsOracle,
+    excuses: &Excuses,
 ) -> Result<(), Violation> {
-    let mut acked = oracle.samples.iter().filter(|(_, sent)| sent.is_acked);
+    let is_intact = |region: &str| excuses.is_intact(region);
+    let mut acked =
+        oracle.samples.iter().filter(|(_, sent)| sent.acked_by.iter().copied().any(is_intact));
     if let Some((key, _)) = acked.find(|(key, _)| !held.samples.contains_key(*key)) {
         return violated(NAME, format!("the acknowledged sample {key:?} is missing"));
     }
-    let exact = oracle.exact_deltas(&held.deltas);
-    if let Some(what) = excess(&exact, &held.deltas) {
+    let [least, most] = oracle.bounds_of_deltas(&held.deltas, is_intact);
+    if let Some(what) = excess(&least, &held.deltas) {
         return violated(NAME, format!("a delta is missing: {what}"));
     }
-    match excess(&held.deltas, &exact) {
+    match excess(&held.deltas, &most) {
         None => Ok(()),
         Some(what) => violated(NAME, format!("a request counts in part: {what}")),
     }

@@ -6,10 +6,13 @@ use std::collections::BTreeMap;
 use tributary_model::{Delta, DeltaSet, Group, LayoutId, Tenant, WindowEnd};
 use tributary_store::View;
 
-use crate::invariants::{Violation, stays_readable, violated};
+use crate::invariants::{Excuses, Violation, stays_readable, violated};
 
-/// `views` has one replica of each shard.
-pub(crate) async fn aggregates_are_sums(views: &[View]) -> Result<(), Violation> {
+/// `views` has one replica of each shard. A loss may have hit an aggregate and not its members.
+pub(crate) async fn aggregates_are_sums(
+    views: &[View],
+    excuses: &Excuses,
+) -> Result<(), Violation> {
     let mut content = DeltaSet::default();
     for view in views {
         content.merge(view.content().await.map_err(|error| stays_readable(view.shard(), &error))?);
@@ -17,7 +20,10 @@ pub(crate) async fn aggregates_are_sums(views: &[View]) -> Result<(), Violation>
     let summed = content.clone().with_aggregates();
     let held = windows_of(&content);
     let expected = windows_of(&summed);
-    match held.keys().chain(expected.keys()).find(|key| held.get(*key) != expected.get(*key)) {
+    let mut intact = held.keys().chain(expected.keys()).filter(|(_, _, group, _)| {
+        excuses.is_intact(group.external.get("region").unwrap_or_default())
+    });
+    match intact.find(|key| held.get(*key) != expected.get(*key)) {
         None => Ok(()),
         Some(key) => violated(
             "aggregates are the sums of their members",

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use tributary_proto::{DeltaBatch, Digest, ProducerMessage, Seq};
 use tributary_store::StoreHandle;
 
+use super::closed_stays_closed;
 use crate::invariants::{Observed, Violation};
 
 /// A further batch in the name of each closed producer is rejected.
@@ -20,8 +21,9 @@ pub(crate) async fn closed_refuses_batches(
             watermark_ms: 0,
             payload: Bytes::new(),
         };
-        // The response is checked like every other response of a shard.
-        let _ = observed.propose(store, shard, ProducerMessage::Batch(batch)).await;
+        let message = ProducerMessage::Batch(batch);
+        let answer = store.propose(shard, message.clone()).await;
+        closed_stays_closed::check(true, shard, &message, &answer)?;
     }
-    observed.check()
+    Ok(())
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod acked_batches_stay;
 pub(super) mod aggregates_are_sums;
+pub(super) mod answers_are_complete;
 pub(super) mod closed_refuses_batches;
 pub(super) mod closed_stays_closed;
 pub(super) mod completeness_covers;

@@ -1,20 +1,23 @@
-//! A producer uses a batch number for one content only, and a shard keeps what it acknowledged. So
-//! no shard ever reports that a digest differs, that a batch is malformed, or that batches are
-//! missing.
+//! A producer uses a batch number for one content only, and a shard keeps what it has acknowledged
+//! in its timeline. So no shard ever reports that a digest differs, that a batch is malformed, or
+//! that such batches are missing.
 
-use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId};
+use tributary_proto::{Ack, ProducerMessage, ProposeError, Seq, ShardId};
 
 use crate::invariants::{Violation, violated};
 
 const NAME: &str = "never forked";
 
+/// The shard may lack the batches after `kept`, since it was rebuilt.
 pub(crate) fn check(
     shard: ShardId,
+    kept: Seq,
     entry: &ProducerMessage,
     answer: &Result<Ack, ProposeError>,
 ) -> Result<(), Violation> {
     let producer = entry.producer();
     match answer {
+        Ok(Ack::OutOfSequence(from)) if *from > kept => Ok(()),
         Ok(Ack::DigestMismatch | Ack::OutOfSequence(_)) | Err(ProposeError::Malformed { .. }) => {
             violated(NAME, format!("shard {shard} answers producer {producer} with {answer:?}"))
         }

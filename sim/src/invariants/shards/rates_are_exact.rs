@@ -18,11 +18,13 @@ use crate::random::{between, one_of};
 const NAME: &str = "rates are exact";
 const LABELS: [&str; 4] = ["service_name", "span_kind", "status_code", "region"];
 /// This matcher accepts every label set, but no aggregate can answer it.
-const OF_LABEL_SETS: &str = r#"{span_name!="never"}"#;
+const OF_LABEL_SETS: &str = r#", span_name!="never""#;
 const STEPS: i64 = 12;
 
 /// The counters that the oracle expects of span metrics and dependencies.
 pub(crate) struct ExpectedRates {
+    /// A matcher for the regions without a loss.
+    regions: String,
     timeline: Timeline,
     counters: BTreeMap<Arc<Series>, Counter<Delta>>,
 }
@@ -57,7 +59,8 @@ pub(crate) async fn rates_are_exact(
         let covered = expected.covered(tenant, is_of_calls, steps, range_s * 1000);
         let mut answers = Vec::new();
         for matchers in ["", OF_LABEL_SETS] {
-            let query = measure.query(is_of_calls, matchers, range_s);
+            let matchers = format!("{{{}{matchers}}}", expected.regions);
+            let query = measure.query(is_of_calls, &matchers, range_s);
             let answered = answer(&source, tenant, &query, steps).await?;
             let problem = difference(measure, &covered, &answered).or_else(|| {
                 let first = answers.first()?;
@@ -74,7 +77,7 @@ pub(crate) async fn rates_are_exact(
 
 impl ExpectedRates {
     /// `complete_to_ms`: when every window of `exact` is over and complete.
-    pub(crate) fn new(exact: &Tally, complete_to_ms: i64) -> Self {
+    pub(crate) fn new(exact: &Tally, regions: &[&str], complete_to_ms: i64) -> Self {
         let mut counters = BTreeMap::<Arc<Series>, Counter<Delta>>::new();
         for (series, end, delta) in exact.deltas() {
             if series.span_name != OF_TOKENS && !series.span_name.starts_with(OF_INSTANCE) {
@@ -82,7 +85,8 @@ impl ExpectedRates {
                 counter.add(WINDOW_MS, end.0, delta.clone());
             }
         }
-        ExpectedRates { timeline: Timeline::complete_to(complete_to_ms), counters }
+        let regions = format!("region=~{:?}", regions.join("|"));
+        ExpectedRates { regions, timeline: Timeline::complete_to(complete_to_ms), counters }
     }
 
     pub(crate) fn delete(&mut self, matches: impl Fn(&Series) -> bool, range: TimeRange) {

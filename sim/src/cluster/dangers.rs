@@ -1,0 +1,28 @@
+//! The faults of a run that can destroy acknowledged data. Each excuses only what it has hit, and
+//! only from then on.
+
+use std::collections::BTreeSet;
+
+#[derive(Default)]
+pub(crate) struct Dangers {
+    /// The regions of the edges whose journals were damaged.
+    pub(crate) damaged_edges: BTreeSet<String>,
+    /// Whether objects have vanished from the bucket.
+    pub(crate) has_lost_objects: bool,
+    /// Whether shards have gone back to the backup or to a surviving replica.
+    pub(crate) has_gone_back: bool,
+    /// Whether most cores of a cluster without a backup were lost.
+    pub(crate) has_lost_unsaved_data: bool,
+}
+
+impl Dangers {
+    /// Whether the shards may lack batches that they have acknowledged, and that no edge has kept.
+    pub(crate) fn may_lack_batches(&self) -> bool {
+        self.has_lost_unsaved_data || self.has_lost_objects && self.has_gone_back
+    }
+
+    /// Whether all that the edge of a region has acknowledged still exists somewhere.
+    pub(crate) fn is_safe(&self, region: &str) -> bool {
+        !self.may_lack_batches() && !self.damaged_edges.contains(region)
+    }
+}

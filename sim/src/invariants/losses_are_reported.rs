@@ -1,0 +1,72 @@
+//! Acknowledged data is there, or the cluster reports its loss. And the cluster reports no loss
+//! unless a fault has destroyed the last copy of some data.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use tributary_metadata::{DataLoss, LossCause};
+use tributary_proto::ShardId;
+
+use super::{Violation, violated};
+use crate::oracle::{Oracle, Tally};
+
+/// What may be missing at the end of a run.
+pub(crate) struct Excuses {
+    /// The regions whose data a fault may have destroyed. There are none without a reported loss.
+    regions: BTreeSet<&'static str>,
+    losses: Vec<DataLoss>,
+    /// The periods of losses come from the clocks of the edges, which were off by up to this.
+    clock_error_ms: i64,
+}
+
+impl Excuses {
+    /// `endangered` has the regions whose data a fault may have destroyed.
+    pub(crate) fn new(
+        mut endangered: BTreeSet<&'static str>,
+        losses: Vec<DataLoss>,
+        clock_error_ms: i64,
+    ) -> Result<Self, Violation> {
+        // A restore of a shard without tables cannot know that the edges still have everything.
+        let is_precaution = |loss: &DataLoss| {
+            loss.from_ms == 0 && loss.causes.iter().eq(&[LossCause::IncompleteBackup])
+        };
+        if endangered.is_empty() && !losses.iter().all(is_precaution) {
+            return violated("no loss is reported without a cause", format!("{losses:?}"));
+        }
+        endangered.retain(|_| !losses.is_empty());
+        Ok(Excuses { regions: endangered, losses, clock_error_ms })
+    }
+
+    /// Whether all data of a region has to be there.
+    pub(crate) fn is_intact(&self, region: &str) -> bool {
+        !self.regions.contains(region)
+    }
+
+    /// Whether a loss has this shard, or any if it is unknown, and a part of this period.
+    fn covers(&self, shard: Option<ShardId>, period_ms: &RangeInclusive<i64>) -> bool {
+        let from_ms = period_ms.start() - self.clock_error_ms;
+        let to_ms = period_ms.end() + self.clock_error_ms;
+        self.losses.iter().any(|loss| {
+            loss.overlaps(from_ms, to_ms)
+                && shard.is_none_or(|ShardId(shard)| loss.shards.contains(&shard))
+        })
+    }
+}
+
+/// `held` is the content of all shards.
+pub(crate) fn losses_are_reported(
+    held: &Tally,
+    oracle: &Oracle,
+    excuses: &Excuses,
+) -> Result<(), Violation> {
+    let due = oracle.acked_tally(|region, shard, period_ms| {
+        excuses.is_intact(region) || !excuses.covers(shard, &period_ms)
+    });
+    match held.falls_short_of(&due) {
+        None => Ok(()),
+        Some(what) => violated(
+            "acknowledged data is there, or its loss is reported",
+            format!("{what}; the losses are {:?}", excuses.losses),
+        ),
+    }
+}

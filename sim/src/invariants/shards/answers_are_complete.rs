@@ -1,0 +1,113 @@
+//! Invariant 5 as a user sees it, during the faults: an answer without a warning, and the result of
+//! a rule, has the data of all edges up to one and the same window.
+//!
+//! Both checks look at the marker of each request, which is the only span of its service.
+
+use std::collections::BTreeMap;
+
+use tracing::debug;
+use tributary_core::CoreHandle;
+use tributary_model::Tenant;
+use tributary_proto::Timeline;
+use tributary_query::source::MAX_HOLD_MS;
+use tributary_query::{Engine, Params, Value};
+
+use crate::clock::now_ms;
+use crate::invariants::{Violation, violated};
+use crate::oracle::{Marker, Oracle};
+use crate::random::one_of;
+
+/// The default tenant's rule file.
+pub(crate) const RULE_OF_MARKERS: &str = "groups: [{ name: markers, interval: 10s, rules: [
+  { record: markers, expr: 'sum(llm_traces_span_metrics_calls_total{service_name=~\"request-.*\"}) or vector(0)' }] }]";
+/// A replica that counts as caught up may lack the entries of this many milliseconds.
+const REPLICA_LAG_MS: i64 = 3_000;
+/// A rule stops waiting for data after a minute, so only younger results are checked.
+const RECORDED: &str = "markers[50s]";
+
+/// What a core has answered at one time.
+pub(crate) struct Answers {
+    time_ms: i64,
+    /// The timeline of each shard.
+    timelines: Vec<Timeline>,
+    /// The calls by service, unless the query has failed or warned.
+    calls: Option<BTreeMap<String, f64>>,
+    recorded: Vec<(i64, f64)>,
+}
+
+impl Answers {
+    pub(crate) async fn of(core: CoreHandle) -> Self {
+        let time_ms = now_ms();
+        // Aggregates answer the first of these, and label sets the second.
+        let by = one_of(["service_name", "service_name, span_name"]);
+        let query = format!("sum by ({by}) (llm_traces_span_metrics_calls_total)");
+        let mut answers =
+            Answers { time_ms, timelines: Vec::new(), calls: None, recorded: Vec::new() };
+        if let Some(Value::Vector(samples)) = ask(&core, &query, time_ms).await {
+            let calls = samples.iter().map(|sample| {
+                (sample.labels.get("service_name").unwrap_or_default().to_owned(), sample.value)
+            });
+            answers.calls = Some(calls.collect());
+        }
+        if let Some(Value::Matrix(matrix)) = ask(&core, RECORDED, now_ms()).await {
+            answers.recorded = matrix.into_iter().flat_map(|series| series.points).collect();
+            answers.recorded.retain(|(time_ms, _)| time_ms + MAX_HOLD_MS > now_ms());
+        }
+        let membership = core.cluster.membership();
+        answers.timelines.extend((0..membership.shards).map(|shard| membership.timeline_of(shard)));
+        answers
+    }
+}
+
+/// `is_safe` says whether no fault has destroyed data of a region.
+pub(crate) fn answers_are_complete(
+    answers: &Answers,
+    oracle: &Oracle,
+    is_safe: impl Fn(&str) -> bool,
+) -> Result<(), Violation> {
+    let markers = oracle.markers().filter(|marker| marker.series.tenant == "default");
+    let markers = Vec::from_iter(markers);
+    let is_due = |marker: &Marker<'_>, read_ms: i64, complete_to_ms: i64| {
+        marker.window_ms <= complete_to_ms
+            && is_safe(&marker.series.region)
+            && marker.is_awaited(&answers.timelines, read_ms - REPLICA_LAG_MS)
+    };
+    for &(time_ms, value) in &answers.recorded {
+        let least = markers.iter().filter(|marker| is_due(marker, time_ms, time_ms)).count();
+        let sent = markers.iter().filter(|marker| marker.window_ms <= time_ms);
+        let most: u64 = sent.map(|marker| marker.most).sum();
+        if !(least as f64..=most as f64).contains(&value) {
+            let seen = format!("{value} requests are recorded at {time_ms}, not {least} to {most}");
+            return violated("rules see complete data", seen);
+        }
+        if least > 0 {
+            debug!("the result of a rule was checked");
+        }
+    }
+    let Some(calls) = &answers.calls else { return Ok(()) };
+    let count =
+        |marker: &Marker<'_>| calls.get(&marker.series.service).map_or(0, |sum| *sum as u64);
+    let shown = markers.iter().filter(|marker| count(marker) > 0).map(|marker| marker.window_ms);
+    let complete_to_ms = shown.fold(answers.time_ms - MAX_HOLD_MS, i64::max);
+    for marker in &markers {
+        let least = is_due(marker, answers.time_ms, complete_to_ms).into();
+        if !(least..=marker.most).contains(&count(marker)) {
+            let seen = format!(
+                "at {}, the answer reaches to {complete_to_ms}, and has {} of the window {} {} times",
+                answers.time_ms,
+                marker.series,
+                marker.window_ms,
+                count(marker)
+            );
+            return violated("queries see complete data", seen);
+        }
+    }
+    Ok(())
+}
+
+async fn ask(core: &CoreHandle, query: &str, time_ms: i64) -> Option<Value> {
+    let engine = Engine::default();
+    let tenant = Tenant::default();
+    let answer = engine.instant(&core.series, &tenant, query, time_ms, &Params::default()).await;
+    answer.ok().filter(|answer| answer.warnings.is_empty()).map(|answer| answer.value)
+}
