@@ -14,6 +14,7 @@ use tributary_receivers::{WriteConsumer, WriteFormat, WriteRequest};
 use super::steps::until;
 use crate::clock::now_ms;
 use crate::cluster::{Cores, EdgeNode};
+use crate::invariants::remote_write_has_no_gap;
 use crate::random::pause;
 use crate::traffic::plain_request;
 
@@ -89,6 +90,16 @@ pub(super) async fn one_server_of_an_ha_pair_counts_at_a_time_and_none_is_missed
         _ = servers => unreachable!("one server goes on"),
         () = faults => {}
     }
+}
+
+pub(super) async fn remote_write_does_not_wait_for_the_edge_of_a_lost_disk(cores: &Cores) {
+    let second = &cores.all[1];
+    let observed = &cores.surroundings.observed;
+    sleep(Duration::from_secs(15)).await;
+    let lost_ms = now_ms();
+    cores.install(second, Some(cores.token_for(&second.machine.name, true).await)).await;
+    let sent = remote_write_has_no_gap(&observed.remote_store, lost_ms..=lost_ms + 30_000).await;
+    sent.expect("the samples arrive long before `max_wait` is over");
 }
 
 async fn start_two_edges(cores: &Cores) -> [EdgeNode; 2] {

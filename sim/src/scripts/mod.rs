@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::cluster::Cores;
 use crate::invariants::{Violation, violated};
-use crate::plan::Plan;
+use crate::plan::{Fault, Plan};
 use crate::trace::Trace;
 
 /// How long a script may wait for what it expects.
@@ -69,6 +69,7 @@ pub static SCRIPTS: &[Script] = scripts! {
     edges::a_flush_for_many_shards_takes_a_few_requests { cores: 1, shards: 64 }
     edges::requests_that_two_edges_count_are_noticed { shards: 1, dedup_window: Duration::from_secs(600) }
     edges::one_server_of_an_ha_pair_counts_at_a_time_and_none_is_missed { shards: 1, duration: LONGEST }
+    edges::remote_write_does_not_wait_for_the_edge_of_a_lost_disk { shards: 1, faults: [(Fault::Rules, 1)].into() }
     faults::one_clock_that_is_ahead_does_not_move_the_agreed_time {}
     faults::a_leader_that_lost_the_end_of_its_log_does_not_lead_on {}
     faults::an_isolated_leader_neither_answers_queries_nor_applies_its_entries {}

@@ -15,6 +15,7 @@ use tributary_query::span_series::{Freshness, SpanSeries};
 use tributary_query::{Engine, POINT_BYTES};
 
 use super::alertmanagers::Alertmanagers;
+use super::lost_edges::without_lost_edges;
 use super::metrics::RuleMetrics;
 use super::readiness::Absent;
 use super::role::Role;
@@ -127,7 +128,9 @@ impl Context {
         {
             return known;
         }
-        let freshness = Arc::new(self.source.freshness().await.unwrap_or_default());
+        let read = self.source.freshness().await.unwrap_or_default();
+        let edges = without_lost_edges(&read.edges, &self.rules.cluster.metadata(), self.now_ms());
+        let freshness = Arc::new(Freshness { edges, ..read });
         *latest = Some((Instant::now(), freshness.clone()));
         freshness
     }

@@ -6,6 +6,7 @@ mod backfill_task;
 mod context;
 mod group_task;
 mod incidents;
+mod lost_edges;
 pub(crate) mod metrics;
 mod notification;
 mod objectives;
