@@ -92,7 +92,7 @@ impl Identity {
         let mut roots = RootCertStore::empty();
         roots.add(ca).map_err(tls)?;
         let roots = Arc::new(roots);
-        let provider = provider();
+        let provider = link_provider();
 
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
         let mut server = ServerConfig::builder_with_provider(provider.clone())
@@ -168,6 +168,13 @@ impl Identity {
 pub fn provider() -> Arc<CryptoProvider> {
     #[expect(deprecated, reason = "the simulator can seed ring's random numbers only")]
     Arc::new(rustls::crypto::ring::default_provider())
+}
+
+/// All nodes support X25519, so a client need not compute key shares for slower groups.
+fn link_provider() -> Arc<CryptoProvider> {
+    let mut provider = Arc::unwrap_or_clone(provider());
+    provider.kx_groups.retain(|group| group.name() == rustls::NamedGroup::X25519);
+    Arc::new(provider)
 }
 
 pub(crate) fn tls(error: impl std::fmt::Display) -> IdentityError {
