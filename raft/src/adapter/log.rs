@@ -18,6 +18,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tracing::warn;
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{StreamError, StreamId, StreamsHandle};
+use tributary_proto::Timeline;
 use tributary_store::{EntryContent, LogEntry, ReplicaState};
 
 use crate::adapter::activity::Activity;
@@ -78,7 +79,13 @@ impl RaftLog {
         let mut log = RaftLog { streams, stream, has_sole_leader: false, replica, activity, index };
         let is_sole_member = log.members()?.nodes().map(|(id, _)| *id).eq([node.id])
             && !log.index().has_membership();
-        let has_own_vote = log.vote()?.is_some_and(|vote| vote.leader_id.node_id == node.id);
+        let vote = log.vote()?;
+        // A rebuild saves the vote last. If it was interrupted before that, and another core has
+        // finished it, this replica would elect itself as the sole member.
+        if vote.is_none() && log.replica.id().is_shard() && timeline != Timeline::default() {
+            return Err(StreamError::Unfit { what: "the rebuild of the replica was interrupted" });
+        }
+        let has_own_vote = vote.is_some_and(|vote| vote.leader_id.node_id == node.id);
         log.has_sole_leader = is_sole_member && has_own_vote;
         Ok(log)
     }

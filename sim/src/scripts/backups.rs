@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tributary_core::testing::{batch, watermark};
+use tributary_metadata::MetadataCommand;
 use tributary_proto::ShardId;
 
-use crate::cluster::{Cores, Exit};
+use crate::cluster::{Cores, Exit, Outage};
+use crate::disk::Step;
 
 pub(super) async fn a_new_leader_that_has_copied_its_shard_leaves_no_gap_in_the_backup(
     cores: &Cores,
@@ -55,4 +57,31 @@ pub(super) async fn old_cores_that_still_run_are_fenced_off_by_a_restore(cores: 
     cores.all[..3].iter().for_each(|core| core.machine.lose_power());
     old.is_refused("removed from its cluster").await;
     assert!(new.iter().all(|core| !matches!(core.machine.exit(), Some(Exit::Failed(_)))));
+}
+
+pub(super) async fn a_rebuild_that_another_core_has_finished_leaves_no_second_leader(
+    cores: &Cores,
+) {
+    let [first, second, third, ..] = &cores.all;
+    let order_rebuild = async |core| {
+        let timeline = first.handle().cluster.membership().timeline_of(0).next();
+        let timeline = timeline.expect("there are few rebuilds");
+        let order = MetadataCommand::BeginRebuild { shard: 0, timeline, core, accepts_loss: false };
+        first.change(order).await;
+    };
+    for steps in (1..48).step_by(2) {
+        cores.await_backup().await;
+        let discard = third.machine.call(|core| async move {
+            core.cluster.parked(ShardId(0)).await.replica.discard().await;
+        });
+        let crash = async {
+            discard.await;
+            third.machine.go_down(Outage::Process(Step::After { steps, under: "log" })).await;
+        };
+        tokio::join!(crash, order_rebuild(third.id()));
+        order_rebuild(second.id()).await;
+        cores.await_backup().await;
+        third.start().await;
+        cores.agree_on(3).await;
+    }
 }

@@ -48,6 +48,7 @@ pub static SCRIPTS: &[Script] = scripts! {
     months::months_pass_and_the_backup_has_what_has_not_expired { shards: 1, backup_every_s: 3, retention: Some(months::RETENTION), duration: months::LENGTH }
     backups::a_new_leader_that_has_copied_its_shard_leaves_no_gap_in_the_backup { backup_every_s: 10, entries_kept: 0, head_bytes: 0 }
     backups::old_cores_that_still_run_are_fenced_off_by_a_restore { backup_every_s: 10 }
+    backups::a_rebuild_that_another_core_has_finished_leaves_no_second_leader { backup_every_s: 1, duration: LONGEST.saturating_mul(3) }
     changes::one_core_grows_to_four_and_is_drained { cores: 1, entries_kept: 0 }
     changes::a_core_with_a_new_disk_replaces_itself {}
     changes::a_dead_core_is_replaced_and_returns_under_a_new_id { cores: 4, replace_after_s: 10 }
