@@ -1,7 +1,6 @@
 //! The bucket of a run: object_store's store in memory, behind a network that is slow and fails.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use futures::stream::BoxStream;
@@ -12,6 +11,7 @@ use object_store::{
     CopyOptions, Error, GetOptions, GetResult, ListResult, MultipartUpload, ObjectMeta,
     ObjectStore, ObjectStoreExt, PutMultipartOptions, PutOptions, PutPayload, PutResult, Result,
 };
+use parking_lot::Mutex;
 
 use crate::random::{between, one_in, pause};
 
@@ -21,7 +21,20 @@ pub(crate) const UNREACHABLE: &str = "the bucket is unreachable";
 #[derive(Debug, Default)]
 pub(crate) struct SimBucket {
     objects: InMemory,
-    pub(crate) is_failing: AtomicBool,
+    pub(crate) fault: Mutex<BucketFault>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct BucketFault {
+    /// The share of requests and of responses that fail.
+    pub(crate) percent: u64,
+    pub(crate) spares_reads: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Access {
+    Read,
+    Write,
 }
 
 impl SimBucket {
@@ -36,14 +49,14 @@ impl SimBucket {
 
     /// One way of a request. Both ways can fail, so an upload may take effect although its sender
     /// gets an error.
-    async fn travel(&self) -> Result<()> {
+    async fn travel(&self, access: Access) -> Result<()> {
         pause(1..if one_in(30) { between(2..3_000) } else { 30 }).await;
-        self.check()
+        self.check(access)
     }
 
-    fn check(&self) -> Result<()> {
-        let fails = self.is_failing.load(Ordering::Relaxed) && !one_in(4);
-        if fails {
+    fn check(&self, access: Access) -> Result<()> {
+        let BucketFault { percent, spares_reads } = *self.fault.lock();
+        if (access == Access::Write || !spares_reads) && between(0..100) < percent {
             Err(Error::Generic { store: "simulated", source: UNREACHABLE.into() })
         } else {
             Ok(())
@@ -59,18 +72,21 @@ impl ObjectStore for SimBucket {
         content: PutPayload,
         options: PutOptions,
     ) -> Result<PutResult> {
-        self.travel().await?;
+        self.travel(Access::Write).await?;
         let put = self.objects.put_opts(path, content, options).await;
-        self.travel().await.and(put)
+        self.travel(Access::Write).await.and(put)
     }
 
     async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
         let found = self.objects.get_opts(path, options).await;
-        self.travel().await.and(found)
+        self.travel(Access::Read).await.and(found)
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
-        self.objects.list(prefix).chain(stream::iter(self.check().err().map(Err))).boxed()
+        self.objects
+            .list(prefix)
+            .chain(stream::iter(self.check(Access::Read).err().map(Err)))
+            .boxed()
     }
 
     fn delete_stream(

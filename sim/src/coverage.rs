@@ -45,6 +45,7 @@ pub const RARE_PATHS: &[&str] = &[
     "has forced a new cluster",
     "see 'tributary ctl loss list'",
     "lacks the end of an earlier process",
+    "the result of a query was checked",
     "the result of a rule was checked",
 ];
 

@@ -137,7 +137,7 @@ impl Clients {
 
     /// Whether an edge may have lost its record of a request.
     pub(crate) fn is_damaged(&self, edge: usize) -> bool {
-        self.observed.dangers().damaged_edges.contains(self.edges[edge].region)
+        self.observed.destructive_faults().damaged_edges.contains(self.edges[edge].region)
     }
 
     pub(crate) fn life(&self, edge: usize) -> Option<Life> {

@@ -206,7 +206,7 @@ impl CoreSetup {
     }
 
     fn has_lost_objects(&self) -> bool {
-        self.surroundings.observed.dangers().has_lost_objects
+        self.surroundings.observed.destructive_faults().has_lost_objects
     }
 
     fn options(

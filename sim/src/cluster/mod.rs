@@ -3,8 +3,8 @@
 mod admin_ports;
 mod core;
 mod cores;
-mod dangers;
 mod destination;
+mod destructive_faults;
 mod edge;
 mod machine;
 mod observed_service;
@@ -12,8 +12,8 @@ mod operator;
 mod surroundings;
 
 pub(crate) use cores::Cores;
-pub(crate) use dangers::Dangers;
 pub(crate) use destination::SimDestination;
+pub(crate) use destructive_faults::DestructiveFaults;
 pub(crate) use edge::{EdgeNode, GRACE, Life};
 pub(crate) use machine::{Exit, Machine, Outage};
 pub(crate) use surroundings::RequestFilter;

@@ -15,7 +15,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
 impl Cores {
     /// Runs a future on random cores until it succeeds.
-    pub(crate) async fn insist<T, E, F>(&self, work: impl Fn(CoreHandle) -> F) -> T
+    pub(crate) async fn retry<T, E, F>(&self, work: impl Fn(CoreHandle) -> F) -> T
     where
         T: Send + 'static,
         E: Send + 'static,
@@ -40,7 +40,7 @@ impl Cores {
 
     /// Returns the problems that a verification finds. The cores then upload new tables.
     pub(crate) async fn verify_backup(&self) -> Vec<String> {
-        let round = self.insist(|core| async move { core.backups.verify().await }).await;
+        let round = self.retry(|core| async move { core.backups.verify().await }).await;
         let is_over = |backup: &BackupStatus| {
             backup.verification.as_ref().is_some_and(|last| last.round >= round && last.is_finished)
         };
@@ -57,7 +57,7 @@ impl Cores {
     /// Makes a cluster of the cores that are in use, and waits until it has its new generation.
     pub(crate) async fn force_new_cluster(&self) {
         let survivors = Vec::from_iter(self.in_use().map(|core| core.machine.name.clone()));
-        self.insist(|core| {
+        self.retry(|core| {
             let members = core.cluster.membership();
             let names = members.cores.values().map(|member| member.name.clone());
             let lost = Vec::from_iter(names.filter(|name| !survivors.contains(name)));
@@ -70,10 +70,9 @@ impl Cores {
 
     /// Returns all losses, once every core knows that they are acknowledged.
     pub(crate) async fn acknowledge_losses(&self) -> Vec<DataLoss> {
-        let latest = self.insist(|core| async move { core.cluster.latest_metadata().await }).await;
+        let latest = self.retry(|core| async move { core.cluster.latest_metadata().await }).await;
         for &DataLoss { id, .. } in latest.losses.unacknowledged() {
-            self.insist(|core| async move { core.control.repairs.acknowledge_loss(id).await })
-                .await;
+            self.retry(|core| async move { core.control.repairs.acknowledge_loss(id).await }).await;
         }
         let warns = |core: &CoreNode| {
             core.handle().cluster.metadata().losses.unacknowledged().next().is_some()

@@ -21,7 +21,7 @@ mod trap;
 mod trouble;
 
 pub(crate) use trap::{Step, Trap};
-pub(crate) use trouble::{FINGERPRINTS, Trouble};
+pub(crate) use trouble::{FINGERPRINTS, SHARDS, Trouble};
 
 use crate::bug::InjectedBug;
 

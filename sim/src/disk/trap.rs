@@ -72,7 +72,9 @@ impl Inner {
         *count += 1;
         let sprung = self.set.take_if(|(step, _)| match step {
             Step::After { steps, under } => {
-                *steps = steps.saturating_sub(path.starts_with(*under).into());
+                if path.starts_with(*under) {
+                    *steps = steps.saturating_sub(1);
+                }
                 *steps == 0
             }
             Step::Rare { odds } => one_in(*count * *odds),

@@ -6,6 +6,8 @@ use madsim::rand::{Rng, thread_rng};
 use tributary_journal::disk::ErrorKind;
 use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 
+use crate::random::{one_in, one_of};
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Trouble {
     kind: Kind,
@@ -25,6 +27,8 @@ enum Kind {
     WritesTear,
     /// Names cannot be made, removed or synced.
     NamesFail,
+    /// Writes or flushes of the key-value store fail, and with them checkpoints and merges.
+    TablesFail { on: Operation, kind: ErrorKind },
     /// ENOSPC, beyond a few bytes that still fit.
     Full { room_bytes: u64 },
 }
@@ -32,13 +36,17 @@ enum Kind {
 impl Trouble {
     pub(crate) fn random(folders: &[&'static str]) -> Self {
         let mut rng = thread_rng();
+        let under = *folders.choose(&mut rng).expect("some");
         let kind = match rng.gen_range(0..8) {
+            _ if under == SHARDS && !one_in(4) => Kind::TablesFail {
+                on: one_of([Operation::Write, Operation::Flush]),
+                kind: one_of([ErrorKind::Full, ErrorKind::Full, ErrorKind::Io]),
+            },
             0..3 => Kind::SyncsFail,
             3..5 => Kind::WritesTear,
             5 => Kind::NamesFail,
             _ => Kind::Full { room_bytes: rng.gen_range(0..3_000) },
         };
-        let under = *folders.choose(&mut rng).expect("some");
         let times = if rng.gen_ratio(1, 3) { rng.gen_range(1..4) } else { u64::MAX };
         Trouble { kind, under, after: rng.gen_range(0..6), times }
     }
@@ -55,6 +63,9 @@ impl Trouble {
                 fail(Operation::Name);
                 fail(Operation::SyncDir);
             }
+            Kind::TablesFail { on, kind } => {
+                disk.fail(Fault { on, under: under.into(), after: 0, times, kind });
+            }
             Kind::Full { room_bytes } => disk.set_capacity(Some(disk.used_bytes() + room_bytes)),
         }
     }
@@ -67,3 +78,5 @@ impl Trouble {
 
 /// The folder in which an edge keeps the fingerprints of requests after its journal is trimmed.
 pub(crate) const FINGERPRINTS: &str = "edge/fingerprints";
+/// The folder with the tables of a core.
+pub(crate) const SHARDS: &str = "shards";

@@ -8,10 +8,11 @@ use tributary_metadata::{DataLoss, LossCause};
 use tributary_proto::ShardId;
 
 use super::{Violation, violated};
+use crate::cluster::DestructiveFaults;
 use crate::oracle::{Oracle, Tally};
 
 /// What may be missing at the end of a run.
-pub(crate) struct Excuses {
+pub(crate) struct AllowedLosses {
     /// The regions whose data a fault may have destroyed. There are none without a reported loss.
     regions: BTreeSet<&'static str>,
     losses: Vec<DataLoss>,
@@ -19,22 +20,28 @@ pub(crate) struct Excuses {
     clock_error_ms: i64,
 }
 
-impl Excuses {
-    /// `endangered` has the regions whose data a fault may have destroyed.
+impl AllowedLosses {
     pub(crate) fn new(
-        mut endangered: BTreeSet<&'static str>,
-        losses: Vec<DataLoss>,
+        regions: impl Iterator<Item = &'static str>,
+        destructive_faults: &DestructiveFaults,
+        mut losses: Vec<DataLoss>,
         clock_error_ms: i64,
     ) -> Result<Self, Violation> {
         // A restore of a shard without tables cannot know that the edges still have everything.
         let is_precaution = |loss: &DataLoss| {
             loss.from_ms == 0 && loss.causes.iter().eq(&[LossCause::IncompleteBackup])
         };
-        if endangered.is_empty() && !losses.iter().all(is_precaution) {
+        if !destructive_faults.may_lack_batches() {
+            losses.retain(|loss| !is_precaution(loss));
+        }
+        let mut endangered =
+            BTreeSet::from_iter(regions.filter(|region| !destructive_faults.is_safe(region)));
+        if losses.is_empty() {
+            endangered.clear();
+        } else if endangered.is_empty() {
             return violated("no loss is reported without a cause", format!("{losses:?}"));
         }
-        endangered.retain(|_| !losses.is_empty());
-        Ok(Excuses { regions: endangered, losses, clock_error_ms })
+        Ok(AllowedLosses { regions: endangered, losses, clock_error_ms })
     }
 
     /// Whether all data of a region has to be there.
@@ -57,16 +64,16 @@ impl Excuses {
 pub(crate) fn losses_are_reported(
     held: &Tally,
     oracle: &Oracle,
-    excuses: &Excuses,
+    allowed_losses: &AllowedLosses,
 ) -> Result<(), Violation> {
     let due = oracle.acked_tally(|region, shard, period_ms| {
-        excuses.is_intact(region) || !excuses.covers(shard, &period_ms)
+        allowed_losses.is_intact(region) || !allowed_losses.covers(shard, &period_ms)
     });
     match held.falls_short_of(&due) {
         None => Ok(()),
         Some(what) => violated(
             "acknowledged data is there, or its loss is reported",
-            format!("{what}; the losses are {:?}", excuses.losses),
+            format!("{what}; the losses are {:?}", allowed_losses.losses),
         ),
     }
 }

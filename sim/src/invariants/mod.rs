@@ -25,7 +25,7 @@ pub(crate) use edges::recovers::{RECOVERY, clients_get_through, does_not_recover
 pub(crate) use edges::refused_leaves_no_trace::{refused_leaves_no_trace, refused_retryably};
 pub(crate) use edges::repeats_count_once::repeats_count_once;
 pub(crate) use edges::same_answer_again::same_answer_again;
-pub(crate) use losses_are_reported::{Excuses, losses_are_reported};
+pub(crate) use losses_are_reported::{AllowedLosses, losses_are_reported};
 pub(crate) use observed::{Exchange, Observed};
 pub(crate) use raft_is_safe::RaftHistory;
 pub(crate) use registries_agree::{Entry, registries_agree};

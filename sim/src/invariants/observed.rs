@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tributary_link::ProtocolErrors;
 use tributary_model::BatchDecoder;
 use tributary_proto::{
@@ -13,7 +13,8 @@ use tributary_proto::{
 
 use super::shards::{closed_stays_closed, never_forked};
 use super::{Delivered, RaftHistory, RemoteStore, Violation, protocol_is_kept};
-use crate::cluster::Dangers;
+use crate::clock::now_ms;
+use crate::cluster::DestructiveFaults;
 use crate::oracle::{HeldMetrics, Tally, tally_of};
 use crate::trace::Trace;
 
@@ -28,7 +29,9 @@ pub(crate) struct Observed {
     pub(crate) raft: RaftHistory,
     /// Signals a step of a recovery, which is a good moment for the next fault.
     pub(crate) recovering: Arc<Notify>,
-    dangers: Arc<Mutex<Dangers>>,
+    /// The region of the last edge that has made such a step.
+    pub(crate) recovering_edge: watch::Sender<String>,
+    destructive_faults: Arc<Mutex<DestructiveFaults>>,
     inner: Arc<Mutex<Inner>>,
 }
 
@@ -55,6 +58,7 @@ pub(crate) struct Exchange<'a> {
 struct Inner {
     promises: BTreeMap<(ProducerId, ShardId), Promise>,
     counted: BTreeSet<(ShardId, ProducerId, Seq)>,
+    last_new_batch_ms: i64,
     /// The content of the batches that each shard has acknowledged.
     acked: BTreeMap<ShardId, (Tally, HeldMetrics)>,
     /// The labels of the acknowledged batches, to which later ones may refer.
@@ -71,13 +75,14 @@ impl Observed {
             remote_store: RemoteStore::default(),
             raft: RaftHistory::default(),
             recovering: Arc::default(),
-            dangers: Arc::default(),
+            recovering_edge: watch::Sender::default(),
+            destructive_faults: Arc::default(),
             inner: Arc::default(),
         }
     }
 
-    pub(crate) fn dangers(&self) -> MutexGuard<'_, Dangers> {
-        self.dangers.lock()
+    pub(crate) fn destructive_faults(&self) -> MutexGuard<'_, DestructiveFaults> {
+        self.destructive_faults.lock()
     }
 
     pub(crate) fn promise(&self, shard: ShardId, message: &ProducerMessage) -> Promise {
@@ -100,11 +105,12 @@ impl Observed {
         ));
         if timeline > promise.timeline || matches!(message, ProducerMessage::Close { .. }) {
             self.recovering.notify_waiters();
+            self.recovering_edge.send_replace(region.into());
         }
         let promise = if promise.timeline == timeline { promise } else { Promise::default() };
         let mut checked = closed_stays_closed::check(promise.is_closed, shard, message, answer);
         // A shard may know batches that an edge has lost with a part of its journal.
-        if !self.dangers().damaged_edges.contains(region) {
+        if !self.destructive_faults().damaged_edges.contains(region) {
             let kept = if timeline == Timeline::default() { u64::MAX } else { promise.last_batch };
             checked = checked.and(never_forked::check(shard, Seq(kept), message, answer));
         }
@@ -133,6 +139,11 @@ impl Observed {
         self.inner.lock().acked.get(&shard).cloned().unwrap_or_default()
     }
 
+    /// When a shard has last acknowledged a batch that it lacked in its timeline.
+    pub(crate) fn last_new_batch_ms(&self) -> i64 {
+        self.inner.lock().last_new_batch_ms
+    }
+
     pub(crate) fn report(&self, violation: Violation) {
         self.inner.lock().violation.get_or_insert(violation);
     }
@@ -154,8 +165,9 @@ impl Inner {
         let is_latest = promise.timeline == timeline;
         promise.is_closed |= is_latest && matches!(message, ProducerMessage::Close { .. });
         let ProducerMessage::Batch(DeltaBatch { seq, payload, .. }) = message else { return };
-        if is_latest {
-            promise.last_batch = promise.last_batch.max(seq.0);
+        if is_latest && seq.0 > promise.last_batch {
+            promise.last_batch = seq.0;
+            self.last_new_batch_ms = now_ms();
         }
         if self.counted.insert((shard, producer, *seq)) {
             let content = self.decoder.decode(payload);

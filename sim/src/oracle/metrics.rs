@@ -124,7 +124,9 @@ impl MetricsOracle {
     /// An edge with a damaged journal may have forgotten the request, and count it again.
     pub(crate) fn sends_export(&mut self, number: usize, is_damaged: bool) {
         let most_times = &mut self.exports[number].most_times;
-        *most_times += u64::from(*most_times == 0 || is_damaged);
+        if *most_times == 0 || is_damaged {
+            *most_times += 1;
+        }
     }
 
     pub(crate) fn export_acked(&mut self, number: usize) {

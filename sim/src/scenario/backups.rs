@@ -1,16 +1,15 @@
 //! Faults of the bucket, and losses that only the backup and the edges together make up for.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tributary_proto::ShardId;
 
-use super::machines::{crash_edge, stay_down};
+use super::machines::{crash_recovering_edge, stay_down};
 use super::world::World;
+use crate::bucket::BucketFault;
 use crate::cluster::{CoreNode, Outage};
-use crate::plan::Fault;
 use crate::random::{any_of, between, fault_time, one_in, one_of, pause};
 
 /// An edge finds the cores of a restored cluster within this time.
@@ -18,19 +17,21 @@ const RECONNECTION_TIME: Duration = Duration::from_secs(40);
 
 /// Tables are uploaded only once a day, so an operator asks for them in between.
 pub(super) async fn fail_bucket(world: &World) {
-    if one_in(2) {
-        world.trace.fault("a backup is created and verified");
-        world
-            .cores
-            .call(|core| async move { tokio::join!(core.backups.create(), core.backups.verify()) })
-            .await;
+    if one_in(3) {
+        world.trace.fault("a backup is created");
+        world.cores.call(|core| async move { core.backups.create().await }).await;
     }
     let bucket = &world.cores.surroundings.bucket;
     let time = fault_time();
-    world.trace.fault(format_args!("the bucket fails for {time:?}"));
-    bucket.is_failing.store(true, Ordering::Relaxed);
+    let fault = BucketFault { percent: one_of([20, 75, 100]), spares_reads: one_in(2) };
+    world.trace.fault(format_args!("the bucket fails for {time:?}: {fault:?}"));
+    *bucket.fault.lock() = fault;
     sleep(time).await;
-    bucket.is_failing.store(false, Ordering::Relaxed);
+    *bucket.fault.lock() = BucketFault::default();
+    if one_in(2) {
+        world.trace.fault("the backup is verified");
+        world.cores.call(|core| async move { core.backups.verify().await }).await;
+    }
 }
 
 pub(super) async fn lose_object(world: &World) {
@@ -38,7 +39,7 @@ pub(super) async fn lose_object(world: &World) {
     let folder = one_of(["log", "log", "tables", "manifests"]);
     if let Some(object) = any_of(bucket.names(folder).await) {
         world.trace.fault(format_args!("the object {object} vanishes"));
-        world.observed.dangers().has_lost_objects = true;
+        world.observed.destructive_faults().has_lost_objects = true;
         bucket.lose(&object).await;
     }
 }
@@ -54,7 +55,7 @@ pub(super) async fn lose_shard(world: &World) {
         "shard {shard} is lost on {:?}",
         Vec::from_iter(lives.iter().map(|(machine, _)| &machine.name))
     ));
-    world.observed.dangers().has_gone_back = true;
+    world.observed.destructive_faults().has_rebuilt_shards = true;
     for (machine, life) in lives {
         world.observed.raft.forget(life.cluster.id());
         // A single core would begin an absent shard anew, and repairs a damaged one by itself.
@@ -70,7 +71,7 @@ pub(super) async fn lose_shard(world: &World) {
     }
     pause(1..5_000).await;
     cores
-        .insist(|core| async move { core.control.repairs.rebuild(&[shard.0.into()], true).await })
+        .retry(|core| async move { core.control.repairs.rebuild(&[shard.0.into()], true).await })
         .await;
     disturb_resending(world).await;
 }
@@ -94,7 +95,7 @@ pub(super) async fn lose_all_cores(world: &World) {
 pub(super) async fn lose_majority(world: &World) {
     let cores = &world.cores;
     let _changing = world.changing_members.lock().await;
-    // The survivor has to have been a member, but may have fallen behind since.
+    // The survivor has to have been a member, but may be lagging by now.
     if cores.in_use().count() < 3 || world.during_faults(cores.settle()).await.is_none() {
         return;
     }
@@ -102,7 +103,7 @@ pub(super) async fn lose_majority(world: &World) {
     let survivor = one_of(cores.in_use());
     let others = cores.in_use().filter(|core| core.machine.name != survivor.machine.name);
     let lost = Vec::from_iter(others);
-    world.observed.dangers().has_lost_unsaved_data |= world.plan.backup_every_s == 0;
+    world.observed.destructive_faults().has_lost_unsaved_data |= world.plan.backup_every_s == 0;
     switch_off(world, &lost).await;
     world.trace.fault(format_args!("{} forces a new cluster", survivor.machine.name));
     tokio::join!(cores.force_new_cluster(), interrupt(world, survivor));
@@ -119,7 +120,7 @@ async fn switch_off(world: &World, lost: &[&CoreNode]) {
     let _reserved = join_all(lost.iter().map(|core| core.machine.reserved.lock())).await;
     let names = Vec::from_iter(lost.iter().map(|core| &core.machine.name));
     world.trace.fault(format_args!("{names:?} are lost"));
-    world.observed.dangers().has_gone_back = true;
+    world.observed.destructive_faults().has_rebuilt_shards = true;
     if lost.len() < world.cores.in_use().count() {
         world.cores.lose_for_good(lost);
     }
@@ -137,13 +138,10 @@ async fn interrupt(world: &World, CoreNode { machine, .. }: &CoreNode) {
     }
 }
 
-/// Often crashes an edge when it may just have learned that it has to send its batches again. That
+/// Often crashes an edge when it has just learned that it has to send its batches again. That
 /// is mostly after the time for other faults.
 async fn disturb_resending(world: &World) {
-    if world.plan.has(Fault::EdgeCrashes)
-        && one_in(2)
-        && timeout(RECONNECTION_TIME, world.observed.recovering.notified()).await.is_ok()
-    {
-        crash_edge(world).await;
+    if !one_in(3) {
+        crash_recovering_edge(world, RECONNECTION_TIME).await;
     }
 }

@@ -10,10 +10,10 @@ use tributary_store::{StoreHandle, View};
 use super::world::World;
 use crate::clock::now_ms;
 use crate::cluster::{CoreNode, EdgeNode, GRACE, Life};
-use crate::invariants::{self, Counted, Excuses, Healed, RECOVERY, Violation, violated};
+use crate::invariants::{self, AllowedLosses, Counted, Healed, RECOVERY, Violation};
 use crate::oracle::{HeldMetrics, Tally, of_regions, tally_of};
 use crate::plan::Fault;
-use crate::random::{between, pause};
+use crate::random::{between, one_in, pause};
 
 /// How long requests that the faults have delayed may still take effect, such as a drain or the
 /// replacement of a core.
@@ -31,6 +31,13 @@ impl World {
         self.cores.finish_rebuilds().await;
         self.cores.settle().await;
         sleep(AFTERMATH).await;
+        self.cores.settle().await;
+        // The final checks then also see what the faults have left on the disks.
+        for CoreNode { machine, .. } in self.cores.in_use().filter(|_| one_in(2)) {
+            self.trace.fault(format_args!("{} restarts", machine.name));
+            machine.lose_power();
+            machine.come_up();
+        }
         self.cores.settle().await;
         let settled_ms = now_ms();
         invariants::clients_get_through(self.clients.are_done(RECOVERY).await.err().unwrap_or(0))?;
@@ -59,7 +66,7 @@ impl World {
     async fn check_rules(&self, settled_ms: i64) -> Result<(), Violation> {
         let mut period_ms = self.began_ms..=settled_ms;
         // A restore repeats the last evaluations, and a rebuild may lose their samples.
-        if self.observed.dangers().has_gone_back {
+        if self.observed.destructive_faults().has_rebuilt_shards {
             period_ms = settled_ms + RULES_PERIOD_MS..=settled_ms + 2 * RULES_PERIOD_MS;
         }
         invariants::remote_write_has_no_gap(&self.observed.remote_store, period_ms.clone()).await?;
@@ -69,22 +76,23 @@ impl World {
         checked.await.expect("the cores run")
     }
 
-    /// Acknowledges the losses that the cluster reports, and returns what they excuse.
-    async fn excuses(&self) -> Result<Excuses, Violation> {
+    /// Acknowledges the losses that the cluster reports, and returns what may be missing.
+    async fn allowed_losses(&self) -> Result<AllowedLosses, Violation> {
         let losses = self.cores.acknowledge_losses().await;
-        let endangered = self.regions().filter(|region| !self.observed.dangers().is_safe(region));
         let clock_errors = self.clients.edges.iter().map(|edge| edge.clock.largest_error_ms());
-        Excuses::new(endangered.collect(), losses, clock_errors.max().unwrap_or(0))
+        AllowedLosses::new(
+            self.regions(),
+            &self.observed.destructive_faults(),
+            losses,
+            clock_errors.max().unwrap_or(0),
+        )
     }
 
     /// Restores a copy of the cluster, after a verification has made up for vanished objects.
     /// Returns a time at which the backup has had all of `held`.
     async fn check_backup(&self, source: &Bucket, held: &Tally) -> Result<i64, Violation> {
-        let cluster = self.cores.in_use().next().expect("there is a core").handle().cluster;
-        if self.observed.dangers().has_lost_objects {
+        if self.observed.destructive_faults().has_lost_objects {
             self.cores.verify_backup().await;
-        } else if let Some(problem) = cluster.metadata().backup.verification.problems.first() {
-            return violated("the backup is intact", problem);
         }
         self.cores.await_backup().await;
         let complete_ms = now_ms();
@@ -100,7 +108,7 @@ impl World {
         let healed =
             Healed { complete_to_ms, live, flushed_at_ms: all_flushed_at_ms(complete_to_ms) };
         for core in self.cores.in_use() {
-            invariants::heals(&core.handle(), &healed).await?;
+            invariants::heals(&core.handle(), &healed, &self.observed).await?;
         }
         for (edge, life) in self.clients.edges.iter().zip(lives) {
             invariants::journal_is_let_go(edge.region, life.handle.metrics()).await?;
@@ -110,19 +118,19 @@ impl World {
         invariants::replicas_are_alike(&stores).await?;
         // The replicas are alike, so one of each shard stands for all.
         let held = self.check_views(|| Some(replicas(&stores))).await?.expect("all are up");
-        let excuses = self.excuses().await?;
-        invariants::losses_are_reported(&held, &oracle.borrow(), &excuses)?;
-        let exact = invariants::exactly_once(&held, &oracle.borrow(), &excuses)?;
-        invariants::aggregates_are_sums(&replicas(&stores), &excuses).await?;
+        let allowed_losses = self.allowed_losses().await?;
+        invariants::losses_are_reported(&held, &oracle.borrow(), &allowed_losses)?;
+        let exact = invariants::exactly_once(&held, &oracle.borrow(), &allowed_losses)?;
+        invariants::aggregates_are_sums(&replicas(&stores), &allowed_losses).await?;
         for core in self.cores.in_use().map(CoreNode::handle) {
             // A shard may have lost all that it knew of a producer.
-            if !self.observed.dangers().may_lack_batches() {
+            if !self.observed.destructive_faults().may_lack_batches() {
                 invariants::closed_refuses_batches(&self.observed, core.cluster.store()).await?;
             }
             invariants::promql_agrees(core.series, &held, complete_to_ms).await?;
         }
-        Box::pin(self.check_metrics(&stores, &excuses, complete_to_ms)).await?;
-        let rates = Box::pin(self.check_rates(&stores, &exact, &excuses, complete_to_ms));
+        Box::pin(self.check_metrics(&stores, &allowed_losses, complete_to_ms)).await?;
+        let rates = Box::pin(self.check_rates(&stores, &exact, &allowed_losses, complete_to_ms));
         let Some(source) = self.cores.surroundings.backup() else { return rates.await };
         let before_deletes_ms = Box::pin(self.check_backup(&source, &held)).await?;
         rates.await?;
@@ -134,7 +142,7 @@ impl World {
     async fn check_metrics(
         &self,
         stores: &[StoreHandle],
-        excuses: &Excuses,
+        allowed_losses: &AllowedLosses,
         complete_to_ms: i64,
     ) -> Result<(), Violation> {
         let mut held = HeldMetrics::default();
@@ -144,7 +152,11 @@ impl World {
         }
         let samples = held.samples.len();
         self.trace.event(format_args!("{samples} samples, {} deltas are there", held.deltas.len()));
-        invariants::metrics_count_once(&held, &self.clients.metrics_oracle.borrow(), excuses)?;
+        invariants::metrics_count_once(
+            &held,
+            &self.clients.metrics_oracle.borrow(),
+            allowed_losses,
+        )?;
         for core in self.cores.in_use() {
             invariants::metric_rates_are_exact(core.handle().series, &held, complete_to_ms).await?;
         }
@@ -186,13 +198,13 @@ impl World {
             invariants::closed_is_not_live(&closed, *shard, view)?;
             let metrics = HeldMetrics::of(&content);
             invariants::metrics_were_sent(&metrics, &self.clients.metrics_oracle.borrow())?;
-            let dangers = self.observed.dangers();
-            if !dangers.may_lack_batches() {
+            let destructive_faults = self.observed.destructive_faults();
+            if !destructive_faults.may_lack_batches() {
                 let (acked_spans, acked_metrics) = &acked;
                 invariants::acked_batches_stay(*shard, &held, acked_spans)?;
                 invariants::acked_metrics_stay(*shard, &metrics, acked_metrics)?;
             }
-            let covered = of_regions(&covered, |region| dangers.is_safe(region));
+            let covered = of_regions(&covered, |region| destructive_faults.is_safe(region));
             invariants::completeness_covers(*shard, complete_to_ms, &held, &covered)?;
         }
         invariants::repeats_count_once(&all, &oracle.borrow())?;

@@ -9,13 +9,30 @@ use tokio::time::{Instant, sleep, timeout};
 use super::world::World;
 use crate::clients::Habit;
 use crate::clock::LONGEST_STEP_S;
-use crate::cluster::{CoreNode, Machine, Outage};
-use crate::disk::{FINGERPRINTS, JOURNAL, Trouble};
+use crate::cluster::{CoreNode, EdgeNode, Machine, Outage};
+use crate::disk::{FINGERPRINTS, JOURNAL, SHARDS, Step, Trouble};
 use crate::invariants::{self, RECOVERY, Violation};
 use crate::plan::Fault;
 use crate::random::{between, fault_time, one_in, one_of, pause};
 
+/// Crashes the next edge that closes a producer or learns of a new timeline, within its next writes.
+pub(super) async fn crash_recovering_edge(world: &World, patience: Duration) {
+    let mut region = world.observed.recovering_edge.subscribe();
+    if timeout(patience, region.changed()).await.is_err() {
+        return;
+    }
+    let edge = world.clients.edges.iter().find(|edge| edge.region == *region.borrow());
+    let Some(EdgeNode { machine, .. }) = edge else { return };
+    let Ok(_reserved) = machine.reserved.try_lock() else { return };
+    let step = Step::After { steps: between(1..8), under: "edge/outbox" };
+    let how = machine.go_down(one_of([Outage::Power(step), Outage::Process(step)])).await;
+    stay_down(world, machine, how).await;
+}
+
 pub(super) async fn crash_edge(world: &World) {
+    if one_in(6) {
+        return crash_recovering_edge(world, Duration::from_secs(3)).await;
+    }
     let machine = &one_of(&world.clients.edges).machine;
     let Ok(_reserved) = machine.reserved.try_lock() else { return };
     if one_in(6) {
@@ -24,11 +41,11 @@ pub(super) async fn crash_edge(world: &World) {
     }
     let how = machine.go_down(Outage::random()).await;
     // The other edge keeps its journal, so that all invariants hold for its region.
-    let is_damaged = world.plan.has(Fault::JournalDamage) && machine.name == world.fragile_region;
+    let is_damaged = world.plan.has(Fault::JournalDamage) && machine.name == world.region_to_damage;
     for _ in 0..if is_damaged { between(0..3) } else { 0 } {
         if let Some(record) = machine.disk.harm(JOURNAL).await {
             world.trace.fault(format_args!("{}: record {record} is damaged", machine.name));
-            world.observed.dangers().damaged_edges.insert(machine.name.clone());
+            world.observed.destructive_faults().damaged_edges.insert(machine.name.clone());
         }
     }
     stay_down(world, machine, how).await;
@@ -83,7 +100,8 @@ pub(super) async fn slow_disk(world: &World) {
 }
 
 pub(super) async fn fail_core_disk(world: &World) {
-    fail_disk(world, &one_of(world.cores.in_use()).machine, &["", "log", "log", "shards"]).await;
+    let folders = ["", "log", "log", SHARDS, SHARDS];
+    fail_disk(world, &one_of(world.cores.in_use()).machine, &folders).await;
 }
 
 /// Afterwards the edge has to accept a request without a restart.

@@ -5,7 +5,7 @@ use tributary_oracle::{Series, WINDOW_MS};
 use tributary_store::{DeleteId, DeleteRequest, MatchOp, Matcher, StoreHandle, TimeRange};
 
 use super::world::World;
-use crate::invariants::{self, Excuses, ExpectedRates, Violation};
+use crate::invariants::{self, AllowedLosses, ExpectedRates, Violation};
 use crate::oracle::{CROWDED, Tally, of_call};
 use crate::random::{between, one_of};
 
@@ -17,10 +17,11 @@ impl World {
         &self,
         stores: &[StoreHandle],
         exact: &Tally,
-        excuses: &Excuses,
+        allowed_losses: &AllowedLosses,
         complete_to_ms: i64,
     ) -> Result<(), Violation> {
-        let regions = Vec::from_iter(self.regions().filter(|region| excuses.is_intact(region)));
+        let regions =
+            Vec::from_iter(self.regions().filter(|region| allowed_losses.is_intact(region)));
         let mut expected = ExpectedRates::new(exact, &regions, complete_to_ms);
         self.ask_for_rates(&expected).await?;
 
@@ -64,7 +65,7 @@ impl World {
             range,
         };
         self.cores
-            .insist(|core| {
+            .retry(|core| {
                 let request = request.clone();
                 async move { core.cluster.store().delete(request).await }
             })

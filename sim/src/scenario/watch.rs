@@ -23,6 +23,7 @@ impl World {
             pause(20..200).await;
             self.check()?;
             self.check_registry_versions(began)?;
+            self.check_verification()?;
             if one_in(20) && !self.is_deleting.get() {
                 let shard = ShardId(one_of(0..self.plan.shards));
                 self.check_views(|| Some(vec![self.view_of_single_core(shard)?])).await?;
@@ -35,12 +36,24 @@ impl World {
         while !self.is_deleting.get() {
             let answers = timeout(QUERY_TIMEOUT, self.cores.call(Answers::of)).await;
             if let Some(answers) = answers.ok().flatten().filter(|_| !self.is_deleting.get()) {
-                let is_safe = |region: &str| self.observed.dangers().is_safe(region);
+                let is_safe = |region: &str| self.observed.destructive_faults().is_safe(region);
                 invariants::answers_are_complete(&answers, &self.clients.oracle.borrow(), is_safe)?;
             }
             pause(if Instant::now() < self.calm_at { 200..3_000 } else { 2_000..10_000 }).await;
         }
         std::future::pending().await
+    }
+
+    /// No verification finds a problem, unless objects have vanished.
+    fn check_verification(&self) -> Result<(), Violation> {
+        for core in self.cores.in_use().filter_map(|core| core.machine.life()) {
+            if let Some(problem) = core.cluster.metadata().backup.verification.problems.first()
+                && !self.observed.destructive_faults().has_lost_objects
+            {
+                return violated("the backup is intact", problem);
+            }
+        }
+        Ok(())
     }
 
     /// A core whose disk has failed may have been unable to save a version.

@@ -44,7 +44,7 @@ pub(super) struct World {
     /// The last version of the tenant registry that each core has had.
     pub(super) registry_versions: RefCell<BTreeMap<u64, u64>>,
     /// The region of the edge whose journal may be damaged.
-    pub(super) fragile_region: &'static str,
+    pub(super) region_to_damage: &'static str,
     /// Whether the last check has begun to delete data.
     pub(super) is_deleting: Cell<bool>,
 }
@@ -81,7 +81,7 @@ impl World {
             promised: RefCell::default(),
             changing_members: Mutex::default(),
             registry_versions: RefCell::default(),
-            fragile_region: one_of(&clients.edges).region,
+            region_to_damage: one_of(&clients.edges).region,
             is_deleting: Cell::default(),
             plan,
             trace,
@@ -142,7 +142,7 @@ async fn limit_groups(cores: &Cores) {
         let spec = |revision| TenantSpec { revision, limits, ..TenantSpec::default() };
         core.control.tenants.apply(Tenant::new(CROWDED).expect("a valid name"), spec, false).await
     };
-    cores.insist(apply).await;
+    cores.retry(apply).await;
 }
 
 async fn record_markers(cores: &Cores) {
@@ -150,5 +150,5 @@ async fn record_markers(cores: &Cores) {
         let file = FileChange { name: "markers.yml".into(), text: RULE_OF_MARKERS.into() };
         core.rules.apply(&Tenant::default(), vec![file]).await
     };
-    cores.insist(apply).await;
+    cores.retry(apply).await;
 }

@@ -69,7 +69,7 @@ pub(super) async fn a_rebuild_that_another_core_has_finished_leaves_no_second_le
         let order = MetadataCommand::BeginRebuild { shard: 0, timeline, core, accepts_loss: false };
         first.change(order).await;
     };
-    for steps in (1..48).step_by(2) {
+    for (steps, batch) in (1..48).step_by(2).zip(4..) {
         cores.await_backup().await;
         let discard = third.machine.call(|core| async move {
             core.cluster.parked(ShardId(0)).await.replica.discard().await;
@@ -82,6 +82,7 @@ pub(super) async fn a_rebuild_that_another_core_has_finished_leaves_no_second_le
         order_rebuild(second.id()).await;
         cores.await_backup().await;
         third.start().await;
-        cores.agree_on(3).await;
+        cores.send(batch..=batch).await;
+        cores.agree_on(batch).await;
     }
 }

@@ -31,7 +31,7 @@ pub(super) async fn months_pass_and_the_backup_has_what_has_not_expired(cores: &
     // The rules of SLOs would evaluate each minute of the skipped time.
     let no_slos = "{ availability: off, latency: off }";
     cores
-        .insist(|core| async move {
+        .retry(|core| async move {
             core.rules.apply_objectives(&Tenant::default(), no_slos.into()).await
         })
         .await;

@@ -2,7 +2,7 @@
 //! their own windows. Any other request is stored completely or not at all. Counts, sums and
 //! buckets are exact.
 
-use crate::invariants::{Excuses, Violation, violated};
+use crate::invariants::{AllowedLosses, Violation, violated};
 use crate::oracle::{Marker, Oracle, Tally, of_regions};
 
 const NAME: &str = "exactly once";
@@ -11,11 +11,12 @@ const NAME: &str = "exactly once";
 pub(crate) fn exactly_once(
     held: &Tally,
     oracle: &Oracle,
-    excuses: &Excuses,
+    allowed_losses: &AllowedLosses,
 ) -> Result<Tally, Violation> {
-    let held = &of_regions(held, |region| excuses.is_intact(region));
+    let held = &of_regions(held, |region| allowed_losses.is_intact(region));
     let there = held.spans_by_group();
-    for marker in oracle.markers().filter(|marker| excuses.is_intact(&marker.series.region)) {
+    for marker in oracle.markers().filter(|marker| allowed_losses.is_intact(&marker.series.region))
+    {
         let spans = there.get(marker.series).copied().unwrap_or(0);
         if !(marker.least..=marker.most).contains(&spans) {
             let Marker { series, fate, tries, .. } = marker;
@@ -25,7 +26,7 @@ pub(crate) fn exactly_once(
             );
         }
     }
-    let exact = of_regions(&oracle.exact_tally(held), |region| excuses.is_intact(region));
+    let exact = of_regions(&oracle.exact_tally(held), |region| allowed_losses.is_intact(region));
     match held.falls_short_of(&exact).or_else(|| exact.falls_short_of(held)) {
         None => Ok(exact),
         Some(what) => violated(NAME, format!("a request counts in part: {what}")),

@@ -1,7 +1,7 @@
 //! Invariant 3 for samples and OTLP deltas: what was acknowledged is stored, a delta counts once,
 //! and nothing is stored that no client has sent.
 
-use crate::invariants::{Excuses, Violation, violated};
+use crate::invariants::{AllowedLosses, Violation, violated};
 use crate::oracle::{DeltaSums, HeldMetrics, MetricsOracle};
 
 const NAME: &str = "metrics count once";
@@ -27,9 +27,9 @@ pub(crate) fn metrics_were_sent(
 pub(crate) fn metrics_count_once(
     held: &HeldMetrics,
     oracle: &MetricsOracle,
-    excuses: &Excuses,
+    allowed_losses: &AllowedLosses,
 ) -> Result<(), Violation> {
-    let is_intact = |region: &str| excuses.is_intact(region);
+    let is_intact = |region: &str| allowed_losses.is_intact(region);
     let mut acked =
         oracle.samples.iter().filter(|(_, sent)| sent.acked_by.iter().copied().any(is_intact));
     if let Some((key, _)) = acked.find(|(key, _)| !held.samples.contains_key(*key)) {

@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use tributary_model::{Delta, DeltaSet, Group, LayoutId, Tenant, WindowEnd};
 use tributary_store::View;
 
-use crate::invariants::{Excuses, Violation, stays_readable, violated};
+use crate::invariants::{AllowedLosses, Violation, stays_readable, violated};
 
 /// `views` has one replica of each shard. A loss may have hit an aggregate and not its members.
 pub(crate) async fn aggregates_are_sums(
     views: &[View],
-    excuses: &Excuses,
+    allowed_losses: &AllowedLosses,
 ) -> Result<(), Violation> {
     let mut content = DeltaSet::default();
     for view in views {
@@ -21,7 +21,7 @@ pub(crate) async fn aggregates_are_sums(
     let held = windows_of(&content);
     let expected = windows_of(&summed);
     let mut intact = held.keys().chain(expected.keys()).filter(|(_, _, group, _)| {
-        excuses.is_intact(group.external.get("region").unwrap_or_default())
+        allowed_losses.is_intact(group.external.get("region").unwrap_or_default())
     });
     match intact.find(|key| held.get(*key) != expected.get(*key)) {
         None => Ok(()),

@@ -102,6 +102,9 @@ pub(crate) fn answers_are_complete(
             return violated("queries see complete data", seen);
         }
     }
+    if markers.iter().any(|marker| is_due(marker, answers.time_ms, complete_to_ms)) {
+        debug!("the result of a query was checked");
+    }
     Ok(())
 }
 

@@ -9,9 +9,9 @@ use tributary_core::CoreHandle;
 use tributary_proto::ProducerId;
 
 use crate::clock::now_ms;
-use crate::invariants::{Violation, violated};
+use crate::invariants::{Observed, Violation, violated};
 
-/// Time after the last flush: the network's longest delay and a sender's maximum backoff, doubled.
+/// Time after the last batch: the network's longest delay and a sender's maximum backoff, doubled.
 const BOUND: Duration = Duration::from_secs(45);
 const GLANCE: Duration = Duration::from_millis(500);
 
@@ -26,14 +26,18 @@ pub(crate) struct Healed {
     pub(crate) flushed_at_ms: i64,
 }
 
-pub(crate) async fn heals(core: &CoreHandle, healed: &Healed) -> Result<Duration, Violation> {
+pub(crate) async fn heals(
+    core: &CoreHandle,
+    healed: &Healed,
+    observed: &Observed,
+) -> Result<Duration, Violation> {
     let began = Instant::now();
-    let until_flushed_ms = healed.flushed_at_ms.saturating_sub(now_ms()).max(0);
-    let bound = BOUND + Duration::from_millis(until_flushed_ms as u64);
     loop {
         let Some(missing) = missing(core, healed) else { return Ok(began.elapsed()) };
-        if began.elapsed() > bound {
-            return violated("all heals", format!("after {bound:?} {missing}"));
+        // A shard takes one batch of an edge at a time, so a distant edge's backlog takes minutes.
+        let since_ms = healed.flushed_at_ms.max(observed.last_new_batch_ms());
+        if began.elapsed() > BOUND && now_ms() > since_ms + BOUND.as_millis() as i64 {
+            return violated("all heals", format!("after {:?} {missing}", began.elapsed()));
         }
         sleep(GLANCE).await;
     }

@@ -1,24 +1,24 @@
-//! The faults of a run that can destroy acknowledged data. Each excuses only what it has hit, and
-//! only from then on.
+//! The faults of a run that can destroy acknowledged data. Until one has happened, all data has to
+//! be there.
 
 use std::collections::BTreeSet;
 
 #[derive(Default)]
-pub(crate) struct Dangers {
+pub(crate) struct DestructiveFaults {
     /// The regions of the edges whose journals were damaged.
     pub(crate) damaged_edges: BTreeSet<String>,
     /// Whether objects have vanished from the bucket.
     pub(crate) has_lost_objects: bool,
     /// Whether shards have gone back to the backup or to a surviving replica.
-    pub(crate) has_gone_back: bool,
+    pub(crate) has_rebuilt_shards: bool,
     /// Whether most cores of a cluster without a backup were lost.
     pub(crate) has_lost_unsaved_data: bool,
 }
 
-impl Dangers {
+impl DestructiveFaults {
     /// Whether the shards may lack batches that they have acknowledged, and that no edge has kept.
     pub(crate) fn may_lack_batches(&self) -> bool {
-        self.has_lost_unsaved_data || self.has_lost_objects && self.has_gone_back
+        self.has_lost_unsaved_data || self.has_lost_objects && self.has_rebuilt_shards
     }
 
     /// Whether all that the edge of a region has acknowledged still exists somewhere.
