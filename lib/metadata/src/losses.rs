@@ -52,14 +52,16 @@ impl Losses {
         self.0.iter().filter(|loss| !loss.is_acknowledged)
     }
 
-    /// Whether recording a loss would add nothing. An acknowledged loss does not come back because
-    /// one more edge has noticed it.
+    /// Whether recording a loss would add nothing. Edges notice a loss of any cause as missing
+    /// batches, and an acknowledged loss does not come back because one more of them has.
     pub fn has(&self, loss: &DataLoss) -> bool {
+        let may_be_consequence = loss.causes.iter().eq(&[LossCause::MissingBatches]);
         self.0.iter().any(|known| {
             known.from_ms <= loss.from_ms
                 && loss.to_ms <= known.to_ms
                 && loss.shards.is_subset(&known.shards)
-                && (known.is_acknowledged || loss.causes.is_subset(&known.causes))
+                && ((known.is_acknowledged && may_be_consequence)
+                    || loss.causes.is_subset(&known.causes))
         })
     }
 
@@ -194,6 +196,16 @@ mod tests {
         losses.record(loss(11, 12, 1));
         losses.record(loss(13, 15, 0));
         assert_eq!(open(&losses), [(2, 11, 12, 1), (3, 13, 15, 1)]);
+    }
+
+    #[test]
+    fn an_acknowledgement_does_not_cover_an_unrelated_cause() {
+        let with_cause = |cause| DataLoss { causes: [cause].into(), ..loss(10, 14, 0) };
+        let mut losses = Losses::default();
+        losses.record(with_cause(LossCause::IncompleteBackup));
+        losses.acknowledge(1).unwrap();
+        assert!(losses.has(&with_cause(LossCause::MissingBatches)));
+        assert!(!losses.has(&with_cause(LossCause::DamagedJournal)));
     }
 
     #[test]
