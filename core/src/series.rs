@@ -26,7 +26,7 @@ pub(crate) fn local_series(
         spec.and_then(|spec| spec.metrics.bounds_ns.clone()).or_else(|| usual_bounds(tenant))
     });
     let for_awaited = cluster.clone();
-    options.is_awaited = Arc::new(move |edge| for_awaited.membership().is_awaited(edge));
+    options.not_awaited = Arc::new(move || for_awaited.membership().not_awaited());
     let for_names = cluster.clone();
     options.edge_name = Arc::new(move |edge| for_names.metadata().edge_name(edge));
     let for_losses = cluster.clone();

@@ -126,6 +126,11 @@ impl Membership {
         !self.edges_of_cores.contains(&edge.to_string())
     }
 
+    /// The edges for whose data queries do not wait.
+    pub fn not_awaited(&self) -> BTreeSet<EdgeId> {
+        self.edges_of_cores.iter().filter_map(|id| id.parse().ok()).collect()
+    }
+
     /// The cores that are not leaving.
     pub fn staying(&self) -> impl Iterator<Item = (u64, &CoreMember)> {
         let cores = self.cores.iter().map(|(id, core)| (*id, core));

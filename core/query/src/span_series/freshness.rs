@@ -6,7 +6,8 @@ use std::sync::Arc;
 use tributary_model::Tenant;
 use tributary_proto::EdgeId;
 
-use super::{Options, SpanSeries};
+use super::SpanSeries;
+use super::lag::AwaitedData;
 use crate::source::{Selection, SourceError, TimeMs};
 
 #[derive(Clone, Debug, Default)]
@@ -29,7 +30,8 @@ impl SpanSeries {
     pub async fn freshness(&self) -> Result<Freshness, SourceError> {
         let nothing =
             Selection { tenant: Tenant::default(), matchers: Vec::new(), start: 0, end: 0 };
-        let shards = self.clone().ignoring_losses().open_shards(&nothing).await?;
+        let shards =
+            self.clone().ignoring_losses().open_shards_for(&nothing, AwaitedData::ALL).await?;
         let mut lowest = BTreeMap::new();
         for completeness in shards.completeness() {
             for (producer, watermark_ms) in completeness.live.iter() {
@@ -37,12 +39,12 @@ impl SpanSeries {
                 *lowest = (*watermark_ms).min(*lowest);
             }
         }
-        let Options { edge_name, is_awaited, .. } = &self.options;
+        let not_awaited = (self.options.not_awaited)();
         let edges = lowest.into_iter().map(|(edge, watermark_ms)| EdgeWatermark {
             edge,
-            name: edge_name(edge),
+            name: (self.options.edge_name)(edge),
             watermark_ms,
-            is_awaited: is_awaited(edge),
+            is_awaited: !not_awaited.contains(&edge),
         });
         Ok(Freshness { edges: edges.collect(), has_all_shards: shards.warnings.is_empty() })
     }
@@ -50,8 +52,8 @@ impl SpanSeries {
     /// Returns a source whose answers do not wait for these edges.
     #[must_use]
     pub fn not_awaiting(mut self, edges: BTreeSet<EdgeId>) -> Self {
-        let is_awaited = self.options.is_awaited;
-        self.options.is_awaited = Arc::new(move |edge| !edges.contains(&edge) && is_awaited(edge));
+        let not_awaited = self.options.not_awaited;
+        self.options.not_awaited = Arc::new(move || &not_awaited() | &edges);
         self
     }
 

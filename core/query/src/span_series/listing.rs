@@ -10,7 +10,6 @@ use tributary_store::{
     ListedData, Listing, ListingRequest, ListingSubject, MatchOp, Matcher, TimeRange, View, list,
 };
 
-use super::lag::Lag;
 use super::reading::{ReadRequest, Reading};
 use super::requested_series::RequestedSeries;
 use super::service_graph::LE;
@@ -38,8 +37,7 @@ impl SpanSeries {
     pub(super) async fn list(&self, request: &LabelsRequest) -> Result<ListedLabels, SourceError> {
         let LabelsRequest { selection, subject, limit } = request;
         let shards = self.open_shards(selection).await?;
-        let requested_to = selection.end.min(self.clock.now_ms());
-        let lag = Lag::of(shards.completeness(), requested_to, &self.options);
+        let lag = shards.lag(&self.options);
         let lists_bounds = match subject {
             ListingSubject::Names => false,
             ListingSubject::Values(label) => label == LE,

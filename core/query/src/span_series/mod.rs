@@ -49,12 +49,12 @@ mod stretches;
 mod sums;
 mod task;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::FutureExt;
 use futures::future::{BoxFuture, try_join, try_join_all};
 use thiserror::Error;
 use tracing::{Instrument, debug_span};
@@ -65,7 +65,6 @@ use tributary_store::{Matcher, ReadBudget, ShardFailure, StoreHandle, View};
 
 pub use self::episodes::{ENVIRONMENTS, Episode, EpisodeSources, VERSION};
 pub use self::freshness::{EdgeWatermark, Freshness};
-use self::lag::Lag;
 use self::listing::has_stored_metric;
 #[cfg(feature = "fuzzing")]
 pub use self::nodes::fuzzing;
@@ -102,8 +101,8 @@ pub struct Options {
     pub parallel_tasks: usize,
     /// An aggregation that takes longer is shared with the other cores. With zero, each one is.
     pub heavy_after: Duration,
-    /// Whether answers wait for the data of an edge.
-    pub is_awaited: IsAwaited,
+    /// The edges for whose data answers do not wait.
+    pub not_awaited: NotAwaited,
     /// Whether a shard that cannot be read is an error, and not only a warning.
     pub needs_all_shards: bool,
     /// How warnings call an edge.
@@ -126,7 +125,7 @@ impl Default for Options {
             memory: MemoryCheck::default(),
             parallel_tasks: 1,
             heavy_after: Duration::from_millis(150),
-            is_awaited: Arc::new(|_| true),
+            not_awaited: Arc::new(BTreeSet::new),
             needs_all_shards: false,
             edge_name: Arc::new(|edge| edge.to_string()),
             losses: Arc::new(|_, _| Vec::new()),
@@ -136,7 +135,7 @@ impl Default for Options {
 }
 
 pub type ConfiguredBounds = Arc<dyn Fn(&Tenant) -> Option<Vec<u64>> + Send + Sync>;
-pub type IsAwaited = Arc<dyn Fn(EdgeId) -> bool + Send + Sync>;
+pub type NotAwaited = Arc<dyn Fn() -> BTreeSet<EdgeId> + Send + Sync>;
 pub type EdgeName = Arc<dyn Fn(EdgeId) -> String + Send + Sync>;
 pub type LossWarnings = Arc<dyn Fn(i64, i64) -> Vec<String> + Send + Sync>;
 pub type WrapTask = Arc<dyn Fn(BoxFuture<'static, ()>) -> BoxFuture<'static, ()> + Send + Sync>;
@@ -187,8 +186,7 @@ impl SpanSeries {
             NeedsLabelSets::Samples.report();
         }
         let shards = self.open_shards(selection).await?;
-        let requested_to = selection.end.min(self.clock.now_ms());
-        let lag = Lag::of(shards.completeness(), requested_to, &self.options);
+        let lag = shards.lag(&self.options);
         let request = ReadRequest {
             selection: selection.clone(),
             reading: self.reading(&shards, &selection.tenant, lag.complete_to),
@@ -287,8 +285,7 @@ impl SeriesSource for SpanSeries {
             return Ok(None);
         }
         let span = select_span::of_samples(request);
-        let read =
-            |source: Self| async move { source.read_sample_aggregates(request).await }.boxed();
+        let read = |source: Self| async move { source.read_sample_aggregates(request).await };
         self.read_on_best_cores(request.selection(), request.aggregation.as_ref(), read)
             .instrument(span)
             .await
@@ -304,11 +301,8 @@ impl SeriesSource for SpanSeries {
     }
 
     async fn aggregate(&self, request: &AggregateRequest) -> Result<AggregatedSeries, SourceError> {
-        let span = select_span::of_request("", request);
-        let read = |source: Self| async move { source.read_aggregate(request, None).await }.boxed();
-        self.read_on_best_cores(request.selection(), request.aggregation.as_ref(), read)
-            .instrument(span)
-            .await
+        let read = |source: Self| async move { source.read_aggregate(request, None).await };
+        self.read_sums("", request, read).await
     }
 
     async fn aggregate_leading(
@@ -316,13 +310,9 @@ impl SeriesSource for SpanSeries {
         request: &AggregateRequest,
         leading: Leading,
     ) -> Result<AggregatedSeries, SourceError> {
-        let span = select_span::of_request("", request);
-        let read = |source: Self| {
-            async move { source.read_aggregate(request, Some(leading)).await }.boxed()
-        };
-        self.read_on_best_cores(request.selection(), request.aggregation.as_ref(), read)
-            .instrument(span)
-            .await
+        let read =
+            |source: Self| async move { source.read_aggregate(request, Some(leading)).await };
+        self.read_sums("", request, read).await
     }
 
     async fn aggregate_beside_stored(
@@ -338,24 +328,17 @@ impl SeriesSource for SpanSeries {
         &self,
         request: &AggregateRequest,
     ) -> Result<FineHistograms, SourceError> {
-        let span = select_span::of_request("fine buckets of ", request);
-        let read = |source: Self| {
-            async move { source.read_fine_histograms(request, StepSums::packed).await }.boxed()
+        let read = |source: Self| async move {
+            source.read_fine_histograms(request, StepSums::packed).await
         };
-        self.read_on_best_cores(request.selection(), request.aggregation.as_ref(), read)
-            .instrument(span)
-            .await
+        self.read_sums("fine buckets of ", request, read).await
     }
 
     async fn fine_totals(&self, request: &AggregateRequest) -> Result<FineHistograms, SourceError> {
-        let span = select_span::of_request("fine buckets of ", request);
-        let read = |source: Self| {
-            async move { source.read_fine_histograms(request, StepSums::packed_total).await }
-                .boxed()
+        let read = |source: Self| async move {
+            source.read_fine_histograms(request, StepSums::packed_total).await
         };
-        self.read_on_best_cores(request.selection(), request.aggregation.as_ref(), read)
-            .instrument(span)
-            .await
+        self.read_sums("fine buckets of ", request, read).await
     }
 
     async fn statistic(
@@ -363,12 +346,8 @@ impl SeriesSource for SpanSeries {
         request: &AggregateRequest,
         statistic: Statistic,
     ) -> Result<Option<AggregatedSeries>, SourceError> {
-        let span = select_span::of_request("fine buckets of ", request);
-        let read =
-            |source: Self| async move { source.read_statistic(request, statistic).await }.boxed();
-        self.read_on_best_cores(request.selection(), request.aggregation.as_ref(), read)
-            .instrument(span)
-            .await
+        let read = |source: Self| async move { source.read_statistic(request, statistic).await };
+        self.read_sums("fine buckets of ", request, read).await
     }
 
     async fn labels(&self, request: &LabelsRequest) -> Result<ListedLabels, SourceError> {

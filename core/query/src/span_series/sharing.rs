@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
+use futures::FutureExt;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
-use tracing::debug;
+use tracing::{Instrument, debug};
 
-use super::SpanSeries;
 use super::nodes::with_retries;
-use crate::source::{Aggregation, Grouping, Selection, SourceError};
+use super::{SpanSeries, select_span};
+use crate::source::{AggregateRequest, Aggregation, Grouping, Selection, SourceError};
 
 /// The most aggregations that are remembered. Beyond that, all are tried anew.
 const MAX_REMEMBERED: usize = 4096;
@@ -24,27 +24,50 @@ const MAX_REMEMBERED: usize = 4096;
 const ROUND_TRIPS_TO_SAVE: u32 = 4;
 /// How long an aggregation stays on this core after it has failed on several.
 const AVOIDED_FOR: Duration = Duration::from_secs(600);
+/// A shared run that is cancelled after this time has failed, since another core may hang.
+const SUSPECT_AFTER: Duration = Duration::from_secs(5);
 
 /// What is known about the heavy aggregations, by their hashes.
 #[derive(Default)]
-pub(super) struct HeavyAggregations(Mutex<BTreeMap<u64, Experience>>);
+pub(super) struct HeavyAggregations(Mutex<BTreeMap<u64, LastRun>>);
 
 #[derive(Clone, Copy)]
-enum Experience {
+enum LastRun {
     Heavy,
     /// For example, its partial sums have needed too much memory.
     FailedAt(Instant),
 }
 
+/// Records how a shared run has ended, also if its query is cancelled.
+struct SharedRun<'a> {
+    heavy: &'a HeavyAggregations,
+    key: u64,
+    began: Instant,
+    has_ended: bool,
+}
+
 impl SpanSeries {
+    /// Reads an aggregate of span metrics. `part` says in the query's report what is read of it.
+    pub(super) async fn read_sums<T, F: Future<Output = Result<T, SourceError>> + Send>(
+        &self,
+        part: &str,
+        request: &AggregateRequest,
+        read: impl Fn(SpanSeries) -> F,
+    ) -> Result<T, SourceError> {
+        self.read_on_best_cores(request.selection(), request.aggregation.as_ref(), read)
+            .instrument(select_span::of_request(part, request))
+            .await
+    }
+
     /// Runs a read, and shares it with the other cores if it is a heavy aggregation. Without an
     /// aggregation, sending the series would cost as much as reading them.
-    pub(super) async fn read_on_best_cores<'a, T>(
+    pub(super) async fn read_on_best_cores<T, F: Future<Output = Result<T, SourceError>> + Send>(
         &self,
         selection: Selection,
         aggregation: Option<&Aggregation>,
-        read: impl Fn(SpanSeries) -> BoxFuture<'a, Result<T, SourceError>>,
+        read: impl Fn(SpanSeries) -> F,
     ) -> Result<T, SourceError> {
+        let read = |source| read(source).boxed();
         let here = || with_retries(|| read(self.clone()));
         let round_trip = self.others.as_ref().and_then(|others| others.round_trip());
         let Some((round_trip, aggregation)) = round_trip.zip(aggregation) else {
@@ -53,7 +76,7 @@ impl SpanSeries {
         let heavy_after = self.options.heavy_after + ROUND_TRIPS_TO_SAVE * round_trip;
         let key = key_of(&selection, aggregation);
         match self.heavy.get(key) {
-            Some(Experience::FailedAt(then)) if then.elapsed() < AVOIDED_FOR => {
+            Some(LastRun::FailedAt(then)) if then.elapsed() < AVOIDED_FOR => {
                 return here().await;
             }
             None if !self.options.heavy_after.is_zero() => {
@@ -63,36 +86,55 @@ impl SpanSeries {
             }
             _ => {}
         }
-        let began = Instant::now();
-        // This also stays if the query times out, because another core hangs.
-        self.heavy.set(key, Some(Experience::FailedAt(began)));
+        let run = self.heavy.begin(key);
         match read(SpanSeries { is_shared: true, ..self.clone() }).await {
             Ok(answer) => {
                 // Three cores are at most three times as fast as one.
-                let work = began.elapsed().saturating_sub(2 * round_trip);
-                self.heavy.set(key, (3 * work >= heavy_after).then_some(Experience::Heavy));
+                let work = run.began.elapsed().saturating_sub(2 * round_trip);
+                run.end((3 * work >= heavy_after).then_some(LastRun::Heavy));
                 Ok(answer)
             }
             Err(error) => {
                 debug!(%error, "a shared aggregation has failed, and runs on this core");
+                run.end(Some(LastRun::FailedAt(Instant::now())));
                 here().await
             }
         }
     }
 }
 
+impl SharedRun<'_> {
+    fn end(mut self, outcome: Option<LastRun>) {
+        self.has_ended = true;
+        self.heavy.set(self.key, outcome);
+    }
+}
+
+impl Drop for SharedRun<'_> {
+    fn drop(&mut self) {
+        if !self.has_ended && self.began.elapsed() >= SUSPECT_AFTER {
+            self.heavy.set(self.key, Some(LastRun::FailedAt(Instant::now())));
+        }
+    }
+}
+
 impl HeavyAggregations {
-    fn get(&self, key: u64) -> Option<Experience> {
+    fn begin(&self, key: u64) -> SharedRun<'_> {
+        self.set(key, Some(LastRun::Heavy));
+        SharedRun { heavy: self, key, began: Instant::now(), has_ended: false }
+    }
+
+    fn get(&self, key: u64) -> Option<LastRun> {
         self.0.lock().get(&key).copied()
     }
 
-    fn set(&self, key: u64, experience: Option<Experience>) {
+    fn set(&self, key: u64, outcome: Option<LastRun>) {
         let mut all = self.0.lock();
         all.remove(&key);
         if all.len() == MAX_REMEMBERED {
             all.clear();
         }
-        all.extend(experience.map(|experience| (key, experience)));
+        all.extend(outcome.map(|outcome| (key, outcome)));
     }
 }
 
@@ -106,4 +148,22 @@ fn key_of(
     let (Grouping::By(labels) | Grouping::Without(labels)) = &aggregation.grouping;
     (tenant, labels, end.abs_diff(*start).checked_ilog2()).hash(&mut hasher);
     hasher.finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_run_that_is_cancelled_late_counts_as_failed() {
+        let heavy = HeavyAggregations::default();
+        drop(heavy.begin(1));
+        let hanging = heavy.begin(2);
+        let slow = heavy.begin(3);
+        tokio::time::advance(SUSPECT_AFTER).await;
+        drop(hanging);
+        slow.end(Some(LastRun::Heavy));
+        let is_shared = |key| matches!(heavy.get(key), Some(LastRun::Heavy));
+        assert_eq!([1, 2, 3].map(is_shared), [true, false, true]);
+    }
 }

@@ -5,6 +5,7 @@ use tributary_model::Tenant;
 use tributary_proto::query::{Cardinality, FieldValues, ShardStatistics, TenantSize};
 use tributary_store::{Members, View};
 
+use super::lag::AwaitedData;
 use super::nodes::{open_request, statistics_of_other};
 use super::reading::{present_bounds, used_bounds};
 use super::{SpanSeries, store_error};
@@ -30,7 +31,7 @@ impl SpanSeries {
             let mut warn = |shards: usize, reason: String| {
                 warnings.push(format!("the data of {shards} shards is not counted: {reason}"));
             };
-            let found = others.find(elsewhere, open_request(tenant, None)).await;
+            let found = others.find(elsewhere, open_request(tenant, None, &AwaitedData::ALL)).await;
             for opened in found.parts {
                 let shards = opened.shards.len();
                 match statistics_of_other(others, opened, tenant, max_values).await {

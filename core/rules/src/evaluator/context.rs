@@ -42,6 +42,9 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_TIME: Duration = Duration::from_secs(20);
 /// The interval at which a task checks whether its data has arrived.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Reading the watermarks costs more with each edge, so a reading is then used for longer.
+const FRESHNESS_LIFETIME_PER_EDGE: Duration = Duration::from_millis(5);
+const MAX_FRESHNESS_LIFETIME: Duration = Duration::from_secs(2);
 
 pub(super) struct Context {
     pub(super) rules: Arc<Rules>,
@@ -123,8 +126,9 @@ impl Context {
     /// One reading serves all tasks for a moment, since it may have to ask other cores.
     pub(super) async fn freshness(&self) -> Arc<Freshness> {
         let mut latest = self.freshness.lock().await;
-        if let Some((_, known)) =
-            latest.clone().filter(|(read, _)| read.elapsed() < POLL_INTERVAL / 2)
+        if let Some((read, known)) = latest.clone()
+            && let lifetime = FRESHNESS_LIFETIME_PER_EDGE * known.edges.len() as u32
+            && read.elapsed() < lifetime.clamp(POLL_INTERVAL / 2, MAX_FRESHNESS_LIFETIME)
         {
             return known;
         }

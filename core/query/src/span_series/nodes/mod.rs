@@ -33,9 +33,10 @@ use tributary_proto::{FoundNodes, NodeResponse, OtherNodes, ShardId};
 use tributary_store::{Completeness, RetentionCutoffs, TimeRange, View};
 
 use self::answers::{AnswerError, ShardState};
+use super::lag::{AwaitedData, Lag};
 use super::reading::{ReadRequest, Reading, present_bounds, used_bounds};
 use super::sums::{DeletedServices, NodeSums, SumsRequest};
-use super::{PartOfSeries, SpanSeries, missing};
+use super::{Options, PartOfSeries, SpanSeries, missing};
 use crate::report::{TARGET, add_other_core};
 use crate::source::{ExemplarSet, Selection, SourceError, TimeMs};
 
@@ -47,6 +48,7 @@ pub(super) struct OpenShards {
     pub(super) views: Vec<View>,
     pub(super) parts: Vec<NodePart>,
     pub(super) warnings: Vec<String>,
+    awaited: AwaitedData,
 }
 
 /// Shards that another node reads.
@@ -73,7 +75,11 @@ impl OpenShards {
     pub(super) fn completeness(&self) -> impl Iterator<Item = Completeness> {
         let others = self.parts.iter().flat_map(|part| &part.states);
         let others = others.map(|state| state.completeness.clone());
-        self.views.iter().map(View::completeness).chain(others)
+        self.views.iter().map(|view| self.awaited.relevant(&view.completeness())).chain(others)
+    }
+
+    pub(super) fn lag(&self, options: &Options) -> Lag {
+        Lag::of(self.completeness(), self.awaited.requested_to, options)
     }
 
     /// The deletes that overlap a time range, which must be that with which the shards were opened.
@@ -99,12 +105,22 @@ impl SpanSeries {
     }
 
     /// Finds out which node reads which shard.
-    #[instrument(target = TARGET, name = "open", level = "debug", skip_all)]
     pub(super) async fn open_shards(
         &self,
         selection: &Selection,
     ) -> Result<OpenShards, SourceError> {
-        let mut shards = self.open_readable_shards(selection).await?;
+        let requested_to = selection.end.min(self.clock.now_ms());
+        let awaited = AwaitedData { requested_to, not_awaited: (self.options.not_awaited)() };
+        self.open_shards_for(selection, awaited).await
+    }
+
+    #[instrument(target = TARGET, name = "open", level = "debug", skip_all)]
+    pub(super) async fn open_shards_for(
+        &self,
+        selection: &Selection,
+        awaited: AwaitedData,
+    ) -> Result<OpenShards, SourceError> {
+        let mut shards = self.open_readable_shards(selection, awaited).await?;
         if let Some(problem) = shards.warnings.first().filter(|_| self.options.needs_all_shards) {
             return Err(SourceError::Store(problem.clone()));
         }
@@ -112,7 +128,11 @@ impl SpanSeries {
         Ok(shards)
     }
 
-    async fn open_readable_shards(&self, selection: &Selection) -> Result<OpenShards, SourceError> {
+    async fn open_readable_shards(
+        &self,
+        selection: &Selection,
+        awaited: AwaitedData,
+    ) -> Result<OpenShards, SourceError> {
         // This comes before the views are taken, so that none is from the time when its replica
         // still lagged.
         let others = self.others.as_deref().map(|others| (others, others.elsewhere()));
@@ -130,10 +150,15 @@ impl SpanSeries {
         let Some((others, mut elsewhere)) =
             others.filter(|(_, elsewhere)| !elsewhere.is_empty() || self.is_shared)
         else {
-            return Ok(OpenShards { views, parts: Vec::new(), warnings: missing(&failed) });
+            return Ok(OpenShards {
+                views,
+                parts: Vec::new(),
+                warnings: missing(&failed),
+                awaited,
+            });
         };
         let deletes = DeletedServices::relevant(selection, self.idle_ms());
-        let request = open_request(&selection.tenant, Some(deletes));
+        let request = open_request(&selection.tenant, Some(deletes), &awaited);
         let mut parts =
             if self.is_shared { others.share(request.clone()).await } else { Vec::new() };
         elsewhere.retain(|shard| !parts.iter().any(|part| part.shards.contains(shard)));
@@ -156,7 +181,7 @@ impl SpanSeries {
             }
         }
         let parts = parts.into_iter().map(|opened| NodePart::new(others, opened));
-        Ok(OpenShards { views, parts: parts.collect::<Result<_, _>>()?, warnings })
+        Ok(OpenShards { views, parts: parts.collect::<Result<_, _>>()?, warnings, awaited })
     }
 
     pub(super) async fn series_of_others(
@@ -261,9 +286,17 @@ impl NodePart {
 }
 
 /// The request with which nodes are found. They report the deletes that overlap `deletes`.
-pub(super) fn open_request(tenant: &Tenant, deletes: Option<TimeRange>) -> Bytes {
-    let deletes = deletes.map(requests::write_range);
-    encode(request::Kind::Open(proto::OpenRequest { tenant: tenant.as_str().to_owned(), deletes }))
+pub(super) fn open_request(
+    tenant: &Tenant,
+    deletes: Option<TimeRange>,
+    awaited: &AwaitedData,
+) -> Bytes {
+    encode(request::Kind::Open(proto::OpenRequest {
+        tenant: tenant.as_str().to_owned(),
+        deletes: deletes.map(requests::write_range),
+        requested_to_ms: awaited.requested_to,
+        not_awaited: awaited.not_awaited.iter().map(|edge| edge.0.to_vec().into()).collect(),
+    }))
 }
 
 /// Asks a node that was found for the statistics of its shards.

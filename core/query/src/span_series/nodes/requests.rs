@@ -3,6 +3,7 @@
 
 use tributary_model::codec::DecodeError::{self, Bad};
 use tributary_model::{Layout, Naming, Tenant};
+use tributary_proto::EdgeId;
 use tributary_proto::query as proto;
 use tributary_proto::query::sums_request::{self, Function};
 use tributary_proto::query::{aggregation, matcher};
@@ -11,6 +12,7 @@ use tributary_store::{MatchOp, Matcher, RetentionCutoffs, TimeRange};
 use crate::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, Selection,
 };
+use crate::span_series::lag::AwaitedData;
 use crate::span_series::reading::{ReadRequest, Reading};
 use crate::span_series::sums::{Content, DeletedServices, Origin, SumsRequest, Target};
 use crate::steps::{MAX_TIME_MS, Steps};
@@ -193,6 +195,12 @@ pub(super) fn write_delete(delete: DeletedServices) -> proto::Delete {
 pub(super) fn read_delete(delete: proto::Delete) -> Result<DeletedServices, DecodeError> {
     let range = read_range(delete.range.ok_or(Bad("range of a delete"))?);
     Ok(DeletedServices::new(range, delete.services))
+}
+
+pub(super) fn read_awaited(request: &proto::OpenRequest) -> Result<AwaitedData, DecodeError> {
+    let edges = request.not_awaited.iter().map(|id| id[..].try_into().map_err(|_| Bad("edge")));
+    let not_awaited = edges.map(|id| id.map(EdgeId)).collect::<Result<_, _>>()?;
+    Ok(AwaitedData { requested_to: request.requested_to_ms, not_awaited })
 }
 
 pub(super) fn read_tenant(name: &str) -> Result<Tenant, DecodeError> {

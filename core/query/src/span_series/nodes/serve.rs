@@ -10,7 +10,7 @@ use tributary_store::View;
 
 use super::answers::{self, ShardState};
 use super::listing::answer_labels;
-use super::requests::{read_range, read_tenant};
+use super::requests::{read_awaited, read_range, read_tenant};
 use super::samples::write_aggregates;
 use crate::report::{Recording, TARGET};
 use crate::source::SourceError;
@@ -76,6 +76,7 @@ impl SpanSeries {
         Ok(match request {
             request::Kind::Open(request) => {
                 let tenant = read_tenant(&request.tenant).map_err(invalid)?;
+                let awaited = read_awaited(&request).map_err(invalid)?;
                 let within = request.deletes.map(read_range);
                 let deletes = |view: &View| {
                     Some(DeletedServices::of_shards(
@@ -86,7 +87,7 @@ impl SpanSeries {
                     ))
                 };
                 answers::write_open(views.iter().map(|view| ShardState {
-                    completeness: view.completeness(),
+                    completeness: awaited.relevant(&view.completeness()),
                     cutoffs: view.cutoffs(&tenant),
                     bounds: recent_bounds(view, &tenant),
                     deletes: deletes(view).unwrap_or_default(),

@@ -48,8 +48,7 @@ impl<'a> SumsReader<'a> {
     ) -> Result<Self, SourceError> {
         let selection = request.selection();
         let shards = source.open_shards(&selection).await?;
-        let requested_to = selection.end.min(source.clock.now_ms());
-        let lag = Lag::of(shards.completeness(), requested_to, &source.options);
+        let lag = shards.lag(&source.options);
         Ok(SumsReader {
             source,
             reading: source.reading(&shards, &request.tenant, lag.complete_to),
