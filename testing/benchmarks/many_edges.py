@@ -1,18 +1,22 @@
 """The CPU time of three cores, with the same label sets at few edges and at many.
 
-Each edge is a real process with the defaults, and gets a span for each of its label sets in every window.
+The edges share the process `light-edges`, and each of their label sets gets a span in every window.
 """
 
-import random
+import contextlib
+import itertools
 import statistics
-import struct
+import tempfile
 import time
 
+from testing import builds
 from testing.benchmarks.common import print_head, print_row
 from testing.benchmarks.verdicts import Verdicts
-from testing.harness import otlp
+from testing.harness import processes
 from testing.harness.client import CALLS
 from testing.harness.cluster import Cluster
+from testing.harness.ports import ADMIN
+from testing.harness.waiting import eventually
 
 WINDOW = 10
 OPERATIONS = 100  # of each service
@@ -20,10 +24,8 @@ MAX_CPU_RATIO = 3
 WARM_UP_WINDOWS = 3
 # Exemplars and the rules of SLOs repeat every minute.
 ROUND_WINDOWS = 6
-EDGES_AT_ONCE = 10
-# The times in a prepared request, which are replaced before it is sent.
-START_NS = 0x1122334455667788
-END_NS = 0x1122334555667789
+# An edge flushes a window 7 seconds after its end at the latest, so its data is usually up to 17 seconds old.
+MAX_LAG_SECONDS = 25
 
 
 def add_arguments(parser):
@@ -46,50 +48,46 @@ def measure(options, directory, edges):
     with Cluster(directory, "abc", patience=600) as cluster:
         cluster.start()
         cluster.settle()
-        start_edges(cluster, edges)
-        bodies = [prepared_request(range(edge, options.services, edges)) for edge in range(edges)]
-        send(cluster.edges, bodies, WARM_UP_WINDOWS)
-        rounds = []
-        for _ in range(options.rounds):
-            before = used(cluster)
-            late_seconds = send(cluster.edges, bodies, ROUND_WINDOWS)
-            assert late_seconds < WINDOW / 2, f"this machine is too slow for {edges} edges"
-            rounds.append([after - earlier for after, earlier in zip(used(cluster), before)])
         windows = WARM_UP_WINDOWS + options.rounds * ROUND_WINDOWS
-        cluster.cores[0].await_total(f"sum({CALLS})", windows * options.services * OPERATIONS)
+        readings = []
+        with light_edges(cluster, edges, options.services, windows) as await_window:
+            for window in range(WARM_UP_WINDOWS, windows + 1, ROUND_WINDOWS):
+                await_window(window)
+                readings.append(used(cluster))
+                # Cores that fall behind would seem to need less.
+                assert lag_seconds(cluster) < MAX_LAG_SECONDS, f"the cores do not keep up with {edges} edges"
+            cluster.cores[0].await_total(f"sum({CALLS})", windows * options.services * OPERATIONS)
+    rounds = [[after - before for before, after in zip(*pair)] for pair in itertools.pairwise(readings)]
     cpu, *requests = map(statistics.median, zip(*rounds))
     of_rounds = ", ".join(f"{seconds:.1f}" for seconds, *_ in rounds)
     print_row(edges, cpu, of_rounds, *(count / (ROUND_WINDOWS * WINDOW) for count in requests))
     return cpu
 
 
-def start_edges(cluster, count):
-    """All edges have the same region, so that their number does not change the label sets."""
-    for number in range(count):
-        cluster.add_edge(f"edge-{number}").token_flags = "--region", "eu"
-    for first in range(0, count, EDGES_AT_ONCE):
-        cluster.start(*cluster.edges[first : first + EDGES_AT_ONCE])
+@contextlib.contextmanager
+def light_edges(cluster, count, services, windows):
+    """Yields a function that waits until the spans of a window have been sent."""
+    core = cluster.cores[0]
+    # All edges have the same region, so that their number does not change the label sets.
+    tokens = [core.ctl("edge", "token", "--name", f"edge-{edge}", "--region", "eu")["token"] for edge in range(count)]
+    command = [builds.provide("light-edges"), f"--join=localhost:{core.port(ADMIN)}", f"--windows={windows}"]
+    command += f"--services={services}", f"--operations={OPERATIONS}", *tokens
+    log = cluster.directory / "edges.log"
+
+    def await_window(window):
+        eventually(lambda: process.poll() is not None or str(window) in log.read_text().splitlines(), cluster.patience)
+        assert process.poll() is None, log.read_text()
+
+    # Real edges do not share a disk with the cores, so the journals are in memory.
+    with (
+        tempfile.TemporaryDirectory(dir="/dev/shm") as folders,
+        processes.background([*command, f"--dir={folders}"], log) as process,
+    ):
+        yield await_window
 
 
-def prepared_request(services):
-    return otlp.as_protobuf(
-        otlp.Span(f"service-{service}", f"operation-{operation}", END_NS, END_NS - START_NS)
-        for service in services
-        for operation in range(OPERATIONS)
-    )
-
-
-def send(edges, bodies, windows):
-    """Returns the seconds by which it has ended late."""
-    began = time.monotonic()
-    for window in range(1, windows + 1):
-        for edge, body in zip(edges, bodies):
-            end_ns = time.time_ns()
-            for old, new in (START_NS, end_ns - random.randrange(10**6, 10**8)), (END_NS, end_ns):
-                body = body.replace(struct.pack("<Q", old), struct.pack("<Q", new))
-            otlp.post_until_acknowledged(edge, body)
-        time.sleep(max(0, began + window * WINDOW - time.monotonic()))
-    return time.monotonic() - began - windows * WINDOW
+def lag_seconds(cluster):
+    return time.time() - min(edge["complete_to_ms"] or 0 for edge in cluster.cores[0].ctl("edge", "list")) / 1000
 
 
 def used(cluster):
