@@ -16,6 +16,7 @@
 //! - [`promql`]: a query, through the guard, the parser, the formatter and the compiler.
 //! - [`remote_write`]: a request of version 1.0 or 2.0.
 //! - [`rule_files`]: a rule file, whose templates are expanded.
+//! - [`span_names`]: names from which templates are learned.
 //! - [`link_frames`]: a request of an edge on the link.
 //! - [`tributary_backup::fuzzing`]: the name and the content of an object in a bucket.
 //! - [`tributary_forward::fuzzing`]: a request that is converted, edited, masked and split for a
@@ -36,6 +37,7 @@ pub mod records;
 pub mod remote_write;
 pub mod rule_files;
 pub mod seeds;
+pub mod span_names;
 
 mod block_on;
 mod counts;

@@ -1,0 +1,135 @@
+//! Divides names into clusters, each of which becomes a template.
+//!
+//! Names with the same separators and the same kinds of values form a table, with a column for each
+//! value. A table is divided by its column with the fewest values, again and again, until each
+//! column has one value or is a parameter. A table of which the sample cannot tell yet is left out.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use super::column::Column;
+use crate::tokens::{Token, TokenKind, WILDCARD, tokens};
+
+/// The clustering ends after it has read so many cells, which takes about a second.
+const MAX_CELLS: usize = 30_000_000;
+/// A cluster of one name needs so many spans.
+const MIN_SPANS_OF_LITERAL: u64 = 5;
+
+struct Row<'a> {
+    name: &'a str,
+    spans: u64,
+    /// The number of the text of each token.
+    texts: Vec<u32>,
+}
+
+struct Table<'a> {
+    rows: Vec<Row<'a>>,
+    /// The positions that were parameters in a table from which this one was divided.
+    suspected: BTreeSet<usize>,
+    is_outlier: bool,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Cluster {
+    pub(super) word_wildcards: u64,
+    /// Otherwise it is a single name.
+    pub(super) has_parameter: bool,
+    /// Whether one of its words has stood out among the values of a parameter.
+    pub(super) is_outlier: bool,
+}
+
+/// Returns the clusters by the texts of their templates.
+pub(super) fn clusters<'a>(
+    names: impl Iterator<Item = (&'a str, u32)>,
+) -> BTreeMap<String, Cluster> {
+    let mut clusters = BTreeMap::<String, Cluster>::new();
+    let mut open = tables(names);
+    let mut cells = 0;
+    while let Some(mut table) = open.pop().filter(|_| cells < MAX_CELLS) {
+        let example = tokens(table.rows[0].name);
+        cells += table.rows.len() * example.len();
+        let columns = table.varying_columns(&example);
+        let (parameters, others): (Vec<_>, Vec<_>) = columns
+            .into_iter()
+            .partition(|column| column.is_parameter(table.suspected.contains(&column.position)));
+        table.suspected.extend(parameters.iter().map(|column| column.position));
+        let settled = others.iter().filter(|column| column.has_settled());
+        if let Some(column) = settled.min_by_key(|column| column.len()) {
+            open.extend(table.divide(|row| row.texts[column.position]));
+        } else if let Some((position, outliers)) = last_outliers(&parameters) {
+            for mut part in table.divide(|row| outliers.get(&row.texts[position])) {
+                part.is_outlier |= outliers.contains(&part.rows[0].texts[position]);
+                open.push(part);
+            }
+        } else if others.is_empty() && table.spans() >= MIN_SPANS_OF_LITERAL {
+            let (text, word_wildcards) = template(&example, &parameters);
+            let cluster = clusters.entry(text).or_default();
+            cluster.word_wildcards |= word_wildcards;
+            cluster.has_parameter |= !parameters.is_empty();
+            cluster.is_outlier |= table.is_outlier;
+        }
+    }
+    clusters
+}
+
+fn tables<'a>(names: impl Iterator<Item = (&'a str, u32)>) -> Vec<Table<'a>> {
+    let mut numbers = HashMap::new();
+    let mut by_shape = BTreeMap::<_, Vec<Row<'_>>>::new();
+    for (name, spans) in names {
+        let mut shape = Vec::new();
+        let mut texts = Vec::new();
+        for Token { text, kind } in tokens(name) {
+            let next = numbers.len() as u32;
+            let number = *numbers.entry(text).or_insert(next);
+            shape.push((kind, if kind == TokenKind::Separator { number } else { 0 }));
+            texts.push(number);
+        }
+        by_shape.entry(shape).or_default().push(Row { name, spans: spans.into(), texts });
+    }
+    by_shape
+        .into_values()
+        .map(|rows| Table { rows, suspected: BTreeSet::new(), is_outlier: false })
+        .collect()
+}
+
+impl<'a> Table<'a> {
+    fn spans(&self) -> u64 {
+        self.rows.iter().map(|row| row.spans).sum()
+    }
+
+    fn varying_columns(&self, example: &[Token<'_>]) -> Vec<Column> {
+        let first = &self.rows[0].texts;
+        let varies = |at: &usize| self.rows.iter().any(|row| row.texts[*at] != first[*at]);
+        let column = |at: usize| {
+            let spans = self.rows.iter().map(|row| (row.texts[at], row.spans));
+            Column::new(at, example[at].kind, spans.collect())
+        };
+        (0..example.len()).filter(varies).map(column).collect()
+    }
+
+    fn divide<K: Ord>(self, key: impl Fn(&Row<'_>) -> K) -> Vec<Table<'a>> {
+        let mut parts = BTreeMap::<K, Vec<Row<'_>>>::new();
+        for row in self.rows {
+            parts.entry(key(&row)).or_default().push(row);
+        }
+        parts
+            .into_values()
+            .map(|rows| Table { rows, suspected: self.suspected.clone(), ..self })
+            .collect()
+    }
+}
+
+/// The position and the outliers of the last parameter that has any.
+fn last_outliers(parameters: &[Column]) -> Option<(usize, BTreeSet<u32>)> {
+    let outliers = |column: &Column| (column.position, BTreeSet::from_iter(column.outliers()));
+    parameters.iter().rev().map(outliers).find(|(_, outliers)| !outliers.is_empty())
+}
+
+fn template(example: &[Token<'_>], parameters: &[Column]) -> (String, u64) {
+    let mut tokens = example.to_vec();
+    for parameter in parameters {
+        tokens[parameter.position].text = WILDCARD;
+    }
+    let wildcards = tokens.iter().filter(|token| token.text == WILDCARD).zip(0..u64::BITS);
+    let of_words = wildcards.filter(|(token, _)| token.kind == TokenKind::Word);
+    (tokens.iter().map(|token| token.text).collect(), of_words.map(|(_, bit)| 1 << bit).sum())
+}

@@ -1,0 +1,133 @@
+//! From the clusters of a sample to the changes of a service's templates.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::clusters::Cluster;
+use crate::matcher::TemplateMatcher;
+use crate::templates::{ServiceTemplates, Template, TemplateChanges, TemplateState};
+use crate::tokens::{TokenKind, WILDCARD, tokens};
+
+/// The templates that a sample suggests, before the names in use are considered.
+#[derive(Debug, Default)]
+pub struct Proposal {
+    /// The `word_wildcards` of the templates that are new, or that match more than before.
+    new: BTreeMap<String, u64>,
+    /// The learned templates that have turned out to be special cases of new ones.
+    superseded: BTreeSet<String>,
+}
+
+/// The names on which dashboards and rules may depend. Some of them may be templates.
+#[derive(Debug, Default)]
+pub struct NamesInUse {
+    /// The names that a rule matches exactly.
+    pub of_rules: BTreeSet<String>,
+    /// The names that were already frequent some time ago.
+    pub established: BTreeSet<String>,
+    /// Whether the learned templates do not apply yet, so that the names which they match go on.
+    pub is_only_proposed: bool,
+}
+
+impl Proposal {
+    pub(super) fn new(mut clusters: BTreeMap<String, Cluster>, known: &ServiceTemplates) -> Self {
+        clusters.retain(|text, cluster| match known.by_text.get(text).map(|known| known.state) {
+            None | Some(TemplateState::Learned) => true,
+            // A rule can name a template before it is learned.
+            Some(TemplateState::Kept) => cluster.has_parameter,
+            Some(TemplateState::Pinned | TemplateState::Rejected) => false,
+        });
+        let mut all = TemplateMatcher::new(known, true);
+        // In a quiet hour, a parameter has so few values that they look like literals.
+        let may_divide = |general: &str, special: &Cluster| {
+            known.by_text[general].state == TemplateState::Learned && special.is_outlier
+        };
+        clusters.retain(|text, cluster| {
+            all.find(text).is_none_or(|general| general == text || may_divide(general, cluster))
+        });
+        for (text, cluster) in clusters.iter().filter(|(_, cluster)| cluster.has_parameter) {
+            all.add(text, cluster.word_wildcards);
+        }
+        // A single name needs a template only as an exception to another one.
+        clusters.retain(|text, cluster| cluster.has_parameter || all.find(text).is_some());
+        clusters.retain(|text, _| all.find_where(text, |of| is_frequent_value(text, of)).is_none());
+
+        let with_known = |(text, cluster): (&String, &Cluster)| {
+            let known = known.by_text.get(text).filter(|known| known.state != TemplateState::Kept);
+            let before = known.map(|known| known.word_wildcards);
+            let after = cluster.word_wildcards | before.unwrap_or(0);
+            (Some(after) != before).then(|| (text.clone(), after))
+        };
+        let new = BTreeMap::from_iter(clusters.iter().filter_map(with_known));
+        let of_new = matcher_of(&new);
+        let learned = known.in_state(TemplateState::Learned).map(|(text, _)| text);
+        let superseded =
+            learned.filter(|text| !clusters.contains_key(*text) && of_new.find(text).is_some());
+        Proposal { superseded: superseded.cloned().collect(), new }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.new.is_empty()
+    }
+
+    /// Returns changes that add at most `free_bytes`. If the names in use do not fit, they add no
+    /// template.
+    pub fn into_changes(
+        mut self,
+        known: &ServiceTemplates,
+        in_use: &NamesInUse,
+        free_bytes: usize,
+        now_ms: i64,
+    ) -> TemplateChanges {
+        let of_known = TemplateMatcher::new(known, !in_use.is_only_proposed);
+        // A template that a rule names keeps its spans, and a name in use is kept in any case.
+        self.new.retain(|text, _| {
+            let is_in_use = in_use.of_rules.contains(text) || in_use.established.contains(text);
+            let general = of_known.find(text).filter(|general| general != text);
+            general
+                .map_or(text.contains(WILDCARD) || !is_in_use, |of| !in_use.of_rules.contains(of))
+        });
+        let of_new = matcher_of(&self.new);
+        // With the first template, `http.route` begins to rename spans too.
+        let is_first = if known.has_learned() { in_use.is_only_proposed } else { !self.is_empty() };
+        let is_at_risk = |name: &&String| {
+            of_known.find(name).is_none() && (is_first || of_new.find(name).is_some())
+        };
+        let kept = in_use.of_rules.iter().chain(in_use.established.iter().filter(is_at_risk));
+        let kept = kept
+            .filter(|name| !known.by_text.contains_key(*name) && !self.new.contains_key(*name))
+            .map(|name| (name, TemplateState::Kept, 0));
+
+        let removed = &(&self.superseded - &in_use.established) - &in_use.of_rules;
+        let staying = known.in_state(TemplateState::Learned).count() - removed.len();
+        // At a limit, the most general templates matter most.
+        let mut learned = Vec::from_iter(&self.new);
+        learned.sort_by_key(|(text, _)| std::cmp::Reverse(text.matches(WILDCARD).count()));
+        learned.truncate(ServiceTemplates::MAX_LEARNED.saturating_sub(staying));
+        let learned = learned.into_iter().map(|(text, bits)| (text, TemplateState::Learned, *bits));
+
+        let mut free_bytes =
+            free_bytes + removed.iter().map(|text| Template::bytes(text)).sum::<usize>();
+        let mut put = BTreeMap::new();
+        for (text, state, word_wildcards) in kept.chain(learned) {
+            let Some(left) = free_bytes.checked_sub(Template::bytes(text)) else { break };
+            free_bytes = left;
+            let added_ms = known.by_text.get(text).map_or(now_ms, |known| known.added_ms);
+            put.insert(text.clone(), Template { state, word_wildcards, added_ms });
+        }
+        TemplateChanges { put, removed, is_by_operator: false }
+    }
+}
+
+fn matcher_of(templates: &BTreeMap<String, u64>) -> TemplateMatcher {
+    let mut matcher = TemplateMatcher::default();
+    templates.iter().for_each(|(text, word_wildcards)| matcher.add(text, *word_wildcards));
+    matcher
+}
+
+/// Whether a special case of a template only has a frequent value of one of its parameters. That is
+/// so if the value is an id, or if the same words follow it, as in `/users/alice/orders`.
+fn is_frequent_value(special: &str, general: &str) -> bool {
+    let pairs = tokens(special).into_iter().zip(tokens(general));
+    pairs.skip_while(|(special, general)| special == general).any(|(special, general)| {
+        special.kind == if special == general { TokenKind::Word } else { TokenKind::Id }
+    })
+}

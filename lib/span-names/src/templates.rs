@@ -1,0 +1,112 @@
+//! The templates of one service, as the tenant registry has them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::tokens::tokens;
+
+/// A token also takes memory on every edge, so it counts towards the limits.
+const TOKEN_BYTES: usize = 8;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ServiceTemplates {
+    /// A template's text is also the name under which its spans are counted.
+    pub by_text: BTreeMap<String, Template>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Template {
+    pub state: TemplateState,
+    /// One bit for each of the first 64 wildcards, from the lowest. If it is set, the wildcard also
+    /// matches words. Otherwise it matches only ids, so `/issues/*` leaves `/issues/search` alone.
+    pub word_wildcards: u64,
+    /// When it was added, in milliseconds since 1970.
+    pub added_ms: i64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TemplateState {
+    Learned,
+    /// The text is a name that no template replaces, since a dashboard or a rule may need it.
+    Kept,
+    /// An operator wants it to apply in any case.
+    Pinned,
+    /// An operator wants it never to apply.
+    Rejected,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TemplateChanges {
+    pub put: BTreeMap<String, Template>,
+    pub removed: BTreeSet<String>,
+    /// Only an operator can change what an operator has decided.
+    pub is_by_operator: bool,
+}
+
+impl ServiceTemplates {
+    /// The maximum number of a service's learned templates.
+    pub const MAX_LEARNED: usize = 2_000;
+
+    /// Returns whether anything has changed. It is safe to apply changes twice.
+    pub fn apply(&mut self, changes: TemplateChanges) -> bool {
+        let removed = changes.removed.into_iter().map(|text| (text, None));
+        let put = changes.put.into_iter().map(|(text, template)| (text, Some(template)));
+        let mut has_changed = false;
+        for (text, wanted) in removed.chain(put) {
+            let known = self.by_text.get(&text).copied();
+            if !changes.is_by_operator && known.is_some_and(Template::is_by_operator) {
+                continue;
+            }
+            has_changed |= known != wanted;
+            match wanted {
+                Some(template) => self.by_text.insert(text, template),
+                None => self.by_text.remove(&text),
+            };
+        }
+        has_changed
+    }
+
+    pub fn in_state(&self, state: TemplateState) -> impl Iterator<Item = (&String, &Template)> {
+        self.by_text.iter().filter(move |(_, template)| template.state == state)
+    }
+
+    pub fn has_learned(&self) -> bool {
+        self.in_state(TemplateState::Learned).next().is_some()
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.by_text.keys().map(|text| Template::bytes(text)).sum()
+    }
+}
+
+impl Template {
+    /// The size with which a template counts towards the limits.
+    pub fn bytes(text: &str) -> usize {
+        text.len() + tokens(text).len() * TOKEN_BYTES + size_of::<Template>()
+    }
+
+    pub fn is_by_operator(self) -> bool {
+        matches!(self.state, TemplateState::Pinned | TemplateState::Rejected)
+    }
+}
+
+impl TemplateState {
+    pub fn name(self) -> &'static str {
+        match self {
+            TemplateState::Learned => "learned",
+            TemplateState::Kept => "kept",
+            TemplateState::Pinned => "pinned",
+            TemplateState::Rejected => "rejected",
+        }
+    }
+
+    pub fn named(name: &str) -> Option<Self> {
+        use TemplateState::{Kept, Learned, Pinned, Rejected};
+        [Learned, Kept, Pinned, Rejected].into_iter().find(|state| state.name() == name)
+    }
+}
+
+impl TemplateChanges {
+    pub fn is_empty(&self) -> bool {
+        self.put.is_empty() && self.removed.is_empty()
+    }
+}
