@@ -108,10 +108,22 @@ impl Core {
             stages.store.spawn("the scrubber", |shutdown| scrubber.run(shutdown));
 
             let rules = Rules::new(cluster.clone(), options.rules, clock.clone());
+            let series_options =
+                span_series::Options { episodes: rules.episodes(), ..options.series };
+            let local = local_series(&cluster, series_options, clock.clone());
+            let mut series = local.clone();
+            if joined.edge_member().is_some() {
+                series = series.with_others(ShardReads::new(cluster.clone()));
+            }
             let observed = backups.clone();
             let backup_problem = Arc::new(move || observed.problem());
-            let control =
-                Arc::new(Control::new(cluster.clone(), rules.clone(), ca, backup_problem));
+            let control = Arc::new(Control::new(
+                cluster.clone(),
+                rules.clone(),
+                series.clone(),
+                ca,
+                backup_problem,
+            ));
             joined.apply_settings(&control, &mut stages.services).await?;
             if let Some(identity) = environment.identity {
                 finish_bootstrap(&identity, &control, &*files).await?;
@@ -123,14 +135,9 @@ impl Core {
                 tributary_edge::Options { access: cluster.access().clone(), ..options.edge };
             let edge = start_edge(&edge_options, files.clone(), &clock, &cluster, &mut stages.edge)
                 .await?;
-            let series_options =
-                span_series::Options { episodes: rules.episodes(), ..options.series };
-            let mut series = local_series(&cluster, series_options, clock.clone());
             if let Some(member) = joined.edge_member() {
-                let reader =
-                    Reader { series: series.clone(), executor: environment.query_executor };
+                let reader = Reader { series: local, executor: environment.query_executor };
                 joined.linked.serve(CoreService::new(control.clone(), Arc::new(reader)));
-                series = series.with_others(ShardReads::new(cluster.clone()));
                 let reports =
                     report_requests(control.clone(), edge.clone(), member.name.to_string());
                 stages.services.spawn_endless("the sample of requests", reports);
@@ -237,6 +244,8 @@ impl Core {
         let evaluator = EvaluatorService { rules, source, alertmanagers, metrics: rule_metrics };
         let services = &mut self.stages.services;
         services.spawn("the evaluator of rules", |shutdown| executor(evaluator.run(shutdown)));
+        let learner = self.handle.control.templates.learner.clone();
+        services.spawn_endless("the learning of templates", learner.run());
         services.spawn_endless("the backup", backups.run());
         if let Some(options) = self.table_options.take() {
             let metrics = self.handle.table_metrics.clone();

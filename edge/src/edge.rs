@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
-use futures::future::join_all;
+use futures::future::{BoxFuture, OptionFuture, join_all};
 use tokio::sync::{Notify, Semaphore, mpsc, oneshot, watch};
 use tributary_journal::disk::Files;
 use tributary_journal::log::streams::StreamsService;
@@ -27,6 +26,7 @@ use crate::journal::journal_state::JournalState;
 use crate::journal::journal_trimmer::JournalTrimmer;
 use crate::journal::record::Record;
 use crate::journal::replay::replay;
+use crate::known_groups::KnownGroupsFile;
 use crate::metrics::EdgeMetrics;
 use crate::options::Options;
 use crate::sequencer::{RecoveredEdge, SenderChannels, Sequencer, SequencerInputs};
@@ -57,6 +57,8 @@ pub struct Edge {
     pub(crate) sequencer: Sequencer,
     outbox: StreamsService,
     senders: Senders,
+    /// `None` if the edge accepts no requests.
+    known_groups: Option<KnownGroupsFile>,
 }
 
 /// The inputs of the shard senders, which start once the number of shards is known.
@@ -97,7 +99,7 @@ impl Edge {
             options.clone(),
             Some(producer),
             identity.seed,
-            files,
+            files.clone(),
             clock.clone(),
             shards,
             inputs,
@@ -105,6 +107,9 @@ impl Edge {
         .await?;
         let sequencer = &opened.sequencer;
         let groups = sequencer.groups().clone();
+        let dir = options.dir.clone();
+        let known = KnownGroupsFile { dir, files, groups: groups.clone(), clock: clock.clone() };
+        known.load().await?;
         let metrics = sequencer.metrics().clone();
         let dedup = sequencer.dedup().clone();
         let handle = EdgeHandle {
@@ -131,7 +136,7 @@ impl Edge {
             recovered_offsets: Arc::new(sequencer.offsets().clone()),
             keep_traces: sequencer.keep_traces.clone(),
         };
-        Ok((opened, handle))
+        Ok((Edge { known_groups: Some(known), ..opened }, handle))
     }
 
     /// Opens an edge that accepts no requests. It sends what earlier processes left to the store,
@@ -172,7 +177,7 @@ impl Edge {
     /// sent after the next start.
     pub fn run(self, shutdown: Shutdown) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let Edge { sequencer, outbox, senders } = self;
+            let Edge { sequencer, outbox, senders, known_groups } = self;
             // The outbox stops last, since the others write to it.
             let (stop_outbox, outbox_stops) = Shutdown::channel();
             let mut outbox = tokio::spawn(outbox.run(outbox_stops));
@@ -182,12 +187,13 @@ impl Edge {
             let working = async {
                 tokio::join!(
                     sequencer.run(shutdown.clone(), connected),
-                    senders.run(connect, shutdown)
+                    senders.run(connect, shutdown.clone()),
+                    OptionFuture::from(known_groups.map(|file| file.run(shutdown)))
                 )
             };
             tokio::select! {
                 ended = &mut outbox => panic!("the outbox has ended: {ended:?}"),
-                ((), ()) = working => {}
+                _ = working => {}
                 () = closed.notified() => {}
             }
             messages.free_space().await;
@@ -287,7 +293,7 @@ impl Edge {
             };
             let sequencer =
                 Sequencer::new(current, seed, &options, recovered, clock, metrics, inputs);
-            Ok(Edge { sequencer, outbox: outbox_service, senders })
+            Ok(Edge { sequencer, outbox: outbox_service, senders, known_groups: None })
         })
     }
 }

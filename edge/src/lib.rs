@@ -37,6 +37,7 @@ mod exemplars;
 pub mod fuzzing;
 mod input;
 mod journal;
+mod known_groups;
 mod metrics;
 mod options;
 mod otlp_metrics;

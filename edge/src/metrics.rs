@@ -62,8 +62,8 @@ metrics! {
         /// Spans in an unusual protobuf encoding, which takes several times as long to decode. The
         /// OpenTelemetry SDKs and the Collector do not produce it.
         Counter "tributary_edge_spans_slow_total" => pub spans_slow;
-        /// Spans that were counted in an overflow label set, because the edge had reached
-        /// `edge.groups.limit` (`limit`) or their share of `memory` (`memory`).
+        /// Spans that were counted in an overflow label set, because of a limit of their tenant or
+        /// of `edge.groups.limit` (`limit`), or for lack of `memory` (`memory`).
         /// In the Collector: the span metrics connector's series with `otel.metric.overflow`.
         Counter "tributary_edge_spans_overflowed_total" by "reason" {
             pub spans_overflowed_limit = "limit",

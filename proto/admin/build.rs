@@ -12,6 +12,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     // Data folders hold this message as JSON. It has a private key, which must not reach a log.
     messages.type_attribute("NodeCredentials", "#[derive(serde::Serialize, serde::Deserialize)]");
     messages.skip_debug([".tributary.admin.v1.NodeCredentials"]);
+    // The HTTP API and `ctl` have these as JSON.
+    for name in
+        ["CardinalityReport", "CardinalityRow", "LimitUse", "TemplateList", "SpanNameTemplate"]
+    {
+        messages.type_attribute(name, "#[derive(serde::Serialize, ts_rs::TS)]");
+    }
     let has_grpc = std::env::var_os("CARGO_FEATURE_GRPC").is_some();
     tonic_prost_build::configure()
         .build_client(has_grpc)

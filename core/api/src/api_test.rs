@@ -45,7 +45,13 @@ fn storage(rig: &Rig) -> Storage {
         drop(stop);
     });
     let source = (*rig.source).clone();
-    let control = Control::new(rig.cluster.clone(), rig.rules.clone(), None, Arc::new(|| None));
+    let control = Control::new(
+        rig.cluster.clone(),
+        rig.rules.clone(),
+        source.clone(),
+        None,
+        Arc::new(|| None),
+    );
     Storage {
         scrub,
         disk: None,

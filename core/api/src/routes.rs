@@ -15,7 +15,7 @@ use tributary_http::Methods::{Get, GetOrPost, Post, PostOrPut};
 use tributary_http::Routes;
 
 use crate::extensions::{
-    admin, changes, cluster, incidents, regions, rejections, slos, slow_queries,
+    admin, cardinality, changes, cluster, incidents, regions, rejections, slos, slow_queries,
 };
 use crate::prometheus::{
     delete, discover, exemplars, federate, metadata, query, rules, status, syntax, targets, tsdb,
@@ -77,6 +77,8 @@ fn reads() -> Routes<Api> {
         .route(Get, "/api/v1/status/regions", READ, regions::regions, "Says up to what time the data of each region is complete.")
         .route(Get, "/api/v1/status/rejections", READ, rejections::rejections, "Lists the tenant's rejected data, by reason.")
         .route(Get, "/api/v1/status/tsdb", READ, tsdb::status, "Counts series and label values, and reports the size of the store.")
+        .route(Get, "/api/v1/status/cardinality", READ, cardinality::report, "Lists the `limit` services, metrics and labels with the most label sets today, with their growth and their cost.")
+        .route(Get, "/api/v1/status/templates", READ, cardinality::templates, "Lists the templates of span names.")
         .route(Get, "/federate", READ, federate::federate, "Returns the latest samples of `match[]`, for another Prometheus to scrape.")
 }
 

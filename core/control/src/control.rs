@@ -6,11 +6,14 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tributary_link::pki::CertificateAuthority;
+use tributary_metadata::RaftGroupId;
 use tributary_proto::Metric;
+use tributary_query::span_series::SpanSeries;
 use tributary_raft::Cluster;
 use tributary_rules::Rules;
 
 use crate::api_keys::ApiKeys;
+use crate::cardinality::Cardinality;
 use crate::core_registry::CoreRegistry;
 use crate::disk::DiskMonitor;
 use crate::edges::{DuplicateFinder, EdgeRegistry, RelayService};
@@ -18,6 +21,7 @@ use crate::registrations::Registrations;
 use crate::settings::ClusterSettings;
 use crate::shard_repairs::ShardRepairs;
 use crate::status::{BackupProblem, ClusterStatus, EdgeReports, NodeMetrics};
+use crate::templates::{TemplateLearner, Templates};
 use crate::tenants::Tenants;
 use crate::tokens::Tokens;
 use crate::upgrades::Upgrades;
@@ -35,6 +39,8 @@ pub struct Control {
     pub repairs: ShardRepairs,
     pub tenants: Tenants,
     pub usage: Arc<UsageService>,
+    pub cardinality: Arc<Cardinality>,
+    pub templates: Templates,
     pub api_keys: ApiKeys,
     pub tokens: Tokens,
     pub registrations: Registrations,
@@ -51,6 +57,7 @@ impl Control {
     pub fn new(
         cluster: Cluster,
         rules: Arc<Rules>,
+        series: SpanSeries,
         ca: Option<CertificateAuthority>,
         backup_problem: BackupProblem,
     ) -> Self {
@@ -58,7 +65,10 @@ impl Control {
         let disk = Arc::new(DiskMonitor::new(cluster.clone()));
         let status =
             ClusterStatus::new(cluster.clone(), reports.clone(), disk.clone(), backup_problem);
-        let usage = Arc::new(UsageService::new(cluster.clone(), reports.clone()));
+        let usage = Arc::new(UsageService { cluster: cluster.clone(), reports: reports.clone() });
+        let cardinality = Arc::new(Cardinality::new(cluster.clone(), series.clone()));
+        let learner =
+            TemplateLearner::new(cluster.clone(), rules.clone(), series, cardinality.clone());
         Control {
             edges: EdgeRegistry::new(cluster.clone(), status.clone()),
             cores: CoreRegistry { cluster: cluster.clone(), status: status.clone() },
@@ -67,7 +77,13 @@ impl Control {
                 cluster: cluster.clone(),
                 status: status.clone(),
                 usage: usage.clone(),
+                cardinality: cardinality.clone(),
                 rules,
+            },
+            templates: Templates {
+                cluster: cluster.clone(),
+                status: status.clone(),
+                learner: Arc::new(learner),
             },
             api_keys: ApiKeys { cluster: cluster.clone(), status: status.clone() },
             tokens: Tokens { cluster: cluster.clone() },
@@ -79,6 +95,7 @@ impl Control {
             status,
             disk,
             usage,
+            cardinality,
             cluster,
             reports,
         }
@@ -98,14 +115,18 @@ impl Control {
         });
         tokio::select! {
             never = checks => never,
-            never = Box::pin(self.usage.limit_groups()) => never,
+            never = Box::pin(self.cardinality.run()) => never,
             never = Box::pin(self.disk.run()) => never,
         }
     }
 
     /// The metrics about tenants' limits, the other nodes, the relay and the disk.
     pub fn collect(&self) -> Vec<Metric> {
-        let mut metrics = self.usage.collect_limits();
+        let mut metrics = Vec::new();
+        if self.cluster.leader(RaftGroupId::METADATA) == Some(self.cluster.id()) {
+            metrics.extend(self.cardinality.collect());
+            metrics.extend(self.templates.collect());
+        }
         metrics.extend(NodeMetrics { cluster: &self.cluster }.collect());
         metrics.push(self.relay.metric());
         metrics.push(self.duplicates.metric());

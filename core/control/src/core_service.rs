@@ -52,6 +52,9 @@ impl LinkService for CoreService {
             RequestKind::ReportLoss(request) if !peer.name.is_core() => {
                 Box::pin(edges.report_loss(request)).await
             }
+            RequestKind::ShareNames(request) if !peer.name.is_core() => {
+                Box::pin(edges.share_names(request)).await
+            }
             _ if !peer.name.is_core() => {
                 Ok(ResponseKind::Rejected(format!("{} is not a core", peer.name)))
             }
@@ -86,8 +89,14 @@ impl CoreService {
             RequestKind::Status(_) => {
                 ResponseKind::Status(status.own_status().await.encode_to_vec().into())
             }
-            RequestKind::Usage(request) => {
-                usage.own_usage(&request).await.map_or_else(unavailable, ResponseKind::Usage)
+            RequestKind::Usage(_) => ResponseKind::Usage(usage.own_usage()),
+            RequestKind::CountLabelSets(request) => {
+                let counts = Box::pin(self.control.cardinality.count_here(&request)).await;
+                ResponseKind::CountLabelSets(counts)
+            }
+            RequestKind::ShareNames(request) => {
+                self.control.templates.learner.add(request);
+                ResponseKind::ShareNames(Empty {})
             }
             RequestKind::CompareRequests(request) => {
                 self.control.duplicates.compare(&request);
@@ -102,8 +111,8 @@ impl CoreService {
     }
 
     fn edge_service<'a>(&'a self, peer: &'a PeerIdentity) -> EdgeService<'a> {
-        let Control { cluster, reports, relay, duplicates, .. } = &*self.control;
-        EdgeService { cluster, reports, relay, duplicates, peer }
+        let Control { cluster, reports, relay, duplicates, templates, .. } = &*self.control;
+        EdgeService { cluster, reports, relay, duplicates, learner: &templates.learner, peer }
     }
 
     fn is_revoked(&self, core: &PeerIdentity) -> bool {

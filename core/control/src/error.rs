@@ -67,6 +67,10 @@ impl ControlError {
         )
     }
 
+    pub(crate) fn unavailable(reason: impl ToString) -> Self {
+        ControlError::Unavailable(reason.to_string())
+    }
+
     pub(crate) fn invalid(reason: impl ToString) -> Self {
         ControlError::Invalid(reason.to_string())
     }

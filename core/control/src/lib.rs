@@ -12,6 +12,7 @@
 //! over the link, and passes those for replicas on to the crate `raft`.
 
 mod api_keys;
+mod cardinality;
 mod control;
 mod core_registry;
 mod core_service;
@@ -26,12 +27,14 @@ mod settings;
 mod shard_repairs;
 mod status;
 mod survivors;
+mod templates;
 mod tenants;
 mod tokens;
 mod upgrades;
 mod usage;
 
 pub use api_keys::ApiKeys;
+pub use cardinality::Cardinality;
 pub use control::Control;
 pub use core_registry::CoreRegistry;
 pub use core_service::CoreService;
@@ -44,16 +47,18 @@ pub use retention::{RetentionTask, cutoffs};
 pub use settings::ClusterSettings;
 pub use shard_repairs::ShardRepairs;
 pub use status::{BackupProblem, ClusterStatus};
+pub use templates::{TemplateLearner, Templates};
 pub use tenants::Tenants;
 pub use tokens::Tokens;
 pub use upgrades::{UpgradeWait, Upgrades};
-pub use usage::{ClusterUsage, UsageService};
+pub use usage::UsageService;
 
 /// The declarations of this crate's metrics.
 pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[
     status::metrics::SPECS,
     edges::relay::SPECS,
     edges::duplicates::SPECS,
-    usage::SPECS,
+    cardinality::metrics::SPECS,
+    templates::SPECS,
     disk::monitor::SPECS,
 ];

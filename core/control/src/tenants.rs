@@ -8,11 +8,13 @@ use tributary_admin_proto::{RegistryChanged, TenantStatus};
 use tributary_metadata::MetadataCommand;
 use tributary_model::{Naming, Tenant};
 use tributary_proto::DAY_MS;
+use tributary_proto::link::TenantCounts;
 use tributary_proto::node::TenantUse;
 use tributary_raft::Cluster;
 use tributary_rules::Rules;
 use tributary_store::{DeleteId, DeleteRequest, TimeRange, View};
 
+use crate::cardinality::Cardinality;
 use crate::error::ControlError;
 use crate::registry_change::change_registry;
 use crate::status::ClusterStatus;
@@ -22,6 +24,7 @@ pub struct Tenants {
     pub(crate) cluster: Cluster,
     pub(crate) status: ClusterStatus,
     pub(crate) usage: Arc<UsageService>,
+    pub(crate) cardinality: Arc<Cardinality>,
     pub(crate) rules: Arc<Rules>,
 }
 
@@ -30,19 +33,21 @@ impl Tenants {
         let tenant_registry = self.cluster.access().tenant_registry();
         let mut names = BTreeSet::from([Tenant::default(), Tenant::system()]);
         names.extend(tenant_registry.tenants.keys().cloned());
-        let usage = self.usage.get(names.iter().map(ToString::to_string).collect()).await;
+        let (usage, (counts, _)) = tokio::join!(self.usage.get(), self.cardinality.count_today());
         let status = |tenant: Tenant| {
             let name = tenant.to_string();
             let limits = tenant_registry.limits(&tenant);
             let opens = |key: &&Key| matches!(&key.role, Role::Tenants { tenants, .. } if tenants.contains(&tenant));
-            let by_node = usage.tenants.get(&name).map_or(&[][..], Vec::as_slice);
+            let by_node = usage.get(&name).map_or(&[][..], Vec::as_slice);
+            let groups = counts.get(&name).map_or(0, TenantCounts::limited);
             TenantStatus {
                 revision: tenant_registry.tenants.get(&tenant).map_or(0, |spec| spec.revision),
                 keys: tenant_registry.keys.values().filter(opens).count() as u32,
                 total: Some(combine(by_node, |a, b| a + b)),
                 highest: Some(combine(by_node, f64::max)),
-                groups: usage.groups.get(&name).copied().unwrap_or(0),
-                is_full: tenant_registry.full_tenants.contains(&tenant),
+                groups,
+                is_full: limits.groups.is_some_and(|limit| groups >= limit)
+                    && tenant_registry.restrictions.contains_key(&tenant),
                 spans_per_second_limit: limits.spans_per_second,
                 samples_per_second_limit: limits.samples_per_second,
                 groups_limit: limits.groups,
@@ -98,11 +103,7 @@ impl Tenants {
             series: Vec::new(),
             range: TimeRange { from_ms: i64::MIN, to_ms: self.cluster.now_ms() + DAY_MS },
         };
-        self.cluster
-            .store()
-            .delete(everything)
-            .await
-            .map_err(|error| ControlError::Unavailable(error.to_string()))?;
+        self.cluster.store().delete(everything).await.map_err(ControlError::unavailable)?;
         change_registry(&self.cluster, &self.status, RegistryChange::DeleteTenant { name }).await
     }
 

@@ -1,9 +1,13 @@
 //! The configuration of the walker: besides the span itself, only this decides which group and
 //! window a span is counted in.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tributary_model::{AttributeSum, DEFAULT_DIMENSIONS, Labels, Layout, Sampling, SpanProcessing};
+
+use crate::service_names::ServiceNames;
 
 /// The version of the span processing that a request was counted under.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -17,6 +21,8 @@ pub struct Config {
     /// resource's.
     pub dimensions: Vec<String>,
     pub rules: SpanProcessing,
+    /// The services that have templates, or of whose names a sample is taken.
+    pub names: Arc<BTreeMap<String, ServiceNames>>,
     pub sampling: Sampling,
     /// Whether spans are also counted by instance.
     pub instances: bool,
@@ -42,6 +48,7 @@ impl Default for Config {
             layout: Layout::default(),
             dimensions: DEFAULT_DIMENSIONS.map(Into::into).into(),
             rules: SpanProcessing::default(),
+            names: Arc::default(),
             sampling: Sampling::default(),
             instances: true,
             dependencies: true,

@@ -26,6 +26,7 @@ mod overflow;
 pub mod pod;
 mod request_deltas;
 pub mod schema;
+mod service_names;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 mod text;
@@ -36,11 +37,12 @@ pub mod wire;
 pub use config::{Config, ConfigVersion};
 pub use external_labels::{ExternalLabels, TooManyRenames};
 pub use group_table::{
-    Definition, Definitions, Generation, GroupIndex, GroupNumber, GroupTable, Interned,
-    TenantLimits,
+    Definition, Definitions, Generation, GroupIndex, GroupLimits, GroupNumber, GroupTable,
+    Interned, TenantLimits, WantedGroup,
 };
 pub use items::{count_items, without_broken_items};
 pub use json::{Converted, JsonError, convert_json, escaped_code_unit};
 pub use request_deltas::{BucketCount, Cell, Observation, RequestDeltas};
+pub use service_names::{OriginalName, ServiceNames};
 pub use walker::{MAX_ATTRIBUTE_KEYS, WalkError, Walked, Walker};
 pub use window_deltas::{Totals, WindowDeltas};

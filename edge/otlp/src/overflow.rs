@@ -6,15 +6,13 @@
 //! finds its level full gives up the label that put it there. So addresses that come and go can use
 //! up only the room for addresses.
 
-use tributary_model::{Family, Group, NESTED, PEER, PEER_KIND};
+use tributary_model::{Family, Group, NESTED, OVERFLOW, PEER, PEER_KIND};
 
-/// The attribute that marks an overflow group; OpenTelemetry's SDKs use the same name.
-const OVERFLOW: &str = "otel.metric.overflow";
-/// An overflow group counts once for each so many bytes of its labels.
+/// A group counts once for each so many bytes of its labels.
 const WEIGHT_BYTES: usize = 512;
 
 /// The most specific label that an overflow group has, in the order in which they are given up.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum OverflowLevel {
     /// A peer that is an address.
     Address,
@@ -82,7 +80,7 @@ pub(crate) fn overflow_group(mut group: Group) -> Group {
     group
 }
 
-/// As how many groups an encoded overflow group counts, so that the limits also bound the memory.
+/// As how many groups an encoded group counts, so that the limits also bound the memory.
 pub(crate) fn overflow_weight(encoded: &[u8]) -> usize {
     encoded.len().div_ceil(WEIGHT_BYTES)
 }

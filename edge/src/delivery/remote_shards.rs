@@ -101,7 +101,9 @@ impl RemoteShards {
         edge: EdgeId,
         metrics: Arc<EdgeMetrics>,
     ) -> Removed {
+        let share = |names| self.link.ask(names, Bytes::new());
         tokio::select! {
+            never = Box::pin(self.access.report_span_names(share)) => match never {},
             never = Box::pin(self.report(edge, metrics)) => never,
             removed = Box::pin(self.watch()) => removed,
         }

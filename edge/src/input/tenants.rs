@@ -12,10 +12,11 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
 use tributary_access::{
-    Access, Account, Limits, MetricRules, OverLimit, QueueShare, TenantRegistry, Volume,
+    Access, Account, Limits, MetricRules, OverLimit, QueueShare, TemplateMode, TenantRegistry,
+    Volume,
 };
 use tributary_model::{HaLabels, Layout, OtlpMetrics, Tenant};
-use tributary_otlp::{Config, GroupTable, TenantLimits};
+use tributary_otlp::{Config, GroupLimits, GroupTable, ServiceNames, TenantLimits};
 use tributary_receivers::MemoryLimits;
 
 use crate::dedup::{Dedup, RunningTime};
@@ -116,11 +117,15 @@ impl Tenants {
             self.groups.set_tenant_limits(group_limits(tenant_registry));
         }
         let earlier = known.by_name.get(tenant);
+        if let Some(current) = earlier.filter(|known| known.version >= tenant_registry.version) {
+            return current.clone();
+        }
         let usual = &self.usual_walkers;
         let config = match tenant_registry.tenants.get(tenant) {
             Some(spec) => with_rules(&usual.config, &spec.metrics),
             None => (*usual.config).clone(),
         };
+        let config = Config { names: Arc::new(service_names(tenant_registry, tenant)), ..config };
         // Walkers that stay keep their caches.
         let walkers = [usual]
             .into_iter()
@@ -210,18 +215,37 @@ impl EdgeTenant {
     }
 }
 
-/// The cores count only every few seconds, so an edge also keeps its own groups of a tenant below
-/// the limit.
+/// The cores count only now and then, so an edge also applies the limits to its own groups.
 fn group_limits(tenant_registry: &TenantRegistry) -> TenantLimits {
-    let limits = tenant_registry.tenants.iter().filter_map(|(name, spec)| {
-        let limit =
-            if tenant_registry.full_tenants.contains(name) { 0 } else { spec.limits.groups? };
-        Some((name.clone(), usize::try_from(limit).unwrap_or(usize::MAX)))
-    });
-    TenantLimits {
-        by_tenant: limits.collect(),
-        is_shared: !tenant_registry.tenants.keys().all(Tenant::is_built_in),
+    let of = |limits: Limits| GroupLimits {
+        groups: limits.groups.map_or(usize::MAX, |groups| groups as usize),
+        label_values: limits.max_label_values(),
+        restricted: BTreeMap::new(),
+    };
+    let usual = of(Limits::default());
+    let own = tenant_registry.tenants.iter().map(|(name, spec)| (name.clone(), of(spec.limits)));
+    let mut by_tenant = BTreeMap::from_iter(own);
+    for (tenant, restrictions) in &tenant_registry.restrictions {
+        let limits = by_tenant.entry(tenant.clone()).or_insert_with(|| usual.clone());
+        limits.restricted.clone_from(&restrictions.labels);
+        if restrictions.is_full {
+            limits.groups = 0;
+        }
     }
+    let is_shared = !tenant_registry.tenants.keys().all(Tenant::is_built_in);
+    TenantLimits { by_tenant, usual, is_shared }
+}
+
+fn service_names(registry: &TenantRegistry, tenant: &Tenant) -> BTreeMap<String, ServiceNames> {
+    let uses_learned = registry.template_mode(tenant) == TemplateMode::Apply;
+    let mut all = BTreeMap::<String, ServiceNames>::new();
+    for (service, templates) in registry.services_with_templates(tenant) {
+        all.insert(service.clone(), ServiceNames::new(templates.clone(), uses_learned));
+    }
+    for service in registry.restrictions.get(tenant).iter().flat_map(|of| &of.sampled_services) {
+        all.entry(service.clone()).or_default().is_sampled = true;
+    }
+    all
 }
 
 fn with_rules(usual: &Config, own: &MetricRules) -> Config {

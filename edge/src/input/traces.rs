@@ -7,7 +7,7 @@ use tributary_access::Volume;
 use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_model::{Signal, Tenant};
 use tributary_otlp::pod::{FindPod, PodKey, PodLookup};
-use tributary_otlp::{WalkError, Walked};
+use tributary_otlp::{OriginalName, WalkError, Walked};
 use tributary_receivers::{ExportRequest, IngestError, Prepared};
 
 use crate::dedup::{Fingerprint, Registration, RegistrationGuard, Uptime};
@@ -66,6 +66,11 @@ impl EdgeHandle {
             guard.dismiss(answer);
             self.metrics.requests_accepted.add(1);
             return Ok(Prepared::unwritten(0, answer));
+        }
+        for (original, spans) in &walked.original_names {
+            let OriginalName { service, name, has_template } = &**original;
+            let sampler = &self.tenants.access.span_names;
+            sampler.offer(&request.tenant, service, name, *has_template, *spans);
         }
         let items = answer.spans() + walked.invalid;
         let pending = PendingRequest {

@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn records_are_limited_in_bytes_and_define_each_group_once() {
-        let groups = Arc::new(GroupTable::new(10_000));
+        let groups = Arc::new(GroupTable::new(100_000));
         let mut definitions = SegmentDefinitions::new(PRODUCER, groups.clone());
         let wide = request(&groups, 0..100, 64 << 10);
         let narrow = request(&groups, 50..5_100, 10);

@@ -1,19 +1,23 @@
 //! The tenant registry of one process, and the accounts of its tenants.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
 
 use http::HeaderMap;
 use parking_lot::RwLock;
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
 use tributary_model::Tenant;
+use tributary_proto::link::ShareNames;
 use tributary_proto::node::TenantUse;
 use tributary_proto::{Metric, metric_specs};
 
 use crate::account::Account;
 use crate::authorize::{Authorizer, Caller, Denied, KeyPolicy, Permission};
 use crate::fair_slots::Share;
+use crate::name_sampler::{MAX_PAUSE, MIN_PAUSE, NameSampler};
 use crate::secret::{Fingerprint, new_secret};
 use crate::tenant_registry::TenantRegistry;
 
@@ -24,6 +28,7 @@ metric_specs! {
 }
 
 pub struct Access {
+    pub span_names: NameSampler,
     tenant_registry: watch::Sender<Arc<TenantRegistry>>,
     accounts: RwLock<BTreeMap<Tenant, Arc<Account>>>,
     /// A random API key that only this process knows, and its hash.
@@ -36,6 +41,7 @@ impl Default for Access {
         let probe_key = new_secret();
         let fingerprint = Fingerprint::of(&probe_key);
         Access {
+            span_names: NameSampler::default(),
             tenant_registry: watch::Sender::default(),
             accounts: RwLock::default(),
             probe_key: (probe_key, fingerprint),
@@ -114,6 +120,27 @@ impl Access {
         let all =
             accounts.iter().map(|(tenant, account)| (tenant.to_string(), account.current_use()));
         all.filter(|(_, used)| *used != TenantUse::default()).collect()
+    }
+
+    /// Passes the samples of span names to `send`. One that is lost only slows down the learning.
+    pub async fn report_span_names<F: Future>(&self, send: impl Fn(ShareNames) -> F) -> Infallible {
+        let mut version = 0;
+        let mut changed = Instant::now();
+        let mut reported = Instant::now();
+        loop {
+            sleep(MIN_PAUSE).await;
+            if std::mem::replace(&mut version, self.tenant_registry().version) != version {
+                changed = Instant::now();
+            }
+            if reported.elapsed() < MAX_PAUSE.min(changed.elapsed() / 10) {
+                continue;
+            }
+            reported = Instant::now();
+            let report = self.span_names.take();
+            if !report.samples.is_empty() {
+                send(report).await;
+            }
+        }
     }
 
     pub fn collect(&self) -> Vec<Metric> {

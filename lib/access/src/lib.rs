@@ -21,10 +21,12 @@ mod active_series;
 mod authorize;
 #[cfg(test)]
 mod authorize_test;
+mod cardinality;
 mod connection_slots;
 mod credentials;
 mod fair_slots;
 mod key;
+mod name_sampler;
 mod rate;
 mod rejections;
 mod secret;
@@ -36,12 +38,14 @@ mod tenant_registry;
 pub use access::Access;
 pub use account::{Account, Volume};
 pub use authorize::{Caller, Denied, KeyPolicy, Permission};
+pub use cardinality::{Restrictions, TemplateMode, TenantTemplates};
 pub use connection_slots::{
     ConnectionActivity, ConnectionSlot, ConnectionSlots, Evictable, SlotGuard,
 };
 pub use credentials::tenant_in;
 pub use fair_slots::{FairSlots, Share, Slot};
 pub use key::{Key, Role, Scope};
+pub use name_sampler::NameSampler;
 pub use rate::OverLimit;
 pub use secret::{Fingerprint, new_key, new_secret};
 pub use share::{QueueShare, fits_share};

@@ -6,6 +6,8 @@ use tributary_model::{
     SampleExemplar, Sampling, SpanProcessing, TailSampling, Tenant,
 };
 
+use crate::cardinality::TemplateMode;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TenantSpec {
     /// The version of the tenant registry in which the tenant changed last. It is zero for a tenant
@@ -49,6 +51,8 @@ pub struct Limits {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub active_series: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub label_values: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub label_name_length: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub label_value_length: Option<u64>,
@@ -78,12 +82,17 @@ impl Limits {
             ("groups", self.groups),
             ("running_queries", self.running_queries),
             (Limit::ACTIVE_SERIES.name, self.active_series),
+            (Limit::LABEL_VALUES.name, self.label_values),
             (Limit::LABEL_NAME_LENGTH.name, self.label_name_length),
             (Limit::LABEL_VALUE_LENGTH.name, self.label_value_length),
             (Limit::LABELS_PER_SERIES.name, self.labels_per_series),
             (Limit::LABELS_PER_INFO_SERIES.name, self.labels_per_info_series),
         ];
         all.into_iter().filter_map(|(name, limit)| Some((name, limit?)))
+    }
+
+    pub fn max_label_values(&self) -> usize {
+        Limit::LABEL_VALUES.set_to(self.label_values).allowed
     }
 
     /// Like a Prometheus, the tenant `default` has no limit of active series unless its file sets
@@ -129,6 +138,7 @@ pub struct MetricRules {
     /// The `le` values of the latency histogram.
     pub bounds_ns: Option<Vec<u64>>,
     pub spans: SpanProcessing,
+    pub templates: TemplateMode,
     pub sampling: Sampling,
     /// Whether spans are also counted by instance and by dependency, and whether tokens are
     /// counted. All are unless this says otherwise.

@@ -1,11 +1,14 @@
 //! The tenants and API keys of a cluster, and the changes to them. Each change is safe to apply
 //! twice.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tributary_model::{TailSampling, Tenant};
+use tributary_span_names::{ServiceTemplates, TemplateChanges};
 
+use crate::cardinality::{Restrictions, TemplateMode, TenantTemplates};
 use crate::key::{Key, Role, Scope};
 use crate::secret::Fingerprint;
 use crate::tenant::{Limits, Retention, TenantSpec};
@@ -17,8 +20,9 @@ pub struct TenantRegistry {
     /// The tenants that were applied. `default` and `system` exist without that.
     pub tenants: BTreeMap<Tenant, TenantSpec>,
     pub keys: BTreeMap<Fingerprint, Key>,
-    /// The tenants that have reached their limit of groups today.
-    pub full_tenants: BTreeSet<Tenant>,
+    /// These two have only the tenants for which they are not empty.
+    pub restrictions: BTreeMap<Tenant, Restrictions>,
+    pub templates: BTreeMap<Tenant, TenantTemplates>,
     /// A copy of the cluster's settings `store.retention`. Edges get no other settings.
     pub default_retention: Option<Retention>,
 }
@@ -44,8 +48,14 @@ pub enum RegistryChange {
     RevokeKey {
         fingerprint: Fingerprint,
     },
-    SetFullTenants {
-        tenants: BTreeSet<Tenant>,
+    SetRestrictions {
+        tenant: Tenant,
+        restrictions: Restrictions,
+    },
+    ChangeTemplates {
+        tenant: Tenant,
+        service: String,
+        changes: TemplateChanges,
     },
 }
 
@@ -103,6 +113,23 @@ impl TenantRegistry {
         self.tenants.get(tenant)?.sampling.as_ref()
     }
 
+    pub fn template_mode(&self, tenant: &Tenant) -> TemplateMode {
+        self.tenants.get(tenant).map(|spec| spec.metrics.templates).unwrap_or_default()
+    }
+
+    /// The services of a tenant that have templates.
+    pub fn services_with_templates(
+        &self,
+        tenant: &Tenant,
+    ) -> impl Iterator<Item = (&String, &Arc<ServiceTemplates>)> {
+        self.templates.get(tenant).into_iter().flat_map(|templates| &templates.by_service)
+    }
+
+    pub fn templates_of(&self, tenant: &Tenant, service: &str) -> Arc<ServiceTemplates> {
+        let found = self.templates.get(tenant).and_then(|of| of.by_service.get(service));
+        found.cloned().unwrap_or_default()
+    }
+
     pub fn key_named(&self, name: &str) -> Option<Fingerprint> {
         self.keys.iter().find(|(_, key)| key.name == name).map(|(fingerprint, _)| *fingerprint)
     }
@@ -123,8 +150,11 @@ impl TenantRegistry {
                 self.put_key(fingerprint, key, replace)?
             }
             RegistryChange::RevokeKey { fingerprint } => self.keys.remove(&fingerprint).is_some(),
-            RegistryChange::SetFullTenants { tenants } => {
-                std::mem::replace(&mut self.full_tenants, tenants) != self.full_tenants
+            RegistryChange::SetRestrictions { tenant, restrictions } => {
+                self.set_restrictions(tenant, restrictions)
+            }
+            RegistryChange::ChangeTemplates { tenant, service, changes } => {
+                self.change_templates(tenant, service, changes)
             }
         };
         self.version += u64::from(has_changed);
@@ -147,18 +177,46 @@ impl TenantRegistry {
             return Err(RegistryRejection::StaleRevision { name, revision: spec.revision });
         }
         // The cores count again soon. Until then, a limit that was raised should not reject groups.
-        if known.is_some_and(|known| known.limits.groups != spec.limits.groups) {
-            self.full_tenants.remove(&name);
+        let counted = |limits: Limits| (limits.groups, limits.label_values);
+        if counted(self.limits(&name)) != counted(spec.limits) {
+            let Restrictions { sampled_services, .. } =
+                self.restrictions.remove(&name).unwrap_or_default();
+            self.set_restrictions(
+                name.clone(),
+                Restrictions { sampled_services, ..Restrictions::default() },
+            );
         }
         self.tenants.insert(name, TenantSpec { revision: self.version + 1, ..spec });
         Ok(true)
     }
 
-    fn delete_tenant(&mut self, name: &Tenant) -> bool {
-        if self.tenants.remove(name).is_none() {
-            return false;
+    fn set_restrictions(&mut self, tenant: Tenant, restrictions: Restrictions) -> bool {
+        let has_changed = self.restrictions.remove(&tenant).unwrap_or_default() != restrictions;
+        if restrictions != Restrictions::default() {
+            self.restrictions.insert(tenant, restrictions);
         }
-        self.full_tenants.remove(name);
+        has_changed
+    }
+
+    fn change_templates(
+        &mut self,
+        tenant: Tenant,
+        service: String,
+        changes: TemplateChanges,
+    ) -> bool {
+        let by_service = &mut self.templates.entry(tenant).or_default().by_service;
+        let has_changed = Arc::make_mut(by_service.entry(service).or_default()).apply(changes);
+        by_service.retain(|_, templates| !templates.by_text.is_empty());
+        self.templates.retain(|_, templates| !templates.by_service.is_empty());
+        has_changed
+    }
+
+    fn delete_tenant(&mut self, name: &Tenant) -> bool {
+        let had_restrictions = self.restrictions.remove(name).is_some();
+        let had_templates = self.templates.remove(name).is_some();
+        if self.tenants.remove(name).is_none() {
+            return had_restrictions || had_templates;
+        }
         self.keys.retain(|_, key| match &mut key.role {
             Role::Tenants { tenants, .. } => {
                 tenants.remove(name);

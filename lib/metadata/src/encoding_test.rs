@@ -6,7 +6,8 @@ use std::fmt::Debug;
 use expect_test::expect_file;
 use tributary_access::stored::Stored;
 use tributary_access::{
-    Fingerprint, Key, Limits, MetricRules, RegistryChange, Retention, Role, Scope, TenantSpec,
+    Fingerprint, Key, Limits, MetricRules, RegistryChange, Restrictions, Retention, Role, Scope,
+    TemplateMode, TenantSpec,
 };
 use tributary_link::pki::PeerName;
 use tributary_model::{
@@ -14,6 +15,7 @@ use tributary_model::{
 };
 use tributary_proto::Timeline;
 use tributary_proto::link::{CoreMember, Levels};
+use tributary_span_names::{Template, TemplateChanges, TemplateState};
 
 use super::backup::{BackupChange, ShardBackup, UploadedEntries, Verification};
 use super::checkpoint::{Checkpoint, Content};
@@ -139,7 +141,8 @@ fn additions() -> Vec<MetadataCommand> {
         },
         ChangeSettings { from: settings(1), to: settings(2) },
         ChangeRegistry(RegistryChange::PutTenant { name: shop.clone(), spec: Box::new(tenant()) }),
-        ChangeRegistry(RegistryChange::SetFullTenants { tenants: [shop.clone()].into() }),
+        ChangeRegistry(restrictions(shop.clone())),
+        ChangeRegistry(templates(shop.clone())),
         put_key("app", Role::Tenants { tenants: [shop].into(), scopes: Scope::ALL.into() }),
         put_key("viewer", Role::Operator { is_read_only: true }),
         CreateToken { fingerprint, token: token(false), now_ms: 1 },
@@ -230,6 +233,20 @@ fn settings(factor: u64) -> Settings {
     Settings { max_round_trip: ms(1), replace_after: ms(2), certificate_lifetime: ms(3), retention }
 }
 
+fn restrictions(tenant: Tenant) -> RegistryChange {
+    let labels = [("cart".into(), vec!["version".into()])].into();
+    let restrictions =
+        Restrictions { is_full: true, labels, sampled_services: ["pay".into()].into() };
+    RegistryChange::SetRestrictions { tenant, restrictions }
+}
+
+fn templates(tenant: Tenant) -> RegistryChange {
+    let template = Template { state: TemplateState::Pinned, word_wildcards: 1, added_ms: 2 };
+    let put = [("GET /*".into(), template)].into();
+    let changes = TemplateChanges { put, removed: ["old".into()].into(), is_by_operator: true };
+    RegistryChange::ChangeTemplates { tenant, service: "pay".into(), changes }
+}
+
 fn tenant() -> TenantSpec {
     let filter = || SpanFilter {
         service: Some("cart".into()),
@@ -249,6 +266,7 @@ fn tenant() -> TenantSpec {
             services: [("cart".into(), 0.5)].into(),
             min_probability: Some(0.25),
         },
+        templates: TemplateMode::Propose,
         instances: Some(true),
         dependencies: Some(false),
         tokens: Some(true),
@@ -266,6 +284,7 @@ fn tenant() -> TenantSpec {
         groups: Some(3),
         running_queries: Some(4),
         active_series: Some(5),
+        label_values: Some(10),
         label_name_length: Some(6),
         label_value_length: Some(7),
         labels_per_series: Some(8),

@@ -62,6 +62,7 @@ pub use spans::field::Field;
 pub use spans::grid::GRID_NS;
 pub use spans::group::{Group, GroupId, SpanKind, StatusCode};
 pub use spans::layout::{Layout, LayoutId};
+pub use spans::limited_label::{LimitedLabel, OVERFLOW};
 pub use spans::naming::Naming;
 pub use spans::sampling::{InvalidWeight, Sampling, Weight};
 pub use spans::span_processing::{DEFAULT_DIMENSIONS, Rename, SpanFilter, SpanProcessing};

@@ -50,6 +50,9 @@ limits! {
     LABELS_PER_INFO_SERIES "labels_per_info_series" = 80, "labels in an info series";
     ACTIVE_SERIES "active_series" = 3_000_000, "active series";
 
+    LABEL_VALUES "label_values" = 2000, "values of one label in one service";
+    NAME_TEMPLATE_BYTES "name_template_bytes" = 2 << 20, "bytes in the span name templates of a tenant";
+
     WRITE_BYTES "write_bytes" = 32 << 20, "bytes in a remote write request";
     WRITE_DECODED_BYTES "write_decoded_bytes" = 64 << 20, "bytes of decoded samples and labels";
     WRITE_SERIES_BYTES "write_series_bytes" = 2 << 20, "bytes in one series of a request";

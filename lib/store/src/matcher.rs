@@ -141,9 +141,14 @@ impl Matcher {
 
     /// All values that pass, if the matcher names them, as `="cart"` and `=~"cart|pay"` do.
     pub(crate) fn named_values(&self) -> Option<&[String]> {
+        self.listed_values().filter(|_| matches!(self.op, MatchOp::Equal | MatchOp::Regex))
+    }
+
+    /// The values that the matcher names exactly, be it to let them pass or to exclude them.
+    pub fn listed_values(&self) -> Option<&[String]> {
         match (self.op, &self.pattern) {
-            (MatchOp::Equal, _) => Some(std::slice::from_ref(&self.value)),
-            (MatchOp::Regex, Some(Pattern::Values(values))) => Some(values),
+            (MatchOp::Equal | MatchOp::NotEqual, _) => Some(std::slice::from_ref(&self.value)),
+            (_, Some(Pattern::Values(values))) => Some(values),
             _ => None,
         }
     }

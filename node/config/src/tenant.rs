@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use tributary_access::{Limits, MetricRules, TenantSpec};
+use tributary_access::{Limits, MetricRules, TemplateMode, TenantSpec};
 use tributary_model::{
     AttributeSum, Duration, Family, HaLabels, METRIC_NAME, OtlpMetrics, Rename, Sampling,
     SpanFilter, SpanProcessing, TailSampling, Tenant, Weight,
@@ -62,6 +62,8 @@ struct Metrics {
     #[serde(skip_serializing_if = "is_default")]
     leave_out: Vec<SpanFilter>,
     #[serde(skip_serializing_if = "is_default")]
+    templates: TemplateMode,
+    #[serde(skip_serializing_if = "is_default")]
     sampling: Sampling,
     #[serde(skip_serializing_if = "is_default")]
     instances: Option<bool>,
@@ -95,6 +97,7 @@ impl TenantFile {
             dimensions,
             bounds_ns,
             spans,
+            templates,
             sampling,
             instances,
             dependencies,
@@ -118,6 +121,7 @@ impl TenantFile {
                 name_by_conventions,
                 rename,
                 leave_out,
+                templates,
                 sampling,
                 instances,
                 dependencies,
@@ -139,6 +143,7 @@ impl TenantFile {
             name_by_conventions,
             rename,
             leave_out,
+            templates,
             sampling,
             instances,
             dependencies,
@@ -156,6 +161,7 @@ impl TenantFile {
             metrics: MetricRules {
                 dimensions,
                 bounds_ns,
+                templates,
                 sampling,
                 instances,
                 dependencies,

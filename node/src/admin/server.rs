@@ -192,6 +192,28 @@ impl Admin for AdminService {
         answer(self.core.control.api_keys.revoke(&request.get_ref().name).await)
     }
 
+    async fn get_cardinality(
+        &self,
+        request: Request<GetCardinalityRequest>,
+    ) -> Answer<CardinalityReport> {
+        let GetCardinalityRequest { tenant, max_rows } = request.into_inner();
+        let tenant = self.tenant(&tenant)?;
+        Ok(Response::new(self.core.control.cardinality.report(&tenant, max_rows as usize).await))
+    }
+
+    async fn list_templates(&self, request: Request<ListTemplatesRequest>) -> Answer<TemplateList> {
+        let tenant = self.tenant(&request.get_ref().tenant)?;
+        Ok(Response::new(self.core.control.templates.list(&tenant)))
+    }
+
+    async fn change_templates(
+        &self,
+        request: Request<ChangeTemplatesRequest>,
+    ) -> Answer<RegistryChanged> {
+        let tenant = self.tenant(&request.get_ref().tenant)?;
+        answer(self.core.control.templates.change(tenant, request.into_inner()).await)
+    }
+
     async fn apply_rules(&self, request: Request<ApplyRulesRequest>) -> Answer<RulesChanged> {
         let ApplyRulesRequest { tenant, files } = request.into_inner();
         let files = files
@@ -337,7 +359,7 @@ pub(crate) fn permission_of(path: &str) -> Option<Permission> {
             "Admin",
             "Status" | "ListEdges" | "ListTenants" | "GetTenant" | "ListKeys" | "ListTokens"
             | "GetCa" | "GetRollout" | "ListRules" | "GetRuleFile" | "GetObjectives"
-            | "ListBackups",
+            | "ListBackups" | "GetCardinality" | "ListTemplates",
         )) => Some(Permission::Observe),
         Some(("Admin", "Explain")) => Some(Permission::Data(Scope::Read)),
         Some(_) | None => Some(Permission::Operate),

@@ -20,7 +20,7 @@ const TABLE_HEADER: &str = "
 
 /// Metrics that a core has only with other cores, with limits of tenants, with Alertmanagers, or
 /// once it evaluates rules, rejects data or fills its disk.
-const OF_CLUSTERS: [&str; 25] = [
+const OF_CLUSTERS: [&str; 27] = [
     "tributary_incidents_ongoing",
     "tributary_incident_search_behind_seconds",
     "tributary_incident_search_bytes",
@@ -37,6 +37,8 @@ const OF_CLUSTERS: [&str; 25] = [
     "tributary_notifications_dropped_total",
     "tributary_tenant_limit",
     "tributary_tenant_groups",
+    "tributary_tenant_cardinality_ratio",
+    "tributary_tenant_templates",
     "tributary_link_certificate_remaining_seconds",
     "tributary_link_request_bytes_total",
     "tributary_link_requests_total",

@@ -114,6 +114,12 @@ fn exchanges() -> Vec<Exchange> {
         exchange(heartbeat, ResponseKind::Heartbeat, [followed]),
         exchange(Usage::default(), ResponseKind::Usage, [UsageResponse::default()]),
         exchange(CompareRequests::default(), ResponseKind::CompareRequests, [Empty {}]),
+        exchange(ShareNames::default(), ResponseKind::ShareNames, [Empty {}]),
+        exchange(
+            CountLabelSets::default(),
+            ResponseKind::CountLabelSets,
+            [LabelSetCounts::default()],
+        ),
         exchange(append, ResponseKind::AppendEntries, appended),
         exchange(
             RequestVote { raft_group: 3, vote, last: ENTRY, is_pre_vote: true },

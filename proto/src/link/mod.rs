@@ -2,6 +2,7 @@
 //! each request may get.
 
 mod ack;
+mod counts;
 mod levels;
 #[cfg(test)]
 mod link_test;
@@ -18,12 +19,13 @@ pub use crate::generated::link::v1::link_request::Kind as RequestKind;
 pub use crate::generated::link::v1::link_response::Kind as ResponseKind;
 pub use crate::generated::link::v1::read_response::Outcome as ReadOutcome;
 pub use crate::generated::link::v1::*;
+pub use counts::CountRow;
 pub use levels::UnfitBuild;
 pub use request::{Request, Welcome};
 
 /// The version of these messages. A core rejects edges of another version. A change that cores can
 /// make one after the other gets a new format level instead: see [`Levels`].
-pub const LINK_VERSION: u32 = 20;
+pub const LINK_VERSION: u32 = 21;
 
 /// The size of the largest response, in bytes.
 pub const MAX_RESPONSE_BYTES: usize = 256 << 20;

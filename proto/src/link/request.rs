@@ -86,6 +86,8 @@ requests! {
         |request, answer| (answer.followers().count() == request.leaderships.len()).then_some(answer);
     Usage(Usage) -> UsageResponse = |_, answer| Some(answer);
     CompareRequests(CompareRequests) -> Empty = |_, answer| Some(answer);
+    ShareNames(ShareNames) -> Empty = |_, answer| Some(answer);
+    CountLabelSets(CountLabelSets) -> LabelSetCounts = |_, answer| Some(answer);
     AppendEntries(AppendEntries) -> append_response::Outcome = |_, answer| answer.outcome;
     RequestVote(RequestVote) -> RequestVoteResponse = |_, answer| answer.vote.is_some().then_some(answer);
     Forward(Forward) -> forward_response::Outcome = |_, answer| answer.outcome.filter(has_no_empty_answer);

@@ -51,6 +51,8 @@ impl ReplicaService {
             | RequestKind::Status(_)
             | RequestKind::Usage(_)
             | RequestKind::CompareRequests(_)
+            | RequestKind::ShareNames(_)
+            | RequestKind::CountLabelSets(_)
             | RequestKind::CloseEdges(_) => {
                 ResponseKind::Rejected(format!("{} is no request for a replica", request.name()))
             }

@@ -11,8 +11,8 @@ use crate::request::tenant_api::TenantApi;
 /// Responds with the number of samples, data points or log records by reason. Unreadable rule files
 /// are warnings.
 pub(crate) async fn rejections(api: TenantApi) -> Result<Response, ApiError> {
-    let mut usage = api.storage().control.usage.get(Vec::new()).await;
-    let by_node = usage.tenants.remove(api.tenant().as_str()).unwrap_or_default();
+    let mut usage = api.storage().control.usage.get().await;
+    let by_node = usage.remove(api.tenant().as_str()).unwrap_or_default();
     let mut by_reason = BTreeMap::<String, u64>::new();
     for (reason, count) in by_node.into_iter().flat_map(|used| used.rejected) {
         let sum = by_reason.entry(reason).or_default();

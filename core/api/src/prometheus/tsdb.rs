@@ -73,20 +73,24 @@ const MAX_LIMIT: usize = 10_000;
 const MIN_VALUES: usize = 1_000;
 
 pub(crate) async fn status(api: TenantApi, parameters: Parameters) -> Result<Response, ApiError> {
-    let limit = match parameters.get("limit").map(str::parse) {
-        None => DEFAULT_LIMIT,
-        Some(Ok(limit)) if (1..=MAX_LIMIT).contains(&limit) => limit,
-        Some(_) => {
-            let problem = format!("a number from 1 to {MAX_LIMIT} is expected");
-            return Err(ApiError::bad_parameter("limit", problem));
-        }
-    };
+    let limit = limit_of_rows(&parameters)?;
     let (mut status, warnings) = read_status(api.storage(), api.tenant(), limit).await?;
     if !api.is_operator() {
         status.tributary.tenants.retain(|name, _| name == api.tenant().as_str());
         status.tributary.bytes = None;
     }
     success(status, &warnings, &[])
+}
+
+pub(crate) fn limit_of_rows(parameters: &Parameters) -> Result<usize, ApiError> {
+    match parameters.get("limit").map(str::parse) {
+        None => Ok(DEFAULT_LIMIT),
+        Some(Ok(limit)) if (1..=MAX_LIMIT).contains(&limit) => Ok(limit),
+        Some(_) => {
+            let problem = format!("a number from 1 to {MAX_LIMIT} is expected");
+            Err(ApiError::bad_parameter("limit", problem))
+        }
+    }
 }
 
 /// Counts the series of one tenant, and measures the data of all. Returns warnings for the client

@@ -21,8 +21,8 @@ use tributary_metadata::{EdgeMember, MetadataCommand, RaftGroupId};
 use tributary_model::codec::DecodeError;
 use tributary_proto::link::{
     BundleResponse, CommandResponse, ElectReplicas, Empty, Hello, HelloResponse, LINK_VERSION,
-    Levels, ListProducers, Propose, ProposeBundle, ReportLoss, ResponseKind, ShareDecisions, Watch,
-    WatchResponse,
+    Levels, ListProducers, Propose, ProposeBundle, ReportLoss, ResponseKind, ShareDecisions,
+    ShareNames, Watch, WatchResponse,
 };
 use tributary_proto::{
     EdgeId, ProducerMessage, ProposeError, ReplicaElector, ShardId, Shards, off_runtime_if_large,
@@ -33,6 +33,7 @@ use super::duplicates::DuplicateFinder;
 use super::relay::RelayService;
 use crate::ha_pairs::HaPairs;
 use crate::status::{EdgeReport, EdgeReports};
+use crate::templates::TemplateLearner;
 
 const NO_MAJORITY: &str = "this core cannot reach a majority of the cores";
 /// How long a new edge waits for its entry in the cluster metadata. Then it tries another core.
@@ -69,6 +70,7 @@ pub(crate) struct EdgeService<'a> {
     pub(crate) reports: &'a EdgeReports,
     pub(crate) relay: &'a RelayService,
     pub(crate) duplicates: &'a DuplicateFinder,
+    pub(crate) learner: &'a TemplateLearner,
     pub(crate) peer: &'a PeerIdentity,
 }
 
@@ -180,6 +182,13 @@ impl EdgeService<'_> {
         shared
             .map(ResponseKind::ShareDecisions)
             .map_err(|error| EdgeRejection::Unavailable(error.to_string()))
+    }
+
+    pub(crate) async fn share_names(&self, request: ShareNames) -> Answered<ResponseKind> {
+        self.check_serving()?;
+        self.check_registered(EdgeRejection::Unavailable)?;
+        self.learner.send_to_leader(request).await;
+        Ok(ResponseKind::ShareNames(Empty {}))
     }
 
     pub(crate) async fn elect_replicas(&self, request: ElectReplicas) -> Answered<ResponseKind> {

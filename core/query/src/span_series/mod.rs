@@ -28,6 +28,7 @@ mod beside_stored;
 mod boundaries;
 mod call_exemplars;
 mod columns;
+mod day_counts;
 mod delta_histograms;
 mod episodes;
 mod exemplars;

@@ -95,6 +95,26 @@ impl Catalogue {
         self.files.iter().filter(|file| file.name == SLO_FILE).map(|file| &file.tenant)
     }
 
+    pub(crate) fn span_names(
+        &self,
+        tenant: &Tenant,
+        service: &str,
+        naming: &Naming,
+    ) -> BTreeSet<String> {
+        let groups = self.groups.iter().filter(|group| group.tenant == *tenant);
+        let selectors = groups.flat_map(|of| &of.group.rules).flat_map(|rule| &rule.selectors);
+        let allows_service =
+            |matcher: &Matcher| matcher.name() != naming.service || matcher.matches(service);
+        let matchers = selectors.filter(|selector| selector.iter().all(allows_service)).flatten();
+        let of_name = matchers.filter(|matcher| matcher.name() == naming.span_name);
+        of_name
+            .filter_map(Matcher::listed_values)
+            .flatten()
+            .filter(|name| !name.is_empty())
+            .cloned()
+            .collect()
+    }
+
     /// The rule groups of a tenant, each after those for which it waits.
     pub(crate) fn in_order_of_inputs(&self, tenant: &Tenant) -> Vec<&Arc<ScheduledGroup>> {
         let mut left = Vec::from_iter(self.groups.iter().filter(|group| group.tenant == *tenant));

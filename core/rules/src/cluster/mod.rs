@@ -275,6 +275,11 @@ impl Rules {
             .collect()
     }
 
+    /// The span names of a service that a tenant's rules and SLOs match exactly.
+    pub fn span_names(&self, tenant: &Tenant, service: &str) -> BTreeSet<String> {
+        self.catalogue().span_names(tenant, service, &self.options.naming)
+    }
+
     /// The backfills that wait, run or have finished lately, the oldest first.
     pub fn backfills(&self, tenant: &Tenant) -> Vec<Backfill> {
         let book = self.cluster.rule_states();

@@ -1,100 +1,151 @@
-//! Decides whether a new group gets an entry of its own, or counts in an overflow group.
+//! Decides whether a new group gets an entry of its own, loses a label, or counts in an overflow
+//! group (decision 0091).
+//!
+//! A service may have as many groups as its tenant has room left, so there is always room for
+//! another service. Each of its labels may have a limited number of values. Beyond either limit, the
+//! service gets *exceptions*: groups with frequent values, and groups without the exploding label.
 
 use tributary_model::codec::{Reader, Writer};
-use tributary_model::{Group, GroupId};
+use tributary_model::{Group, GroupId, LimitedLabel, OVERFLOW};
+use tributary_span_names::ServiceTemplates;
 
-use super::table::{Interned, Table, TenantLimits, volatile_family};
+use super::room::{Capacity, Room};
+use super::service_counts::{Admission, LabelCount, ServiceCount};
+use super::table::{Interned, Table, volatile_family};
 use crate::overflow::{OverflowLevel, overflow_group};
 
-/// The reserves of all tenants together are this fraction of the memory for groups, which they can
-/// exceed by as much.
-const RESERVE_FRACTION: usize = 16;
-/// The memory of a group beside its encoding, with two open windows.
-const USUAL_GROUP_BYTES: usize = 512;
-/// Each volatile family gets at most this fraction of the table. A tenant may have the same
-/// fraction of its limit in addition to it.
-const VOLATILE_FRACTION: usize = 4;
+/// A new value of an exploding label is frequent after so many spans.
+const FREQUENT_SPANS: usize = 10;
+/// It needs one span more for each so many frequent groups that its service has. So ids that come in
+/// bursts cannot take the room of the values that are really frequent.
+const GROUPS_PER_FURTHER_SPAN: usize = 4;
+/// A label with fewer values is not to blame for the size of its service.
+const MIN_GROWING_VALUES: usize = 8;
 
-/// The limits of the table at one moment.
-#[derive(Clone, Copy)]
-pub(super) struct Capacity {
-    pub(super) groups: usize,
-    pub(super) bytes: usize,
-    pub(super) other_bytes: usize,
+/// A group that a request needs.
+#[derive(Clone, Copy, Debug)]
+pub struct WantedGroup<'a> {
+    pub id: GroupId,
+    pub encoded: &'a [u8],
+    /// Its spans in the request.
+    pub spans: u32,
+    /// Whether its span name is a template, a route, or a name that is kept.
+    pub has_template: bool,
+}
+
+impl<'a> From<(GroupId, &'a [u8])> for WantedGroup<'a> {
+    fn from((id, encoded): (GroupId, &'a [u8])) -> Self {
+        WantedGroup { id, encoded, spans: 1, has_template: false }
+    }
+}
+
+enum Verdict<'a> {
+    Admit(Admission),
+    DropLabels(Vec<LimitedLabel<'a>>),
 }
 
 impl Table {
     pub(super) fn intern(
         &mut self,
         tenant: u32,
-        id: GroupId,
-        encoded: &[u8],
+        wanted: WantedGroup<'_>,
         capacity: Capacity,
     ) -> Interned {
-        match self.find(id) {
-            Some(slot) => self.interned(slot, false),
-            None if self.has_room(tenant, volatile_family(encoded), capacity) => {
-                let slot = self.add(tenant, id, encoded, None);
+        let WantedGroup { id, encoded, .. } = wanted;
+        if let Some(slot) = self.find(id) {
+            return self.interned(slot, false);
+        }
+        let room = self.room(tenant, volatile_family(encoded), capacity);
+        let service = self.services.of(tenant, encoded);
+        match self.judge(tenant, wanted, &service, room) {
+            Verdict::Admit(admission) => {
+                let slot = self.add(tenant, id, encoded, admission);
                 self.interned(slot, false)
             }
-            None => {
-                let slot = self.overflow_slot(tenant, encoded);
+            Verdict::DropLabels(labels) => {
+                let may_add = !labels.is_empty() && service.exceptions < room.free();
+                let slot = self.slot_without(tenant, encoded, &labels, may_add);
                 self.interned(slot, true)
             }
         }
     }
 
-    pub(super) fn has_room(
-        &self,
+    fn judge<'a>(
+        &mut self,
         tenant: u32,
-        volatile: Option<usize>,
-        capacity: Capacity,
-    ) -> bool {
-        let own = self.usage[tenant as usize];
-        let TenantLimits { by_tenant, is_shared } = &self.tenant_limits;
-        let used_bytes = self.bytes() + capacity.other_bytes;
-        let free = capacity.groups.saturating_sub(self.by_id.len());
-        let free_bytes = capacity.bytes.saturating_sub(used_bytes);
-        let fits = if *is_shared {
-            // All groups count alike for the memory that is not their encoding. So a tenant whose
-            // spans fill very many open windows is charged too little, and each tenant has a
-            // reserve that nothing can take from it.
-            let bytes_of_each = (used_bytes - self.encoded_bytes) / self.by_id.len().max(1);
-            let reserve_bytes = capacity.bytes / RESERVE_FRACTION / self.tenants.len();
-            free > own.groups
-                && (free_bytes > own.encoded_bytes + own.groups * bytes_of_each
-                    || reserve_bytes > own.encoded_bytes + own.groups * USUAL_GROUP_BYTES)
-        } else {
-            free > 0 && free_bytes > 0
+        wanted: WantedGroup<'_>,
+        service: &ServiceCount<'a>,
+        room: Room,
+    ) -> Verdict<'a> {
+        if room.in_table > 0 && self.remembered.has(wanted.id) {
+            return Verdict::Admit(Admission::Ordinary);
+        }
+        let limits = self.tenant_limits.of(&self.tenants[tenant as usize]);
+        let max_values = limits.label_values;
+        let is_within_share = room.is_within_share(service.groups);
+        let sizes = service.labels.iter().map(|count| (count.label, count.values));
+        let largest = if is_within_share { Vec::new() } else { LimitedLabel::largest(sizes) };
+        let restricted = limits.restricted.get(service.name).map_or(&[][..], Vec::as_slice);
+        let is_exploding = |LabelCount { label, values, .. }: &LabelCount<'_>| {
+            (*values >= max_values && label.has_value_limit())
+                || largest.contains(label)
+                || restricted.iter().any(|name| name == label.0)
         };
-        let limit = by_tenant.get(&self.tenants[tenant as usize]).copied().unwrap_or(usize::MAX);
-        let Some(family) = volatile else {
-            return fits && own.groups - own.volatile_groups.iter().sum::<usize>() < limit;
+        let with_new_value = service.labels.iter().filter(|count| count.is_new_value);
+        let mut new = Vec::from_iter(with_new_value.clone().filter(|count| is_exploding(count)));
+        if new.is_empty() && is_within_share {
+            return Verdict::Admit(Admission::Ordinary);
+        }
+        if new.is_empty() {
+            // With 200 operations and 25 versions, the smaller label can be the one that grows.
+            let others = with_new_value.filter(|count| !count.label.is_of_aggregates());
+            new.extend(others.filter(|count| count.values >= MIN_GROWING_VALUES));
+        }
+        // The other half of the room for exceptions is for the groups that have lost a label.
+        if 2 * service.exceptions >= room.free() {
+            let labels = Vec::from_iter(new.iter().map(|new| new.label));
+            return Verdict::DropLabels(if labels.is_empty() { largest } else { labels });
+        }
+
+        let is_template =
+            |new: &LabelCount<'_>| wanted.has_template && new.label == LimitedLabel::SPAN_NAME;
+        let needed_spans = FREQUENT_SPANS + service.frequent / GROUPS_PER_FURTHER_SPAN;
+        let candidates = &mut self.candidates[tenant as usize];
+        let mut stays = |new: &LabelCount<'_>| {
+            if is_template(new) {
+                return new.values / 2 < max_values.saturating_add(ServiceTemplates::MAX_LEARNED);
+            }
+            new.values / 2 < max_values && candidates.add(new.key, wanted.spans) >= needed_spans
         };
-        let room = capacity.groups.min(capacity.bytes / USUAL_GROUP_BYTES) / VOLATILE_FRACTION;
-        let used = self.usage.iter().map(|usage| usage.volatile_groups[family]).sum();
-        let own = own.volatile_groups[family];
-        fits && own < limit / VOLATILE_FRACTION
-            && room.saturating_sub(used) > if *is_shared { own } else { 0 }
+        let rare = Vec::from_iter(new.iter().filter(|new| !stays(new)).map(|new| new.label));
+        if !rare.is_empty() {
+            return Verdict::DropLabels(rare);
+        }
+        let is_frequent = !new.into_iter().all(is_template);
+        Verdict::Admit(if is_frequent { Admission::Frequent } else { Admission::Exception })
     }
 
-    /// Whether the labels of a volatile family may take so many more bytes.
-    pub(super) fn has_bytes(
-        &self,
+    /// Finds or adds the group that lacks some labels of an encoded one, or else an overflow group.
+    fn slot_without(
+        &mut self,
         tenant: u32,
-        family: usize,
-        more: usize,
-        capacity: Capacity,
-    ) -> bool {
-        let used: usize = self.usage.iter().map(|usage| usage.volatile_bytes[family]).sum();
-        let own = self.usage[tenant as usize].volatile_bytes[family] + more;
-        used + more + if self.tenant_limits.is_shared { own } else { 0 }
-            <= capacity.bytes / VOLATILE_FRACTION
+        encoded: &[u8],
+        labels: &[LimitedLabel<'_>],
+        may_add: bool,
+    ) -> u32 {
+        let mut group = Group::decode(&mut Reader::new(encoded)).expect("a walker has encoded it");
+        labels.iter().for_each(|label| label.remove_from(&mut group));
+        group.dimensions.set(OVERFLOW, "true");
+        let id = group.id(&self.tenants[tenant as usize]);
+        match self.find(id) {
+            Some(slot) => slot,
+            None if may_add => self.add(tenant, id, &encode(&group), Admission::Exception),
+            None => self.overflow_slot(tenant, group),
+        }
     }
 
-    /// Finds or adds the overflow group that stands for an encoded group.
-    fn overflow_slot(&mut self, tenant: u32, encoded: &[u8]) -> u32 {
-        let group = Group::decode(&mut Reader::new(encoded)).expect("a walker has encoded it");
+    /// Finds or adds the overflow group that stands for a group.
+    fn overflow_slot(&mut self, tenant: u32, group: Group) -> u32 {
         let mut overflow = overflow_group(group);
         loop {
             let id = overflow.id(&self.tenants[tenant as usize]);
@@ -103,11 +154,15 @@ impl Table {
             }
             let level = OverflowLevel::of(&overflow);
             if self.usage[tenant as usize].overflow_groups[level as usize] < level.limit() {
-                let mut w = Writer::new();
-                overflow.encode(&mut w);
-                return self.add(tenant, id, &w.into_bytes(), Some(level));
+                return self.add(tenant, id, &encode(&overflow), Admission::Overflow(level));
             }
             level.give_up(&mut overflow);
         }
     }
+}
+
+pub(crate) fn encode(group: &Group) -> Vec<u8> {
+    let mut w = Writer::new();
+    group.encode(&mut w);
+    w.into_bytes()
 }

@@ -54,18 +54,22 @@ fn of_service(number: usize) -> Group {
 #[test]
 fn a_full_tenant_keeps_its_services_apart_and_leaves_room_for_others() {
     let groups = GroupTable::new(100);
-    let by_tenant = [(Tenant::new("small").unwrap(), 3)].into();
-    groups.set_tenant_limits(TenantLimits { by_tenant, is_shared: true });
+    let by_tenant = [(Tenant::new("small").unwrap(), TenantLimits::of_groups(3).usual)].into();
+    groups.set_tenant_limits(TenantLimits {
+        by_tenant,
+        is_shared: true,
+        ..TenantLimits::default()
+    });
     let own_groups = |tenant, services| {
         let all = (0..services).map(|number| intern_of(&groups, tenant, of_service(number)));
         all.filter(|group| !group.overflowed).count()
     };
-    assert_eq!(own_groups("small", 10), 3);
+    assert_eq!(own_groups("small", 10), 6, "small services get up to twice the limit");
     assert_eq!(groups.len(), 10, "each service has an overflow group");
     assert_eq!(own_groups("large", 50), 45);
     assert_eq!(own_groups("other", 5), 5);
     groups.retire(|_| false);
-    assert_eq!(own_groups("small", 10), 3);
+    assert_eq!(own_groups("small", 10), 6);
 }
 
 /// The service and the dimensions of the group in which the spans of `group` count.
@@ -167,10 +171,10 @@ fn retired_group_becomes_active_again_if_a_request_has_it() {
 fn a_tenant_with_large_groups_or_many_windows_leaves_memory_for_others() {
     let table = GroupTable::new(1_000_000);
     table.set_tenant_limits(TenantLimits { is_shared: true, ..TenantLimits::default() });
-    let overflows = |tenant: &str, span_name: String| {
+    let overflows = |tenant: &str, service: String| {
         let tenant = Tenant::new(tenant).unwrap();
         let mut w = Writer::new();
-        let group = Group { span_name, ..Group::default() };
+        let group = Group { service, ..Group::default() };
         group.encode(&mut w);
         let encoded = w.into_bytes();
         let mut overflowed = false;

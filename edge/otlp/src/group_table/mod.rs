@@ -4,7 +4,8 @@
 //! into tables, and in the journal by a [`GroupNumber`]. Indexes are reused. Numbers are never
 //! reused within a process, so a number in a journal record always means the same group.
 //!
-//! **Limit.** Once the table or a tenant is full, new groups are counted in
+//! **Limits.** A service with too many groups loses the rare values of the label that explodes
+//! ([`admission`]). Once the table or a tenant is full, new groups are counted in
 //! [overflow groups](crate::overflow). So the rate, errors and durations of each service stay
 //! exact, and only span names and most dimensions are lost. Instances and the addresses of
 //! dependencies come and go in any number, so each of these gets at most a quarter of the room.
@@ -16,21 +17,31 @@
 
 mod admission;
 mod generation;
+mod limits;
+mod remembered;
+mod room;
+mod service_counts;
 mod table;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-use hashbrown::HashTable;
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tributary_model::{GroupId, Tenant};
 
-use self::admission::Capacity;
+pub use self::admission::WantedGroup;
+pub(crate) use self::admission::encode;
 pub use self::generation::Generation;
 pub(crate) use self::generation::PastGeneration;
+pub use self::limits::{GroupLimits, TenantLimits};
+use self::remembered::RememberedGroups;
+use self::room::Capacity;
 use self::table::{GroupEntry, RetiredGroups, SlotState, Table, volatile_family};
-pub use self::table::{GroupIndex, GroupNumber, Interned, TenantLimits};
+pub use self::table::{GroupIndex, GroupNumber, Interned};
+
+/// The ids of retired groups take at most this fraction of the memory for groups.
+const REMEMBERED_FRACTION: usize = 16;
 
 #[derive(Debug)]
 pub struct GroupTable {
@@ -59,22 +70,11 @@ pub struct Definition<'a> {
 
 impl GroupTable {
     pub fn new(limit: usize) -> Self {
-        let table = Table {
-            by_id: HashTable::new(),
-            entries: Vec::new(),
-            tenants: Vec::new(),
-            usage: Vec::new(),
-            tenant_limits: TenantLimits::default(),
-            free: Vec::new(),
-            retired: Vec::new(),
-            next_number: 0,
-            encoded_bytes: 0,
-        };
         GroupTable {
             limit,
             limit_bytes: AtomicUsize::new(usize::MAX),
             other_bytes: AtomicUsize::new(0),
-            table: RwLock::new(table),
+            table: RwLock::default(),
             generation: Mutex::new(Generation(Arc::default())),
         }
     }
@@ -118,14 +118,14 @@ impl GroupTable {
     pub fn intern<'a>(
         &self,
         tenant: &Tenant,
-        wanted: impl Iterator<Item = (GroupId, &'a [u8])>,
+        wanted: impl Iterator<Item: Into<WantedGroup<'a>>>,
         mut found: impl FnMut(usize, Interned),
     ) {
         let mut table = self.table.write();
         let tenant_at = table.tenant(tenant);
         let capacity = self.capacity();
-        for (at, (id, encoded)) in wanted.enumerate() {
-            found(at, table.intern(tenant_at, id, encoded, capacity));
+        for (at, wanted) in wanted.enumerate() {
+            found(at, table.intern(tenant_at, wanted.into(), capacity));
         }
     }
 
@@ -143,8 +143,10 @@ impl GroupTable {
         let capacity = self.capacity();
         let bytes = missing.map(|(_, encoded)| encoded.len()).sum();
         let family = volatile_family(&wanted.first()?.1)?;
+        let room = table.room(tenant_at, Some(family), capacity);
         if bytes > 0
-            && !(table.has_room(tenant_at, Some(family), capacity)
+            && !(room.in_table > 0
+                && room.used < room.limit
                 && table.has_bytes(tenant_at, family, bytes, capacity))
         {
             return None;
@@ -180,6 +182,10 @@ impl GroupTable {
         let mut table = self.table.write();
         table.free_retired();
         let slots = table.retire(&mut is_used);
+        for slot in &slots {
+            let id = table.entries[*slot as usize].id;
+            table.remembered.add(id, self.capacity().bytes / REMEMBERED_FRACTION);
+        }
         let retired = slots.len();
         if retired > 0 {
             let generation =
@@ -187,6 +193,21 @@ impl GroupTable {
             table.retired.push(RetiredGroups { generation, slots });
         }
         retired
+    }
+
+    /// Encodes the ids of the groups of this day and the one before, and forgets older ones.
+    pub fn encode_known(&self, day: i64) -> Vec<u8> {
+        self.table.write().remembered.set_day(day);
+        let table = self.table.read();
+        let active = table.entries.iter().filter(|entry| entry.state == SlotState::Active);
+        table.remembered.encode(active.map(|entry| entry.id))
+    }
+
+    /// Takes what an earlier process has [encoded](Self::encode_known). False if it is damaged.
+    pub fn load_known(&self, encoded: &[u8]) -> bool {
+        let Some(remembered) = RememberedGroups::decode(encoded) else { return false };
+        self.table.write().remembered = remembered;
+        true
     }
 
     fn capacity(&self) -> Capacity {
@@ -237,3 +258,5 @@ impl Definitions<'_> {
 
 #[cfg(test)]
 mod group_table_test;
+#[cfg(test)]
+mod shares_test;

@@ -1,12 +1,14 @@
 //! The entries of the group table: adds them, retires them, and reuses their indexes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use hashbrown::HashTable;
 use tributary_model::{Family, Group, GroupId, Tenant};
 
 use super::generation::Generation;
+use super::limits::TenantLimits;
+use super::remembered::RememberedGroups;
+use super::service_counts::{Admission, Candidates, ServiceCounts};
 use crate::overflow::{OverflowLevel, overflow_weight};
 
 /// A group's index in this process's tables. It may be reused once the group is retired.
@@ -22,27 +24,22 @@ pub struct GroupNumber(pub u32);
 pub struct Interned {
     pub slot: GroupIndex,
     pub number: GroupNumber,
-    /// The table or the tenant was full, so this is an overflow group.
+    /// A limit was reached, so this group lacks labels of the one that was wanted.
     pub overflowed: bool,
 }
 
-/// The maximum number of groups that each tenant may have in the table.
-#[derive(Clone, Debug, Default)]
-pub struct TenantLimits {
-    pub by_tenant: BTreeMap<Tenant, usize>,
-    /// Whether a tenant may have only as many groups, and bytes of groups, as the table has room
-    /// left, so that others find room too.
-    pub is_shared: bool,
-}
-
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Table {
     pub(super) by_id: HashTable<u32>,
     pub(super) entries: Vec<GroupEntry>,
     pub(super) tenants: Vec<Tenant>,
     /// The share of the table that each of `tenants` uses.
     pub(super) usage: Vec<TenantUsage>,
+    /// For each of `tenants`, the values that may turn out to be frequent.
+    pub(super) candidates: Vec<Candidates>,
     pub(super) tenant_limits: TenantLimits,
+    pub(super) services: ServiceCounts,
+    pub(super) remembered: RememberedGroups,
     pub(super) free: Vec<u32>,
     pub(super) retired: Vec<RetiredGroups>,
     pub(super) next_number: u32,
@@ -73,7 +70,7 @@ pub(super) struct GroupEntry {
     pub(super) tenant: u32,
     pub(super) number: GroupNumber,
     pub(super) state: SlotState,
-    overflow: Option<OverflowLevel>,
+    admission: Admission,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,6 +92,9 @@ impl Table {
         self.entries.capacity() * size_of::<GroupEntry>()
             + self.by_id.allocation_size()
             + self.encoded_bytes
+            + self.services.bytes()
+            + self.remembered.bytes()
+            + self.candidates.iter().map(Candidates::bytes).sum::<usize>()
     }
 
     pub(super) fn tenant(&mut self, tenant: &Tenant) -> u32 {
@@ -102,6 +102,7 @@ impl Table {
         let at = found.unwrap_or_else(|| {
             self.tenants.push(tenant.clone());
             self.usage.push(TenantUsage::default());
+            self.candidates.push(Candidates::default());
             self.tenants.len() - 1
         });
         at as u32
@@ -113,7 +114,8 @@ impl Table {
     }
 
     pub(super) fn find_or_add(&mut self, tenant: u32, id: GroupId, encoded: &[u8]) -> Interned {
-        let slot = self.find(id).unwrap_or_else(|| self.add(tenant, id, encoded, None));
+        let slot =
+            self.find(id).unwrap_or_else(|| self.add(tenant, id, encoded, Admission::Ordinary));
         self.interned(slot, false)
     }
 
@@ -127,7 +129,7 @@ impl Table {
         tenant: u32,
         id: GroupId,
         encoded: &[u8],
-        overflow: Option<OverflowLevel>,
+        admission: Admission,
     ) -> u32 {
         let number = GroupNumber(self.next_number);
         self.next_number = self.next_number.checked_add(1).expect("fewer than 2^32 groups a start");
@@ -138,7 +140,7 @@ impl Table {
             tenant,
             number,
             state: SlotState::Active,
-            overflow,
+            admission,
         };
         self.encoded_bytes += encoded.len();
         let slot = match self.free.pop() {
@@ -160,6 +162,7 @@ impl Table {
         let entry = &entries[slot as usize];
         let id = entry.id;
         self.usage[entry.tenant as usize].update(entry, |count, by| *count += by);
+        self.services.update(entry.tenant, &entry.encoded, entry.admission, 1);
         self.by_id.insert_unique(hash(id), slot, |&slot| hash(entries[slot as usize].id));
     }
 
@@ -188,6 +191,7 @@ impl Table {
                 let entry = &entries[slot as usize];
                 let id = entry.id;
                 self.usage[entry.tenant as usize].update(entry, |count, by| *count -= by);
+                self.services.update(entry.tenant, &entry.encoded, entry.admission, -1);
                 if let Ok(found) =
                     self.by_id.find_entry(hash(id), |&slot| entries[slot as usize].id == id)
                 {
@@ -223,7 +227,7 @@ impl TenantUsage {
     fn update(&mut self, entry: &GroupEntry, change: impl Fn(&mut usize, usize)) {
         let encoded = &*entry.encoded;
         change(&mut self.encoded_bytes, encoded.len());
-        if let Some(level) = entry.overflow {
+        if let Admission::Overflow(level) = entry.admission {
             change(&mut self.overflow_groups[level as usize], overflow_weight(encoded));
             return;
         }

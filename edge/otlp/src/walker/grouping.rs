@@ -24,6 +24,7 @@ use super::text_limit::TextLimit;
 use crate::config::Config;
 use crate::exception::ERROR_TYPE;
 use crate::pod::{FindPod, POD_IP, POD_NAME, POD_UID, Pod};
+use crate::service_names::{OriginalName, ROUTE, ServiceNames};
 use crate::text::text;
 
 /// The first of these resource attributes names the instance.
@@ -49,6 +50,7 @@ pub(super) struct Grouping {
     /// The key of `error.type`, if groups depend on it.
     error_type: Option<usize>,
     rules: CompiledProcessing,
+    service_names: Arc<BTreeMap<String, ServiceNames>>,
     service: usize,
     /// The keys of [`INSTANCE_ATTRIBUTES`], or none if instances are not counted.
     instance: Vec<usize>,
@@ -83,6 +85,9 @@ pub(super) struct SpanGroups {
     pub(super) derived: Vec<(Group, Contribution)>,
     /// `None` if its resource names no instance.
     pub(super) instance: Option<InstanceKey>,
+    pub(super) has_template: bool,
+    /// `None` unless the names of its service are sampled.
+    pub(super) original: Option<Arc<OriginalName>>,
 }
 
 /// The fields of a span on which its groups depend, beside its attributes.
@@ -105,6 +110,7 @@ impl Grouping {
             .map(String::as_str)
             .chain(processing::attributes(&config.rules))
             .chain(of_sums)
+            .chain((!config.names.is_empty()).then_some(ROUTE))
         {
             if attributes.iter().all(|known| known.name != name) {
                 attributes.push(keys.attribute(name));
@@ -151,6 +157,7 @@ impl Grouping {
             attributes,
             error_type,
             rules: CompiledProcessing::new(&config.rules),
+            service_names: config.names.clone(),
             sums,
             rate,
             max_weight: config.sampling.max_weight(),
@@ -265,6 +272,7 @@ impl Grouping {
         let mut derived =
             Vec::from_iter(self.sums.iter().filter_map(|sum| sum.group(&group, values)));
         group.span_name = limit.shorten(group.span_name);
+        let (has_template, original) = self.apply_template(&mut group);
         group.dimensions.retain(|name| {
             self.attributes[..self.dimensions].iter().any(|dimension| dimension.name == name)
         });
@@ -276,7 +284,30 @@ impl Grouping {
         let stated = self.stated_weight(resource).and_then(Result::ok);
         let weight =
             stated.or_else(|| self.service_weights.get(service).copied()).unwrap_or(Weight::ONE);
-        Some(SpanGroups { group, shortened: limit.any_shortened, weight, derived, instance })
+        Some(SpanGroups {
+            group,
+            shortened: limit.any_shortened,
+            weight,
+            derived,
+            instance,
+            has_template,
+            original,
+        })
+    }
+
+    /// Returns whether the group's name has a template, and the original name if it is sampled.
+    fn apply_template(&self, group: &mut Group) -> (bool, Option<Arc<OriginalName>>) {
+        let Some(names) = self.service_names.get(&group.service) else { return (false, None) };
+        let route = group.dimensions.get(ROUTE).filter(|_| group.kind == SpanKind::Server);
+        let original = names.is_sampled.then(|| group.span_name.clone());
+        let has_template = names.rename(&mut group.span_name, route);
+        group.span_name = TextLimit::default().shorten(std::mem::take(&mut group.span_name));
+        let original = original.map(|name| OriginalName {
+            service: group.service.clone(),
+            name,
+            has_template,
+        });
+        (has_template, original.map(Arc::new))
     }
 
     /// The group of a span that is one end of a call.

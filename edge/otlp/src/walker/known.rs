@@ -5,12 +5,14 @@
 //! then cached twice, which does no harm.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use hashbrown::HashTable;
 use tributary_model::{SpanKind, StatusCode, Weight};
 
 use super::signature::{self, Block};
 use crate::group_table::{GroupIndex, GroupNumber, Interned};
+use crate::service_names::OriginalName;
 
 #[derive(Debug)]
 pub(super) struct KnownGroup {
@@ -90,6 +92,9 @@ pub(super) struct KnownGroups {
     /// The signatures of all groups, concatenated.
     blocks: Vec<Block>,
     pub(super) derived: Vec<Derived>,
+    /// The names of the groups of sampled services, in the order of the groups, and their size.
+    originals: Vec<(u32, Arc<OriginalName>)>,
+    original_bytes: usize,
 }
 
 /// A group's entry in the hash table. It has all that is needed to load the group and its signature
@@ -113,6 +118,8 @@ impl KnownGroups {
             groups: Vec::new(),
             blocks: Vec::new(),
             derived: Vec::new(),
+            originals: Vec::new(),
+            original_bytes: 0,
         }
     }
 
@@ -125,6 +132,7 @@ impl KnownGroups {
             + self.groups.capacity() * size_of::<KnownGroup>()
             + self.derived.capacity() * size_of::<Derived>()
             + self.by_signature.allocation_size()
+            + self.original_bytes
     }
 
     pub(super) fn clear(&mut self) {
@@ -191,6 +199,18 @@ impl KnownGroups {
         known
     }
 
+    /// Sets the original name of the group that was added last.
+    pub(super) fn add_original(&mut self, known: u32, original: Arc<OriginalName>) {
+        let texts = original.service.len() + original.name.len();
+        self.original_bytes += 2 * size_of::<OriginalName>() + texts;
+        self.originals.push((known, original));
+    }
+
+    pub(super) fn original(&self, known: u32) -> Option<&Arc<OriginalName>> {
+        let at = self.originals.binary_search_by_key(&known, |(known, _)| *known).ok()?;
+        Some(&self.originals[at].1)
+    }
+
     /// Removes the group from the hash table, so that it is not found again.
     pub(super) fn forget(&mut self, known: u32, hash: u64) {
         if let Ok(entry) = self.by_signature.find_entry(hash, |entry| entry.known == known) {
@@ -207,6 +227,7 @@ impl KnownGroups {
         self.blocks.truncate(left);
         self.derived.truncate(self.groups[len].derived_at as usize);
         self.by_signature.retain(|entry| (entry.known as usize) < len);
+        self.originals.retain(|(known, _)| (*known as usize) < len);
         self.groups.truncate(len);
     }
 

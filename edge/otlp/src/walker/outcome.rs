@@ -1,10 +1,13 @@
 //! The result of walking a request, and the limits at which the walk is aborted.
 
+use std::sync::Arc;
+
 use prost::DecodeError;
 use thiserror::Error;
 use tributary_model::Exemplar;
 
 use crate::request_deltas::RequestDeltas;
+use crate::service_names::OriginalName;
 use crate::wire::BrokenWire;
 
 /// Why a request was rejected. None of its spans are counted, and sending it again does not help.
@@ -58,6 +61,8 @@ pub struct Walked {
     /// The slowest span of each cell, or empty if exemplars are switched off. A duration of zero
     /// means that the cell has none.
     pub exemplars: Vec<Exemplar>,
+    /// The names of the sampled services, each with a number of spans.
+    pub original_names: Vec<(Arc<OriginalName>, u32)>,
 }
 
 /// The maximum number of cells (pairs of group and window) in one request.

@@ -4,14 +4,28 @@ use tributary_model::{
     AttributeSum, HaLabels, OtlpMetrics, Percentage, Rename, Sampling, SamplingPolicy, SpanFilter,
     SpanProcessing, TailSampling, Tenant,
 };
+use tributary_span_names::{ServiceTemplates, Template, TemplateChanges, TemplateState};
 
+use crate::cardinality::{Restrictions, TemplateMode, TenantTemplates};
 use crate::key::{Key, Role, Scope};
 use crate::secret::Fingerprint;
 use crate::tenant::{Limits, MetricRules, Retention, TenantSpec};
 use crate::tenant_registry::{RegistryChange, TenantRegistry};
 use crate::{stored_enum, stored_field, stored_struct};
 
-stored_struct!(TenantRegistry { version, tenants, keys, full_tenants, default_retention });
+stored_struct!(TenantRegistry {
+    version,
+    tenants,
+    keys,
+    restrictions,
+    templates,
+    default_retention
+});
+stored_struct!(Restrictions { is_full, labels, sampled_services });
+stored_struct!(TenantTemplates { by_service });
+stored_struct!(ServiceTemplates { by_text });
+stored_struct!(Template { state, word_wildcards, added_ms });
+stored_struct!(TemplateChanges { put, removed, is_by_operator });
 stored_struct!(TenantSpec {
     revision,
     retention,
@@ -40,6 +54,7 @@ stored_struct!(Limits {
     groups,
     running_queries,
     active_series,
+    label_values,
     label_name_length,
     label_value_length,
     labels_per_series,
@@ -49,6 +64,7 @@ stored_struct!(MetricRules {
     dimensions,
     bounds_ns,
     spans,
+    templates,
     sampling,
     instances,
     dependencies,
@@ -70,10 +86,13 @@ stored_enum!(RegistryChange in registry_change {
     DeleteTenant { name },
     PutKey { fingerprint, key, replace },
     RevokeKey { fingerprint },
-    SetFullTenants { tenants },
+    SetRestrictions { tenant, restrictions },
+    ChangeTemplates { tenant, service, changes },
 });
 
 stored_field!(Tenant as String, |tenant| tenant.to_string(), |name| Tenant::new(&name).ok());
 stored_field!(Fingerprint as String, |hash| hash.to_string(), |digits| digits.try_into().ok());
 stored_field!(Scope as String, |scope| scope.word().into(), |word| Scope::named(&word));
 stored_field!(Percentage as u32, |share| share.0, |millionths| Some(Percentage(millionths)));
+stored_field!(TemplateState as String, |state| state.name().into(), |name| Self::named(&name));
+stored_field!(TemplateMode as u32, |mode| *mode as u32, |at| Self::ALL.get(at as usize).copied());

@@ -10,6 +10,7 @@ pub(crate) mod field;
 pub(crate) mod grid;
 pub(crate) mod group;
 pub(crate) mod layout;
+pub(crate) mod limited_label;
 pub(crate) mod naming;
 pub(crate) mod sampling;
 pub(crate) mod span_processing;

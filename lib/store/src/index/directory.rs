@@ -81,7 +81,7 @@ impl Directory {
         1..self.firsts.len() as u32 + 1
     }
 
-    pub(super) fn member_rows(&self) -> Range<u32> {
+    pub(crate) fn member_rows(&self) -> Range<u32> {
         let first = self.term_rows().end;
         first..first + self.series.div_ceil(MEMBERS_PER_ROW)
     }

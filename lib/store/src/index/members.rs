@@ -33,7 +33,7 @@ pub(super) fn encode(members: &[(u128, &[u8])], first_row: u32) -> impl Iterator
     })
 }
 
-pub(super) fn decode(number: u32, row: &[u8]) -> Result<Chunk<'_>, Damaged> {
+pub(crate) fn decode(number: u32, row: &[u8]) -> Result<Chunk<'_>, Damaged> {
     row::open(number, row, Chunk::read)
 }
 

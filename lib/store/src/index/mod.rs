@@ -38,7 +38,7 @@ mod term_scan;
 pub(crate) use build::build;
 pub(crate) use directory::{Directory, Field as IndexField};
 pub(crate) use largest::largest;
-pub(crate) use members::{Member, MemberRow};
+pub(crate) use members::{Member, MemberRow, decode as decode_members};
 pub(crate) use merge::merge;
 pub(crate) use row::MISSING;
 pub(crate) use search::{Condition, MatchedOrdinals, Search};

@@ -145,14 +145,13 @@ async fn aggregates_change_no_search_and_no_statistic() {
             .unwrap(),
             view.find_otlp_counters(&tenant, &[], ALWAYS).await.unwrap(),
             view.cardinality(&tenant, 10).await.unwrap(),
-            view.groups_today(&tenant, NOON_MS).await.unwrap(),
             view.samples_ingested(&tenant),
         )
     };
     let without = views_of(&members()).await;
     for (with, without) in views_of(&members().with_aggregates()).await.iter().zip(&without) {
         let expected = observe(without).await;
-        assert_eq!((expected.0.len(), expected.4), (4, 3));
+        assert_eq!((expected.0.len(), expected.3.groups.count), (4, 4));
         assert_eq!(observe(with).await, expected);
     }
 }

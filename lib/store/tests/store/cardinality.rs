@@ -1,4 +1,4 @@
-//! The number of groups that counts towards a tenant's limit.
+//! The groups of one day, as the index has them.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use tributary_store::Options;
 use crate::support::{RunningStore, batch_of};
 
 #[tokio::test]
-async fn the_groups_of_today_include_sums_but_no_instances() {
+async fn each_group_of_a_day_is_visited_once() {
     let tenant = Tenant::default();
     let layout = Layout::default();
     let now_ms = DAY_MS + 10_000;
@@ -33,5 +33,11 @@ async fn the_groups_of_today_include_sums_but_no_instances() {
 
     let view = store.views().remove(0);
     assert_eq!(view.cardinality(&tenant, 0).await.unwrap().groups.count, 3);
-    assert_eq!(view.groups_today(&tenant, now_ms).await.unwrap(), 2);
+    for (day_ms, expected) in [(now_ms, 3), (now_ms - DAY_MS, 0)] {
+        let mut visited = 0;
+        let visit =
+            &mut |encoded: &[u8]| Group::read_fields(encoded, |_, _| {}).map(|_| visited += 1);
+        view.visit_groups_of_day(&tenant, day_ms, visit).await.unwrap();
+        assert_eq!(visited, expected);
+    }
 }

@@ -87,7 +87,7 @@ fn cases(route: &Route) -> Vec<Case> {
         "/api/v1/labels" | "/api/v1/label/{name}/values" => answered("match[]=many"),
         "/api/v1/services" | "/api/v1/causes" | "/api/v1/incidents" => answered(""),
         "/api/v1/heatmap" => answered(&format!("{day}&step=600")),
-        "/api/v1/status/tsdb" => answered("limit=10000"),
+        "/api/v1/status/tsdb" | "/api/v1/status/cardinality" => answered("limit=10000"),
         "/api/v1/format_query" | "/api/v1/parse_query" => {
             answered(&format!("query={}", ["a{b=~'.*c'}"; 100].join(" or ")))
         }
@@ -99,6 +99,7 @@ fn cases(route: &Route) -> Vec<Case> {
         | "/api/v1/alertmanagers"
         | "/api/v1/slos"
         | "/api/v1/status/regions"
+        | "/api/v1/status/templates"
         | "/api/v1/status/slow_queries"
         | "/api/v1/status/rejections" => answered(""),
         path => match route.permission {

@@ -200,8 +200,7 @@ fn overflowed_group_gets_its_own_entry_once_the_limit_is_raised() {
     let bytes = request(vec![span("a", NOW, NOW), span("b", NOW, NOW)]).encode_to_vec();
     let mut test_walker = TestWalker::new(&Config::default());
     let mut overflowed = |limit| {
-        let by_tenant = [(Tenant::default(), limit)].into();
-        test_walker.groups.set_tenant_limits(TenantLimits { by_tenant, is_shared: false });
+        test_walker.groups.set_tenant_limits(TenantLimits::of_groups(limit));
         test_walker.fold(&bytes, &Tenant::default()).expect("decodes").overflowed
     };
     assert_eq!(overflowed(0), 2);

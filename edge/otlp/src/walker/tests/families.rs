@@ -132,10 +132,7 @@ fn instances_leave_room_for_the_groups_of_spans() {
 fn an_instance_leaves_the_overflow_group_when_there_is_room() {
     let mut walker = TestWalker::new(&Config::default());
     let mut is_named_with = |limit: usize, pod| {
-        walker.groups.set_tenant_limits(TenantLimits {
-            by_tenant: [(Tenant::default(), limit)].into(),
-            is_shared: false,
-        });
+        walker.groups.set_tenant_limits(TenantLimits::of_groups(limit));
         series(&mut walker, &of_pod(pod))[0].contains("instance=\"shop-")
     };
     assert_eq!(

@@ -1,12 +1,16 @@
 //! The span processing of a tenant, on each way by which a walker reads a span.
 
+use std::sync::Arc;
+
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message;
 use tributary_model::{Rename, SPAN_WEIGHT, SpanFilter, SpanProcessing};
+use tributary_span_names::{ServiceTemplates, Template, TemplateState};
 
 use super::counting::{attribute, request, span};
 use super::oracle::{NOW, TestWalker};
+use crate::ServiceNames;
 use crate::walker::{Config, Tenant};
 
 fn with(name: &str, attributes: &[(&str, &str)]) -> Span {
@@ -14,9 +18,13 @@ fn with(name: &str, attributes: &[(&str, &str)]) -> Span {
     Span { attributes: attributes.iter().map(text).collect(), ..span(name, NOW - 1, NOW) }
 }
 
-/// Checks the name and the number of spans of each group, with an empty and a filled cache.
 fn assert_groups(rules: SpanProcessing, spans: Vec<Span>, expected: &[(&str, u64)]) {
-    let mut walker = TestWalker::new(&Config { rules, ..Config::default() });
+    assert_groups_with(&Config { rules, ..Config::default() }, spans, expected);
+}
+
+/// Checks the name and the number of spans of each group, with an empty and a filled cache.
+fn assert_groups_with(config: &Config, spans: Vec<Span>, expected: &[(&str, u64)]) {
+    let mut walker = TestWalker::new(config);
     let sent = spans.len() as u64;
     let bytes = request(spans).encode_to_vec();
     for _ in 0..2 {
@@ -36,6 +44,8 @@ fn assert_groups(rules: SpanProcessing, spans: Vec<Span>, expected: &[(&str, u64
         let walked = walker.walker.walk(&bytes, &Tenant::default(), NOW).unwrap();
         let counted: u64 = expected.iter().map(|(_, spans)| spans).sum();
         assert_eq!((walked.accepted, walked.left_out), (sent, sent - counted));
+        let sampled: u32 = walked.original_names.iter().map(|(_, spans)| spans).sum();
+        assert_eq!(u64::from(sampled), if config.names.is_empty() { 0 } else { counted });
     }
 }
 
@@ -103,4 +113,40 @@ fn a_span_is_left_out_if_all_conditions_of_a_filter_match() {
         spans,
         &[("GET /", 2)],
     );
+}
+
+#[test]
+fn filters_come_first_then_kept_names_then_routes_then_templates() {
+    let by_text =
+        [("GET /users/*", TemplateState::Learned), ("GET /users/me", TemplateState::Kept)]
+            .map(|(text, state)| (text.into(), Template { state, word_wildcards: 1, added_ms: 0 }));
+    let mut names = ServiceNames::new(Arc::new(ServiceTemplates { by_text: by_text.into() }), true);
+    names.is_sampled = true;
+    let filter = SpanFilter { span_name: Some("GET /users/probe".into()), ..SpanFilter::default() };
+    let config = Config {
+        rules: SpanProcessing { leave_out: vec![filter], ..SpanProcessing::default() },
+        names: Arc::new([("shop".into(), names)].into()),
+        ..Config::default()
+    };
+    let route = [("http.route", "/users/{name}")];
+    let spans = vec![
+        with("GET /users/probe", &[]),
+        with("GET /users/me", &route),
+        with("GET /users/alice", &route),
+        with("GET /users/{name}", &route),
+        with("PUT /users/alice", &route),
+        with("GET /users/bob", &[]),
+        with("GET /users/88?a=b", &[("http.route", "/users/88")]),
+        with("GET /users/new", &[("http.route", "/users/new")]),
+        with("Users#show", &route),
+    ];
+    let expected = [
+        ("GET /users/*", 2),
+        ("GET /users/me", 1),
+        ("GET /users/new", 1),
+        ("GET /users/{name}", 2),
+        ("PUT /users/{name}", 1),
+        ("Users#show", 1),
+    ];
+    assert_groups_with(&config, spans, &expected);
 }

@@ -107,6 +107,7 @@ impl<'a> Walk<'a> {
                 invalid_numbers: 0,
                 slow: 0,
                 exemplars: Vec::new(),
+                original_names: Vec::new(),
             },
         }
     }

@@ -1,10 +1,9 @@
 //! Caches the groups that a request names first, and adds them to the group table at its end.
 
-use tributary_model::codec::Writer;
 use tributary_model::{Family, Group, GroupId};
 
 use super::Walk;
-use crate::group_table::{Generation, GroupIndex, GroupTable};
+use crate::group_table::{Generation, GroupIndex, GroupTable, WantedGroup, encode};
 use crate::walker::Walked;
 use crate::walker::grouping::SpanGroups;
 use crate::walker::known::{Derived, InstanceKey};
@@ -22,13 +21,23 @@ pub(super) struct NewGroup {
     hash: u64,
     id: GroupId,
     encoded: Vec<u8>,
+    has_template: bool,
 }
 
 impl Walk<'_> {
     /// Caches the groups of the pending span with this hash and index.
     #[cold]
     pub(super) fn cache_groups(&mut self, groups: Option<SpanGroups>, hash: u64, at: usize) -> u32 {
-        let Some(SpanGroups { group, shortened, weight, derived, instance }) = groups else {
+        let Some(SpanGroups {
+            group,
+            shortened,
+            weight,
+            derived,
+            instance,
+            has_template,
+            original,
+        }) = groups
+        else {
             let known = self.cache.known.add(
                 hash,
                 self.cache.pending.signatures[at].blocks(),
@@ -40,7 +49,7 @@ impl Walk<'_> {
             return known;
         };
         let derived = derived.into_iter().map(|(group, contribution)| Derived {
-            known: self.known_of(&group, false),
+            known: self.known_of(&group, false, has_template),
             contribution,
         });
         let derived = Vec::from_iter(derived);
@@ -54,12 +63,21 @@ impl Walk<'_> {
         );
         self.cache.known.get_mut(known).weight = weight;
         self.cache.known.get_mut(known).instance = instance;
-        self.new_groups.push(NewGroup { known, hash, id: group.id(self.tenant), encoded });
+        if let Some(original) = original {
+            self.cache.known.add_original(known, original);
+        }
+        self.new_groups.push(NewGroup {
+            known,
+            hash,
+            id: group.id(self.tenant),
+            encoded,
+            has_template,
+        });
         known
     }
 
     /// Finds or adds the cached group whose signature is the encoding of this one.
-    pub(super) fn known_of(&mut self, group: &Group, shortened: bool) -> u32 {
+    pub(super) fn known_of(&mut self, group: &Group, shortened: bool, has_template: bool) -> u32 {
         let encoded = encode(group);
         // Groups with and without shortened texts are cached separately, so that shortened spans
         // are counted correctly.
@@ -75,7 +93,13 @@ impl Walk<'_> {
         let hash = self.cache.known.hash(signature);
         self.cache.known.find(hash, signature).unwrap_or_else(|| {
             let known = self.cache.known.add(hash, signature, encoded.len(), shortened, &[]);
-            self.new_groups.push(NewGroup { known, hash, id: group.id(self.tenant), encoded });
+            self.new_groups.push(NewGroup {
+                known,
+                hash,
+                id: group.id(self.tenant),
+                encoded,
+                has_template,
+            });
             known
         })
     }
@@ -91,7 +115,13 @@ impl Walk<'_> {
             let group = self.grouping.instance_group(self.cache.resources.get(resource), key);
             let encoded = encode(&group);
             let known = self.cache.known.add(hash, signature, encoded.len(), false, &[]);
-            self.new_groups.push(NewGroup { known, hash, id: group.id(self.tenant), encoded });
+            self.new_groups.push(NewGroup {
+                known,
+                hash,
+                id: group.id(self.tenant),
+                encoded,
+                has_template: false,
+            });
             known
         });
         self.instances[key.index()] = Some((resource, known));
@@ -103,16 +133,24 @@ impl Walk<'_> {
         let Walk { mut walked, cache, new_groups, group_of_cell, tenant, slowest, .. } = self;
         walked.exemplars = slowest.finish();
         if !new_groups.is_empty() {
-            let wanted = new_groups.iter().map(|group| (group.id, &group.encoded[..]));
-            groups.intern(tenant, wanted, |at, interned| {
+            let wanted = new_groups.iter().map(|group| WantedGroup {
+                id: group.id,
+                encoded: &group.encoded,
+                spans: walked.partial.cells[cache.known.get(group.known).cell as usize].spans,
+                has_template: group.has_template,
+            });
+            groups.intern(tenant, Vec::from_iter(wanted).into_iter(), |at, interned| {
                 cache.known.get_mut(new_groups[at].known).interned = interned;
             });
         }
-        let Walked { partial, overflowed, .. } = &mut walked;
+        let Walked { partial, overflowed, original_names, .. } = &mut walked;
         for (at, known) in group_of_cell.into_iter().enumerate() {
             let interned = cache.known.get(known).interned;
             partial.cells[at].slot = interned.slot;
             partial.cells[at].number = interned.number;
+            if let Some(original) = cache.known.original(known) {
+                original_names.push((original.clone(), partial.cells[at].spans));
+            }
             // A span counts once here, though it may also overflow in groups of other families.
             if interned.overflowed && is_of_spans(groups, interned.slot) {
                 *overflowed += u64::from(partial.cells[at].spans);
@@ -139,10 +177,4 @@ impl Walk<'_> {
 
 fn is_of_spans(groups: &GroupTable, slot: GroupIndex) -> bool {
     Family::of_encoded(groups.read().get(slot).encoded) == Some(Family::Spans)
-}
-
-fn encode(group: &Group) -> Vec<u8> {
-    let mut w = Writer::new();
-    group.encode(&mut w);
-    w.into_bytes()
 }

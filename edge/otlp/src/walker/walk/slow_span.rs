@@ -11,6 +11,9 @@ use crate::walker::known::Derived;
 use crate::walker::pending::Measured;
 use crate::walker::slow_path::{self, MAX_ATTRIBUTE_BYTES, SpanView};
 
+/// The most spans of a request on this path that get into the sample of names.
+const MAX_ORIGINAL_NAMES: usize = 4096;
+
 impl Walk<'_> {
     #[cold]
     #[inline(never)]
@@ -60,12 +63,24 @@ impl Walk<'_> {
         span: &SpanView<'_>,
         values: Vec<Option<AnyValue>>,
     ) -> Result<(), Broken> {
-        let Some(SpanGroups { group, shortened, weight, derived, instance }) = groups else {
+        let Some(SpanGroups {
+            group,
+            shortened,
+            weight,
+            derived,
+            instance,
+            has_template,
+            original,
+        }) = groups
+        else {
             self.walked.left_out += 1;
             return Ok(());
         };
         self.values = values;
-        let known = self.known_of(&group, shortened);
+        if self.walked.original_names.len() < MAX_ORIGINAL_NAMES {
+            self.walked.original_names.extend(original.map(|original| (original, 1)));
+        }
+        let known = self.known_of(&group, shortened, has_template);
         let measured = self.with_rate(Measured::new(
             span.start_ns,
             span.end_ns,
@@ -74,7 +89,7 @@ impl Walk<'_> {
         ));
         let (window, duration) = self.count_duration(known, measured, weight, || span.ids)?;
         for (group, contribution) in derived {
-            let known = self.known_of(&group, false);
+            let known = self.known_of(&group, false, has_template);
             self.count_derived(
                 Derived { known, contribution },
                 (window, duration),

@@ -3,22 +3,19 @@
 
 use bytes::Bytes;
 use tributary_journal::disk;
-use tributary_model::{Family, Field, Tenant};
+use tributary_model::Tenant;
 use tributary_proto::off_runtime;
 
-use crate::family::{self, DAY_MS};
+use crate::family;
 use crate::index::{self, Directory, largest};
 use crate::run::{Content, Run, SeriesKind};
 use crate::shard::model::index_part::{index_rows, pending_by_day};
 use crate::shard::model::view::View;
 
-/// More metric families than a tenant has on one day.
-const MAX_FAMILIES: usize = 256;
-
 /// The number of a tenant's groups and series, and their most frequent values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cardinality {
-    /// Groups of span metrics, by the names of their [`Field`]s.
+    /// Groups of span metrics, by the names of their [`Field`](tributary_model::Field)s.
     pub groups: Members,
     /// Series of samples, by their labels.
     pub series: Members,
@@ -48,31 +45,16 @@ impl View {
     /// Returns the statistics of a tenant, with the `most` most frequent values of each field.
     pub async fn cardinality(&self, tenant: &Tenant, most: usize) -> disk::Result<Cardinality> {
         Ok(Cardinality {
-            groups: self.statistics(tenant, SeriesKind::Groups, |_| most).await?,
-            series: self.statistics(tenant, SeriesKind::Series, |_| most).await?,
+            groups: self.statistics(tenant, SeriesKind::Groups, most).await?,
+            series: self.statistics(tenant, SeriesKind::Series, most).await?,
         })
-    }
-
-    /// Returns the number of a tenant's groups that have data on the day of `now_ms`, without those
-    /// of volatile families. Pods come and go all day, so their groups would leave no room for
-    /// others.
-    pub async fn groups_today(&self, tenant: &Tenant, now_ms: i64) -> disk::Result<u64> {
-        let most = |field: &str| if field == Field::Family.name() { MAX_FAMILIES } else { 0 };
-        let Members { day_ms, count, fields } =
-            self.statistics(tenant, SeriesKind::Groups, most).await?;
-        let families = fields.iter().flat_map(|field| &field.largest);
-        let volatile: u64 = families
-            .filter(|(key, _)| Family::of_key(key).is_some_and(|family| family.is_volatile()))
-            .map(|(_, groups)| groups)
-            .sum();
-        Ok(if day_ms.is_some_and(|day_ms| now_ms < day_ms + DAY_MS) { count - volatile } else { 0 })
     }
 
     async fn statistics(
         &self,
         tenant: &Tenant,
         of: SeriesKind,
-        most: impl Fn(&str) -> usize + Send + Sync,
+        most: usize,
     ) -> disk::Result<Members> {
         let mut pending = off_runtime(|| pending_by_day(tenant, &self.head));
         pending.retain(|(kind, _), _| *kind == of);
@@ -97,7 +79,7 @@ impl View {
             let fields = directory.fields().iter().map(|field| {
                 let wanted = directory.rows_of(&field.name);
                 let rows = &rows[wanted.start as usize..wanted.end as usize];
-                let largest = largest(&directory, &field.name, rows, most(&field.name))?;
+                let largest = largest(&directory, &field.name, rows, most)?;
                 Ok(FieldValues { name: field.name.clone(), values: field.values.into(), largest })
             });
             let fields = fields.collect::<Result<_, family::Damaged>>()?;

@@ -2,6 +2,7 @@
 
 mod aggregates;
 pub(crate) mod cardinality;
+mod day_index;
 pub(crate) mod delta_columns;
 #[cfg(feature = "testing")]
 mod dump;

@@ -1,0 +1,181 @@
+//! The label sets of each tenant in the whole cluster: their limits, and the report about them.
+//!
+//! A shard cannot enforce a limit, since what it remembers of active series differs between its
+//! replicas. So the leader of the cluster metadata has the label sets of the day counted, and puts
+//! restrictions into the tenant registry, which the edges apply (decision 0091).
+
+pub(crate) mod metrics;
+mod report;
+mod restrictions;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+use tracing::{debug, warn};
+use tributary_access::RegistryChange;
+use tributary_admin_proto::CardinalityReport;
+use tributary_metadata::MetadataCommand;
+use tributary_model::Tenant;
+use tributary_proto::link::{CountLabelSets, LabelSetCounts, TenantCounts};
+use tributary_proto::{DAY_MS, Metric};
+use tributary_query::source::SourceError;
+use tributary_query::span_series::SpanSeries;
+use tributary_raft::Cluster;
+use tributary_store::View;
+
+use self::report::Reporter;
+pub(crate) use self::restrictions::MAX_HONEST_NAMES;
+use self::restrictions::restrictions;
+use crate::usage::ask_others;
+
+const MIN_PAUSE: Duration = Duration::from_secs(10);
+const MAX_PAUSE: Duration = Duration::from_secs(120);
+/// Within those bounds, the pause after a count is so many times as long as the count.
+const PAUSE_FACTOR: u32 = 100;
+/// After so many counts in a row that have lacked shards, the others have to do.
+const MAX_INEXACT: u32 = 3;
+
+type Counts = BTreeMap<String, TenantCounts>;
+
+pub struct Cardinality {
+    cluster: Cluster,
+    series: SpanSeries,
+    /// The last count, if this core leads the cluster metadata.
+    latest: Mutex<Arc<Counts>>,
+}
+
+impl Cardinality {
+    pub(crate) fn new(cluster: Cluster, series: SpanSeries) -> Self {
+        Cardinality { cluster, series, latest: Mutex::default() }
+    }
+
+    /// Compares today with yesterday. Each list has its `max_rows` largest rows.
+    pub async fn report(&self, tenant: &Tenant, max_rows: usize) -> CardinalityReport {
+        let now_ms = self.cluster.now_ms();
+        let count = async |day_ms| {
+            let request = CountLabelSets { day_ms, tenant: Some(tenant.to_string()) };
+            let (mut counts, is_exact) = self.count(request).await;
+            (counts.remove(tenant.as_str()).unwrap_or_default(), is_exact)
+        };
+        let (today, is_today_exact) = count(now_ms).await;
+        let (yesterday, is_yesterday_exact) = count(now_ms - DAY_MS).await;
+        let registry = &self.cluster.access().tenant_registry();
+        let reporter = Reporter { tenant, registry, naming: self.series.naming(), max_rows };
+        let is_exact = is_today_exact && is_yesterday_exact;
+        CardinalityReport { is_exact, ..reporter.report(today, yesterday) }
+    }
+
+    /// Counts the label sets of all tenants to which the limit `groups` applies. Also returns
+    /// whether each shard was counted once, which is not so while leaders change.
+    pub(crate) async fn count_today(&self) -> (Counts, bool) {
+        self.count(CountLabelSets { day_ms: self.cluster.now_ms(), tenant: None }).await
+    }
+
+    pub(crate) fn latest(&self) -> Arc<Counts> {
+        self.latest.lock().clone()
+    }
+
+    /// Counts in the shards that this core leads. One that cannot be read is not listed.
+    pub(crate) async fn count_here(&self, request: &CountLabelSets) -> LabelSetCounts {
+        let mut answer = LabelSetCounts::default();
+        for view in self.cluster.store().views() {
+            if self.cluster.leader(view.shard()) != Some(self.cluster.id()) {
+                continue;
+            }
+            match self.count_shard(&view, request, &mut answer.tenants).await {
+                Ok(()) => answer.shards.push(view.shard().0.into()),
+                Err(error) => warn!(%error, "the label sets of a shard cannot be counted"),
+            }
+        }
+        answer
+    }
+
+    /// Keeps the restrictions up to date while this core leads the cluster metadata.
+    pub(crate) async fn run(&self) -> Infallible {
+        let mut pause = MIN_PAUSE;
+        let mut inexact = 0;
+        loop {
+            sleep(pause).await;
+            pause = MIN_PAUSE;
+            if !self.cluster.leads_metadata() {
+                *self.latest.lock() = Arc::default();
+                continue;
+            }
+            let began = Instant::now();
+            let (counts, is_exact) = self.count_today().await;
+            pause = (PAUSE_FACTOR * began.elapsed()).clamp(MIN_PAUSE, MAX_PAUSE);
+            inexact = if is_exact { 0 } else { inexact + 1 };
+            if is_exact || inexact >= MAX_INEXACT {
+                self.restrict(&counts).await;
+                *self.latest.lock() = Arc::new(counts);
+            }
+        }
+    }
+
+    pub(crate) fn collect(&self) -> Vec<Metric> {
+        let registry = self.cluster.access().tenant_registry();
+        metrics::collect(&self.latest(), &registry, self.series.naming())
+    }
+
+    async fn count(&self, request: CountLabelSets) -> (Counts, bool) {
+        let own = Box::pin(self.count_here(&request));
+        let (others, own) = tokio::join!(ask_others(&self.cluster, &request), own);
+        let mut counts = Counts::new();
+        let mut shards = Vec::new();
+        for answer in others.into_iter().chain([own]) {
+            shards.extend(answer.shards);
+            for (tenant, part) in answer.tenants {
+                counts.entry(tenant).or_default().add(&part, 1.0);
+            }
+        }
+        shards.sort_unstable();
+        (counts, shards.into_iter().eq(0..self.cluster.store().shards().into()))
+    }
+
+    async fn count_shard(
+        &self,
+        view: &View,
+        request: &CountLabelSets,
+        counts: &mut Counts,
+    ) -> Result<(), SourceError> {
+        for tenant in view.tenants() {
+            let counts = counts.entry(tenant.to_string()).or_default();
+            if request.tenant.is_none() {
+                SpanSeries::count_limited(view, &tenant, request.day_ms, counts).await?;
+            } else if request.tenant() == tenant.as_str() {
+                self.series.count_all(view, &tenant, request.day_ms, counts).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn restrict(&self, counts: &Counts) {
+        let registry = self.cluster.access().tenant_registry();
+        let counted = counts.keys().filter_map(|name| Tenant::new(name).ok());
+        let nothing = TenantCounts::default();
+        for tenant in BTreeSet::from_iter(counted.chain(registry.restrictions.keys().cloned())) {
+            let before = registry.restrictions.get(&tenant).cloned().unwrap_or_default();
+            let counts = counts.get(tenant.as_str()).unwrap_or(&nothing);
+            let restrictions = restrictions(&tenant, counts, &registry);
+            if restrictions == before {
+                continue;
+            }
+            if restrictions.is_full && !before.is_full {
+                warn!(%tenant, "a tenant has reached its daily limit of label sets, so new label sets lose their span names and dimensions");
+            }
+            for (service, labels) in &restrictions.labels {
+                if before.labels.get(service) != Some(labels) {
+                    warn!(%tenant, service, ?labels, "a service has too many label sets today, so these labels lose their rare new values");
+                }
+            }
+            let change = RegistryChange::SetRestrictions { tenant, restrictions };
+            if let Err(error) = self.cluster.change(MetadataCommand::ChangeRegistry(change)).await {
+                debug!(%error, "the restrictions of a tenant cannot be changed now");
+            }
+        }
+    }
+}

@@ -1,0 +1,261 @@
+//! Learns templates while this core leads the cluster metadata.
+//!
+//! ```text
+//! edge ── ShareNames ──▶ its core ── ShareNames ──▶ the leader ── ChangeTemplates ──▶ all edges
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::{info, warn};
+use tributary_access::{RegistryChange, TemplateMode};
+use tributary_metadata::{MetadataCommand, RaftGroupId};
+use tributary_model::{Family, LimitedLabel, METRIC_NAME, Metric, Tenant};
+use tributary_proto::link::ShareNames;
+use tributary_proto::{DAY_MS, off_runtime};
+use tributary_query::Steps;
+use tributary_query::source::{
+    AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SeriesSource,
+};
+use tributary_query::span_series::SpanSeries;
+use tributary_raft::Cluster;
+use tributary_rules::Rules;
+use tributary_span_names::{
+    NamesInUse, Proposal, ServiceTemplates, Template, TemplateChanges, TemplateState, propose,
+};
+use tributary_store::{MatchOp, Matcher};
+
+use super::free_bytes;
+use super::samples::{Samples, ServiceSample};
+use crate::cardinality::{Cardinality, MAX_HONEST_NAMES};
+use crate::error::ControlError;
+
+const MIN_PAUSE: Duration = Duration::from_secs(20);
+const MAX_PAUSE: Duration = Duration::from_secs(300);
+/// Within those bounds, the pause after a round is so many times as long as the round.
+const PAUSE_FACTOR: u32 = 50;
+const SEND_TIMEOUT: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// A name is established if it had so many spans in the day that ended this long ago.
+const ESTABLISHED_SPANS: f64 = 100.0;
+const ESTABLISHED_BEFORE_MS: i64 = 600_000;
+/// A service with less room gives up the templates that it no longer uses.
+const LITTLE_BYTES: usize = 8 << 10;
+/// The interval at which that is checked, and at which proposed templates get their kept names.
+const REVIEW_EVERY: Duration = Duration::from_secs(900);
+/// A service's names do not grow if fewer than one in so many is new since the day before.
+const NAMES_PER_NEW_NAME: usize = 10;
+
+pub struct TemplateLearner {
+    cluster: Cluster,
+    rules: Arc<Rules>,
+    series: SpanSeries,
+    cardinality: Arc<Cardinality>,
+    samples: Mutex<Samples>,
+}
+
+impl TemplateLearner {
+    pub(crate) fn new(
+        cluster: Cluster,
+        rules: Arc<Rules>,
+        series: SpanSeries,
+        cardinality: Arc<Cardinality>,
+    ) -> Self {
+        let series = series.needing_all_shards();
+        TemplateLearner { cluster, rules, series, cardinality, samples: Mutex::default() }
+    }
+
+    /// Learns, and passes on the samples of the edges in this process.
+    pub async fn run(self: Arc<Self>) {
+        let report = self.cluster.access().report_span_names(|names| self.send_to_leader(names));
+        tokio::join!(Box::pin(report), Box::pin(self.learn()));
+    }
+
+    pub(crate) async fn send_to_leader(&self, names: ShareNames) {
+        match self.cluster.leader(RaftGroupId::METADATA) {
+            Some(leader) if leader != self.cluster.id() => {
+                let _ = timeout(SEND_TIMEOUT, self.cluster.ask(leader, names)).await;
+            }
+            _ => self.add(names),
+        }
+    }
+
+    pub(crate) fn add(&self, names: ShareNames) {
+        let registry = self.cluster.access().tenant_registry();
+        let day = self.cluster.now_ms() / DAY_MS;
+        let mut samples = self.samples.lock();
+        names.samples.into_iter().for_each(|sample| samples.add(sample, &registry, day));
+        samples.shrink();
+    }
+
+    async fn learn(&self) {
+        let mut reviewed = Instant::now();
+        loop {
+            let began = Instant::now();
+            let is_review = reviewed.elapsed() >= REVIEW_EVERY;
+            if is_review {
+                reviewed = began;
+            }
+            if self.cluster.leads_metadata() {
+                self.learn_all(is_review).await;
+            } else {
+                *self.samples.lock() = Samples::default();
+            }
+            sleep((PAUSE_FACTOR * began.elapsed()).clamp(MIN_PAUSE, MAX_PAUSE)).await;
+        }
+    }
+
+    async fn learn_all(&self, is_review: bool) {
+        let news = self.samples.lock().take_news(&self.cluster.access().tenant_registry());
+        let mut due = BTreeMap::from_iter(news.into_iter().map(|service| (service, true)));
+        // A new rule can need a name of any service that has templates.
+        for (tenant, templates) in &self.cluster.access().tenant_registry().templates {
+            for service in templates.by_service.keys() {
+                due.entry((tenant.clone(), service.clone())).or_default();
+            }
+        }
+        for ((tenant, service), has_news) in due {
+            if let Err(error) = Box::pin(self.update(&tenant, &service, has_news, is_review)).await
+            {
+                warn!(%tenant, service, %error, "templates cannot be learned now; will retry");
+            }
+        }
+    }
+
+    async fn update(
+        &self,
+        tenant: &Tenant,
+        service: &str,
+        has_news: bool,
+        is_review: bool,
+    ) -> Result<(), ControlError> {
+        let latest = || self.cluster.access().tenant_registry().templates_of(tenant, service);
+        let known = latest();
+        let proposal = if has_news { self.propose(tenant, service, &known).await? } else { None };
+        let of_rules = self.rules.span_names(tenant, service);
+        let is_due = is_review || of_rules.iter().any(|name| !known.by_text.contains_key(name));
+        if proposal.is_none() && (known.by_text.is_empty() || !is_due) {
+            return Ok(());
+        }
+        let changes =
+            self.changes(tenant, service, &known, proposal.unwrap_or_default(), of_rules).await?;
+        // An operator may have deleted the names that these changes take for kept.
+        if changes.is_empty() || latest() != known {
+            return Ok(());
+        }
+        let added = changes.put.len();
+        let removed = changes.removed.len();
+        let change = RegistryChange::ChangeTemplates {
+            tenant: tenant.clone(),
+            service: service.into(),
+            changes,
+        };
+        self.cluster.change(MetadataCommand::ChangeRegistry(change)).await?;
+        info!(%tenant, service, added, removed, "the templates of a service's span names have changed");
+        Ok(())
+    }
+
+    /// Returns `None` unless the sample suggests new templates, and the service may get any.
+    async fn propose(
+        &self,
+        tenant: &Tenant,
+        service: &str,
+        known: &ServiceTemplates,
+    ) -> Result<Option<Proposal>, ControlError> {
+        let Some(sample) = self.samples.lock().get(tenant, service).cloned() else {
+            return Ok(None);
+        };
+        if !known.has_learned() && !self.needs_templates(tenant, service, &sample).await? {
+            return Ok(None);
+        }
+        Ok(Some(off_runtime(|| propose(&sample.names, known))).filter(|new| !new.is_empty()))
+    }
+
+    /// Whether a service has too many names, and keeps getting new ones.
+    async fn needs_templates(
+        &self,
+        tenant: &Tenant,
+        service: &str,
+        sample: &ServiceSample,
+    ) -> Result<bool, ControlError> {
+        let counts = self.cardinality.latest();
+        let count = counts.get(tenant.as_str()).and_then(|counts| counts.by_service.get(service));
+        let stored_names = count.map_or(0, |count| count.values(LimitedLabel::SPAN_NAME.0));
+        if stored_names <= MAX_HONEST_NAMES && !sample.has_too_many_names() {
+            return Ok(false);
+        }
+        let earlier = self.spans_by_name(tenant, service, self.cluster.now_ms() - DAY_MS).await?;
+        let names = sample.names.without_template.spans();
+        let new = names.keys().filter(|name| !earlier.contains_key(*name)).count();
+        Ok(NAMES_PER_NEW_NAME * new >= names.len())
+    }
+
+    async fn changes(
+        &self,
+        tenant: &Tenant,
+        service: &str,
+        known: &ServiceTemplates,
+        proposal: Proposal,
+        of_rules: BTreeSet<String>,
+    ) -> Result<TemplateChanges, ControlError> {
+        let now_ms = self.cluster.now_ms();
+        let spans = self.spans_by_name(tenant, service, now_ms - ESTABLISHED_BEFORE_MS).await?;
+        let frequent = spans.iter().filter(|(_, spans)| **spans >= ESTABLISHED_SPANS);
+        let established = frequent.map(|(name, _)| name.clone()).collect();
+        let registry = self.cluster.access().tenant_registry();
+        let is_only_proposed = registry.template_mode(tenant) != TemplateMode::Apply;
+        let in_use = NamesInUse { of_rules, established, is_only_proposed };
+        let free_bytes = free_bytes(&registry, tenant, known);
+        let wants_more = !proposal.is_empty();
+        let mut changes = proposal.into_changes(known, &in_use, free_bytes, now_ms);
+        let learned = known.in_state(TemplateState::Learned).count();
+        if free_bytes < LITTLE_BYTES || learned >= ServiceTemplates::MAX_LEARNED {
+            let is_unused = |(text, template): &(&String, &Template)| {
+                !template.is_by_operator()
+                    && template.added_ms < now_ms - DAY_MS
+                    && !spans.contains_key(*text)
+                    && !in_use.of_rules.contains(*text)
+            };
+            changes
+                .removed
+                .extend(known.by_text.iter().filter(is_unused).map(|(text, _)| text.clone()));
+            if wants_more && changes.is_empty() {
+                warn!(%tenant, service, "a service has no room for more templates: pin more general ones with 'tributary ctl template pin'");
+            }
+        }
+        Ok(changes)
+    }
+
+    /// The names that had spans in the 24 hours up to a time.
+    async fn spans_by_name(
+        &self,
+        tenant: &Tenant,
+        service: &str,
+        end_ms: i64,
+    ) -> Result<BTreeMap<String, f64>, ControlError> {
+        let naming = self.series.naming();
+        let calls = naming.metric(&Family::Spans, Metric::Calls);
+        let matchers = [(METRIC_NAME, &*calls), (&naming.service, service)].map(|(name, value)| {
+            Matcher::new(name, MatchOp::Equal, value).expect("it is no pattern")
+        });
+        let grouping = Grouping::By(vec![naming.span_name.clone()]);
+        let request = AggregateRequest {
+            tenant: tenant.clone(),
+            matchers: matchers.into(),
+            steps: Steps { start: end_ms, end: end_ms, step: DAY_MS },
+            offset: 0,
+            function: SampleFunction::Increase { range_ms: DAY_MS },
+            aggregation: Some(Aggregation { op: AggregateOp::Sum, grouping }),
+            only_complete: false,
+        };
+        let found = timeout(READ_TIMEOUT, self.series.aggregate(&request)).await;
+        let found = found.map_err(ControlError::unavailable)?.map_err(ControlError::unavailable)?;
+        let rows = found.labels.iter().zip(found.values).filter(|(_, spans)| *spans > 0.0);
+        Ok(rows
+            .filter_map(|(labels, spans)| Some((labels.get(&naming.span_name)?.into(), spans)))
+            .collect())
+    }
+}

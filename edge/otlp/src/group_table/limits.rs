@@ -1,0 +1,46 @@
+//! The limits of each tenant's groups, as the tenant registry gives them.
+
+use std::collections::BTreeMap;
+
+use tributary_model::Tenant;
+
+#[derive(Clone, Debug, Default)]
+pub struct TenantLimits {
+    pub by_tenant: BTreeMap<Tenant, GroupLimits>,
+    /// The limits of all other tenants.
+    pub usual: GroupLimits,
+    /// Whether a tenant may have only as many groups, and bytes of groups, as the table has room
+    /// left, so that others find room too.
+    pub is_shared: bool,
+}
+
+#[derive(Clone, Debug)]
+pub struct GroupLimits {
+    pub groups: usize,
+    /// The number of values of one label in one service, beyond which only frequent ones are added.
+    pub label_values: usize,
+    /// By service, the labels for which the cores have decided the same.
+    pub restricted: BTreeMap<String, Vec<String>>,
+}
+
+impl TenantLimits {
+    pub(super) fn of(&self, tenant: &Tenant) -> &GroupLimits {
+        self.by_tenant.get(tenant).unwrap_or(&self.usual)
+    }
+}
+
+impl Default for GroupLimits {
+    /// Returns limits that are never reached.
+    fn default() -> Self {
+        GroupLimits { groups: usize::MAX, label_values: usize::MAX, restricted: BTreeMap::new() }
+    }
+}
+
+#[cfg(test)]
+impl TenantLimits {
+    /// Gives each tenant this limit `groups`.
+    pub(crate) fn of_groups(groups: usize) -> Self {
+        let usual = GroupLimits { groups, ..GroupLimits::default() };
+        TenantLimits { usual, ..TenantLimits::default() }
+    }
+}

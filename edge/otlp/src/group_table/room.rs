@@ -1,0 +1,101 @@
+//! The number of groups that a tenant may still add to the table.
+
+use super::table::Table;
+
+/// The reserves of all tenants together are this fraction of the memory for groups, which they can
+/// exceed by as much.
+const RESERVE_FRACTION: usize = 16;
+/// The memory of a group beside its encoding, with two open windows.
+const USUAL_GROUP_BYTES: usize = 512;
+/// Each volatile family gets at most this fraction of the table. It also has a limit of its own,
+/// which is this fraction of its tenant's.
+const VOLATILE_FRACTION: usize = 4;
+/// A service with fewer groups may take the last ones of the table.
+const SMALL_SERVICE_GROUPS: usize = 16;
+
+/// The limits of the table at one moment.
+#[derive(Clone, Copy)]
+pub(super) struct Capacity {
+    pub(super) groups: usize,
+    pub(super) bytes: usize,
+    pub(super) other_bytes: usize,
+}
+
+/// The room for a tenant's groups of one volatile family, or of all other families.
+#[derive(Clone, Copy)]
+pub(super) struct Room {
+    /// About so many more fit into the tenant's share of the table.
+    pub(super) in_table: usize,
+    pub(super) limit: usize,
+    pub(super) used: usize,
+}
+
+impl Room {
+    pub(super) fn free(self) -> usize {
+        self.in_table.min(self.by_limit())
+    }
+
+    /// Whether a service with so many groups may add one.
+    pub(super) fn is_within_share(self, groups: usize) -> bool {
+        self.in_table > 0 && groups < self.in_table.max(SMALL_SERVICE_GROUPS).min(self.by_limit())
+    }
+
+    /// With twice the limit, one service can have the whole limit, and the others still find room.
+    fn by_limit(self) -> usize {
+        self.limit.saturating_mul(2).saturating_sub(self.used)
+    }
+}
+
+impl Table {
+    pub(super) fn room(&self, tenant: u32, volatile: Option<usize>, capacity: Capacity) -> Room {
+        let own = self.usage[tenant as usize];
+        let in_table = self.room_in_table(tenant, capacity);
+        let limit = self.tenant_limits.of(&self.tenants[tenant as usize]).groups;
+        let Some(family) = volatile else {
+            let used = own.groups - own.volatile_groups.iter().sum::<usize>();
+            return Room { in_table, limit, used };
+        };
+        let size = capacity.groups.min(capacity.bytes / USUAL_GROUP_BYTES) / VOLATILE_FRACTION;
+        let of_all = self.usage.iter().map(|usage| usage.volatile_groups[family]).sum();
+        let used = own.volatile_groups[family];
+        let in_table = in_table.min(self.share_of(size.saturating_sub(of_all), used));
+        Room { in_table, limit: limit / VOLATILE_FRACTION, used }
+    }
+
+    /// Whether the labels of a volatile family may take so many more bytes.
+    pub(super) fn has_bytes(
+        &self,
+        tenant: u32,
+        family: usize,
+        more: usize,
+        capacity: Capacity,
+    ) -> bool {
+        let used: usize = self.usage.iter().map(|usage| usage.volatile_bytes[family]).sum();
+        let own = self.usage[tenant as usize].volatile_bytes[family] + more;
+        used + more + if self.tenant_limits.is_shared { own } else { 0 }
+            <= capacity.bytes / VOLATILE_FRACTION
+    }
+
+    fn room_in_table(&self, tenant: u32, capacity: Capacity) -> usize {
+        let own = self.usage[tenant as usize];
+        let used_bytes = self.bytes() + capacity.other_bytes;
+        // All groups count alike for the memory that is not their encoding. So a tenant whose spans
+        // fill very many open windows is charged too little, and each tenant has a reserve that
+        // nothing can take from it.
+        let bytes_of_each = (used_bytes - self.encoded_bytes) / self.by_id.len().max(1);
+        let own_bytes = own.encoded_bytes + own.groups * bytes_of_each;
+        let mut bytes = self.share_of(capacity.bytes.saturating_sub(used_bytes), own_bytes);
+        if self.tenant_limits.is_shared {
+            let reserve_bytes = capacity.bytes / RESERVE_FRACTION / self.tenants.len();
+            let usual_bytes = own.encoded_bytes + own.groups * USUAL_GROUP_BYTES;
+            bytes = bytes.max(reserve_bytes.saturating_sub(usual_bytes));
+        }
+        let groups = self.share_of(capacity.groups.saturating_sub(self.by_id.len()), own.groups);
+        groups.min(bytes.div_ceil(USUAL_GROUP_BYTES))
+    }
+
+    /// How much of what is free a tenant can take, until it has as much as remains.
+    fn share_of(&self, free: usize, own: usize) -> usize {
+        if self.tenant_limits.is_shared { free.saturating_sub(own).div_ceil(2) } else { free }
+    }
+}

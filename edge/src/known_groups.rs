@@ -1,0 +1,58 @@
+//! The file `known-groups`: the ids of the groups that the edge has had today or yesterday. With it,
+//! a restart does not turn them into overflow while their tenant or service is at a limit.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::timeout;
+use tracing::{debug, warn};
+use tributary_journal::disk::{self, Files};
+use tributary_otlp::GroupTable;
+use tributary_proto::{Clock, DAY_MS, Shutdown};
+
+/// After a crash, the journal has the groups that are newer than the file.
+const MIN_PAUSE: Duration = Duration::from_secs(10);
+/// A large file is written less often: that of 250,000 groups every 40 seconds.
+const BYTES_PER_SECOND: usize = 50_000;
+
+pub(crate) struct KnownGroupsFile {
+    pub(crate) dir: String,
+    pub(crate) files: Arc<dyn Files>,
+    pub(crate) groups: Arc<GroupTable>,
+    pub(crate) clock: Arc<dyn Clock>,
+}
+
+impl KnownGroupsFile {
+    pub(crate) async fn load(&self) -> disk::Result<()> {
+        let path = self.path();
+        if self.files.read(&path).await?.is_some_and(|stored| !self.groups.load_known(&stored)) {
+            warn!("the file {path} is damaged, so the edge treats all label sets as new");
+        }
+        Ok(())
+    }
+
+    /// Saves the file while groups are added, and a last time when the edge stops.
+    pub(crate) async fn run(self, shutdown: Shutdown) {
+        let mut saved = None;
+        let mut pause = MIN_PAUSE;
+        let mut is_stopping = false;
+        while !is_stopping {
+            is_stopping = timeout(pause, shutdown.requested()).await.is_ok();
+            let day = self.clock.now_ms() / DAY_MS;
+            let state = Some((day, self.groups.read().next_number()));
+            if state == saved || self.groups.is_empty() {
+                continue;
+            }
+            let encoded = self.groups.encode_known(day);
+            pause = MIN_PAUSE.max(Duration::from_secs((encoded.len() / BYTES_PER_SECOND) as u64));
+            match self.files.replace(&self.path(), encoded.into()).await {
+                Ok(()) => saved = state,
+                Err(error) => debug!(%error, "the known label sets cannot be saved; will retry"),
+            }
+        }
+    }
+
+    fn path(&self) -> String {
+        format!("{}/known-groups", self.dir)
+    }
+}

@@ -1,0 +1,83 @@
+//! Reads all label sets that a tenant has on one day, from the index alone.
+
+use std::collections::HashSet;
+
+use tributary_journal::disk;
+use tributary_model::Tenant;
+use tributary_model::codec::DecodeError;
+use tributary_proto::off_runtime_if_large;
+
+use crate::family::{Damaged, Day};
+use crate::index::decode_members;
+use crate::run::SeriesKind;
+use crate::shard::model::index_part::pending_by_day;
+use crate::shard::model::view::View;
+
+/// The number of member rows that are read together. They mostly have about 10 KiB each.
+const ROWS_PER_READ: u32 = 32;
+
+/// Takes an encoded `Group`, or the encoded `Labels` of a series.
+type Visitor<'a> = &'a mut (dyn FnMut(&[u8]) -> Result<(), DecodeError> + Send);
+
+impl View {
+    /// Visits each group once that has data on the day of `day_ms`, apart from aggregates.
+    pub async fn visit_groups_of_day(
+        &self,
+        tenant: &Tenant,
+        day_ms: i64,
+        visit: Visitor<'_>,
+    ) -> disk::Result<()> {
+        self.visit_day(tenant, SeriesKind::Groups, Day::of(day_ms), visit).await
+    }
+
+    /// The same for the series of stored samples.
+    pub async fn visit_series_of_day(
+        &self,
+        tenant: &Tenant,
+        day_ms: i64,
+        visit: Visitor<'_>,
+    ) -> disk::Result<()> {
+        self.visit_day(tenant, SeriesKind::Series, Day::of(day_ms), visit).await
+    }
+
+    /// The rows bypass the index cache, where they would displace those that queries need.
+    async fn visit_day(
+        &self,
+        tenant: &Tenant,
+        kind: SeriesKind,
+        day: Day,
+        visit: Visitor<'_>,
+    ) -> disk::Result<()> {
+        let mut seen = HashSet::new();
+        let mut visit_once =
+            |id: u128, encoded: &[u8]| if seen.insert(id as u64) { visit(encoded) } else { Ok(()) };
+        let parts = Vec::from_iter(self.catalogue.parts_of(tenant, kind, &(day..=day)));
+        for (part, directory) in parts.iter().zip(self.directories(&parts).await?) {
+            let all = directory.member_rows();
+            for first in all.clone().step_by(ROWS_PER_READ as usize) {
+                let end = all.end.min(first + ROWS_PER_READ);
+                let range = (part.rows().index_row(first), part.rows().index_row(end));
+                let rows = self.scan(part.rows().family(), vec![range]).await?;
+                let read = || -> Result<(), Damaged> {
+                    for (number, (_, row)) in (first..).zip(rows.iter().flatten()) {
+                        let chunk = decode_members(number, row)?;
+                        (0..chunk.len())
+                            .try_for_each(|at| visit_once(chunk.id(at), chunk.entry(at)?))?;
+                    }
+                    Ok(())
+                };
+                let bytes = rows.iter().flatten().map(|(_, row)| row.len()).sum();
+                let visited = off_runtime_if_large(bytes, read);
+                visited.map_err(|damage| self.damaged_part(part, damage))?;
+            }
+        }
+        let pending = pending_by_day(tenant, &self.head).remove(&(kind, day)).unwrap_or_default();
+        let bytes = pending.iter().map(|entry| entry.definition.len()).sum();
+        let read = || {
+            pending.iter().try_for_each(|entry| visit_once(entry.series_ref.id(), entry.definition))
+        };
+        let visited = off_runtime_if_large(bytes, read);
+        visited.expect("the head has only valid definitions");
+        Ok(())
+    }
+}
