@@ -1,6 +1,7 @@
 //! `tributary ctl`: the operator's commands. They print tables for people, and JSON for programs.
 
 mod backup;
+mod cardinality;
 mod client;
 mod cluster;
 mod explain;
@@ -12,6 +13,7 @@ mod rule_files;
 mod rules;
 mod slos;
 mod table;
+mod templates;
 mod tenants;
 
 use anyhow::Result;
@@ -43,6 +45,11 @@ pub enum Command {
     /// Creates, shows and deletes tenants
     #[command(subcommand)]
     Tenant(tenants::TenantCommand),
+    /// Shows which services, metrics and labels have the most label sets, and what they cost
+    Cardinality(cardinality::CardinalityArgs),
+    /// Lists, pins, corrects and rejects the templates that replace span names with ids in them
+    #[command(subcommand)]
+    Template(templates::TemplateCommand),
     /// Creates, lists and revokes API keys
     #[command(subcommand)]
     Key(keys::KeyCommand),
@@ -78,6 +85,8 @@ pub fn run(command: Command) -> LocalBoxFuture<'static, Result<u8>> {
             Command::Ca(command) => tokens::show_ca(command).await,
             Command::Backup(command) => backup::run(command).await,
             Command::Tenant(command) => tenants::run(command).await,
+            Command::Cardinality(args) => cardinality::run(args).await,
+            Command::Template(command) => templates::run(command).await,
             Command::Key(command) => keys::run(command).await,
             Command::Rule(command) => rules::run(command).await,
             Command::Slo(command) => slos::run(command).await,

@@ -39,6 +39,12 @@ pub(crate) fn size(bytes: u64) -> String {
     format!("{:.1} {unit}", bytes as f64 / f64::from(1 << shift))
 }
 
+/// A name that a client has chosen, without the characters that would control the terminal.
+pub(crate) fn printable(name: &str) -> String {
+    let escaped = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.into() };
+    if name.is_empty() { "(no name)".into() } else { name.chars().map(escaped).collect() }
+}
+
 /// Aligns columns to the left.
 pub(crate) fn table<const N: usize>(rows: Vec<[String; N]>) -> String {
     let mut widths = [0; N];

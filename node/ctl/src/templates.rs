@@ -1,0 +1,126 @@
+//! `tributary ctl template`.
+
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use serde_json::json;
+use tributary_admin_proto::{ChangeTemplatesRequest, ListTemplatesRequest, SpanNameTemplate};
+
+use crate::client::{Output, print_json, warn_of_lagging_nodes};
+use crate::rules::TenantArgs;
+use crate::table::{age, printable, table};
+
+#[derive(Subcommand)]
+pub enum TemplateCommand {
+    /// Lists the templates, and the names that are kept as they are
+    List {
+        /// Only those of this service
+        #[arg(long)]
+        service: Option<String>,
+        #[command(flatten)]
+        of: TenantArgs,
+    },
+    /// Makes templates apply in any case, such as 'GET /users/*'. One without a wildcard keeps a name
+    Pin {
+        #[arg(value_name = "TEMPLATE", required = true)]
+        templates: Vec<String>,
+        #[command(flatten)]
+        of: ServiceArgs,
+    },
+    /// Stops templates from applying, and from being learned again
+    Reject {
+        #[arg(value_name = "TEMPLATE", required = true)]
+        templates: Vec<String>,
+        #[command(flatten)]
+        of: ServiceArgs,
+    },
+    /// Rejects a template, and pins others in its place
+    Correct {
+        wrong: String,
+        #[arg(required = true)]
+        right: Vec<String>,
+        #[command(flatten)]
+        of: ServiceArgs,
+    },
+    /// Removes templates from the list, also pinned and rejected ones. They can be learned again
+    Delete {
+        #[arg(value_name = "TEMPLATE", required_unless_present = "all")]
+        templates: Vec<String>,
+        /// All templates of the service
+        #[arg(long, conflicts_with = "templates")]
+        all: bool,
+        #[command(flatten)]
+        of: ServiceArgs,
+    },
+}
+
+#[derive(Args)]
+pub struct ServiceArgs {
+    /// The service whose spans have these names
+    #[arg(long)]
+    service: String,
+    #[command(flatten)]
+    tenant: TenantArgs,
+}
+
+pub(crate) async fn run(command: TemplateCommand) -> Result<()> {
+    let nothing = ChangeTemplatesRequest::default();
+    match command {
+        TemplateCommand::List { service, of } => list(service, of).await,
+        TemplateCommand::Pin { templates, of } => {
+            change(of, ChangeTemplatesRequest { pin: templates, ..nothing }).await
+        }
+        TemplateCommand::Reject { templates, of } => {
+            change(of, ChangeTemplatesRequest { reject: templates, ..nothing }).await
+        }
+        TemplateCommand::Correct { wrong, right, of } => {
+            change(of, ChangeTemplatesRequest { reject: vec![wrong], pin: right, ..nothing }).await
+        }
+        TemplateCommand::Delete { templates, all, of } => {
+            change(of, ChangeTemplatesRequest { delete: templates, deletes_all: all, ..nothing })
+                .await
+        }
+    }
+}
+
+async fn list(service: Option<String>, TenantArgs { tenant, admin }: TenantArgs) -> Result<()> {
+    let request = ListTemplatesRequest { tenant };
+    let mut templates =
+        admin.call(async |core| core.list_templates(request).await).await?.templates;
+    templates.retain(|template| service.as_ref().is_none_or(|name| *name == template.service));
+    let header = ["SERVICE", "STATE", "ADDED", "TEMPLATE"].map(str::to_owned);
+    let row = |SpanNameTemplate { service, text, state, added_ms }| {
+        [printable(&service), state, age(Some(added_ms)), printable(&text)]
+    };
+    match admin.output {
+        Output::Json => print_json(&json!(templates)),
+        Output::Table if templates.is_empty() => {
+            println!(
+                "{} has no templates. A service gets some once it has more than 1,000 span names in a day.",
+                service.map_or("The tenant".into(), |name| format!("The service {name:?}"))
+            );
+        }
+        Output::Table => print!(
+            "{}",
+            table([header].into_iter().chain(templates.into_iter().map(row)).collect())
+        ),
+    }
+    Ok(())
+}
+
+async fn change(of: ServiceArgs, changes: ChangeTemplatesRequest) -> Result<()> {
+    let ServiceArgs { service, tenant: TenantArgs { tenant, admin } } = of;
+    let request = ChangeTemplatesRequest { tenant, service: service.clone(), ..changes };
+    let ChangeTemplatesRequest { pin, reject, delete, .. } = request.clone();
+    let changed = admin.call(async |core| core.change_templates(request).await).await?;
+    match admin.output {
+        Output::Json => print_json(&json!({ "service": service, "behind": changed.behind })),
+        Output::Table => {
+            for (verb, texts) in [("deleted", delete), ("rejected", reject), ("pinned", pin)] {
+                texts.iter().for_each(|text| println!("{verb} {text}"));
+            }
+            println!("The change applies to new spans whose service.name is {service:?}.");
+        }
+    }
+    warn_of_lagging_nodes(&changed, "use the old templates");
+    Ok(())
+}
