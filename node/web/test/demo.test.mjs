@@ -150,6 +150,7 @@ for (const [view, path, selector] of [
   ["map", "map", ".map-node.root"],
   ["alerts", "alerts", ".card"],
   ["query", `query${search({ "g0.expr": RATE, "g1.expr": "up" })}`, ".cm-content"],
+  ["cardinality", "cardinality", "tbody a"],
   ["cluster", "cluster", "canvas"],
 ]) {
   test(`axe-core finds nothing in the view "${view}", and its text has no field name`, async () => {

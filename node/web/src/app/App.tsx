@@ -1,6 +1,7 @@
 import type { FunctionComponent } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import { AlertsView } from "../alerts/AlertsView";
+import { CardinalityView } from "../cardinality/CardinalityView";
 import { ClusterView } from "../cluster/ClusterView";
 import { changeKey, hasKey, keyRefusal } from "../core/api";
 import { clock } from "../core/format";
@@ -25,6 +26,7 @@ const VIEWS: Record<string, [title: string, FunctionComponent]> = {
   alerts: ["Alerts", AlertsView],
   query: ["Query", QueryView],
   graph: ["Query", QueryView],
+  cardinality: ["Cardinality", CardinalityView],
   cluster: ["Cluster", ClusterView],
 };
 

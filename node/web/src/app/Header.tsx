@@ -10,6 +10,7 @@ const TABS = {
   Map: ["map"],
   Alerts: ["alerts"],
   Query: ["query", "graph"],
+  Cardinality: ["cardinality"],
   Cluster: ["cluster"],
 };
 

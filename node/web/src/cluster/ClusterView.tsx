@@ -4,7 +4,6 @@ import { Card, Problem } from "../ui/Card";
 import { Copyable } from "../ui/Copy";
 import { Destinations } from "./Destinations";
 import { EdgeGraphs } from "./EdgeGraphs";
-import { LargestServices } from "./LargestServices";
 import { Memory } from "./Memory";
 import { Usage } from "./Usage";
 import { findProblems } from "./problems";
@@ -14,14 +13,7 @@ import "./cluster.css";
 
 export function ClusterView() {
   const { data: state, error } = useLoad("cluster", (signal) => loadState({ signal }));
-  if (error?.status === 403) {
-    return (
-      <div class="cluster-pair">
-        <Regions />
-        <LargestServices isOperator={false} />
-      </div>
-    );
-  }
+  if (error?.status === 403) return <Regions />;
   if (!state) return error ? <Problem error={error} /> : <p class="muted">Loading the cluster status…</p>;
   return (
     <>
@@ -36,10 +28,7 @@ export function ClusterView() {
       <Cores {...state} />
       <Memory />
       <Backup {...state} />
-      <div class="cluster-pair">
-        <LargestServices isOperator />
-        <Targets targets={state.targets} />
-      </div>
+      <Targets targets={state.targets} />
     </>
   );
 }

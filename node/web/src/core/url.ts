@@ -7,7 +7,7 @@ export const ENVIRONMENT_LABELS = ["deployment_environment_name", "deployment_en
 export const NAMESPACE_LABELS = ["service_namespace", "k8s_namespace_name"];
 const SELECTOR_LABELS = [...ENVIRONMENT_LABELS, ...NAMESPACE_LABELS, "region"];
 
-const VIEWS = ["", "service", "incidents", "incident", "map", "alerts", "query", "graph", "cluster"];
+const VIEWS = ["", "service", "incidents", "incident", "map", "alerts", "query", "graph", "cardinality", "cluster"];
 const SHARED_PARAMETERS = ["from", "to", ...SELECTOR_LABELS, "tz"];
 
 const url = signal(new URL(location.href));
