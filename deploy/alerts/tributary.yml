@@ -138,8 +138,28 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} counts spans in overflow groups, with the reason {{ $labels.reason }}."
-          description: "There are too many label sets (groups). New ones lose their span names and dimensions."
+          description: "There are too many label sets (groups). New ones lose their span name or dimensions. 'tributary ctl cardinality' names the service."
           runbook: docs/guides/operations.md#tributarygroupsoverflowing
+
+      - alert: TributaryCardinalityNearLimit
+        expr: max by (tenant, limit, service, label) (last_over_time(tributary_tenant_cardinality_ratio[3m])) >= 0.8
+        labels:
+          severity: warning
+        annotations:
+          summary: "The label {{ $labels.label }} of the service {{ $labels.service }} has many values."
+          description: "The tenant {{ $labels.tenant }} is at {{ $value | humanizePercentage }} of its limit {{ $labels.limit }} today. At the limit, that label loses its rare new values."
+          runbook: docs/guides/operations.md#tributarycardinalitynearlimit
+
+      - alert: TributaryTemplatesApplied
+        expr: |
+          max by (tenant, service) (last_over_time(tributary_tenant_templates[3m]))
+            unless max by (tenant, service) (last_over_time(tributary_tenant_templates[1d] offset 1h))
+        labels:
+          severity: warning
+        annotations:
+          summary: "Templates now replace span names of the service {{ $labels.service }}."
+          description: "It has had more than 1,000 names in a day. 'tributary ctl template list --tenant {{ $labels.tenant }}' shows the templates."
+          runbook: docs/guides/operations.md#tributarytemplatesapplied
 
       - alert: TributaryBatchesLost
         expr: |

@@ -348,3 +348,19 @@ tests:
         eval_time: 17m
         exp_samples:
           - { labels: "{}", value: 1 }
+
+  - name: new templates are announced for an hour, and not again by another leader
+    interval: 1m
+    input_series:
+      - series: 'tributary_tenant_templates{instance="core-1:8888", tenant="shop", service="web"}'
+        values: 5x70
+      - series: 'tributary_tenant_templates{instance="core-2:8888", tenant="shop", service="web"}'
+        values: _x80 9x20
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="TributaryTemplatesApplied", service="web"})
+        eval_time: 1m
+        exp_samples:
+          - { labels: "{}", value: 1 }
+      - expr: ALERTS{alertname="TributaryTemplatesApplied"}
+        eval_time: 85m
+        exp_samples: []
