@@ -28,6 +28,7 @@ NAMES = (
     "latencies",
     "noisy-neighbour",
     "incidents",
+    "templates",
 )
 # The benchmarks of the crate testing/microbench.
 IN_RUST = {

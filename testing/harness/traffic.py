@@ -55,6 +55,11 @@ class Sender:
         if self.size >= REQUEST_BYTES:
             self.flush()
 
+    def add_names(self, service, names, second, attributes=()):
+        """Adds one server span of each name. The attributes are those of the resource."""
+        templates = [template(name, 5_000_000, False, kind=2) for name in names]
+        self.add(resource(service, attributes), templates, dict.fromkeys(range(len(templates)), 1), second)
+
     def flush(self):
         body, self.parts, self.size = b"".join(self.parts), [], 0
 
@@ -101,3 +106,11 @@ def poisson(rng, mean):
 
 def last_complete_minute():
     return int(time.time()) // MINUTE * MINUTE - MINUTE
+
+
+def each_second(count):
+    """Yields each of the next seconds once it has begun."""
+    first = int(time.time()) + 1
+    for second in range(first, first + count):
+        time.sleep(max(0, second - time.time()))
+        yield second

@@ -4,7 +4,18 @@ The data is kept between runs, and traffic and rules go on while it is measured.
 requirement whether it holds, and the exit code is 1 unless all do.
 """
 
-from testing.benchmarks.company import ageing, detection, idle, ingest, midnight, queries, refusals, sizes, views
+from testing.benchmarks.company import (
+    ageing,
+    detection,
+    explosion,
+    idle,
+    ingest,
+    midnight,
+    queries,
+    refusals,
+    sizes,
+    views,
+)
 from testing.benchmarks.company.data_set import DATA_SETS
 from testing.benchmarks.company.run import STORES, Run
 
@@ -22,6 +33,7 @@ PARTS = {
     "ageing": ageing.measure,
     "ingest": ingest.measure,
     "midnight": midnight.measure,
+    "explosion": explosion.measure,
 }
 
 

@@ -48,6 +48,7 @@ def test_the_new_version_is_the_first_cause_and_has_a_slow_exemplar(tmp_path, ho
         found = server.api("query_exemplars", query=f'{LATENCY}{{service_name="mysql",service_version="2"}}', **period)
         slowest_ms = max(float(exemplar["value"]) for series in found["data"] for exemplar in series["exemplars"])
         assert slowest_ms > 1000 * SLOW_QUERY_SECONDS / 2
+        assert server.ctl("template", "list") == []
 
 
 def order_cars(frontends):

@@ -10,7 +10,7 @@ from testing.harness.waiting import eventually
 EVERYTHING = "{__name__!=''}"
 READS = (
     "query query_range query_exemplars series labels label/span_name/values label/region/values metadata "
-    "status/tsdb status/regions"
+    "status/tsdb status/regions status/cardinality status/templates"
 )
 
 

@@ -102,3 +102,8 @@ def test_restart_does_not_send_the_past_again(demo):
     demo.start()
     await_spans_after(demo, stopped)
     assert demo.query(shop, moment) == before
+
+
+def test_no_service_gets_templates_or_loses_labels(demo):
+    assert demo.ctl("template", "list") == []
+    assert all(row["values"] < 100 and not row["has_overflow"] for row in demo.ctl("cardinality")["services"])
