@@ -97,11 +97,18 @@ pub(crate) async fn run(command: NodeCommand) -> Result<()> {
 
 async fn force_new_cluster(lost: Vec<String>, admin: &AdminArgs) -> Result<()> {
     let request = ForceNewClusterRequest { lost };
-    let forced = admin.call(async |core| core.force_new_cluster(request).await).await?;
+    let before = admin.status().await?.generation;
+    if let Err(error) = admin.call(async |core| core.force_new_cluster(request).await).await {
+        // The core's restart can cut off its response.
+        let status = once_reachable(RESTART_TIMEOUT, || admin.status()).await;
+        if !status.is_ok_and(|status| status.generation > before) {
+            return Err(error);
+        }
+    }
     eprintln!("The core restarts, and rebuilds the shards. That continues after Ctrl+C.");
     once_reachable(RESTART_TIMEOUT, || async {
         let generation = admin.status().await?.generation;
-        ensure!(generation >= forced.generation, "the core has not restarted: see its log");
+        ensure!(generation > before, "the core has not restarted: see its log");
         Ok(())
     })
     .await?;
