@@ -121,11 +121,13 @@ fn changes_of_operator(
         changes.removed.insert(text);
     }
     let decided = |text: &String, state| {
-        let word_wildcards = known.by_text.get(text).map(|known| known.word_wildcards);
-        if word_wildcards.is_none() {
+        let template = known.by_text.get(text);
+        if template.is_none() {
             check_text(text)?;
         }
-        let word_wildcards = word_wildcards.unwrap_or(u64::MAX);
+        // A kept name has no learned wildcards, even if a rule has written it with `*`.
+        let template = template.filter(|known| known.state != TemplateState::Kept);
+        let word_wildcards = template.map_or(u64::MAX, |known| known.word_wildcards);
         Ok::<_, ControlError>(Template { state, word_wildcards, added_ms: now_ms })
     };
     for text in &reject {
