@@ -35,7 +35,9 @@ test("hostile names stay text, in all views and with the Collector's names", asy
   const everyTenSeconds = Array.from({ length: 60 }, (_, i) => Date.now() - (i + 2) * 10_000);
   await sendSpans(server, SERVICE, OPERATION, everyTenSeconds);
   const service = page.locator("table").getByRole("link", { name: SERVICE });
-  await page.goto(`${server.url}cluster`);
+  await page.goto(server.url);
+  await assertShownAsText(service);
+  await page.goto(`${server.url}cardinality`);
   await assertShownAsText(service);
   await page.getByRole("link", { name: "Services" }).click();
   await page.getByRole("columnheader", { name: "Requests" }).waitFor();

@@ -29,6 +29,7 @@ API_ROUTES = [
     (READ, "GET POST", "query query_range query_exemplars labels series"),
     (READ, "GET", "label/job/values metadata rules alerts alertmanagers slos services causes heatmap /federate"),
     (READ, "GET", "incidents status/tsdb status/regions status/rejections status/slow_queries"),
+    (READ, "GET", "status/cardinality status/templates"),
     ({"write"}, "POST", "write push"),
     ({"delete"}, "POST PUT", "admin/tsdb/delete_series"),
     (OBSERVERS, "GET", "/metrics targets scrape_pools"),
