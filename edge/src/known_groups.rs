@@ -10,7 +10,7 @@ use tributary_journal::disk::{self, Files};
 use tributary_otlp::GroupTable;
 use tributary_proto::{Clock, DAY_MS, Shutdown};
 
-/// After a crash, the journal has the groups that are newer than the file.
+/// The least time between two saves. After a crash, the journal usually has the newer groups.
 const MIN_PAUSE: Duration = Duration::from_secs(10);
 /// A large file is written less often: that of 250,000 groups every 40 seconds.
 const BYTES_PER_SECOND: usize = 50_000;

@@ -9,7 +9,7 @@ use super::{LabelCount, LabelSetCount, TenantCounts};
 
 /// The most services of a tenant, and the most metrics. Further ones count only in the total.
 const MAX_ROWS: usize = 20_000;
-/// The most labels in all of these together, which then take up to about 40 MB.
+/// The most labels in all of these together.
 const MAX_LABELS: u32 = 100_000;
 /// Services, metrics and labels with longer names are not listed.
 const MAX_NAME_BYTES: usize = 256;

@@ -24,7 +24,7 @@ const RULE: &str = "groups: [{ name: a, rules: [{ alert: A, expr: 'llm_traces_sp
 pub(super) async fn templates_are_learned_although_the_leader_and_an_edge_lose_power(
     cores: &Cores,
 ) {
-    // With this limit, only the samples of both edges together show that there are over 1,000 names.
+    // With this limit, only the samples show that there are over 1,000 names.
     limit(cores, Limits { label_values: Some(50), ..Limits::default() }).await;
     let file = || FileChange { name: "jobs.yml".into(), text: RULE.into() };
     cores

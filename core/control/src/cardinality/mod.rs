@@ -36,7 +36,7 @@ const MIN_PAUSE: Duration = Duration::from_secs(10);
 const MAX_PAUSE: Duration = Duration::from_secs(120);
 /// Within those bounds, the pause after a count is so many times as long as the count.
 const PAUSE_FACTOR: u32 = 100;
-/// After so many counts in a row that have lacked shards, the others have to do.
+/// After so many counts in a row that have lacked shards, an incomplete one is used.
 const MAX_INEXACT: u32 = 3;
 
 type Counts = BTreeMap<String, TenantCounts>;

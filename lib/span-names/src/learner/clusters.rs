@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use super::column::Column;
 use crate::tokens::{Token, TokenKind, WILDCARD, tokens};
 
-/// The clustering ends after it has read so many cells, which takes about a second.
+/// The clustering ends after it has read so many cells.
 const MAX_CELLS: usize = 30_000_000;
 /// A cluster of one name needs so many spans.
 const MIN_SPANS_OF_LITERAL: u64 = 5;
@@ -31,7 +31,7 @@ struct Table<'a> {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Cluster {
     pub(super) word_wildcards: u64,
-    /// Otherwise it is a single name.
+    /// Whether it has a parameter, and is not a single name.
     pub(super) has_parameter: bool,
     /// Whether one of its words has stood out among the values of a parameter.
     pub(super) is_outlier: bool,
