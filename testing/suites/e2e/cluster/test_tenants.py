@@ -2,7 +2,7 @@
 
 import time
 
-from testing.harness import otlp
+from testing.harness import otlp, traffic
 from testing.harness.client import CALLS, by_label, total
 from testing.harness.ports import API, SPAN_METRICS
 from testing.harness.waiting import eventually
@@ -75,3 +75,19 @@ def test_errors_of_a_service_stay_exact_beyond_the_limit_of_label_sets(exposed):
     core.await_total(CALLS, 30)
     assert total(core.query(CALLS + '{otel_metric_overflow="true"}')) == 20
     assert total(core.query(CALLS + '{service_name="web",status_code="STATUS_CODE_ERROR"}')) == 15
+
+
+def test_sums_count_towards_the_limit_of_label_sets_but_instances_and_aggregates_do_not(exposed):
+    core, edge = exposed.tenant_clients("counted")
+    attributes = [("gen_ai.request.model", "m"), ("gen_ai.usage.input_tokens", "5")]
+    span = traffic.template("chat", 1000, False, attributes)
+
+    def label_sets():
+        sender = traffic.Sender(edge)
+        sender.add(traffic.resource("web", [("k8s.pod.name", "web-1")]), [span], {0: 1}, int(time.time()))
+        sender.flush()
+        metrics = core.api("status/cardinality", limit=100)["data"]["metrics"]
+        assert sum(row["label_sets"] for row in metrics if "span_metrics" in row["name"]) == 3, metrics
+        return {one["name"]: one["groups"]["total"] for one in exposed.cores[0].ctl("tenant", "list")}["counted"]
+
+    assert eventually(label_sets, every=1) == 2
