@@ -26,6 +26,14 @@ pub struct NameSample {
 }
 
 impl SampleOfService {
+    /// A service's names do not grow if fewer than one in so many is new.
+    const NAMES_PER_NEW_NAME: usize = 10;
+
+    pub fn is_growing(&self, is_new: impl Fn(&str) -> bool) -> bool {
+        let names = self.without_template.spans();
+        Self::NAMES_PER_NEW_NAME * names.keys().filter(|name| is_new(name)).count() >= names.len()
+    }
+
     pub fn shrink_to(&mut self, max_bytes: usize, rng: &mut impl Rng) {
         self.with_template.shrink_to(max_bytes / 2, rng);
         self.without_template.shrink_to(max_bytes / 2, rng);

@@ -73,6 +73,14 @@ impl ServiceTemplates {
         self.in_state(TemplateState::Learned).next().is_some()
     }
 
+    /// The templates that were added before a time, and that neither are in use nor an operator's.
+    pub fn unused(&self, before_ms: i64, is_in_use: impl Fn(&str) -> bool) -> Vec<String> {
+        let is_unused = |(text, template): &(&String, &Template)| {
+            !template.is_by_operator() && template.added_ms < before_ms && !is_in_use(text)
+        };
+        self.by_text.iter().filter(is_unused).map(|(text, _)| text.clone()).collect()
+    }
+
     pub fn bytes(&self) -> usize {
         self.by_text.keys().map(|text| Template::bytes(text)).sum()
     }

@@ -24,7 +24,7 @@ use tributary_query::span_series::SpanSeries;
 use tributary_raft::Cluster;
 use tributary_rules::Rules;
 use tributary_span_names::{
-    NamesInUse, Proposal, ServiceTemplates, Template, TemplateChanges, TemplateState, propose,
+    NamesInUse, Proposal, ServiceTemplates, TemplateChanges, TemplateState, propose,
 };
 use tributary_store::{MatchOp, Matcher};
 
@@ -46,8 +46,6 @@ const ESTABLISHED_BEFORE_MS: i64 = 600_000;
 const LITTLE_BYTES: usize = 8 << 10;
 /// The interval at which that is checked, and at which proposed templates get their kept names.
 const REVIEW_EVERY: Duration = Duration::from_secs(900);
-/// A service's names do not grow if fewer than one in so many is new since the day before.
-const NAMES_PER_NEW_NAME: usize = 10;
 
 pub struct TemplateLearner {
     cluster: Cluster,
@@ -188,9 +186,7 @@ impl TemplateLearner {
             return Ok(false);
         }
         let earlier = self.spans_by_name(tenant, service, self.cluster.now_ms() - DAY_MS).await?;
-        let names = sample.names.without_template.spans();
-        let new = names.keys().filter(|name| !earlier.contains_key(*name)).count();
-        Ok(NAMES_PER_NEW_NAME * new >= names.len())
+        Ok(sample.names.is_growing(|name| !earlier.contains_key(name)))
     }
 
     async fn changes(
@@ -208,20 +204,13 @@ impl TemplateLearner {
         let registry = self.cluster.access().tenant_registry();
         let is_only_proposed = registry.template_mode(tenant) != TemplateMode::Apply;
         let in_use = NamesInUse { of_rules, established, is_only_proposed };
-        let free_bytes = free_bytes(&registry, tenant, known);
+        let free_bytes = off_runtime(|| free_bytes(&registry, tenant, known));
         let wants_more = !proposal.is_empty();
         let mut changes = proposal.into_changes(known, &in_use, free_bytes, now_ms);
         let learned = known.in_state(TemplateState::Learned).count();
         if free_bytes < LITTLE_BYTES || learned >= ServiceTemplates::MAX_LEARNED {
-            let is_unused = |(text, template): &(&String, &Template)| {
-                !template.is_by_operator()
-                    && template.added_ms < now_ms - DAY_MS
-                    && !spans.contains_key(*text)
-                    && !in_use.of_rules.contains(*text)
-            };
-            changes
-                .removed
-                .extend(known.by_text.iter().filter(is_unused).map(|(text, _)| text.clone()));
+            let is_in_use = |text: &str| spans.contains_key(text) || in_use.of_rules.contains(text);
+            changes.removed.extend(known.unused(now_ms - DAY_MS, is_in_use));
             if wants_more && changes.is_empty() {
                 warn!(%tenant, service, "a service has no room for more templates: pin more general ones with 'tributary ctl template pin'");
             }

@@ -182,9 +182,11 @@ impl GroupTable {
         let mut table = self.table.write();
         table.free_retired();
         let slots = table.retire(&mut is_used);
+        let is_shared = table.tenant_limits.is_shared;
+        let max_bytes = self.capacity().bytes / REMEMBERED_FRACTION;
         for slot in &slots {
-            let id = table.entries[*slot as usize].id;
-            table.remembered.add(id, self.capacity().bytes / REMEMBERED_FRACTION);
+            let GroupEntry { id, tenant, .. } = table.entries[*slot as usize];
+            table.remembered.add(id, tenant, is_shared, max_bytes);
         }
         let retired = slots.len();
         if retired > 0 {

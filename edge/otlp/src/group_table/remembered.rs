@@ -1,7 +1,7 @@
 //! The groups that the edge has had today or yesterday. The cores have them already, so no limit of
 //! a tenant or a service keeps them from coming back after a pause or a restart.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tributary_model::GroupId;
 use xxhash_rust::xxh3::xxh3_64;
@@ -16,6 +16,8 @@ pub(super) struct RememberedGroups {
     day: i64,
     today: BTreeSet<u64>,
     yesterday: BTreeSet<u64>,
+    /// The number of today's ids that each tenant has added since the edge started.
+    added: BTreeMap<u32, usize>,
 }
 
 impl RememberedGroups {
@@ -23,17 +25,25 @@ impl RememberedGroups {
         [&self.today, &self.yesterday].iter().any(|ids| ids.contains(&(id.0 as u64)))
     }
 
-    pub(super) fn add(&mut self, id: GroupId, max_bytes: usize) {
+    /// If tenants share the edge, each may have as many of today's ids as still fit.
+    pub(super) fn add(&mut self, id: GroupId, tenant: u32, is_shared: bool, max_bytes: usize) {
+        let own = self.added.get(&tenant).copied().unwrap_or(0);
+        if is_shared && (self.today.len() + own) * ID_BYTES >= max_bytes {
+            return;
+        }
         if self.bytes() >= max_bytes && self.yesterday.pop_first().is_none() {
             return;
         }
         self.yesterday.remove(&(id.0 as u64));
-        self.today.insert(id.0 as u64);
+        if self.today.insert(id.0 as u64) {
+            self.added.insert(tenant, own + 1);
+        }
     }
 
     pub(super) fn set_day(&mut self, day: i64) {
         if std::mem::replace(&mut self.day, day) != day {
             self.yesterday = std::mem::take(&mut self.today);
+            self.added.clear();
         }
     }
 
@@ -60,6 +70,20 @@ impl RememberedGroups {
         let day = numbers.next()? as i64;
         let of_yesterday = numbers.next()? as usize;
         let yesterday = numbers.by_ref().take(of_yesterday).collect();
-        Some(RememberedGroups { day, yesterday, today: numbers.collect() })
+        Some(RememberedGroups { day, yesterday, today: numbers.collect(), added: BTreeMap::new() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_tenant_leaves_room_for_the_groups_of_another() {
+        let mut groups = RememberedGroups::default();
+        for id in 0..=1000 {
+            groups.add(GroupId(id.into()), id / 1000, true, 100 * ID_BYTES);
+        }
+        assert!(groups.has(GroupId(1000)));
     }
 }

@@ -128,3 +128,31 @@ fn a_template_is_not_divided_in_a_quiet_hour_or_if_a_rule_or_an_operator_needs_i
     known.by_text.values_mut().for_each(|template| template.state = TemplateState::Pinned);
     assert_eq!(learn(known, with_outlier, unused), ["pinned /users/*"]);
 }
+
+#[test]
+fn a_special_template_stays_if_the_general_one_does_not_fit() {
+    let known = &mut ServiceTemplates::default();
+    learn(known, &["/users/al/orders/NUMBER"], &NamesInUse::default());
+    let changes = |in_use| {
+        propose(&sample(&["/users/WORD/orders/NUMBER"]), known).into_changes(known, &in_use, 0, 0)
+    };
+    assert_eq!(Vec::from_iter(changes(NamesInUse::default()).removed), ["/users/al/orders/*"]);
+    let of_rules = ["/users/carol/orders/1".into()].into();
+    assert!(changes(NamesInUse { of_rules, ..NamesInUse::default() }).is_empty());
+}
+
+#[test]
+fn only_old_learned_templates_without_spans_are_unused() {
+    let known = &mut ServiceTemplates::default();
+    learn(known, &["busy NUMBER", "idle NUMBER", "pinned NUMBER"], &NamesInUse::default());
+    known.by_text.get_mut("pinned *").unwrap().state = TemplateState::Pinned;
+    assert_eq!(known.unused(1, |text| text == "busy *"), ["idle *"]);
+    assert!(known.unused(0, |_| false).is_empty());
+}
+
+#[test]
+fn names_grow_unless_nearly_all_of_them_were_there_before() {
+    let sample = sample(&["job NUMBER"]);
+    assert!(sample.is_growing(|name| name.ends_with(['0', '1'])));
+    assert!(!sample.is_growing(|name| name.ends_with("00")));
+}

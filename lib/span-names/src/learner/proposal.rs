@@ -74,13 +74,13 @@ impl Proposal {
         mut self,
         known: &ServiceTemplates,
         in_use: &NamesInUse,
-        free_bytes: usize,
+        mut free_bytes: usize,
         now_ms: i64,
     ) -> TemplateChanges {
         let of_known = TemplateMatcher::new(known, !in_use.is_only_proposed);
         // A template that a rule names keeps its spans, and a name in use is kept in any case.
         self.new.retain(|text, _| {
-            let is_in_use = in_use.of_rules.contains(text) || in_use.established.contains(text);
+            let is_in_use = in_use.has(text);
             let general = of_known.find(text).filter(|general| general != text);
             general
                 .map_or(text.contains(WILDCARD) || !is_in_use, |of| !in_use.of_rules.contains(of))
@@ -96,24 +96,40 @@ impl Proposal {
             .filter(|name| !known.by_text.contains_key(*name) && !self.new.contains_key(*name))
             .map(|name| (name, TemplateState::Kept, 0));
 
-        let removed = &(&self.superseded - &in_use.established) - &in_use.of_rules;
-        let staying = known.in_state(TemplateState::Learned).count() - removed.len();
+        let mut special_cases = BTreeMap::<&str, Vec<&String>>::new();
+        for text in self.superseded.iter().filter(|text| !in_use.has(text)) {
+            if let Some(general) = of_new.find(text) {
+                special_cases.entry(general).or_default().push(text);
+            }
+        }
         // At a limit, the most general templates matter most.
         let mut learned = Vec::from_iter(&self.new);
         learned.sort_by_key(|(text, _)| std::cmp::Reverse(text.matches(WILDCARD).count()));
-        learned.truncate(ServiceTemplates::MAX_LEARNED.saturating_sub(staying));
         let learned = learned.into_iter().map(|(text, bits)| (text, TemplateState::Learned, *bits));
 
-        let mut free_bytes =
-            free_bytes + removed.iter().map(|text| Template::bytes(text)).sum::<usize>();
-        let mut put = BTreeMap::new();
+        let mut count = known.in_state(TemplateState::Learned).count();
+        let mut changes = TemplateChanges::default();
         for (text, state, word_wildcards) in kept.chain(learned) {
-            let Some(left) = free_bytes.checked_sub(Template::bytes(text)) else { break };
-            free_bytes = left;
+            let replaced = special_cases.remove(text.as_str()).unwrap_or_default();
+            let freed_bytes: usize = replaced.iter().map(|text| Template::bytes(text)).sum();
+            let new_count = count + usize::from(state == TemplateState::Learned) - replaced.len();
+            match (free_bytes + freed_bytes).checked_sub(Template::bytes(text)) {
+                Some(left) if new_count <= ServiceTemplates::MAX_LEARNED => free_bytes = left,
+                _ if state == TemplateState::Kept => break,
+                _ => continue,
+            }
+            count = new_count;
             let added_ms = known.by_text.get(text).map_or(now_ms, |known| known.added_ms);
-            put.insert(text.clone(), Template { state, word_wildcards, added_ms });
+            changes.put.insert(text.clone(), Template { state, word_wildcards, added_ms });
+            changes.removed.extend(replaced.into_iter().cloned());
         }
-        TemplateChanges { put, removed, is_by_operator: false }
+        changes
+    }
+}
+
+impl NamesInUse {
+    fn has(&self, name: &str) -> bool {
+        self.of_rules.contains(name) || self.established.contains(name)
     }
 }
 
