@@ -614,7 +614,7 @@ async fn slow_queries_are_listed_with_their_outcomes_for_their_own_tenant() {
     assert_eq!(Vec::from_iter(listed["queries"].as_array().unwrap().iter().map(fields)), expected);
     assert!(listed["queries"][0]["report"]["seconds"].as_f64() >= Some(0.05), "{listed}");
 
-    let other = Caller { tenant: Tenant::new("other").unwrap(), is_operator: false };
+    let other = Caller::new(Tenant::new("other").unwrap(), false);
     let router = routes(world.api.clone()).into_unguarded().layer(Extension(other));
     world.at = world.rig.serve(router).await;
     assert_eq!(world.data("/api/v1/status/slow_queries").await["queries"], json!([]));

@@ -9,7 +9,7 @@ use futures::FutureExt;
 use tower_http::CompressionLevel;
 use tower_http::compression::CompressionLayer;
 use tracing::error;
-use tributary_access::Permission::{self, AnyKey, Observe, Operate};
+use tributary_access::Permission::{self, AnyKey, Observe, Operate, ReadTenants};
 use tributary_access::Scope;
 use tributary_http::Methods::{Get, GetOrPost, Post, PostOrPut};
 use tributary_http::Routes;
@@ -59,13 +59,13 @@ pub fn routes(api: Api) -> Routes {
 #[rustfmt::skip]
 fn reads() -> Routes<Api> {
     Routes::default()
-        .route(GetOrPost, "/api/v1/query", READ, query::instant, "Evaluates a PromQL query at one time.")
-        .route(GetOrPost, "/api/v1/query_range", READ, query::range, "Evaluates a PromQL query over a range of time.")
-        .route(GetOrPost, "/api/v1/query_exemplars", READ, exemplars::query, "Lists the exemplars of a query's series, with their trace ids.")
-        .route(GetOrPost, "/api/v1/labels", READ, discover::names, "Lists label names.")
-        .route(Get, "/api/v1/label/{name}/values", READ, discover::values, "Lists the values of a label.")
-        .route(GetOrPost, "/api/v1/series", READ, discover::series, "Lists the series that match `match[]`.")
-        .route(Get, "/api/v1/metadata", READ, metadata::metadata, "Lists the types and help texts of metrics.")
+        .route(GetOrPost, "/api/v1/query", ReadTenants, query::instant, "Evaluates a PromQL query at one time.")
+        .route(GetOrPost, "/api/v1/query_range", ReadTenants, query::range, "Evaluates a PromQL query over a range of time.")
+        .route(GetOrPost, "/api/v1/query_exemplars", ReadTenants, exemplars::query, "Lists the exemplars of a query's series, with their trace ids.")
+        .route(GetOrPost, "/api/v1/labels", ReadTenants, discover::names, "Lists label names.")
+        .route(Get, "/api/v1/label/{name}/values", ReadTenants, discover::values, "Lists the values of a label.")
+        .route(GetOrPost, "/api/v1/series", ReadTenants, discover::series, "Lists the series that match `match[]`.")
+        .route(Get, "/api/v1/metadata", ReadTenants, metadata::metadata, "Lists the types and help texts of metrics.")
         .route(Get, "/api/v1/rules", READ, rules::rules, "Lists the recording and alerting rules, with their state.")
         .route(Get, "/api/v1/alerts", READ, rules::alerts, "Lists the pending and firing alerts.")
         .route(Get, "/api/v1/alertmanagers", READ, rules::alertmanagers, "Lists the Alertmanagers that get the tenant's alerts.")
@@ -79,7 +79,7 @@ fn reads() -> Routes<Api> {
         .route(Get, "/api/v1/status/tsdb", READ, tsdb::status, "Counts series and label values, and reports the size of the store.")
         .route(Get, "/api/v1/status/cardinality", READ, cardinality::report, "Lists the `limit` services, metrics and labels with the most label sets today, with their growth and their cost.")
         .route(Get, "/api/v1/status/templates", READ, cardinality::templates, "Lists the templates of span names.")
-        .route(Get, "/federate", READ, federate::federate, "Returns the latest samples of `match[]`, for another Prometheus to scrape.")
+        .route(Get, "/federate", ReadTenants, federate::federate, "Returns the latest samples of `match[]`, for another Prometheus to scrape.")
 }
 
 #[rustfmt::skip]

@@ -92,6 +92,10 @@ impl Api {
         &*self.0.source
     }
 
+    pub(crate) fn shared_source(&self) -> Arc<dyn SeriesSource> {
+        self.0.source.clone()
+    }
+
     pub(crate) fn storage(&self) -> &Storage {
         &self.0.storage
     }

@@ -70,7 +70,12 @@ impl Fetcher<'_> {
         let Some(found) = self.source.aggregate_samples(&request).await? else {
             return Ok((None, notes));
         };
+        let is_partial = found.needs_aggregation;
         let computed = self.computed(selector, found, &mut notes)?;
+        if is_partial {
+            let deltas = computed.into_frame(self.meter)?;
+            return Ok((Some(Selected::Both { stored: Arc::default(), deltas }), notes));
+        }
         Ok((Some(Selected::Computed(computed)), notes))
     }
 

@@ -17,6 +17,7 @@ use tributary_proto::{Metric, metric_specs};
 use crate::account::Account;
 use crate::authorize::{Authorizer, Caller, Denied, KeyPolicy, Permission};
 use crate::fair_slots::Share;
+use crate::key::Principal;
 use crate::name_sampler::{MAX_PAUSE, MIN_PAUSE, NameSampler};
 use crate::secret::{Fingerprint, new_secret};
 use crate::tenant_registry::TenantRegistry;
@@ -70,10 +71,12 @@ impl Access {
         });
     }
 
+    /// If there is a `principal`, an API key in the headers does not count.
     pub fn authorize(
         &self,
         policy: KeyPolicy,
         headers: &HeaderMap,
+        principal: Option<&Principal>,
         wanted: Permission,
         now_ms: i64,
     ) -> Result<Caller, Denied> {
@@ -81,6 +84,7 @@ impl Access {
             tenant_registry: &self.tenant_registry.borrow(),
             probe_key: self.probe_key.1,
             now_ms,
+            principal,
         };
         authorizer.authorize(policy, headers, wanted)
     }

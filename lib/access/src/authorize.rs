@@ -1,15 +1,19 @@
 //! Decides whether a request may do what it asks for, and for which tenant.
 
 use std::collections::BTreeSet;
+use std::slice;
 
 use http::{HeaderMap, StatusCode};
 use thiserror::Error;
 use tributary_model::Tenant;
 
 use crate::credentials::{key_in, tenant_in};
-use crate::key::{Key, Role, Scope};
+use crate::key::{Principal, Role, Scope};
 use crate::secret::Fingerprint;
 use crate::tenant_registry::TenantRegistry;
+
+/// The most tenants that one query may read.
+const MAX_LISTED_TENANTS: usize = 32;
 
 /// The policy by which a port finds the tenant of a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,6 +35,8 @@ pub enum Permission {
     AnyKey,
     /// An API key with this scope for the tenant of the request.
     Data(Scope),
+    /// The scope `read` for each tenant of the request, which may list several, as in `a|b`.
+    ReadTenants,
     /// An operator's API key, which may be read-only.
     Observe,
     /// An operator's API key that is not read-only.
@@ -45,6 +51,16 @@ pub struct Caller {
     pub tenant: Tenant,
     /// Whether the response may contain the cluster status and the names of other tenants.
     pub is_operator: bool,
+    /// All tenants of a request that lists several. Otherwise it is empty.
+    pub listed: Vec<Tenant>,
+    /// Who has sent the request, such as `key:grafana`. It is empty if the port asks for nothing.
+    pub name: String,
+}
+
+impl Caller {
+    pub fn new(tenant: Tenant, is_operator: bool) -> Self {
+        Caller { tenant, is_operator, ..Caller::default() }
+    }
 }
 
 /// Why a request is not allowed. No message repeats what the client has sent.
@@ -65,7 +81,7 @@ pub enum Denied {
     Expired,
     #[error("the API key may not {}: ask an operator for one that may", .0.word())]
     LacksScope(Scope),
-    #[error("the API key is for several tenants: name one in the header X-Scope-OrgID")]
+    #[error("the credential is for several tenants: name one in the header X-Scope-OrgID")]
     TenantNotNamed,
     #[error("the API key is not for the tenant that the header X-Scope-OrgID or X-Tenant-ID names")]
     OtherTenant,
@@ -79,6 +95,16 @@ pub enum Denied {
     ReadOnly,
     #[error("an operator's API key can only read the tenant system: use an API key of the tenant")]
     OperatorKey,
+    #[error("only queries and listings can have several tenants: name one in X-Scope-OrgID")]
+    SeveralTenants,
+    #[error("X-Scope-OrgID may list at most {MAX_LISTED_TENANTS} tenants")]
+    TooManyTenants,
+    #[error(
+        "this user or client certificate lacks the permission or the tenant: ask an operator to check oidc.groups or listen.client_certificates"
+    )]
+    NotGranted,
+    #[error("the sign-in or the client certificate has expired, and has to be renewed")]
+    PrincipalExpired,
 }
 
 impl Denied {
@@ -86,7 +112,9 @@ impl Denied {
         match self {
             // OTLP clients would drop their spans after 401.
             Denied::NoRegistry => StatusCode::SERVICE_UNAVAILABLE,
-            Denied::NoKey | Denied::UnknownKey | Denied::Expired => StatusCode::UNAUTHORIZED,
+            Denied::NoKey | Denied::UnknownKey | Denied::Expired | Denied::PrincipalExpired => {
+                StatusCode::UNAUTHORIZED
+            }
             _ => StatusCode::FORBIDDEN,
         }
     }
@@ -98,6 +126,8 @@ pub(crate) struct Authorizer<'a> {
     /// The API key with which the process checks its own ports.
     pub(crate) probe_key: Fingerprint,
     pub(crate) now_ms: i64,
+    /// Whom the port has authenticated in another way than by an API key.
+    pub(crate) principal: Option<&'a Principal>,
 }
 
 impl Authorizer<'_> {
@@ -109,18 +139,63 @@ impl Authorizer<'_> {
     ) -> Result<Caller, Denied> {
         let sent = key_in(headers).map(Fingerprint::of);
         let named = tenant_in(headers);
+        let list = named.filter(|names| names.contains('|'));
+        match (wanted, list) {
+            (Permission::ReadTenants, Some(list)) => self.for_list(policy, sent, list),
+            (Permission::ReadTenants, None) => {
+                self.for_one(policy, sent, named, Permission::Data(Scope::Read))
+            }
+            (Permission::Data(_), Some(_)) => {
+                self.for_one(policy, sent, None, Permission::AnyKey)?;
+                Err(Denied::SeveralTenants)
+            }
+            _ => self.for_one(policy, sent, named, wanted),
+        }
+    }
+
+    /// A list is allowed if a request for each of its tenants would be.
+    fn for_list(
+        &self,
+        policy: KeyPolicy,
+        sent: Option<Fingerprint>,
+        list: &str,
+    ) -> Result<Caller, Denied> {
+        if list.split('|').nth(MAX_LISTED_TENANTS).is_some() {
+            return Err(Denied::TooManyTenants);
+        }
+        let mut first = None;
+        let mut listed = Vec::new();
+        for name in BTreeSet::from_iter(list.split('|')) {
+            let caller = self.for_one(policy, sent, Some(name), Permission::Data(Scope::Read))?;
+            // On loopback, an unknown name would stand for the tenant `default`.
+            if caller.tenant.as_str() != name {
+                return Err(Denied::OtherTenant);
+            }
+            listed.push(caller.tenant.clone());
+            first.get_or_insert(caller);
+        }
+        Ok(Caller { listed, ..first.expect("a split has at least one part") })
+    }
+
+    fn for_one(
+        &self,
+        policy: KeyPolicy,
+        sent: Option<Fingerprint>,
+        named: Option<&str>,
+        wanted: Permission,
+    ) -> Result<Caller, Denied> {
         if sent == Some(self.probe_key) && wanted != Permission::Operate {
-            return Ok(Caller { tenant: Tenant::system(), is_operator: true });
+            return Ok(Caller::new(Tenant::system(), true));
         }
         let is_operator = policy != KeyPolicy::Ignored || named.is_none();
         let tenant = match (policy, wanted) {
-            (KeyPolicy::Required, _) => return with_key(self.valid_key(sent)?, named, wanted),
+            (KeyPolicy::Required, _) => return self.with_credential(sent, named, wanted),
             (_, Permission::Observe | Permission::Operate) if !is_operator => {
                 return Err(Denied::NoOperator);
             }
             (KeyPolicy::Ignored, Permission::AnyKey) => {
                 let tenant = named.and_then(|name| Tenant::new(name).ok()).unwrap_or_default();
-                return Ok(Caller { tenant, is_operator });
+                return Ok(Caller::new(tenant, is_operator));
             }
             (_, Permission::AnyKey | Permission::Observe | Permission::Operate) => {
                 Tenant::default()
@@ -136,19 +211,68 @@ impl Authorizer<'_> {
         if tenant.is_system() && wanted != Permission::Data(Scope::Read) {
             return Err(Denied::SystemTenant);
         }
-        Ok(Caller { tenant, is_operator })
+        Ok(Caller::new(tenant, is_operator))
     }
 
-    fn valid_key(&self, sent: Option<Fingerprint>) -> Result<&Key, Denied> {
-        let sent = sent.ok_or(Denied::NoKey)?;
-        if self.tenant_registry.version == 0 {
+    fn with_credential(
+        &self,
+        sent: Option<Fingerprint>,
+        named: Option<&str>,
+        wanted: Permission,
+    ) -> Result<Caller, Denied> {
+        if (sent.is_some() || self.principal.is_some()) && self.tenant_registry.version == 0 {
             return Err(Denied::NoRegistry);
         }
-        let key = self.tenant_registry.keys.get(&sent).ok_or(Denied::UnknownKey)?;
+        if let Some(Principal { name, roles, expires_ms }) = self.principal {
+            if *expires_ms <= self.now_ms {
+                return Err(Denied::PrincipalExpired);
+            }
+            return match self.with_roles(roles, named, wanted) {
+                Ok(caller) => Ok(Caller { name: name.clone(), ..caller }),
+                Err(Denied::TenantNotNamed) => Err(Denied::TenantNotNamed),
+                Err(_) => Err(Denied::NotGranted),
+            };
+        }
+        let key = self.tenant_registry.keys.get(&sent.ok_or(Denied::NoKey)?);
+        let key = key.ok_or(Denied::UnknownKey)?;
         if key.expires_ms.is_some_and(|expires_ms| expires_ms <= self.now_ms) {
             return Err(Denied::Expired);
         }
-        Ok(key)
+        let caller = self.with_roles(slice::from_ref(&key.role), named, wanted)?;
+        Ok(Caller { name: format!("key:{}", key.name), ..caller })
+    }
+
+    /// The check of scopes, in which every kind of credential ends.
+    fn with_roles(
+        &self,
+        roles: &[Role],
+        named: Option<&str>,
+        wanted: Permission,
+    ) -> Result<Caller, Denied> {
+        let is_operator = roles.iter().any(Role::is_operator);
+        let with_scope = |scope| self.tenant_registry.tenants_of(roles, scope);
+        let pick_with = |scope| match pick(&with_scope(scope), named) {
+            Err(_) if roles.iter().all(Role::is_operator) => Err(Denied::OperatorKey),
+            Err(_) if with_scope(scope).is_empty() => Err(Denied::LacksScope(scope)),
+            picked => picked,
+        };
+        let tenant = match wanted {
+            Permission::Observe | Permission::Operate if !is_operator => {
+                return Err(Denied::NoOperator);
+            }
+            Permission::Operate if !roles.contains(&Role::Operator { is_read_only: false }) => {
+                return Err(Denied::ReadOnly);
+            }
+            Permission::Observe | Permission::Operate => Tenant::system(),
+            Permission::AnyKey => {
+                let all = BTreeSet::from_iter(Scope::ALL.into_iter().flat_map(with_scope));
+                let tenant = named.and_then(|name| all.get(name)).or(all.first());
+                tenant.cloned().ok_or(Denied::OtherTenant)?
+            }
+            Permission::Data(scope) => pick_with(scope)?,
+            Permission::ReadTenants => pick_with(Scope::Read)?,
+        };
+        Ok(Caller::new(tenant, is_operator))
     }
 
     fn known_tenant(&self, sent: Option<Fingerprint>, named: Option<&str>) -> Option<Tenant> {
@@ -159,31 +283,6 @@ impl Authorizer<'_> {
                 Role::Operator { .. } => None,
             }
         })
-    }
-}
-
-fn with_key(key: &Key, named: Option<&str>, wanted: Permission) -> Result<Caller, Denied> {
-    match (&key.role, wanted) {
-        (Role::Tenants { .. }, Permission::Observe | Permission::Operate) => {
-            Err(Denied::NoOperator)
-        }
-        (Role::Tenants { tenants, .. }, Permission::AnyKey) => {
-            let tenant = named.and_then(|name| tenants.get(name)).or(tenants.first());
-            Ok(Caller { tenant: tenant.cloned().unwrap_or_default(), is_operator: false })
-        }
-        (Role::Tenants { tenants, scopes }, Permission::Data(scope)) => {
-            if !scopes.contains(&scope) {
-                return Err(Denied::LacksScope(scope));
-            }
-            Ok(Caller { tenant: pick(tenants, named)?, is_operator: false })
-        }
-        (Role::Operator { is_read_only: true }, Permission::Operate) => Err(Denied::ReadOnly),
-        (Role::Operator { .. }, Permission::Data(scope))
-            if scope != Scope::Read || named.is_some_and(|name| name != Tenant::SYSTEM) =>
-        {
-            Err(Denied::OperatorKey)
-        }
-        (Role::Operator { .. }, _) => Ok(Caller { tenant: Tenant::system(), is_operator: true }),
     }
 }
 

@@ -4,10 +4,12 @@ use http::{HeaderMap, HeaderName};
 use tributary_model::Tenant;
 
 use crate::KeyPolicy::{Ignored, Optional, Required};
-use crate::Permission::{Data, Observe, Operate};
+use crate::Permission::{Data, Observe, Operate, ReadTenants};
 use crate::Scope::{Delete, Read, Write};
 use crate::authorize::Authorizer;
-use crate::{Denied, Fingerprint, Key, KeyPolicy, Permission, Role, TenantRegistry, TenantSpec};
+use crate::{
+    Denied, Fingerprint, Key, KeyPolicy, Permission, Principal, Role, TenantRegistry, TenantSpec,
+};
 
 /// The tenants `a` and `b`, and API keys whose secrets say what they are.
 fn tenant_registry() -> TenantRegistry {
@@ -42,8 +44,12 @@ fn decide(
         (HeaderName::try_from(name).unwrap(), value.parse().unwrap())
     };
     let headers: HeaderMap = headers.lines().map(header).collect();
-    let authorizer =
-        Authorizer { tenant_registry, probe_key: Fingerprint::of("probe"), now_ms: 10 };
+    let authorizer = Authorizer {
+        tenant_registry,
+        probe_key: Fingerprint::of("probe"),
+        now_ms: 10,
+        principal: None,
+    };
     authorizer.authorize(policy, &headers, wanted).map(|caller| caller.tenant.to_string())
 }
 
@@ -86,7 +92,7 @@ fn a_key_opens_only_its_tenants_and_scopes() {
             ("X-API-Key: of-a", Observe, Err(Denied::NoOperator)),
             ("X-API-Key: of-both", Data(Read), Err(Denied::TenantNotNamed)),
             ("X-API-Key: of-both\nX-Tenant-ID: b", Data(Read), Ok("b")),
-            ("X-API-Key: of-both\nX-Scope-OrgID: a|b", Data(Read), Err(Denied::OtherTenant)),
+            ("X-API-Key: of-both\nX-Scope-OrgID: a|b", Data(Read), Err(Denied::SeveralTenants)),
             ("X-API-Key: operator", Operate, Ok("system")),
             ("X-API-Key: operator", Data(Write), Err(Denied::OperatorKey)),
             ("X-API-Key: operator\nX-Scope-OrgID: a", Data(Read), Err(Denied::OperatorKey)),
@@ -141,4 +147,46 @@ fn edges_know_only_read_only_operator_keys() {
         Err(Denied::UnknownKey)
     );
     assert!(decide(&of_edges, Required, "X-API-Key: observer", Observe).is_ok());
+}
+
+#[test]
+fn a_list_needs_the_scope_for_each_of_its_tenants() {
+    let too_long = format!("X-API-Key: of-a\nX-Scope-OrgID: {}", ["a"; 33].join("|"));
+    check(
+        Required,
+        &[
+            ("X-API-Key: of-both\nX-Scope-OrgID: b|a", ReadTenants, Ok("a")),
+            ("X-API-Key: of-both\nX-Scope-OrgID: a|", ReadTenants, Err(Denied::OtherTenant)),
+            ("X-API-Key: of-a\nX-Scope-OrgID: a|b", ReadTenants, Err(Denied::OtherTenant)),
+            ("X-API-Key: operator\nX-Scope-OrgID: system|a", ReadTenants, Err(Denied::OperatorKey)),
+            ("X-Scope-OrgID: a|b", ReadTenants, Err(Denied::NoKey)),
+            (&too_long, ReadTenants, Err(Denied::TooManyTenants)),
+        ],
+    );
+    check(Optional, &[("X-Scope-OrgID: a|unknown", ReadTenants, Err(Denied::OtherTenant))]);
+}
+
+#[test]
+fn the_scope_of_one_role_does_not_apply_to_the_tenant_of_another() {
+    let role = |(name, scope)| Role::Tenants {
+        tenants: [Tenant::new(name).unwrap()].into(),
+        scopes: [scope].into(),
+    };
+    let roles = [("a", Read), ("b", Delete), ("deleted", Read)].map(role).into();
+    let principal = Some(&Principal { name: "user:1".into(), roles, expires_ms: 10 });
+    let decide = |tenant: &str, wanted, now_ms| {
+        let mut headers = HeaderMap::new();
+        headers.insert("x-scope-orgid", tenant.parse().unwrap());
+        let probe_key = Fingerprint::of("probe");
+        let authorizer =
+            Authorizer { tenant_registry: &tenant_registry(), probe_key, now_ms, principal };
+        authorizer.authorize(Required, &headers, wanted).map(|caller| caller.name)
+    };
+    assert_eq!(decide("a", Data(Read), 9), Ok("user:1".into()));
+    assert_eq!(decide("a", Data(Read), 10), Err(Denied::PrincipalExpired));
+    for (tenant, wanted) in
+        [("a", Data(Delete)), ("a|b", ReadTenants), ("deleted", Data(Read)), ("a", Observe)]
+    {
+        assert_eq!(decide(tenant, wanted, 9), Err(Denied::NotGranted), "{tenant} {wanted:?}");
+    }
 }

@@ -22,10 +22,14 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use http::HeaderMap;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tributary_model::Tenant;
+
+use crate::credentials::key_in;
+use crate::key::Principal;
 
 const AFTER_RESPONSE: Duration = Duration::from_secs(1);
 const AFTER_ACCEPT: Duration = Duration::from_millis(100);
@@ -57,6 +61,7 @@ pub struct ConnectionSlot {
 pub struct ConnectionActivity {
     /// The tenant of the first request that was authorized.
     tenant: OnceLock<Tenant>,
+    certificate: OnceLock<Option<Principal>>,
     opened: Instant,
     /// The time of the last response, in microseconds since the connection was opened.
     responded_us: AtomicU64,
@@ -87,6 +92,7 @@ impl ConnectionSlots {
     pub fn add(self: &Arc<Self>) -> ConnectionSlot {
         let activity = Arc::new(ConnectionActivity {
             tenant: OnceLock::new(),
+            certificate: OnceLock::new(),
             opened: Instant::now(),
             responded_us: AtomicU64::new(NEVER),
             in_progress: AtomicU32::new(0),
@@ -148,6 +154,17 @@ impl ConnectionActivity {
     /// Records that a request of this tenant was authorized. Only the first call has an effect.
     pub fn set_tenant(&self, tenant: &Tenant) {
         self.tenant.get_or_init(|| tenant.clone());
+    }
+
+    /// Records the client certificate of the TLS handshake.
+    pub fn set_certificate(&self, certificate: Option<Principal>) {
+        self.certificate.get_or_init(|| certificate);
+    }
+
+    /// The client certificate, unless a request has an API key. A Collector may send for several
+    /// tenants over one connection.
+    pub fn certificate_for(&self, headers: &HeaderMap) -> Option<&Principal> {
+        self.certificate.get()?.as_ref().filter(|_| key_in(headers).is_none())
     }
 
     /// Creates a guard for one request, which can protect the connection.

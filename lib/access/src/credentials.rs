@@ -12,7 +12,7 @@ const API_KEY: HeaderName = HeaderName::from_static("x-api-key");
 const ORG_ID: HeaderName = HeaderName::from_static("x-scope-orgid");
 const TENANT_ID: HeaderName = HeaderName::from_static("x-tenant-id");
 
-pub(crate) fn key_in(headers: &HeaderMap) -> Option<Cow<'_, [u8]>> {
+pub fn key_in(headers: &HeaderMap) -> Option<Cow<'_, [u8]>> {
     if let Some(key) = headers.get(API_KEY) {
         return Some(key.as_bytes().trim_ascii().into());
     }

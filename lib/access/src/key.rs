@@ -13,6 +13,15 @@ pub struct Key {
     pub expires_ms: Option<i64>,
 }
 
+/// A user or a client certificate that a port has authenticated. It stands in for an API key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Principal {
+    /// The name in the audit log, such as `user:name@example.com`.
+    pub name: String,
+    pub roles: Vec<Role>,
+    pub expires_ms: i64,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Role {
     /// The API key gives access to the data of these tenants.
@@ -20,6 +29,12 @@ pub enum Role {
     /// The API key gives access to the cluster's administration. The only data that it can read is
     /// that of the tenant `system`.
     Operator { is_read_only: bool },
+}
+
+impl Role {
+    pub fn is_operator(&self) -> bool {
+        matches!(self, Role::Operator { .. })
+    }
 }
 
 /// The operations that an API key may perform on the data of its tenants.

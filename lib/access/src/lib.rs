@@ -42,9 +42,9 @@ pub use cardinality::{Restrictions, TemplateMode, TenantTemplates};
 pub use connection_slots::{
     ConnectionActivity, ConnectionSlot, ConnectionSlots, Evictable, SlotGuard,
 };
-pub use credentials::tenant_in;
+pub use credentials::{key_in, tenant_in};
 pub use fair_slots::{FairSlots, Share, Slot};
-pub use key::{Key, Role, Scope};
+pub use key::{Key, Principal, Role, Scope};
 pub use name_sampler::NameSampler;
 pub use rate::OverLimit;
 pub use secret::{Fingerprint, new_key, new_secret};

@@ -1,7 +1,7 @@
 //! The tenants and API keys of a cluster, and the changes to them. Each change is safe to apply
 //! twice.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -84,6 +84,21 @@ impl TenantRegistry {
 
     pub fn has_tenant(&self, tenant: &Tenant) -> bool {
         tenant.is_built_in() || self.tenants.contains_key(tenant)
+    }
+
+    /// The existing tenants for which one of the roles has a scope.
+    pub fn tenants_of(&self, roles: &[Role], scope: Scope) -> BTreeSet<Tenant> {
+        let mut found = BTreeSet::new();
+        for role in roles {
+            match role {
+                Role::Tenants { tenants, scopes } if scopes.contains(&scope) => {
+                    found.extend(tenants.iter().filter(|tenant| self.has_tenant(tenant)).cloned());
+                }
+                Role::Operator { .. } if scope == Scope::Read => found.extend([Tenant::system()]),
+                Role::Tenants { .. } | Role::Operator { .. } => {}
+            }
+        }
+        found
     }
 
     pub fn limits(&self, tenant: &Tenant) -> Limits {

@@ -10,7 +10,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use tonic::Status;
-use tributary_access::{Access, ConnectionActivity, Denied, KeyPolicy, Permission};
+use tributary_access::{Access, ConnectionActivity, Denied, KeyPolicy, Permission, Scope};
 use tributary_proto::{Clock, Counter};
 
 use crate::routes::Routes;
@@ -68,7 +68,16 @@ async fn check(
     let Some(wanted) = wanted else {
         return next.run(request).await;
     };
-    match guard.access.authorize(guard.keys, request.headers(), wanted, guard.clock.now_ms()) {
+    let connection = request.extensions().get::<Arc<ConnectionActivity>>();
+    let sender = connection.filter(|_| wanted == Permission::Data(Scope::Write));
+    let certificate = sender.and_then(|sender| sender.certificate_for(request.headers()));
+    match guard.access.authorize(
+        guard.keys,
+        request.headers(),
+        certificate,
+        wanted,
+        guard.clock.now_ms(),
+    ) {
         Ok(caller) => {
             if let Some(connection) = request.extensions().get::<Arc<ConnectionActivity>>() {
                 connection.set_tenant(&caller.tenant);

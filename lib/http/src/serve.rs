@@ -174,6 +174,7 @@ async fn handle_connection(
         Ok(stream) => stream,
         Err(error) => return debug!(%error, "a TLS handshake has failed"),
     };
+    client.activity.set_certificate(tls.principal(&stream));
     let protocol = if stream.is_tls_with_http1() { Protocol::Http1 } else { options.protocol };
     let stream = WriteTimeout::new(stream, options.write_timeout);
     let builder = Builder::new(TokioExecutor::new());

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 
 use tributary_link::ClientTls;
-use tributary_model::SpanProcessing;
+use tributary_model::{SpanProcessing, Tenant};
 
 use crate::yaml::quoted;
 
@@ -66,6 +66,13 @@ impl Checks {
         if !accepted.contains(&found) {
             let (least, most) = accepted.into_inner();
             self.invalid(field, format_args!("{found} entries"), format!("from {least} to {most}"));
+        }
+    }
+
+    /// Checks the name of a tenant to which the configuration gives access.
+    pub(crate) fn tenant(&mut self, field: &str, name: &str) {
+        if Tenant::new(name).ok().is_none_or(|tenant| tenant.is_system()) {
+            self.invalid(field, quoted(name), "the name of a tenant other than system");
         }
     }
 

@@ -57,6 +57,7 @@ fn section(title: &str, routes: &[Route]) -> String {
             None => "none".into(),
             Some(Permission::AnyKey) => "any".into(),
             Some(Permission::Data(scope)) => format!("`{}`", scope.word()),
+            Some(Permission::ReadTenants) => "`read`, also for several tenants".into(),
             Some(Permission::Observe) => "operator, may be read-only".into(),
             Some(Permission::Operate) => "operator".to_owned(),
         };

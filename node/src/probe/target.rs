@@ -191,7 +191,7 @@ mod tests {
             assert_eq!(headers[CONTENT_TYPE], "application/x-protobuf");
         };
         let router = Router::new().route("/v1/traces", post(receive));
-        let tls = TlsPolicy::Required(certificates);
+        let tls = TlsPolicy::Required(certificates, None);
         let options = tributary_http::Options { tls, ..Default::default() };
         let (listener, address) = listen_anywhere().await.unwrap();
         let (_stop, shutdown) = Shutdown::channel();

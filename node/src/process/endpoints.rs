@@ -52,7 +52,8 @@ impl Endpoints {
                 follow_files(listen.tls.clone(), certificates.clone())?,
             );
         }
-        let protection = Protection::of_clients(listen, ports.is_exposed(), certificates);
+        let protection = Protection::of_clients(listen, ports.is_exposed(), certificates)
+            .with_client_certificates(listen)?;
         let guard =
             Guard { access: Arc::default(), keys: protection.keys, clock, denied: Arc::default() };
         Ok(Endpoints { ports, identity, protection, guard, is_private })

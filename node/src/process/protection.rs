@@ -4,13 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use tokio::time::sleep;
 use tracing::{info, warn};
 use tributary_access::KeyPolicy;
 use tributary_config::{Listen, Tls};
 use tributary_link::ServerCertificates;
-use tributary_link::tcp::TlsPolicy;
+use tributary_link::tcp::{ClientCertificates, TlsPolicy};
 
 const READ_FILES_EVERY: Duration = Duration::from_secs(5);
 
@@ -35,7 +35,7 @@ impl Protection {
         let has_tls = (is_exposed && !listen.without_tls) || !listen.tls.certificate.is_empty();
         Protection {
             keys: if listen.without_keys { KeyPolicy::Ignored } else { keys(listen, is_exposed) },
-            tls: if has_tls { TlsPolicy::Required(certificates) } else { TlsPolicy::Off },
+            tls: if has_tls { TlsPolicy::Required(certificates, None) } else { TlsPolicy::Off },
         }
     }
 
@@ -47,15 +47,34 @@ impl Protection {
         certificates: Arc<ServerCertificates>,
     ) -> Self {
         let tls = if is_exposed {
-            TlsPolicy::Required(certificates)
+            TlsPolicy::Required(certificates, None)
         } else {
             TlsPolicy::Optional(certificates)
         };
         Protection { keys: keys(listen, is_exposed), tls }
     }
 
+    /// Also accepts the certificates that `listen.client_certificates` describes.
+    pub(crate) fn with_client_certificates(mut self, listen: &Listen) -> Result<Self> {
+        let file = &listen.client_certificates.ca_file;
+        if file.is_empty() {
+            return Ok(self);
+        }
+        let (KeyPolicy::Required, TlsPolicy::Required(_, clients)) = (self.keys, &mut self.tls)
+        else {
+            bail!(
+                "listen.client_certificates needs ports that require TLS and API keys: add --listen 0.0.0.0, and set neither listen.without_tls nor listen.without_keys"
+            );
+        };
+        let problem = || format!("cannot use {file}, which listen.client_certificates names");
+        let cas = std::fs::read_to_string(file).with_context(problem)?;
+        let accepted = ClientCertificates::new(&cas, listen.client_certificates.tenants_by_name());
+        *clients = Some(Arc::new(accepted.with_context(problem)?));
+        Ok(self)
+    }
+
     pub(crate) fn has_tls(&self) -> bool {
-        matches!(self.tls, TlsPolicy::Required(_))
+        matches!(self.tls, TlsPolicy::Required(..))
     }
 }
 

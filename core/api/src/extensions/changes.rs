@@ -75,7 +75,7 @@ impl Api {
     ) -> Result<Explanation, String> {
         let slot = self.admission().take_queue_slot(&tenant).map_err(|error| error.message)?;
         let work = |_| {
-            let caller = Caller { tenant: tenant.clone(), is_operator: false };
+            let caller = Caller::new(tenant.clone(), false);
             let api = TenantApi::new(self.clone(), caller);
             let parameters = Parameters(parameters.clone());
             async move { explain(&api, &parameters).await }

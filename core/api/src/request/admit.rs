@@ -8,6 +8,7 @@ use axum::response::{IntoResponse, Response};
 use tokio::time::{Instant, timeout};
 use tracing::{Instrument, debug_span};
 use tributary_access::Caller;
+use tributary_model::Tenant;
 use tributary_query::Error as QueryError;
 use tributary_query::report::TARGET;
 
@@ -77,7 +78,8 @@ pub(crate) async fn admit(
         tenant = %caller.tenant,
         path = request.uri().path(),
     );
-    let tenant = caller.tenant.clone();
+    // The readers of one tenant must not see what a slow query says about the others.
+    let tenant = if caller.listed.is_empty() { caller.tenant.clone() } else { Tenant::system() };
     let (head, body) = request.into_parts();
     let form = read_form(&head, body, api.options().form_timeout).await?;
     let longest = api.engine().options().timeout;

@@ -36,6 +36,7 @@ pub(crate) struct SharedAnswers(Arc<Mutex<HashMap<Question, Arc<OnceCell<Answer>
 #[derive(PartialEq, Eq, Hash)]
 struct Question {
     tenant: Tenant,
+    listed: Vec<Tenant>,
     is_operator: bool,
     uri: String,
     encodings: Vec<u8>,
@@ -85,9 +86,11 @@ impl SharedAnswers {
         if request.method() != Method::GET || seconds == 0 {
             return None;
         }
-        let Caller { tenant, is_operator } = request.extensions().get::<Caller>().cloned()?;
+        let Caller { tenant, is_operator, listed, .. } =
+            request.extensions().get::<Caller>().cloned()?;
         let question = Question {
             tenant,
+            listed,
             is_operator,
             uri: uri.to_string(),
             encodings: headers
@@ -167,7 +170,7 @@ mod tests {
         let ask = async |tenant: &str, query: &str, max_age: u32| {
             let request = Request::get(format!("/api/v1/query?{query}"))
                 .header(header::CACHE_CONTROL, format!("max-age={max_age}"))
-                .extension(Caller { tenant: Tenant::new(tenant).unwrap(), is_operator: false });
+                .extension(Caller::new(Tenant::new(tenant).unwrap(), false));
             let response =
                 router.clone().oneshot(request.body(Body::empty()).unwrap()).await.unwrap();
             let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();

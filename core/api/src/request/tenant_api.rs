@@ -6,6 +6,8 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use tributary_access::Caller;
 use tributary_model::Tenant;
+use tributary_query::SeveralTenants;
+use tributary_query::source::SeriesSource;
 
 use super::error::{ApiError, ApiErrorKind};
 use crate::state::Api;
@@ -13,11 +15,23 @@ use crate::state::Api;
 pub(crate) struct TenantApi {
     api: Api,
     caller: Caller,
+    several: Option<SeveralTenants>,
 }
 
 impl TenantApi {
     pub(crate) fn new(api: Api, caller: Caller) -> Self {
-        TenantApi { api, caller }
+        let tenants = Some(caller.listed.clone()).filter(|listed| !listed.is_empty());
+        let several =
+            tenants.map(|tenants| SeveralTenants { source: api.shared_source(), tenants });
+        TenantApi { api, caller, several }
+    }
+
+    /// The source of series. If the request lists several tenants, it reads all of them.
+    pub(crate) fn source(&self) -> &dyn SeriesSource {
+        match &self.several {
+            Some(several) => several,
+            None => self.api.source(),
+        }
     }
 
     pub(crate) fn tenant(&self) -> &Tenant {

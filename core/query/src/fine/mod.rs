@@ -80,6 +80,31 @@ impl HistogramSeries {
         &self.bounds
     }
 
+    /// A statistic of the sum of some series for each step. They may be of tenants with different
+    /// bounds, so the sum has only the bounds that all have, which include the grid.
+    pub(crate) fn statistic_of_sum(parts: &[Self], steps: usize, statistic: Statistic) -> Vec<f64> {
+        let mut bounds = parts.first().map(|first| first.bounds.to_vec()).unwrap_or_default();
+        for part in parts {
+            bounds.retain(|bound| part.bounds.binary_search_by(|of| of.total_cmp(bound)).is_ok());
+        }
+        let mut sums = vec![vec![0u64; bounds.len() + 1]; steps];
+        for part in parts {
+            let mut step = 0;
+            part.each_step(|buckets| {
+                for (bucket, units) in buckets {
+                    let upper = part.bounds.get(*bucket).unwrap_or(&f64::INFINITY);
+                    let sum = &mut sums[step][bounds.partition_point(|bound| bound < upper)];
+                    *sum = sum.wrapping_add(*units);
+                }
+                step += 1;
+            });
+        }
+        let bounds = &bounds;
+        sums.iter()
+            .map(|units| FineHistogram { bounds, first: 0, units }.statistic(statistic))
+            .collect()
+    }
+
     /// Returns a function of the sum of all steps' histograms.
     pub fn map_total<T>(&self, function: impl FnOnce(FineHistogram<'_>) -> T) -> T {
         let mut total = HistogramSum::default();

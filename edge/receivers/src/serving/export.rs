@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, Method};
-use tributary_access::{ConnectionActivity, KeyPolicy, Permission, Scope};
+use tributary_access::{Caller, ConnectionActivity, Denied, KeyPolicy, Permission, Scope};
 use tributary_model::{Encoding, Signal, Tenant};
 use tributary_proto::off_runtime_if_large;
 
@@ -77,13 +77,17 @@ impl ExportHandler {
 
     /// Checks the API key of a request, and returns its tenant.
     pub(crate) fn authorize(&self, headers: &HeaderMap) -> Result<Tenant, RejectReason> {
-        let Context { access, clock, .. } = &self.context;
-        let wanted = Permission::Data(Scope::Write);
-        let tenant = access.authorize(self.keys, headers, wanted, clock.now_ms())?.tenant;
+        let tenant = self.caller(headers, Permission::Data(Scope::Write))?.tenant;
         if let Some(activity) = &self.activity {
             activity.set_tenant(&tenant);
         }
         Ok(tenant)
+    }
+
+    fn caller(&self, headers: &HeaderMap, wanted: Permission) -> Result<Caller, Denied> {
+        let Context { access, clock, .. } = &self.context;
+        let certificate = self.activity.as_ref().and_then(|of| of.certificate_for(headers));
+        access.authorize(self.keys, headers, certificate, wanted, clock.now_ms())
     }
 
     /// Checks the API key of a request, and whether the consumer has room for it.
@@ -111,9 +115,8 @@ impl ExportHandler {
         {
             return;
         }
-        let Context { access, clock, .. } = &self.context;
-        let tenant_with =
-            |wanted| access.authorize(self.keys, &head.headers, wanted, clock.now_ms());
+        let access = &self.context.access;
+        let tenant_with = |wanted| self.caller(&head.headers, wanted);
         let caller = tenant_with(Permission::Data(Scope::Write))
             .or_else(|_| tenant_with(Permission::AnyKey));
         // Requests without a valid API key belong to no tenant, so the operator gets them.

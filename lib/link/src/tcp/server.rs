@@ -7,11 +7,14 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use rustls::ServerConfig;
+use rustls::server::WebPkiClientVerifier;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
+use tributary_access::Principal;
 
+use super::client_certificates::ClientCertificates;
 use crate::server_certificates::ServerCertificates;
 use crate::tls::provider;
 
@@ -48,30 +51,43 @@ pub enum TlsPolicy {
     #[default]
     Off,
     Optional(Arc<ServerCertificates>),
-    Required(Arc<ServerCertificates>),
+    Required(Arc<ServerCertificates>, Option<Arc<ClientCertificates>>),
 }
 
 #[derive(Clone)]
 pub struct TlsAcceptor {
     tls: Option<tokio_rustls::TlsAcceptor>,
     is_required: bool,
+    clients: Option<Arc<ClientCertificates>>,
 }
 
 impl TlsAcceptor {
     pub fn new(policy: &TlsPolicy, alpn: Alpn) -> Self {
-        let (TlsPolicy::Optional(certificates) | TlsPolicy::Required(certificates)) = policy else {
-            return TlsAcceptor { tls: None, is_required: false };
+        let (certificates, clients) = match policy {
+            TlsPolicy::Off => return TlsAcceptor { tls: None, is_required: false, clients: None },
+            TlsPolicy::Optional(certificates) => (certificates, None),
+            TlsPolicy::Required(certificates, clients) => (certificates, clients.clone()),
         };
+        let verifier = clients.as_ref().map(|clients| clients.verifier.clone());
         let mut config = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .expect("the provider has all versions")
-            .with_no_client_auth()
+            .with_client_cert_verifier(
+                verifier.unwrap_or_else(WebPkiClientVerifier::no_client_auth),
+            )
             .with_cert_resolver(certificates.clone());
         config.alpn_protocols = alpn.names();
         TlsAcceptor {
             tls: Some(Arc::new(config).into()),
-            is_required: matches!(policy, TlsPolicy::Required(_)),
+            is_required: matches!(policy, TlsPolicy::Required(..)),
+            clients,
         }
+    }
+
+    /// The rights of the certificate that the client of an accepted connection has presented.
+    pub fn principal(&self, stream: &Stream) -> Option<Principal> {
+        let Stream::Tls(tls) = stream else { return None };
+        self.clients.as_ref()?.principal(tls.get_ref().1.peer_certificates()?.first()?)
     }
 
     /// Makes the handshake, or tells a client without TLS that it needs one. The caller must set a

@@ -1,8 +1,10 @@
 //! The section `listen`: the address of each port, and how the ports are protected.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use tributary_link::pki::check_host;
+use tributary_model::Tenant;
 
 use crate::checks::Checks;
 use crate::yaml::{quoted, section};
@@ -42,6 +44,8 @@ section! {
         /// Your own TLS certificate for the ports that clients use. Without it, the node presents a
         /// certificate from the cluster's CA.
         pub tls: Tls = Tls::default(),
+        /// Lets senders of OTLP and remote write present a certificate in place of an API key.
+        pub client_certificates: ClientCertificates = ClientCertificates::default(),
         /// Speaks plain HTTP beyond loopback too, for a proxy that ends TLS.
         pub without_tls: bool = false,
         /// Requires no API keys, and lets the header X-Scope-OrgID name the tenant. Use it behind a
@@ -60,6 +64,31 @@ section! {
         pub certificate: String = String::new(),
         /// The file with its private key.
         pub key: String = String::new(),
+    }
+}
+
+section! {
+    /// The client certificates that the ports accept.
+    pub struct ClientCertificates {
+        /// The file with the certificates of your CAs, in PEM. It is read at startup.
+        pub ca_file: String = String::new(),
+        /// The tenant for which each DNS name or URI in a certificate may write, such as
+        /// `{collector.example.com: shop}`. All other names are refused.
+        pub tenants: BTreeMap<String, String> = BTreeMap::new(),
+    }
+}
+
+impl ClientCertificates {
+    pub fn tenants_by_name(&self) -> BTreeMap<String, Tenant> {
+        let all = self.tenants.iter();
+        all.filter_map(|(name, tenant)| Some((name.clone(), Tenant::new(tenant).ok()?))).collect()
+    }
+
+    fn check(&self, checks: &mut Checks) {
+        if self.ca_file.is_empty() != self.tenants.is_empty() {
+            checks.invalid("tenants", "only one of them", "both ca_file and tenants, or neither");
+        }
+        self.tenants.values().for_each(|tenant| checks.tenant("tenants", tenant));
     }
 }
 
@@ -145,6 +174,7 @@ impl Listen {
                 );
             }
         }
+        checks.section("client_certificates", |checks| self.client_certificates.check(checks));
         let Tls { certificate, key } = &self.tls;
         if certificate.is_empty() != key.is_empty() {
             checks.invalid("tls", "one file", "both certificate and key");

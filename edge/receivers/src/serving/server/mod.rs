@@ -180,8 +180,9 @@ impl Connection {
                     debug!(%error, "a TLS handshake has failed");
                     service.metrics().connections_ended_tls.add(1);
                 }
-            });
-            Sniffed::sniff(stream?).await
+            })?;
+            self.slot.set_certificate(tls.principal(&stream));
+            Sniffed::sniff(stream).await
         });
         let sniffed = tokio::select! {
             sniffed = sniffing => sniffed,

@@ -1,0 +1,65 @@
+//! The certificates by which senders authenticate in place of an API key.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use rustls::RootCertStore;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
+use tributary_access::{Principal, Role, Scope};
+use tributary_model::Tenant;
+use x509_parser::extensions::GeneralName;
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+use crate::pki::PeerName;
+use crate::tls::{IdentityError, provider, tls};
+
+/// The user's CAs, and the tenant for which each name in their certificates may write.
+#[derive(Debug)]
+pub struct ClientCertificates {
+    pub(super) verifier: Arc<dyn ClientCertVerifier>,
+    tenants: BTreeMap<String, Tenant>,
+}
+
+impl ClientCertificates {
+    /// `cas` is PEM. Clients without a certificate can still connect, and need an API key.
+    pub fn new(cas: &str, tenants: BTreeMap<String, Tenant>) -> Result<Self, IdentityError> {
+        let mut roots = RootCertStore::empty();
+        for ca in CertificateDer::pem_slice_iter(cas.as_bytes()) {
+            roots.add(ca.map_err(tls)?).map_err(tls)?;
+        }
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider());
+        let verifier = verifier.allow_unauthenticated().build().map_err(tls)?;
+        Ok(ClientCertificates { verifier, tenants })
+    }
+
+    /// The rights of a certificate that the handshake has verified.
+    pub(super) fn principal(&self, certificate: &CertificateDer<'_>) -> Option<Principal> {
+        let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
+        let names = names_of(&certificate).unwrap_or_default();
+        // The CA of the cluster may be in the file by mistake.
+        if names.iter().any(|name| PeerName::of_uri(name).is_some()) {
+            return None;
+        }
+        let tenants =
+            BTreeSet::from_iter(names.iter().filter_map(|name| self.tenants.get(*name)).cloned());
+        Some(Principal {
+            name: format!("certificate:{}", names.join(",")),
+            roles: vec![Role::Tenants { tenants, scopes: [Scope::Write].into() }],
+            expires_ms: certificate.validity().not_after.timestamp().saturating_mul(1000),
+        })
+    }
+}
+
+/// The DNS names and URIs. The common name does not count, since the name constraints of a CA do
+/// not apply to it.
+fn names_of<'a>(certificate: &X509Certificate<'a>) -> Option<Vec<&'a str>> {
+    let names = &certificate.subject_alternative_name().ok()??.value.general_names;
+    let text = |name: &GeneralName<'a>| match name {
+        GeneralName::DNSName(text) | GeneralName::URI(text) => Some(*text),
+        _ => None,
+    };
+    Some(names.iter().filter_map(text).collect())
+}
