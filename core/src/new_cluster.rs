@@ -2,7 +2,8 @@
 
 use tracing::warn;
 use tributary_control::ControlError;
-use tributary_raft::ReplicationError;
+use tributary_metadata::AuditEvent;
+use tributary_raft::{ReplicationError, log_record};
 
 use crate::error::CoreError;
 use crate::running::CoreHandle;
@@ -15,6 +16,12 @@ impl CoreHandle {
         let survivors = self.control.cores.survivors(lost).await.map_err(ControlError::from)?;
         let mut state = self.cluster.surviving_state().await.map_err(unavailable)?;
         self.backups.begin_generation(&mut state).await?;
+        // Without a majority, the record can only be committed with the new cluster itself.
+        let event = AuditEvent::new("cluster.force_new", format!("without {}", lost.join(", ")));
+        let mut record = self.cluster.audit_record(event);
+        log_record(&record);
+        record.error = Some(String::new());
+        state.metadata.add_to_audit_log(record);
         self.cluster.begin_new_cluster(&state, &survivors).await.map_err(unavailable)?;
         warn!(
             ?lost,

@@ -34,6 +34,7 @@ pub fn routes() -> Routes {
         .route(Methods::Get, "/graph", None, page, "Web UI: PromQL queries, under the path that Prometheus's links use.")
         .route(Methods::Get, "/cardinality", None, page, "Web UI: label sets and templates.")
         .route(Methods::Get, "/cluster", None, page, "Web UI: the cluster status.")
+        .route(Methods::Get, "/audit", None, page, "Web UI: the audit log.")
         .route(Methods::Get, "/assets/{name}", None, asset, "Web UI: scripts, styles and licences.")
         .map(|router| router.layer(CompressionLayer::new()))
 }

@@ -13,9 +13,15 @@ fn main() -> Result<(), Box<dyn Error>> {
     messages.type_attribute("NodeCredentials", "#[derive(serde::Serialize, serde::Deserialize)]");
     messages.skip_debug([".tributary.admin.v1.NodeCredentials"]);
     // The HTTP API and `ctl` have these as JSON.
-    for name in
-        ["CardinalityReport", "CardinalityRow", "LimitUse", "TemplateList", "SpanNameTemplate"]
-    {
+    for name in [
+        "AuditList",
+        "AuditEntry",
+        "CardinalityReport",
+        "CardinalityRow",
+        "LimitUse",
+        "TemplateList",
+        "SpanNameTemplate",
+    ] {
         messages.type_attribute(name, "#[derive(serde::Serialize, ts_rs::TS)]");
     }
     let has_grpc = std::env::var_os("CARGO_FEATURE_GRPC").is_some();

@@ -33,6 +33,7 @@ mod error;
 mod node;
 mod replication;
 
+pub use cluster::audit::{AuditScope, log_record};
 pub use cluster::handle::Cluster;
 pub use cluster::linked_core::LinkedCore;
 pub use cluster::membership_error::MembershipError;

@@ -15,7 +15,7 @@ use tributary_http::Methods::{Get, GetOrPost, Post, PostOrPut};
 use tributary_http::Routes;
 
 use crate::extensions::{
-    admin, cardinality, changes, cluster, incidents, regions, rejections, slos, slow_queries,
+    admin, audit, cardinality, changes, cluster, incidents, regions, rejections, slos, slow_queries,
 };
 use crate::prometheus::{
     delete, discover, exemplars, federate, metadata, query, rules, status, syntax, targets, tsdb,
@@ -101,6 +101,7 @@ fn statuses() -> Routes<Api> {
         .route(Get, "/api/v1/targets", Observe, targets::targets, "Lists the node's own ports that it probes, with their health.")
         .route(Get, "/api/v1/scrape_pools", Observe, targets::scrape_pools, "Lists the jobs of these targets.")
         .route(Get, "/api/v1/status/cluster", Observe, cluster::status, "Returns the cluster status, with all cores and shards.")
+        .route(Get, "/api/v1/audit", Observe, audit::list, "Lists the newest `limit` records of the audit log since `start`, for a `tenant` or with the text `search`.")
         .route(Get, "/api/v1/status/edges", Observe, cluster::edges, "Lists the edges.")
         .route(Get, "/api/v1/status/slow_queries", READ, slow_queries::list, "Lists the tenant's latest slow queries on this core, with their reports.")
         .route(Get, "/api/v1/status/config", Observe, status::config, "Returns the node's configuration as YAML.")

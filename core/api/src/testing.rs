@@ -19,7 +19,7 @@ use tributary_otlp::Config;
 use tributary_proto::{BootId, Clock, EdgeId, Shutdown, SystemClock};
 use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Params, Value};
-use tributary_raft::{Cluster, ReplicatedStore};
+use tributary_raft::{Cluster, CoreOptions, LinkedCore, ReplicatedStore};
 use tributary_rules::Rules;
 use tributary_store::StoreHandle;
 
@@ -36,7 +36,12 @@ pub struct Rig {
 impl Rig {
     pub async fn start() -> Self {
         let disk = MemoryDisk::new();
-        let (store, shards) = ReplicatedStore::open_alone(&disk, Default::default()).await.unwrap();
+        let options = tributary_store::Options::default();
+        let core = CoreOptions { shards: options.shards, ..CoreOptions::default() };
+        let linked = LinkedCore::open(Arc::new(disk.clone()), core, None).await.unwrap();
+        let node = linked.join(Arc::new(SystemClock)).await.unwrap();
+        let (store, shards) =
+            ReplicatedStore::open(Arc::new(disk.clone()), options, node).await.unwrap();
         let layout = Layout::new(Layout::MIN_WINDOW_MS, vec![1_000_000]).unwrap();
         let config = Config { layout, ..Config::default() };
         let grace = Duration::from_millis(50);
@@ -51,6 +56,7 @@ impl Rig {
         let rules = Rules::new(cluster.clone(), Default::default(), Arc::new(SystemClock));
         tokio::spawn(store.run(shutdown.clone()));
         tokio::spawn(edge.run(shutdown));
+        cluster.ready().await;
         let source =
             Arc::new(SpanSeries::new(shards.clone(), Default::default(), Arc::new(SystemClock)));
         Rig { edge: handle, store: shards, source, rules, cluster, stop }

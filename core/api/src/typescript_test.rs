@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use expect_test::expect_file;
 use tributary_admin_proto::json::ClusterSummary;
-use tributary_admin_proto::{CardinalityReport, TemplateList};
+use tributary_admin_proto::{AuditList, CardinalityReport, TemplateList};
 use tributary_explain::{Explanation, Heatmap, Overview};
 use ts_rs::{Config, TS, TypeVisitor};
 
@@ -18,6 +18,7 @@ const HEADER: &str =
 #[test]
 fn types_of_the_web_ui_are_up_to_date() {
     let mut types = Declarations::default();
+    types.visit::<AuditList>();
     types.visit::<CardinalityReport>();
     types.visit::<TemplateList>();
     types.visit::<ClusterSummary>();

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 use tributary_link::pki::CertificateAuthority;
-use tributary_metadata::{BackupChange, BackupGap, RestoredState};
+use tributary_metadata::{AuditEvent, BackupChange, BackupGap, RestoredState};
 use tributary_proto::{Backoff, Counter, Metric, metric_specs};
 use tributary_raft::Cluster;
 
@@ -174,7 +174,11 @@ impl Backups {
         Box::pin(async move {
             let (uploader, id) = self.connect().await?;
             let round = self.cluster.latest_metadata().await?.backup.tables_round + 1;
-            uploader.record(id, BackupChange::RequestTables { round }).await.map(|()| round)
+            let request = uploader.record(id, BackupChange::RequestTables { round });
+            self.cluster
+                .audited(AuditEvent::new("backup.create", ""), request)
+                .await?
+                .map(|()| round)
         })
     }
 
@@ -183,7 +187,11 @@ impl Backups {
         Box::pin(async move {
             let (uploader, id) = self.connect().await?;
             let round = self.cluster.latest_metadata().await?.backup.verification.round + 1;
-            uploader.record(id, BackupChange::RequestVerification { round }).await.map(|()| round)
+            let request = uploader.record(id, BackupChange::RequestVerification { round });
+            self.cluster
+                .audited(AuditEvent::new("backup.verify", ""), request)
+                .await?
+                .map(|()| round)
         })
     }
 

@@ -12,6 +12,7 @@
 //! over the link, and passes those for replicas on to the crate `raft`.
 
 mod api_keys;
+mod audit;
 mod cardinality;
 mod control;
 mod core_registry;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tributary_access::{Key, RegistryChange, Role, TenantSpec};
 use tributary_admin_proto::{RegistryChanged, TenantStatus};
-use tributary_metadata::MetadataCommand;
+use tributary_metadata::{AuditEvent, MetadataCommand};
 use tributary_model::{Naming, Tenant};
 use tributary_proto::DAY_MS;
 use tributary_proto::link::TenantCounts;
@@ -103,7 +103,9 @@ impl Tenants {
             series: Vec::new(),
             range: TimeRange { from_ms: i64::MIN, to_ms: self.cluster.now_ms() + DAY_MS },
         };
-        self.cluster.store().delete(everything).await.map_err(ControlError::unavailable)?;
+        let event = AuditEvent::new("series.delete", "all data").of_tenant(&name);
+        let delete = Box::pin(self.cluster.store().delete(everything));
+        self.cluster.audited(event, delete).await?.map_err(ControlError::unavailable)?;
         change_registry(&self.cluster, &self.status, RegistryChange::DeleteTenant { name }).await
     }
 

@@ -28,7 +28,7 @@ impl Tokens {
             let Token { is_for_cores, name, location, hosts, uses_left, expires_ms } =
                 token.clone();
             TokenInfo {
-                id: id_of(fingerprint),
+                id: Token::id(fingerprint),
                 is_for_cores,
                 name: name.unwrap_or_default(),
                 location,
@@ -73,7 +73,7 @@ impl Tokens {
             .tokens
             .keys()
             .copied()
-            .find(|known| id_of(known) == id);
+            .find(|known| Token::id(known) == id);
         let fingerprint = found.ok_or_else(|| ControlError::UnknownToken(id.into()))?;
         Ok(self.cluster.change(MetadataCommand::RevokeToken { fingerprint }).await?)
     }
@@ -100,8 +100,4 @@ pub(crate) fn check_location_and_hosts(location: &str, hosts: &[String]) -> Resu
         return Err(format!("a region or a zone has at most {MAX_LOCATION_BYTES} bytes"));
     }
     hosts.iter().try_for_each(|host| check_host(host)).map_err(|error| error.to_string())
-}
-
-fn id_of(fingerprint: &Fingerprint) -> String {
-    format!("{:.12}", fingerprint.to_string())
 }

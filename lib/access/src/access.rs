@@ -19,6 +19,7 @@ use crate::authorize::{Authorizer, Caller, Denied, KeyPolicy, Permission};
 use crate::fair_slots::Share;
 use crate::key::Principal;
 use crate::name_sampler::{MAX_PAUSE, MIN_PAUSE, NameSampler};
+use crate::refusal_log::RefusalLog;
 use crate::secret::{Fingerprint, new_secret};
 use crate::tenant_registry::TenantRegistry;
 
@@ -30,6 +31,7 @@ metric_specs! {
 
 pub struct Access {
     pub span_names: NameSampler,
+    pub refusals: RefusalLog,
     tenant_registry: watch::Sender<Arc<TenantRegistry>>,
     accounts: RwLock<BTreeMap<Tenant, Arc<Account>>>,
     /// A random API key that only this process knows, and its hash.
@@ -43,6 +45,7 @@ impl Default for Access {
         let fingerprint = Fingerprint::of(&probe_key);
         Access {
             span_names: NameSampler::default(),
+            refusals: RefusalLog::default(),
             tenant_registry: watch::Sender::default(),
             accounts: RwLock::default(),
             probe_key: (probe_key, fingerprint),

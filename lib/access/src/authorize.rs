@@ -43,6 +43,13 @@ pub enum Permission {
     Operate,
 }
 
+impl Permission {
+    /// Whether each request that needs this permission leaves a record in the audit log.
+    pub fn is_audited(self) -> bool {
+        matches!(self, Permission::Operate | Permission::Data(Scope::Delete))
+    }
+}
+
 /// A request that is allowed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Caller {

@@ -14,6 +14,7 @@ use tributary_access::{Access, ConnectionActivity, Denied, KeyPolicy, Permission
 use tributary_proto::{Clock, Counter};
 
 use crate::routes::Routes;
+use crate::serve::client_address;
 
 /// Returns the permission that a request for an existing route needs, or `None` if it needs no API
 /// key.
@@ -71,22 +72,24 @@ async fn check(
     let connection = request.extensions().get::<Arc<ConnectionActivity>>();
     let sender = connection.filter(|_| wanted == Permission::Data(Scope::Write));
     let certificate = sender.and_then(|sender| sender.certificate_for(request.headers()));
-    match guard.access.authorize(
-        guard.keys,
-        request.headers(),
-        certificate,
-        wanted,
-        guard.clock.now_ms(),
-    ) {
+    let headers = request.headers();
+    let authorize = |wanted| {
+        guard.access.authorize(guard.keys, headers, certificate, wanted, guard.clock.now_ms())
+    };
+    match authorize(wanted) {
         Ok(caller) => {
             if let Some(connection) = request.extensions().get::<Arc<ConnectionActivity>>() {
                 connection.set_tenant(&caller.tenant);
             }
             request.extensions_mut().insert(caller);
+            request.extensions_mut().insert(wanted);
             next.run(request).await
         }
         Err(denied) => {
             guard.denied.add(1);
+            let actor = authorize(Permission::AnyKey).map(|caller| caller.name).unwrap_or_default();
+            let address = client_address(request.extensions());
+            guard.access.refusals.log(&actor, &address, request.uri().path(), &denied.to_string());
             let content_type = request.headers().get(header::CONTENT_TYPE);
             if content_type.is_some_and(|name| name.as_bytes().starts_with(b"application/grpc")) {
                 return grpc_refusal(&denied).into_http();

@@ -13,5 +13,5 @@ mod write_timeout;
 pub use guard::Guard;
 pub use read_body::{BodyError, read_body};
 pub use routes::{Methods, Route, Routes};
-pub use serve::{Options, Protocol, serve};
+pub use serve::{Options, Protocol, client_address, serve};
 pub use timed_body::{CHUNK_BYTES, timed_body};

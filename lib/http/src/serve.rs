@@ -6,10 +6,12 @@
 //!
 //! When all connections are taken, one is closed to make room: see [`ConnectionSlots`].
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use axum::http::Extensions;
 use futures::future::BoxFuture;
 use futures::future::select_all;
 use hyper::Request;
@@ -79,6 +81,12 @@ impl Default for Options {
 struct Client {
     router: Router,
     activity: Arc<ConnectionActivity>,
+    address: IpAddr,
+}
+
+/// The IP address from which a request has come. No header counts, since any client can send it.
+pub fn client_address(extensions: &Extensions) -> String {
+    extensions.get::<IpAddr>().map(ToString::to_string).unwrap_or_default()
 }
 
 /// Serves until shutdown, and then for at most the grace period.
@@ -100,12 +108,12 @@ pub fn serve(
             tokio::select! {
                 () = shutdown.requested() => break,
                 Some(ended) = connections.join_next() => log_panic(ended),
-                (stream, permit) = accept(&listeners, &permits) => {
+                (stream, address, permit) = accept(&listeners, &permits) => {
                     if permits.available_permits() == 0 {
                         slots.evict(Evictable::All);
                     }
                     let slot = slots.add();
-                    let client = Client { router: router.clone(), activity: slot.activity() };
+                    let client = Client { router: router.clone(), activity: slot.activity(), address };
                     let connection = handle_connection(stream, tls.clone(), client, options.clone(), shutdown.clone());
                     connections.spawn(async move {
                         tokio::select! {
@@ -139,7 +147,7 @@ pub fn serve(
 async fn accept(
     listeners: &[TcpListener],
     permits: &Arc<Semaphore>,
-) -> (TcpStream, OwnedSemaphorePermit) {
+) -> (TcpStream, IpAddr, OwnedSemaphorePermit) {
     let permit = permits.clone().acquire_owned().await.expect("never closed");
     loop {
         if listeners.is_empty() {
@@ -147,7 +155,7 @@ async fn accept(
         }
         let each = listeners.iter().map(|listener| Box::pin(listener.accept()));
         match select_all(each).await.0 {
-            Ok((stream, _)) => return (stream, permit),
+            Ok((stream, peer)) => return (stream, peer.ip().to_canonical(), permit),
             Err(error) => {
                 // Probably out of file descriptors. Wait, to avoid a busy loop.
                 warn!(%error, "cannot accept a connection");
@@ -195,7 +203,7 @@ async fn handle_connection(
 async fn converse(
     builder: Builder<TokioExecutor>,
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    Client { router, activity }: Client,
+    Client { router, activity, address }: Client,
     shutdown: Shutdown,
 ) {
     let router = TowerToHyperService::new(router);
@@ -205,6 +213,7 @@ async fn converse(
         let mut in_progress = activity.guard();
         in_progress.protect();
         request.extensions_mut().insert(activity.clone());
+        request.extensions_mut().insert(address);
         let response = router.call(request);
         async move {
             if is_pipelined {

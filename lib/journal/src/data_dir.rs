@@ -8,7 +8,7 @@ use crate::disk::{Disk, DiskError, Files, Lock};
 
 /// Version of the directory's format. A new version makes builds refuse all older folders, so from
 /// the first release on, new encodings get a format level instead (decision 0033).
-pub const FORMAT: u32 = 28;
+pub const FORMAT: u32 = 29;
 
 const LOCK_FILE: &str = "LOCK";
 const FORMAT_FILE: &str = "FORMAT";

@@ -9,6 +9,7 @@ use tributary_link::pki::PeerName;
 use tributary_proto::link::{CoreMember, Levels};
 use tributary_proto::{DAY_MS, EdgeId, ShardId, Timeline};
 
+use crate::audit::{AuditLog, AuditRecord};
 use crate::backup::BackupState;
 use crate::losses::Losses;
 use crate::membership::Membership;
@@ -31,6 +32,7 @@ pub struct ClusterMetadata {
     pub placements: BTreeMap<RaftGroupId, Placement>,
     pub backup: Arc<BackupState>,
     pub losses: Arc<Losses>,
+    pub audit: Arc<AuditLog>,
 }
 
 /// A committed membership of a Raft group, as its leader has reported it. The Raft group may be one
@@ -113,6 +115,10 @@ impl ClusterMetadata {
             let registration = Registration { key: core.key.clone(), ..Registration::default() };
             Arc::make_mut(&mut self.registrations).nodes.insert(name, registration);
         }
+    }
+
+    pub fn add_to_audit_log(&mut self, record: AuditRecord) {
+        Arc::make_mut(&mut self.audit).put(record, &self.tenant_registry);
     }
 
     /// Whether a core has a replica of a shard, as far as its leader has reported.

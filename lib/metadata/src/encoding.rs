@@ -1,8 +1,10 @@
 //! Maps the types of this crate to the messages of `metadata.proto`.
 
-use tributary_access::stored::{Field, messages};
+use bytes::Bytes;
+use tributary_access::stored::{Field, Stored, messages};
 use tributary_access::{stored_enum, stored_field, stored_struct};
 
+use super::audit::{Actor, AuditEvent, AuditLog, AuditRecord, AuditSection};
 use super::backup::{
     BackupChange, BackupGap, BackupState, ShardBackup, UploadedEntries, Verification,
 };
@@ -28,8 +30,14 @@ stored_struct!(ClusterMetadata {
     edges,
     placements,
     backup,
-    losses
+    losses,
+    audit
 });
+stored_struct!(AuditLog { sections });
+stored_struct!(AuditSection { records });
+stored_struct!(AuditRecord { id, time_ms, actor, event, error });
+stored_struct!(Actor { name, address, section });
+stored_struct!(AuditEvent { action, tenant, details });
 stored_struct!(DataLoss { id, from_ms, to_ms, shards, causes, edges, is_acknowledged });
 stored_struct!(Membership {
     cluster,
@@ -106,7 +114,8 @@ stored_enum!(MetadataCommand in metadata_command {
     FinishRebuilds { timelines },
     ChangeBackup { id, change },
     AcknowledgeLoss { id },
-} wrapping ChangeRegistry, Join, ChangeRollout, SkipEntry, RecordLoss);
+    Audited { record, command },
+} wrapping ChangeRegistry, Join, ChangeRollout, SkipEntry, RecordLoss, RecordAudit);
 stored_enum!(RolloutChange in rollout_change {
     AcquireLock { node, release, now_ms },
     Installed { node, release, is_automatic },
@@ -125,6 +134,7 @@ stored_enum!(RuleChange in rule_change {
     PutStates { evaluator, states },
 } wrapping Claim);
 
+stored_field!(MetadataCommand as Bytes, |command| command.encode(), |bytes| Stored::decode(&bytes));
 stored_field!(RaftGroupId as u32, |id| id.0, |number| Some(RaftGroupId(number)));
 stored_field!(
     Departure as i32,

@@ -17,6 +17,7 @@ use tributary_proto::Timeline;
 use tributary_proto::link::{CoreMember, Levels};
 use tributary_span_names::{Template, TemplateChanges, TemplateState};
 
+use super::audit::{Actor, AuditEvent, AuditRecord};
 use super::backup::{BackupChange, ShardBackup, UploadedEntries, Verification};
 use super::checkpoint::{Checkpoint, Content};
 use super::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
@@ -35,7 +36,7 @@ const LEVELS: Levels = Levels { oldest: 1, newest: 2 };
 fn commands_and_checkpoints_keep_their_bytes() {
     let mut metadata = ClusterMetadata::first(Membership::first(1, core(1), 1, settings(1)));
     let mut lines = String::new();
-    for command in additions() {
+    for command in additions().into_iter().chain(of_access()) {
         lines += &line(&command);
         metadata.apply(command).unwrap();
     }
@@ -186,6 +187,17 @@ fn additions() -> Vec<MetadataCommand> {
             ..DataLoss::new(LossCause::MissingBatches, 60_000, 70_000, [1])
         }),
         AcknowledgeLoss { id: 1 },
+    ]
+}
+
+/// The same for the fields about who has access, and what they have done.
+fn of_access() -> Vec<MetadataCommand> {
+    let actor = Actor { name: "key:app".into(), address: "::1".into(), section: "shop".into() };
+    let event = AuditEvent::new("series.delete", "up").of_tenant("shop");
+    let record = AuditRecord { id: 1, time_ms: 2, actor, event, error: None };
+    vec![
+        RecordAudit(record.clone()),
+        Audited { record: Box::new(record), command: Box::new(Barrier) },
     ]
 }
 

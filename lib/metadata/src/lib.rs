@@ -4,6 +4,7 @@
 //! and reads no clock, so all replicas that apply the same commands reach the same state. The crate
 //! `raft` replicates the commands.
 
+mod audit;
 mod backup;
 mod checkpoint;
 mod cluster_metadata;
@@ -24,6 +25,7 @@ mod rule_states;
 mod settings;
 mod topology;
 
+pub use audit::{Actor, AuditEvent, AuditLog, AuditRecord};
 pub use backup::{
     BackupChange, BackupGap, BackupState, ShardBackup, UploadedEntries, Verification,
 };

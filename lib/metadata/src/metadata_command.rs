@@ -9,6 +9,7 @@ use tributary_proto::link::CoreMember;
 use tributary_proto::{ShardId, Timeline};
 use tributary_ring::REPLICAS;
 
+use crate::audit::{Actor, AuditRecord};
 use crate::backup::BackupChange;
 use crate::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
 use crate::losses::DataLoss;
@@ -121,6 +122,13 @@ pub enum MetadataCommand {
     AcknowledgeLoss {
         id: u64,
     },
+    /// Applies a command, and adds its record with the outcome to the audit log.
+    Audited {
+        record: Box<AuditRecord>,
+        command: Box<MetadataCommand>,
+    },
+    /// Records the intent or the outcome of an action outside the cluster metadata.
+    RecordAudit(AuditRecord),
 }
 
 impl ClusterMetadata {
@@ -136,28 +144,13 @@ impl ClusterMetadata {
     fn carry_out(&mut self, command: MetadataCommand) -> Result<(), Rejection> {
         match command {
             MetadataCommand::Barrier => {}
-            MetadataCommand::JoinEdge { id, member } => {
-                self.check_edge(&id, &member)?;
-                self.membership.edges_of_cores.extend(member.is_core().then(|| id.clone()));
-                // An earlier data folder that was sent completely is of no further interest.
-                self.edges
-                    .retain(|_, known| known.name != member.name || known.signed_off_ms.is_none());
-                self.edges.insert(id, member);
-            }
+            MetadataCommand::Audited { record, command } => self.audited(*record, *command)?,
+            MetadataCommand::RecordAudit(record) => self.add_to_audit_log(record),
+            MetadataCommand::JoinEdge { id, member } => self.join_edge(id, member)?,
             MetadataCommand::ExpireEdges { now_ms } => self.expire_edges(now_ms),
             MetadataCommand::RemoveEdges { ids } => self.edges.retain(|id, _| !ids.contains(id)),
             MetadataCommand::PutCore { id, member } => self.put_core(id, member)?,
-            MetadataCommand::DrainCore { id, .. } if self.membership.is_lost(id) => {
-                return Err(Rejection::BeingReplaced);
-            }
-            MetadataCommand::DrainCore { id, .. }
-                if self.membership.departures.contains_key(&id) => {}
-            MetadataCommand::DrainCore { id, force } => {
-                if !force && self.membership.staying().count() <= REPLICAS {
-                    return Err(Rejection::TooFewCores);
-                }
-                self.depart(id, Departure::Draining)?;
-            }
+            MetadataCommand::DrainCore { id, force } => self.drain_core(id, force)?,
             MetadataCommand::JournalSent { id } => {
                 if let Some(departure @ Departure::Draining) =
                     self.membership.departures.get_mut(&id)
@@ -226,6 +219,37 @@ impl ClusterMetadata {
             }
         }
         Ok(())
+    }
+
+    fn audited(&mut self, record: AuditRecord, command: MetadataCommand) -> Result<(), Rejection> {
+        let outcome = self.carry_out(command);
+        let error = outcome.as_ref().err().map(ToString::to_string);
+        // Nodes repeat a rejected command again and again.
+        if error.is_none() || record.actor.section != Actor::NODES {
+            self.add_to_audit_log(AuditRecord { error: Some(error.unwrap_or_default()), ..record });
+        }
+        outcome
+    }
+
+    fn join_edge(&mut self, id: String, member: EdgeMember) -> Result<(), Rejection> {
+        self.check_edge(&id, &member)?;
+        self.membership.edges_of_cores.extend(member.is_core().then(|| id.clone()));
+        // An earlier data folder that was sent completely is of no further interest.
+        self.edges.retain(|_, known| known.name != member.name || known.signed_off_ms.is_none());
+        self.edges.insert(id, member);
+        Ok(())
+    }
+
+    fn drain_core(&mut self, id: u64, force: bool) -> Result<(), Rejection> {
+        if self.membership.is_lost(id) {
+            Err(Rejection::BeingReplaced)
+        } else if self.membership.departures.contains_key(&id) {
+            Ok(())
+        } else if !force && self.membership.staying().count() <= REPLICAS {
+            Err(Rejection::TooFewCores)
+        } else {
+            self.depart(id, Departure::Draining)
+        }
     }
 
     fn begin_rebuild(&mut self, shard: u16, timeline: Timeline, rebuild: Rebuild) {

@@ -42,6 +42,11 @@ impl Token {
     /// The region of a token with which each edge names its own region and hosts.
     pub const ANY_REGION: &str = "*";
 
+    /// The id by which operators name the token with this hash.
+    pub fn id(fingerprint: &Fingerprint) -> String {
+        format!("{:.12}", fingerprint.to_string())
+    }
+
     pub fn is_for_any_region(&self) -> bool {
         self.location == Self::ANY_REGION
     }

@@ -25,6 +25,7 @@ use tributary_link::pki::fingerprint_of;
 /// The timeout for a core's response. The core itself gives up earlier on a change that finds no
 /// majority.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
 pub(crate) const KEY_VARIABLE: &str = "TRIBUTARY_KEY";
 
 type Client = AdminClient<InterceptedService<Channel, SendKey>>;
@@ -91,8 +92,8 @@ impl AdminArgs {
         let key = SendKey(
             key.context("the operator key contains characters that are not allowed in an API key")?,
         );
-        self.answer(Box::pin(call(&mut AdminClient::with_interceptor(self.connect().await?, key))))
-            .await
+        let client = AdminClient::with_interceptor(self.connect().await?, key);
+        self.answer(Box::pin(call(&mut client.max_decoding_message_size(MAX_RESPONSE_BYTES)))).await
     }
 
     pub(crate) async fn connect(&self) -> Result<Channel> {

@@ -1,5 +1,6 @@
 //! `tributary ctl`: the operator's commands. They print tables for people, and JSON for programs.
 
+mod audit;
 mod backup;
 mod cardinality;
 mod client;
@@ -53,6 +54,8 @@ pub enum Command {
     /// Creates, lists and revokes API keys
     #[command(subcommand)]
     Key(keys::KeyCommand),
+    /// Shows who has changed what, the newest change first
+    Audit(audit::AuditArgs),
     /// Applies, lists and tests recording and alerting rules
     #[command(subcommand)]
     Rule(rules::RuleCommand),
@@ -83,6 +86,7 @@ pub fn run(command: Command) -> LocalBoxFuture<'static, Result<u8>> {
     Box::pin(async move {
         let done = match command {
             Command::Ca(command) => tokens::show_ca(command).await,
+            Command::Audit(args) => audit::run(args).await,
             Command::Backup(command) => backup::run(command).await,
             Command::Tenant(command) => tenants::run(command).await,
             Command::Cardinality(args) => cardinality::run(args).await,

@@ -8,7 +8,9 @@ use tonic::{Request, Response, Status};
 use tributary_admin_proto::registration_server::Registration;
 use tributary_admin_proto::*;
 use tributary_control::{Control, UpgradeWait};
-use tributary_raft::Cluster;
+use tributary_http::client_address;
+use tributary_metadata::Actor;
+use tributary_raft::{AuditScope, Cluster};
 
 use super::archive::{Archive, NO_ARCHIVE};
 use super::status::{Answer, answer, status};
@@ -36,7 +38,12 @@ impl Registration for RegistrationService {
     }
 
     async fn recover_key(&self, request: Request<RecoverKeyRequest>) -> Answer<RegistryChanged> {
-        answer(self.control.registrations.recover_key(request.into_inner()).await)
+        let scope = AuditScope::new(Actor {
+            name: "private key of a core".into(),
+            address: client_address(request.extensions()),
+            section: Actor::OPERATORS.into(),
+        });
+        answer(scope.run(self.control.registrations.recover_key(request.into_inner())).await)
     }
 
     async fn acquire_lock(&self, request: Request<AcquireLockRequest>) -> Answer<RolloutResponse> {

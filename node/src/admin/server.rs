@@ -192,6 +192,10 @@ impl Admin for AdminService {
         answer(self.core.control.api_keys.revoke(&request.get_ref().name).await)
     }
 
+    async fn list_audit(&self, request: Request<ListAuditRequest>) -> Answer<AuditList> {
+        Ok(Response::new(self.core.control.list_audit(request.get_ref())))
+    }
+
     async fn get_cardinality(
         &self,
         request: Request<GetCardinalityRequest>,
@@ -348,7 +352,7 @@ fn list_backups_answer(listing: BackupListing) -> ListBackupsResponse {
 }
 
 /// The permission that each method requires. The registration methods check tokens and signatures
-/// themselves.
+/// themselves. A method that is not listed needs a full operator, and so is audited.
 pub(crate) fn permission_of(path: &str) -> Option<Permission> {
     if [SCRIPT_PATH, ARCHIVE_PATH].contains(&path) {
         return None;
@@ -359,7 +363,7 @@ pub(crate) fn permission_of(path: &str) -> Option<Permission> {
             "Admin",
             "Status" | "ListEdges" | "ListTenants" | "GetTenant" | "ListKeys" | "ListTokens"
             | "GetCa" | "GetRollout" | "ListRules" | "GetRuleFile" | "GetObjectives"
-            | "ListBackups" | "GetCardinality" | "ListTemplates",
+            | "ListBackups" | "GetCardinality" | "ListTemplates" | "ListAudit",
         )) => Some(Permission::Observe),
         Some(("Admin", "Explain")) => Some(Permission::Data(Scope::Read)),
         Some(_) | None => Some(Permission::Operate),

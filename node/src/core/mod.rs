@@ -12,6 +12,7 @@
 //! The crate `core` runs the core itself, and this module connects it to the configuration and the
 //! ports. `tributary core` and `tributary dev` differ only in their lists of roles.
 
+mod audit;
 mod banner;
 mod commands;
 mod free_space;

@@ -61,7 +61,9 @@ fn section(title: &str, routes: &[Route]) -> String {
             Some(Permission::Observe) => "operator, may be read-only".into(),
             Some(Permission::Operate) => "operator".to_owned(),
         };
-        text += &format!("| `{path}` | {methods} | {key} | {summary} |\n");
+        let is_audited = permission.is_some_and(Permission::is_audited);
+        let audit = if is_audited { " It is [audited](../guides/audit-log.md)." } else { "" };
+        text += &format!("| `{path}` | {methods} | {key} | {summary}{audit} |\n");
     }
     text
 }

@@ -13,6 +13,7 @@ use tributary_http::{Guard, Protocol, Routes};
 use tributary_query::{self as query, Engine};
 use tributary_rules::Rules;
 
+use super::audit::audited;
 use super::roles::Role;
 use super::rules::load_files;
 use super::running::CoreProcess;
@@ -69,7 +70,7 @@ impl CoreProcess {
         if self.profile.has(Role::RuleLoader) {
             api = api.merge(load_files(&mut self.process, rules).await?);
         }
-        let (api, counts) = RequestCounts::of(api);
+        let (api, counts) = RequestCounts::of(api.map(|router| audited(router, self.cluster())));
         self.process.registry().add(&[], move || counts.collect());
         #[cfg(test)]
         self.api_table.extend(api.table());
@@ -124,8 +125,9 @@ impl CoreProcess {
             archive,
             is_peer: self.profile.has(Role::Peer),
         };
+        let router = audited(service.router(pod_joins), &self.core.handle().cluster);
         let router = Guard { keys, ..process.endpoints().guard().clone() }
-            .protect_grpc(service.router(pod_joins), admin::permission_of);
+            .protect_grpc(router, admin::permission_of);
         let grpc = http::Options { protocol: Protocol::Grpc, tls, ..http::Options::default() };
         process
             .input_stage()

@@ -113,11 +113,6 @@ impl Cluster {
         self.groups.leads_rule_states()
     }
 
-    /// Changes the cluster metadata, and waits until this core has the change.
-    pub async fn change(&self, command: MetadataCommand) -> Result<(), ChangeError> {
-        self.groups.change_state(&command).await
-    }
-
     /// Changes the cluster metadata as soon as a majority takes part, however long that takes.
     pub async fn change_eventually(&self, command: MetadataCommand) -> Result<(), Rejection> {
         self.groups.change_state_eventually(&command).await

@@ -6,6 +6,7 @@
 //! - `replica_service` answers the requests of other cores for the local replicas. `shard_reads`
 //!   reads the replicas of other cores.
 
+pub(crate) mod audit;
 pub(crate) mod handle;
 pub(crate) mod linked_core;
 pub(crate) mod membership_error;

@@ -1,6 +1,7 @@
 //! The handlers of the routes that only Tributary has.
 
 pub(crate) mod admin;
+pub(crate) mod audit;
 pub(crate) mod cardinality;
 pub(crate) mod changes;
 pub(crate) mod cluster;

@@ -8,12 +8,17 @@
 //! `start` holds only earlier spans, up to an hour of them in a rollup. So span metrics get a
 //! delete of their own, for exactly the windows that `increase` counts from `start` to `end`.
 
+use std::sync::Arc;
+
+use axum::Extension;
 use axum::http::StatusCode;
 use tracing::{Instrument, debug_span};
+use tributary_metadata::AuditEvent;
 use tributary_model::METRIC_NAME;
 use tributary_proto::ProposeError;
 use tributary_query::report::TARGET;
 use tributary_query::span_series::whole_groups;
+use tributary_raft::AuditScope;
 use tributary_store::{DeleteId, DeleteRequest, MatchOp, Matcher, TimeRange};
 
 use super::discover::selectors;
@@ -29,6 +34,7 @@ const MAX_ATTEMPTS: usize = 3;
 
 pub(crate) async fn delete_series(
     api: TenantApi,
+    scope: Option<Extension<Arc<AuditScope>>>,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
     let start = parameters.time("start")?.unwrap_or(i64::MIN);
@@ -53,10 +59,30 @@ pub(crate) async fn delete_series(
     if deletes.is_empty() {
         return Err(ApiError::new(ApiErrorKind::BadData, "no match[] parameter provided"));
     }
-    for request in deletes {
-        delete(&api, request).instrument(debug_span!(target: TARGET, "delete")).await?;
-    }
-    Ok(StatusCode::NO_CONTENT)
+    let delete_all = async {
+        for request in deletes {
+            delete(&api, request).instrument(debug_span!(target: TARGET, "delete")).await?;
+        }
+        Ok(StatusCode::NO_CONTENT)
+    };
+    let event = audit_event(&parameters).of_tenant(api.tenant());
+    let audited = Box::pin(api.storage().cluster.audited(event, delete_all));
+    // This handler runs on the workers, and so outside the task of its request.
+    let outcome = match scope {
+        Some(scope) => scope.run(audited).await,
+        None => audited.await,
+    };
+    outcome.map_err(|error| ApiError::new(ApiErrorKind::Unavailable, error.to_string()))?
+}
+
+/// The number of selectors comes first, since long details are shortened.
+fn audit_event(parameters: &Parameters) -> AuditEvent {
+    let selectors = Vec::from_iter(parameters.all("match[]"));
+    let [start, end] = ["start", "end"].map(|name| parameters.get(name).unwrap_or("any"));
+    let count = selectors.len();
+    let details =
+        format!("start={start:.40} end={end:.40} selectors={count}: {}", selectors.join(" "));
+    AuditEvent::new("series.delete", details)
 }
 
 fn delete_request(

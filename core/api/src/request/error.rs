@@ -6,7 +6,8 @@ use serde::Serialize;
 use tributary_query::source::SourceError;
 use tributary_query::{Error as QueryError, ErrorType};
 
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
 pub(crate) struct ApiError {
     pub(crate) kind: ApiErrorKind,
     pub(crate) message: String,

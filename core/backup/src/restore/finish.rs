@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tributary_journal::disk::Files;
+use tributary_metadata::AuditRecord;
 use tributary_raft::Cluster;
 
 use super::pending::PendingRestore;
@@ -40,6 +41,12 @@ pub async fn finish_restore(
         {
             warn_of_read_only_source(source, &error);
         }
+    }
+    let metadata = cluster.metadata();
+    let intent = metadata.audit.records().into_iter().find(|of| of.id == u64::from(generation));
+    if let Some(intent) = intent.cloned() {
+        Box::pin(cluster.record_outcome(AuditRecord { error: Some(String::new()), ..intent }))
+            .await;
     }
     PendingRestore::remove(files).await
 }

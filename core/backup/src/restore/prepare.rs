@@ -6,9 +6,11 @@ use std::time::Duration;
 use tracing::{info, warn};
 use tributary_journal::disk::Files;
 use tributary_link::pki::CertificateAuthority;
-use tributary_metadata::{DataLoss, LossCause, Membership, RestoredState};
+use tributary_metadata::{
+    Actor, AuditEvent, AuditRecord, DataLoss, LossCause, Membership, RestoredState,
+};
 use tributary_model::rfc3339;
-use tributary_raft::LinkedCore;
+use tributary_raft::{LinkedCore, log_record};
 
 use super::pending::PendingRestore;
 use super::plan::Plan;
@@ -84,9 +86,22 @@ impl Restore<'_> {
         if let Some(until_ms) = until_ms.filter(|_| !is_copy) {
             losses.record(DataLoss::after(LossCause::PointInTime, until_ms, now_ms, 0..shards));
         }
+        metadata.add_to_audit_log(self.intent(generation, until_ms, now_ms));
         let state = RestoredState { metadata, rule_states, generation, until_ms, is_copy };
         LinkedCore::prepare_restore(files, &state).await?;
         Ok(ca)
+    }
+
+    /// The record for the audit log. Its id is the generation, by which the core finds it again.
+    fn intent(&self, generation: u16, until_ms: Option<i64>, time_ms: i64) -> AuditRecord {
+        let until = until_ms.map_or("its end".into(), rfc3339::format);
+        let event =
+            AuditEvent::new("cluster.restore", format!("{} up to {until}", self.source.url));
+        let section = Actor::OPERATORS.into();
+        let actor = Actor { name: "command line".into(), address: String::new(), section };
+        let intent = AuditRecord { id: generation.into(), time_ms, actor, event, error: None };
+        log_record(&intent);
+        intent
     }
 
     /// A point in time applies once. It may still be in the configuration at the next disaster.

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use thiserror::Error;
 use tracing::error;
-use tributary_metadata::{DocumentChanges, Documents, MetadataCommand, RuleChange};
+use tributary_metadata::{AuditEvent, DocumentChanges, Documents, MetadataCommand, RuleChange};
 use tributary_model::{Naming, Tenant};
 use tributary_proto::{Clock, off_runtime};
 use tributary_query::report::SlowQueries;
@@ -227,7 +227,8 @@ impl Rules {
         thresholds: &Thresholds,
     ) -> Result<(), RulesError> {
         let document = (!thresholds.is_empty()).then(|| pack(thresholds));
-        self.put_files([(Kind::File.key(tenant, THRESHOLDS_FILE), document)].into()).await
+        let files = [(Kind::File.key(tenant, THRESHOLDS_FILE), document)].into();
+        Ok(self.cluster.change_without_record(MetadataCommand::PutRuleFiles { files }).await?)
     }
 
     /// A sentence for each rule file and backfill that cannot be read, with its tenant.
@@ -313,9 +314,14 @@ impl Rules {
                 "a backfill has to begin before its end, and in the past".into(),
             ));
         }
+        let [from, to] = [from_ms, to_ms].map(tributary_model::rfc3339::format);
+        let RuleFilter { file, group, rule } = &filter;
+        let details = format!("from {from} to {to}: file {file:?}, group {group:?}, rule {rule:?}");
+        let event = AuditEvent::new("rules.backfill", details).of_tenant(tenant);
         let backfill = Backfill { filter, from_ms, to_ms, ordered_ms, ..Backfill::default() };
         let states = [(backfill_key(tenant, &backfill), Some(pack(&backfill)))].into();
-        self.cluster.change_rule_states(&RuleChange::PutStates { evaluator: None, states }).await?;
+        let order = RuleChange::PutStates { evaluator: None, states };
+        self.cluster.audited(event, self.cluster.change_rule_states(&order)).await??;
         Ok(backfill)
     }
 

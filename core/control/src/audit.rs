@@ -1,0 +1,37 @@
+//! Lists the records of the audit log.
+
+use tributary_admin_proto::{AuditEntry, AuditList, ListAuditRequest};
+use tributary_metadata::AuditRecord;
+
+use crate::control::Control;
+
+impl Control {
+    /// The newest records that match, as this core's replica has them.
+    pub fn list_audit(&self, request: &ListAuditRequest) -> AuditList {
+        let ListAuditRequest { tenant, search, since_ms, limit } = request;
+        let is_wanted = |AuditRecord { time_ms, actor, event, .. }: &&AuditRecord| {
+            let texts = [&actor.name, &actor.address, &event.action, &event.details];
+            time_ms >= since_ms
+                && (tenant.is_empty() || event.tenant.split(", ").any(|name| name == tenant))
+                && texts.iter().any(|text| text.contains(search))
+        };
+        let metadata = self.cluster.metadata();
+        let found = metadata.audit.records().into_iter().filter(is_wanted);
+        let limit = if *limit == 0 { usize::MAX } else { *limit as usize };
+        AuditList { records: found.take(limit).map(entry).collect() }
+    }
+}
+
+fn entry(record: &AuditRecord) -> AuditEntry {
+    let AuditRecord { time_ms, actor, event, error, .. } = record.clone();
+    AuditEntry {
+        time_ms,
+        actor: actor.name,
+        address: actor.address,
+        action: event.action,
+        tenant: event.tenant,
+        details: event.details,
+        outcome: record.outcome().into(),
+        error: error.unwrap_or_default(),
+    }
+}

@@ -1,0 +1,176 @@
+//! What the audit log says about each command. No match here has a default arm, so a new command
+//! does not compile until someone has decided whether it is audited.
+
+use std::collections::BTreeSet;
+
+use tributary_access::{Key, RegistryChange, Role};
+use tributary_model::Duration;
+
+use super::shortened;
+use crate::cluster_metadata::ClusterMetadata;
+use crate::metadata_command::MetadataCommand;
+use crate::registrations::Token;
+use crate::rollout::RolloutChange;
+use crate::rule_states::DocumentChanges;
+use crate::settings::Settings;
+
+/// An action with its object. It never has a secret, or the text of a file that may contain one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AuditEvent {
+    /// Such as `key.create`.
+    pub action: String,
+    /// The tenants that it concerns, separated by commas.
+    pub tenant: String,
+    pub details: String,
+}
+
+impl AuditEvent {
+    pub fn new(action: &str, details: impl ToString) -> Self {
+        let details = shortened(details.to_string());
+        AuditEvent { action: action.into(), tenant: String::new(), details }
+    }
+
+    #[must_use]
+    pub fn of_tenant(self, tenant: impl ToString) -> Self {
+        AuditEvent { tenant: shortened(tenant.to_string()), ..self }
+    }
+}
+
+impl ClusterMetadata {
+    /// Describes a command that is about to be proposed, unless it is the cluster's own bookkeeping.
+    pub fn audit_event(&self, command: &MetadataCommand) -> Option<AuditEvent> {
+        use MetadataCommand::*;
+        let core = |id| self.membership.cores.get(id).map_or("", |core| &core.name);
+        Some(match command {
+            ChangeRegistry(change) => self.registry_event(change)?,
+            PutRuleFiles { files } => rules_event(files)?,
+            ChangeSettings { from, to } => settings_event(*from, *to),
+            CreateToken { fingerprint, token, .. } => {
+                let Token { is_for_cores, location, hosts, uses_left, .. } = token;
+                let role = if *is_for_cores { "cores" } else { "edges" };
+                let id = Token::id(fingerprint);
+                let details =
+                    format!("{id}: {uses_left} {role} in {location:?} with the hosts {hosts:?}");
+                AuditEvent::new("token.create", details)
+            }
+            RevokeToken { fingerprint } => AuditEvent::new("token.revoke", Token::id(fingerprint)),
+            Join(applicant) => {
+                let admitted = self.registrations.admit(applicant);
+                let name =
+                    admitted.map_or(applicant.wanted_name.clone(), |(name, _)| name.to_string());
+                let token = Token::id(&applicant.token);
+                AuditEvent::new("node.join", format!("{name} with the token {token}"))
+            }
+            EndRegistration { key, .. } => {
+                let name = self.registrations.of_key(key).map(|(name, _)| name.to_string());
+                AuditEvent::new("node.revoke", name.as_ref().unwrap_or(key))
+            }
+            RemoveEdges { ids } => {
+                let names = ids.iter().filter_map(|id| Some(&self.edges.get(id)?.name));
+                AuditEvent::new("edge.remove", list(names))
+            }
+            PutCore { id, .. } if self.membership.cores.contains_key(id) => return None,
+            PutCore { member, .. } => AuditEvent::new("core.add", &member.name),
+            DrainCore { id, .. } => AuditEvent::new("core.drain", core(id)),
+            RemoveCore { id } => AuditEvent::new("core.remove", core(id)),
+            ReplaceCore { id } => AuditEvent::new("core.replace", core(id)),
+            FinishUpgrade => AuditEvent::new("upgrade.finish", ""),
+            ChangeRollout(RolloutChange::ForgetFailures) => AuditEvent::new("upgrade.retry", ""),
+            SkipEntry(entry) => {
+                let details = format!("entry {} of shard {}", entry.index, entry.shard);
+                AuditEvent::new("shard.skip_entry", details)
+            }
+            BeginRebuild { shard, accepts_loss, .. } => {
+                let loss = if *accepts_loss { ", accepting a loss" } else { "" };
+                AuditEvent::new("shard.rebuild", format!("shard {shard}{loss}"))
+            }
+            AcknowledgeLoss { id } => AuditEvent::new("loss.acknowledge", id),
+            Barrier
+            | Audited { .. }
+            | RecordAudit(_)
+            | JoinEdge { .. }
+            | ExpireEdges { .. }
+            | JournalSent { .. }
+            | Placed { .. }
+            | ChangeRollout(_)
+            | FinishRebuilds { .. }
+            | ChangeBackup { .. }
+            | RecordLoss(_) => return None,
+        })
+    }
+
+    fn registry_event(&self, change: &RegistryChange) -> Option<AuditEvent> {
+        use RegistryChange::*;
+        Some(match change {
+            PutTenant { name, spec } => {
+                let action = if spec.revision == 0 { "tenant.create" } else { "tenant.change" };
+                let known = self.tenant_registry.tenants.get(name).cloned().unwrap_or_default();
+                let parts = [
+                    ("retention", known.retention != spec.retention),
+                    ("limits", known.limits != spec.limits),
+                    ("metrics", known.metrics != spec.metrics),
+                    ("sampling", known.sampling != spec.sampling),
+                    ("otlp_metrics", known.otlp_metrics != spec.otlp_metrics),
+                    ("ha_pairs", known.ha_pairs != spec.ha_pairs),
+                ];
+                let changed = parts.iter().filter(|(_, differs)| *differs).map(|(part, _)| part);
+                AuditEvent::new(action, list(changed)).of_tenant(name)
+            }
+            DeleteTenant { name } => AuditEvent::new("tenant.delete", "").of_tenant(name),
+            PutKey { key, .. } => key_event("key.create", key),
+            RevokeKey { fingerprint } => match self.tenant_registry.keys.get(fingerprint) {
+                Some(key) => key_event("key.revoke", key),
+                None => AuditEvent::new("key.revoke", ""),
+            },
+            ChangeTemplates { tenant, service, changes } if changes.is_by_operator => {
+                let put =
+                    changes.put.iter().map(|(text, of)| format!("{} {text}", of.state.name()));
+                let removed = changes.removed.iter().map(|text| format!("deleted {text}"));
+                let details = format!("{service}: {}", list(put.chain(removed)));
+                AuditEvent::new("templates.change", details).of_tenant(tenant)
+            }
+            ChangeTemplates { .. } | SetRestrictions { .. } => return None,
+        })
+    }
+}
+
+fn key_event(action: &str, Key { name, role, .. }: &Key) -> AuditEvent {
+    match role {
+        Role::Operator { is_read_only: true } => {
+            AuditEvent::new(action, format!("{name}: read-only operator"))
+        }
+        Role::Operator { is_read_only: false } => {
+            AuditEvent::new(action, format!("{name}: operator"))
+        }
+        Role::Tenants { tenants, scopes } => {
+            let scopes = list(scopes.iter().map(|scope| scope.word()));
+            AuditEvent::new(action, format!("{name}: {scopes}")).of_tenant(list(tenants))
+        }
+    }
+}
+
+/// The key of a file is `file/TENANT/NAME`.
+fn rules_event(files: &DocumentChanges) -> Option<AuditEvent> {
+    let mut tenants = BTreeSet::new();
+    let mut changes = Vec::new();
+    for (key, content) in files {
+        let mut parts = key.splitn(3, '/').skip(1);
+        tenants.extend(parts.next());
+        let verb = if content.is_some() { "applied" } else { "deleted" };
+        changes.push(format!("{verb} {}", parts.next().unwrap_or(key)));
+    }
+    (!files.is_empty())
+        .then(|| AuditEvent::new("rules.change", list(changes)).of_tenant(list(tenants)))
+}
+
+fn settings_event(from: Settings, to: Settings) -> AuditEvent {
+    let pairs = from.by_name().into_iter().zip(to.by_name().into_values());
+    let changes = pairs.filter(|((_, from), to)| from != to).map(|((name, from), to)| {
+        format!("{name} from {} to {}", Duration::ms(from), Duration::ms(to))
+    });
+    AuditEvent::new("settings.change", list(changes))
+}
+
+fn list(items: impl IntoIterator<Item: ToString>) -> String {
+    Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(", ")
+}
