@@ -51,8 +51,12 @@ impl JoinedCore {
         let disk = environment.disk.clone();
         let linked = LinkedCore::open(disk, member, links.clone()).await?;
         // Cores that start at the same time ask each other for the membership.
-        if let Some(link) = link {
-            let server = LinkServer::new(link.endpoint, (link.middleware)(linked.clone()));
+        if let Some((link, identity)) = link.zip(identity) {
+            let server = LinkServer::new(
+                link.endpoint,
+                identity.link.clone(),
+                (link.middleware)(linked.clone()),
+            );
             stage.spawn("the link", |shutdown| server.run(shutdown));
         }
         let node = linked.join(environment.clock.clone()).await?;

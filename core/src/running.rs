@@ -95,17 +95,12 @@ impl Core {
             )
             .await?;
 
-            let ca = environment.identity.as_deref().map(NodeIdentity::issuer);
+            let identity = environment.identity;
             let backups =
-                Backups::new(cluster.clone(), environment.backup, options.backup, ca.clone());
+                Backups::new(cluster.clone(), environment.backup, options.backup, identity.clone());
             Box::pin(finish_restore(&cluster, &*files, environment.restore_from.as_ref())).await?;
-            let (scrubber, scrub) = Scrubber::new(
-                cluster.store().clone(),
-                files.clone(),
-                options.scrub_every,
-                clock.clone(),
-            );
-            stages.store.spawn("the scrubber", |shutdown| scrubber.run(shutdown));
+            let scrub =
+                start_scrubber(&cluster, files.clone(), options.scrub_every, &clock, &mut stages);
 
             let rules = Rules::new(cluster.clone(), options.rules, clock.clone());
             let series_options =
@@ -121,11 +116,11 @@ impl Core {
                 cluster.clone(),
                 rules.clone(),
                 series.clone(),
-                ca,
+                identity.clone(),
                 backup_problem,
             ));
             joined.apply_settings(&control, &mut stages.services).await?;
-            if let Some(identity) = environment.identity {
+            if let Some(identity) = identity {
                 finish_bootstrap(&identity, &control, &*files).await?;
                 let renewal = renew_certificates(identity, control.clone(), joined.endpoint());
                 stages.link.spawn_endless("the renewal of the certificates", renewal);
@@ -338,6 +333,18 @@ async fn finish_bootstrap(
         identity.finish_bootstrap().await?;
     }
     Ok(())
+}
+
+fn start_scrubber(
+    cluster: &Cluster,
+    disk: Arc<dyn Disk>,
+    every: Duration,
+    clock: &Arc<dyn Clock>,
+    stages: &mut Stages,
+) -> ScrubHandle {
+    let (scrubber, handle) = Scrubber::new(cluster.store().clone(), disk, every, clock.clone());
+    stages.store.spawn("the scrubber", |shutdown| scrubber.run(shutdown));
+    handle
 }
 
 async fn renew_certificates(

@@ -34,6 +34,10 @@ def keep_up(store, cluster, name):
     round_trip = f"{cluster['max_round_trip_ms']}ms"
     if ctl(key, "settings", "show")["cluster.max_round_trip"] != round_trip:
         ctl(key, "settings", "set", "cluster.max_round_trip", round_trip)
+    stored, ca = store.read(cluster["operator_key"]), ctl(key, "ca", "show")["certificate"]
+    if stored["ca"] != ca:
+        store.write(cluster["operator_key"], {**stored, "ca": ca})
+        print("The secret store has the rotated CA.")
     renew_tokens(store, key, cluster["core_tokens"], "core", cluster["cores"])
     renew_tokens(store, key, cluster["edge_token"], "edge", {"edge": {"location": "*", "hosts": []}})
 
@@ -70,13 +74,14 @@ def is_revoked(key, cores):
 
 
 def renew_tokens(store, key, secret, role, wanted):
-    """Replaces the tokens that are used up or revoked, no longer fit their machine, or are past half of their time."""
+    """Replaces the tokens that are used up or revoked, no longer fit their machine or CA, or are half expired."""
     usable = {token["id"]: token for token in ctl(key, "token", "list")}
+    ca = ctl(key, "ca", "show")["sha256"]
     stored, tokens, replaced = store.read(secret), {}, []
     for name, machine in wanted.items():
         known = usable.get(hashlib.sha256(stored.get(name, "").rpartition(".")[2].encode()).hexdigest()[:12])
         fits = known and (known["location"], known["hosts"]) == (machine["location"], machine["hosts"])
-        if fits and known["expires_ms"] / 1000 > time.time() + TOKEN_DAYS * 86400 / 2:
+        if fits and ca in stored[name] and known["expires_ms"] / 1000 > time.time() + TOKEN_DAYS * 86400 / 2:
             tokens[name] = stored[name]
             continue
         replaced += [known["id"]] if known else []

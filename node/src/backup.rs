@@ -1,15 +1,19 @@
 //! Opens the buckets that the configuration and the command line name.
 
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context, Result};
-use tributary_backup::{Bucket, EncryptionKey, PendingRestore};
+use tokio::time::sleep;
+use tracing::warn;
+use tributary_backup::{Bucket, EncryptionKeys, PendingRestore};
 use tributary_bucket::BucketUrl;
 use tributary_client::read_secret;
 use tributary_config::Backup;
 use tributary_journal::disk::Files;
 
 const KEY_VARIABLE: &str = "TRIBUTARY_BACKUP_KEY";
+const READ_KEYS_EVERY: Duration = Duration::from_secs(5);
 
 /// The bucket to which the core uploads, if it has one.
 pub(crate) fn configured(config: &Backup) -> Result<Option<Bucket>> {
@@ -38,7 +42,21 @@ pub(crate) fn open(url: &BucketUrl, config: &Backup) -> Result<Bucket> {
     })?;
     let store =
         url.open(given(&config.credentials_file)).with_context(|| format!("cannot open {url}"))?;
-    Ok(Bucket::new(url.to_string(), store, EncryptionKey::new(&secret)?))
+    Ok(Bucket::new(url.to_string(), store, EncryptionKeys::new(&secret)?))
+}
+
+/// Reads `backup.key_file` again and again, so that a key can be replaced without a restart.
+pub(crate) async fn follow_keys(file: String, keys: EncryptionKeys) {
+    let read = || anyhow::Ok(keys.replace(&std::fs::read_to_string(&file)?)?);
+    let mut is_logged = false;
+    loop {
+        sleep(READ_KEYS_EVERY).await;
+        let problem = read().err();
+        if let Some(error) = problem.as_ref().filter(|_| !is_logged) {
+            warn!("the backup keeps its earlier keys, since {file} cannot be used: {error}");
+        }
+        is_logged = problem.is_some();
+    }
 }
 
 fn given(file: &str) -> Option<&Path> {

@@ -162,7 +162,7 @@ impl ClusterLink {
         let ClusterLink { identity, cores, link, shards } = self;
         let found = |known: &[CoreAddress]| link.set_addresses(cores.in_order(known));
         tokio::select! {
-            ended = renew_as_edge(identity, &GrpcRegistrar, joined, shards.problem(), found) => {
+            ended = renew_as_edge(identity, &GrpcRegistrar, joined, shards.problem(), shards.trusted_cas(), found) => {
                 ended.expect_err("renewals end only with an error").into()
             }
             () = follow_cores(identity, shards.cores(), found) => unreachable!("`shards` has the sender"),

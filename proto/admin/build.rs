@@ -16,6 +16,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     for name in [
         "AuditList",
         "AuditEntry",
+        "GetCaResponse",
         "CardinalityReport",
         "CardinalityRow",
         "LimitUse",

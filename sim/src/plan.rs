@@ -60,6 +60,8 @@ pub enum Fault {
     MajorityLosses,
     /// Objects vanish from the bucket
     ObjectLosses,
+    /// The CA is rotated, and the previous one is withdrawn.
+    CaRotations,
 }
 
 #[derive(Clone, Debug)]
@@ -166,6 +168,10 @@ impl Plan {
             [Fault::BucketOutages, Fault::ShardLosses, Fault::Disasters, Fault::ObjectLosses];
         if self.backup_every_s == 0 && of_backup.iter().any(|fault| self.has(*fault)) {
             self.backup_every_s = 10;
+        }
+        if self.has(Fault::ObjectLosses) {
+            // A restore could get a CA that is withdrawn.
+            self.faults.remove(&Fault::CaRotations);
         }
         if self.loses_metadata() {
             // These rely on the last changes of the cluster metadata.

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
-use tributary_link::pki::CertificateAuthority;
+use tributary_identity::NodeIdentity;
 use tributary_metadata::{AuditEvent, BackupChange, BackupGap, RestoredState};
 use tributary_proto::{Backoff, Counter, Metric, metric_specs};
 use tributary_raft::Cluster;
@@ -68,13 +68,13 @@ impl Backups {
         cluster: Cluster,
         bucket: Option<Bucket>,
         options: Options,
-        ca: Option<CertificateAuthority>,
+        identity: Option<Arc<NodeIdentity>>,
     ) -> Arc<Self> {
         let uploader = bucket.map(|bucket| Uploader {
             cluster: cluster.clone(),
             bucket,
             options,
-            ca,
+            identity,
             stranded: Default::default(),
         });
         Arc::new(Backups {

@@ -32,9 +32,9 @@ pub enum BackupError {
     )]
     ShortKey { least: usize },
     #[error(
-        "the backup at {url} was made with another encryption key: use that key, or another URL"
+        "the backup was made with another encryption key, whose fingerprint is {fingerprint}: add that key as a line of backup.key_file or TRIBUTARY_BACKUP_KEY, or use another URL"
     )]
-    OtherKey { url: String },
+    OtherKey { fingerprint: String },
     #[error(
         "{url} holds the backup of another cluster, {cluster}: use another URL, or restore that cluster with --restore"
     )]

@@ -40,7 +40,7 @@ pub use error::BackupError;
 pub use gap::Gap;
 pub use listing::{BackupListing, RestorablePeriod};
 pub use objects::bucket::Bucket;
-pub use objects::key::EncryptionKey;
+pub use objects::key::EncryptionKeys;
 pub use options::Options;
 pub use restore::finish::finish_restore;
 pub use restore::pending::PendingRestore;

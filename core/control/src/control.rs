@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use tributary_link::pki::CertificateAuthority;
+use tributary_identity::NodeIdentity;
 use tributary_metadata::RaftGroupId;
 use tributary_proto::Metric;
 use tributary_query::span_series::SpanSeries;
@@ -13,6 +13,7 @@ use tributary_raft::Cluster;
 use tributary_rules::Rules;
 
 use crate::api_keys::ApiKeys;
+use crate::ca_rotation::CaRotation;
 use crate::cardinality::Cardinality;
 use crate::core_registry::CoreRegistry;
 use crate::disk::DiskMonitor;
@@ -44,6 +45,7 @@ pub struct Control {
     pub api_keys: ApiKeys,
     pub tokens: Tokens,
     pub registrations: Registrations,
+    pub ca: Arc<CaRotation>,
     pub upgrades: Upgrades,
     pub settings: ClusterSettings,
     pub relay: Arc<RelayService>,
@@ -53,12 +55,12 @@ pub struct Control {
 }
 
 impl Control {
-    /// A core without a CA issues no certificates.
+    /// A core without an identity issues no certificates.
     pub fn new(
         cluster: Cluster,
         rules: Arc<Rules>,
         series: SpanSeries,
-        ca: Option<CertificateAuthority>,
+        identity: Option<Arc<NodeIdentity>>,
         backup_problem: BackupProblem,
     ) -> Self {
         let reports = Arc::new(EdgeReports::new(cluster.clone()));
@@ -69,6 +71,7 @@ impl Control {
         let cardinality = Arc::new(Cardinality::new(cluster.clone(), series.clone()));
         let learner =
             TemplateLearner::new(cluster.clone(), rules.clone(), series, cardinality.clone());
+        let ca = Arc::new(CaRotation::new(cluster.clone(), identity));
         Control {
             edges: EdgeRegistry::new(cluster.clone(), status.clone()),
             cores: CoreRegistry { cluster: cluster.clone(), status: status.clone() },
@@ -87,7 +90,8 @@ impl Control {
             },
             api_keys: ApiKeys { cluster: cluster.clone(), status: status.clone() },
             tokens: Tokens { cluster: cluster.clone() },
-            registrations: Registrations::new(cluster.clone(), status.clone(), ca),
+            registrations: Registrations::new(cluster.clone(), status.clone(), ca.clone()),
+            ca,
             upgrades: Upgrades { cluster: cluster.clone(), status: status.clone() },
             settings: ClusterSettings { cluster: cluster.clone() },
             relay: Arc::new(RelayService::new(cluster.clone())),
@@ -101,8 +105,8 @@ impl Control {
         }
     }
 
-    /// Replaces dead cores, expires edges and sampling decisions, counts the groups of tenants, and
-    /// forecasts when the disk is full.
+    /// Replaces dead cores, expires edges and sampling decisions, counts the groups of tenants,
+    /// follows a rotation of the CA, and forecasts when the disk is full.
     pub async fn run(&self) -> Infallible {
         let checks = Box::pin(async {
             loop {
@@ -115,6 +119,7 @@ impl Control {
         });
         tokio::select! {
             never = checks => never,
+            never = Box::pin(self.ca.run()) => never,
             never = Box::pin(self.cardinality.run()) => never,
             never = Box::pin(self.disk.run()) => never,
         }

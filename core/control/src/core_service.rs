@@ -89,6 +89,10 @@ impl CoreService {
             RequestKind::Status(_) => {
                 ResponseKind::Status(status.own_status().await.encode_to_vec().into())
             }
+            RequestKind::FetchCa(request) => match self.control.ca.answer(peer, request) {
+                Some(ca) => ResponseKind::FetchCa(ca),
+                None => unavailable("this core lacks that CA, or does not know the caller"),
+            },
             RequestKind::Usage(_) => ResponseKind::Usage(usage.own_usage()),
             RequestKind::CountLabelSets(request) => {
                 let counts = Box::pin(self.control.cardinality.count_here(&request)).await;

@@ -13,6 +13,7 @@
 
 mod api_keys;
 mod audit;
+mod ca_rotation;
 mod cardinality;
 mod control;
 mod core_registry;
@@ -35,6 +36,7 @@ mod upgrades;
 mod usage;
 
 pub use api_keys::ApiKeys;
+pub use ca_rotation::CaRotation;
 pub use cardinality::Cardinality;
 pub use control::Control;
 pub use core_registry::CoreRegistry;

@@ -2,6 +2,7 @@
 //! tokens and signatures.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Mutex;
@@ -12,12 +13,13 @@ use tributary_admin_proto::{
     JoinRequest, NodeCredentials, RecoverKeyRequest, RegistryChanged, RenewRequest,
 };
 use tributary_identity::issue_credentials;
-use tributary_link::pki::{CertificateAuthority, PeerName, PublicKey};
+use tributary_link::pki::{PeerName, PublicKey, TrustedCas};
 use tributary_metadata::{Applicant, JoinRejection, MetadataCommand, Rejection, Token};
 use tributary_proto::node::KeyProof;
 use tributary_raft::Cluster;
 
 use crate::api_keys::ApiKeys;
+use crate::ca_rotation::CaRotation;
 use crate::edges::EdgeRegistry;
 use crate::error::ControlError;
 use crate::status::ClusterStatus;
@@ -34,17 +36,13 @@ const REMOVED: ControlError = ControlError::Refused(Rejection::Join(JoinRejectio
 pub struct Registrations {
     cluster: Cluster,
     status: ClusterStatus,
-    ca: Option<CertificateAuthority>,
+    ca: Arc<CaRotation>,
     /// When the latest catch-up began that has succeeded.
     caught_up: Mutex<Option<Instant>>,
 }
 
 impl Registrations {
-    pub(crate) fn new(
-        cluster: Cluster,
-        status: ClusterStatus,
-        ca: Option<CertificateAuthority>,
-    ) -> Self {
+    pub(crate) fn new(cluster: Cluster, status: ClusterStatus, ca: Arc<CaRotation>) -> Self {
         Registrations { cluster, status, ca, caught_up: Mutex::default() }
     }
 
@@ -127,7 +125,14 @@ impl Registrations {
     /// Issues new certificates for an edge.
     pub async fn renew(&self, request: RenewRequest) -> Result<NodeCredentials, ControlError> {
         let key = PublicKey::proven(&request.proof.unwrap_or_default(), "Renew", "")?;
-        self.name_of(&key).await?;
+        if self.name_of(&key).await?.is_core() {
+            return Err(REMOVED);
+        }
+        let saved = TrustedCas::parse(&request.saved_cas);
+        if saved != Some(self.ca.identity()?.trusted_cas()) {
+            self.catch_up().await?;
+        }
+        self.ca.before_renewal(key.fingerprint(), saved).await?;
         self.credentials(&key, false)
     }
 
@@ -250,7 +255,7 @@ impl Registrations {
         else {
             return Err(REMOVED);
         };
-        let ca = self.ca.as_ref().ok_or(ControlError::NoCa)?;
+        let ca = &self.ca.identity()?.issuer();
         let node = NodeCredentials {
             name: name.to_string(),
             location: registration.location.clone(),

@@ -10,7 +10,7 @@ use object_store::{ObjectStore, ObjectStoreExt};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tributary_admin_proto::VerificationStatus;
-use tributary_backup::{BackupError, Bucket, EncryptionKey, Restore, RestoreTarget};
+use tributary_backup::{BackupError, Bucket, EncryptionKeys, Restore, RestoreTarget};
 use tributary_core::testing::{SHARDS, batch};
 use tributary_core::{Core, CoreError, CoreHandle, Environment, Options};
 use tributary_journal::disk::memory::MemoryDisk;
@@ -55,7 +55,7 @@ impl Site {
         Bucket::new(
             self.url.clone(),
             self.objects.clone(),
-            EncryptionKey::new(&secret.repeat(32)).expect("it is long enough"),
+            EncryptionKeys::new(&secret.repeat(32)).expect("it is long enough"),
         )
     }
 

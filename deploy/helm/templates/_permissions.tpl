@@ -3,6 +3,7 @@
 {{- $name := include "tributary.name" . }}
 - { apiGroups: [""], resources: [configmaps], verbs: [create] }
 - { apiGroups: [""], resources: [configmaps], verbs: [get], resourceNames: [{{ $name }}-ca, {{ $name }}-declarations] }
+- { apiGroups: [""], resources: [configmaps], verbs: [update], resourceNames: [{{ $name }}-ca] }
 {{- $secrets := list }}
 {{- range .Values.apiKeys }}
 {{- $secrets = append $secrets .secret }}

@@ -17,6 +17,7 @@ use tributary_access::Access;
 use tributary_access::stored::Stored;
 use tributary_journal::disk::{self, Files};
 use tributary_journal::encode_message;
+use tributary_link::pki::TrustedCas;
 use tributary_link::{Link, LinkError};
 use tributary_proto::link::{
     CommandResponse, EdgeProducers, ElectReplicas, ElectedReplicas, Hello, LINK_VERSION, Levels,
@@ -52,6 +53,8 @@ pub struct RemoteShards {
     access: Arc<Access>,
     /// The addresses of the cores. The list is empty until a core has sent them.
     cores: watch::Sender<Vec<CoreAddress>>,
+    /// It is `None` until the cluster has rotated its CA.
+    trusted_cas: watch::Sender<Option<TrustedCas>>,
     /// The progress that each shard reported in its latest response.
     progress: Mutex<BTreeMap<ShardId, ShardProgress>>,
     is_signed_off: watch::Sender<bool>,
@@ -89,6 +92,7 @@ impl RemoteShards {
             problem,
             access,
             cores: watch::Sender::default(),
+            trusted_cas: watch::Sender::default(),
             progress: Mutex::default(),
             is_signed_off,
         })
@@ -131,6 +135,7 @@ impl RemoteShards {
             if answer.membership_version > membership_version {
                 membership_version = answer.membership_version;
                 self.cores.send_replace(answer.cores);
+                self.trusted_cas.send_replace(TrustedCas::parse(&answer.trusted_cas));
             }
             match Stored::decode(&answer.tenant_registry) {
                 // The edge uses it even if its disk is full, since an API key may have been
@@ -231,6 +236,10 @@ impl RemoteShards {
 
     pub fn cores(&self) -> watch::Receiver<Vec<CoreAddress>> {
         self.cores.subscribe()
+    }
+
+    pub fn trusted_cas(&self) -> watch::Receiver<Option<TrustedCas>> {
+        self.trusted_cas.subscribe()
     }
 
     fn ack_of(&self, shard: ShardId, answer: CommandResponse) -> Result<Ack, ProposeError> {

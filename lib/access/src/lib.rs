@@ -22,6 +22,7 @@ mod authorize;
 #[cfg(test)]
 mod authorize_test;
 mod cardinality;
+mod cipher;
 mod connection_slots;
 mod credentials;
 mod fair_slots;
@@ -40,6 +41,7 @@ pub use access::Access;
 pub use account::{Account, Volume};
 pub use authorize::{Caller, Denied, KeyPolicy, Permission};
 pub use cardinality::{Restrictions, TemplateMode, TenantTemplates};
+pub use cipher::Cipher;
 pub use connection_slots::{
     ConnectionActivity, ConnectionSlot, ConnectionSlots, Evictable, SlotGuard,
 };

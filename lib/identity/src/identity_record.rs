@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use tributary_admin_proto::NodeCredentials;
 use tributary_journal::disk::Files;
-use tributary_link::pki::NodeKey;
+use tributary_link::pki::{CertificateAuthority, NodeKey};
 
 use crate::error::{CredentialsError, Result};
 
@@ -23,6 +23,8 @@ pub struct IdentityRecord {
     /// Whether the node has created the CA, and still has to bootstrap its cluster and create the
     /// first operator key.
     pub is_bootstrapping: bool,
+    /// The CAs that this core has proposed as the next one. Any of them may yet be committed.
+    pub proposed_cas: Vec<CertificateAuthority>,
 }
 
 impl IdentityRecord {
@@ -31,6 +33,7 @@ impl IdentityRecord {
             key: NodeKey::generate().pem(),
             credentials: None,
             is_bootstrapping: false,
+            proposed_cas: Vec::new(),
         }
     }
 

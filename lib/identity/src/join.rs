@@ -44,7 +44,7 @@ pub async fn bootstrap(
     now_ms: i64,
 ) -> Result<()> {
     hosts.iter().try_for_each(|host| check_host(host))?;
-    let CertificateAuthority { certificate, key } =
+    let CertificateAuthority { certificate, key, cross_certificate } =
         ca.map_or_else(|| CertificateAuthority::create(now_ms), Ok)?;
     let credentials = Some(NodeCredentials {
         name: PeerName::Core(name).to_string(),
@@ -52,6 +52,7 @@ pub async fn bootstrap(
         hosts,
         ca: certificate,
         ca_key: key,
+        cross_certificate,
         ..NodeCredentials::default()
     });
     IdentityRecord { credentials, is_bootstrapping: true, ..IdentityRecord::generate() }
@@ -74,7 +75,7 @@ pub async fn join(
         JoinRequest { proof, secret, is_core: role == Role::Core, wanted_name, region, hosts };
     let mut log_next = Instant::now() + LOG_EVERY / 2;
     loop {
-        match registrar.join(&cores, ca, &request).await {
+        match registrar.join(&cores, ca.into(), &request).await {
             Ok(credentials) => {
                 info!(
                     name = credentials.name,

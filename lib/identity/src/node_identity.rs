@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tributary_access::Fingerprint;
 use tributary_admin_proto::NodeCredentials;
 use tributary_journal::disk::Files;
 use tributary_link::ServerCertificates;
 use tributary_link::pki::{
-    CertificateAuthority, NodeKey, PeerName, PkiError, PublicKey, fingerprint_of,
+    CertificateAuthority, NodeKey, PeerName, PkiError, PublicKey, TrustedCas, fingerprint_of,
 };
 use tributary_link::{CongestionControl, Identity};
 use tributary_proto::{Clock, Metric, metric_specs};
@@ -40,13 +41,12 @@ pub struct IdentityOptions {
 
 pub struct NodeIdentity {
     pub key: NodeKey,
-    /// The hash of the CA certificate.
-    pub ca: Fingerprint,
     /// The host names and IP addresses in the certificate for clients.
     pub hosts: Vec<String>,
     pub link: Identity,
     pub server: Arc<ServerCertificates>,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) ca_changed: Notify,
     record: Mutex<IdentityRecord>,
     /// Held while the record is written, so that an older one cannot overtake a newer one.
     files: tokio::sync::Mutex<Arc<dyn Files>>,
@@ -78,13 +78,11 @@ impl NodeIdentity {
                 clock.now_ms(),
             )?;
         }
-        if files.read(CA_FILE).await?.is_none_or(|stored| stored != credentials.ca) {
-            files.replace(CA_FILE, credentials.ca.clone().into()).await?;
-        }
+        save_ca(&*files, &credentials.ca).await?;
         let link = Identity::new(&credentials.ca, &credentials.link_certificate, &key)?;
         let identity = NodeIdentity {
             key,
-            ca: fingerprint_of(&credentials.ca).ok_or(CredentialsError::Damaged)?,
+            ca_changed: Notify::new(),
             hosts: credentials.hosts.clone(),
             link: link.with_congestion_control(congestion_control),
             clock,
@@ -103,6 +101,43 @@ impl NodeIdentity {
     /// The CA with its private key. Only a core has that.
     pub fn issuer(&self) -> CertificateAuthority {
         ca_of(&self.credentials())
+    }
+
+    pub fn trusted_cas(&self) -> TrustedCas {
+        TrustedCas::of_pem(&self.credentials().ca).expect("the node uses these certificates")
+    }
+
+    /// Creates and saves a successor of this core's CA, without using it.
+    pub async fn propose_ca(&self) -> Result<TrustedCas> {
+        let new = self.issuer().successor(self.clock.now_ms())?;
+        let trusted = TrustedCas::of_pem(&new.certificate).expect("it has a certificate");
+        self.record.lock().proposed_cas.push(new);
+        self.save().await.map(|()| trusted)
+    }
+
+    /// The CA with this hash, if this core has its private key.
+    pub fn find_ca(&self, hash: Fingerprint) -> Option<CertificateAuthority> {
+        let mut all = self.record.lock().proposed_cas.clone();
+        all.insert(0, self.issuer());
+        all.into_iter().find(|ca| fingerprint_of(&ca.certificate) == Some(hash))
+    }
+
+    /// Has this core issue all certificates with a CA from now on, and saves that.
+    pub async fn adopt_ca(&self, ca: CertificateAuthority) -> Result<()> {
+        let trusted = TrustedCas::of_pem(&ca.certificate).ok_or(CredentialsError::Damaged)?;
+        {
+            let mut record = self.record.lock();
+            record.proposed_cas.retain(|proposed| {
+                let signer = TrustedCas::of_pem(&proposed.certificate).and_then(|of| of.previous);
+                signer.is_some_and(|signer| trusted.contains(signer))
+            });
+            let credentials = record.credentials.as_mut().expect("the node has joined");
+            credentials.ca = ca.certificate;
+            credentials.ca_key = ca.key;
+            credentials.cross_certificate = ca.cross_certificate;
+        }
+        self.ca_changed.notify_one();
+        self.save().await
     }
 
     /// Whether this core has created the CA, and its cluster may not exist yet or lack an operator
@@ -131,7 +166,8 @@ impl NodeIdentity {
     async fn save(&self) -> Result<()> {
         let files = self.files.lock().await;
         let record = self.record.lock().clone();
-        record.save(&**files).await
+        record.save(&**files).await?;
+        save_ca(&**files, &self.credentials().ca).await
     }
 
     /// The seconds that the certificate for the link has left, and those that it had when it was
@@ -152,8 +188,16 @@ impl NodeIdentity {
     }
 }
 
+async fn save_ca(files: &dyn Files, ca: &str) -> Result<()> {
+    if files.read(CA_FILE).await?.is_none_or(|stored| stored != ca) {
+        files.replace(CA_FILE, ca.to_owned().into()).await?;
+    }
+    Ok(())
+}
+
 fn ca_of(credentials: &NodeCredentials) -> CertificateAuthority {
-    CertificateAuthority { certificate: credentials.ca.clone(), key: credentials.ca_key.clone() }
+    let NodeCredentials { ca, ca_key, cross_certificate, .. } = credentials.clone();
+    CertificateAuthority { certificate: ca, key: ca_key, cross_certificate }
 }
 
 /// Adds new certificates to the credentials of the node with the key `key`.
@@ -167,6 +211,7 @@ pub fn issue_credentials(
     let name = node.name.parse()?;
     Ok(NodeCredentials {
         ca: ca.certificate.clone(),
+        cross_certificate: ca.cross_certificate.clone(),
         link_certificate: ca.link_certificate(&name, key, now_ms, lifetime)?,
         server_certificate: ca.server_certificate(&name, key, &node.hosts, now_ms)?,
         ..node

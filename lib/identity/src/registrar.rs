@@ -3,24 +3,24 @@
 use std::net::SocketAddr;
 
 use async_trait::async_trait;
-use tributary_access::Fingerprint;
 use tributary_admin_proto::{JoinRequest, NodeCredentials, RenewRequest};
+use tributary_link::pki::TrustedCas;
 
-/// Asks one core after the other, until one responds. It trusts those with a certificate of the CA
-/// whose hash is `ca`.
+/// Asks one core after the other, until one responds. It trusts those with a certificate of a CA in
+/// `ca`.
 #[async_trait]
 pub trait Registrar: Send + Sync {
     async fn join(
         &self,
         cores: &[String],
-        ca: Fingerprint,
+        ca: TrustedCas,
         request: &JoinRequest,
     ) -> Result<NodeCredentials, CallError>;
 
     async fn renew(
         &self,
         cores: &[String],
-        ca: Fingerprint,
+        ca: TrustedCas,
         request: &RenewRequest,
     ) -> Result<NodeCredentials, CallError>;
 }

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 use tributary_admin_proto::{NodeCredentials, RenewRequest};
+use tributary_link::pki::TrustedCas;
 use tributary_link::quinn::Endpoint;
 use tributary_proto::node::CoreAddress;
 
@@ -20,17 +21,19 @@ const ASK_EVERY: Duration = Duration::from_secs(30);
 const LOG_EVERY: Duration = Duration::from_secs(300);
 
 /// Issues new certificates for this core when half of their lifetime is over, or the cluster's
-/// setting has changed.
+/// setting or its CA has changed.
 pub async fn renew_as_core(
     identity: Arc<NodeIdentity>,
     lifetime: impl Fn() -> Duration,
     link: Option<Endpoint>,
 ) -> Result<()> {
+    let mut has_new_ca = false;
     loop {
         let wanted = lifetime();
         let (remaining_s, lifetime_s) = identity.remaining_and_lifetime_s();
         // More remains than the lifetime if the clock was set back.
-        if lifetime_s.unsigned_abs().abs_diff(wanted.as_secs()) > 1
+        if has_new_ca
+            || lifetime_s.unsigned_abs().abs_diff(wanted.as_secs()) > 1
             || !(lifetime_s / 2..=lifetime_s).contains(&remaining_s)
         {
             let own = NodeCredentials { hosts: identity.hosts.clone(), ..identity.credentials() };
@@ -45,7 +48,7 @@ pub async fn renew_as_core(
                 link.set_server_config(Some(identity.link.server_config()));
             }
         }
-        sleep(LOOK_EVERY).await;
+        has_new_ca = timeout(LOOK_EVERY, identity.ca_changed.notified()).await.is_ok();
     }
 }
 
@@ -54,20 +57,31 @@ pub async fn renew_as_core(
 ///
 /// `joined` are the addresses on the command line. `problem` says whether the link is down, in
 /// which case `found` gets the addresses in the response.
+///
+/// When `cas` changes, the edge renews twice: to get the new CA, and to confirm that it has saved it.
 pub async fn renew_as_edge(
     identity: &NodeIdentity,
     registrar: &dyn Registrar,
     joined: &[String],
     problem: watch::Receiver<Option<String>>,
+    mut cas: watch::Receiver<Option<TrustedCas>>,
     found: impl Fn(&[CoreAddress]),
 ) -> Result<()> {
-    let request = RenewRequest { proof: Some(identity.key.prove("Renew", "")?) };
+    let proof = Some(identity.key.prove("Renew", "")?);
+    let mut saved = identity.trusted_cas();
+    let mut unconfirmed = *cas.borrow_and_update();
     let mut ask_next = Instant::now() + LOOK_EVERY;
     let mut log_next = Instant::now();
     loop {
         let (remaining_s, lifetime_s) = identity.remaining_and_lifetime_s();
         let is_down = problem.borrow().is_some();
-        if 2 * remaining_s <= lifetime_s || (is_down && Instant::now() >= ask_next) {
+        if cas.has_changed().unwrap_or(false) {
+            unconfirmed = *cas.borrow_and_update();
+        }
+        if unconfirmed.is_some()
+            || 2 * remaining_s <= lifetime_s
+            || (is_down && Instant::now() >= ask_next)
+        {
             ask_next = Instant::now() + ASK_EVERY;
             let known = identity.credentials().cores.into_iter().map(|core| core.admin);
             let addresses: Vec<_> = joined
@@ -75,7 +89,8 @@ pub async fn renew_as_edge(
                 .cloned()
                 .chain(known.filter(|admin| !joined.contains(admin)))
                 .collect();
-            match registrar.renew(&addresses, identity.ca, &request).await {
+            let request = RenewRequest { proof: proof.clone(), saved_cas: saved.to_string() };
+            match registrar.renew(&addresses, identity.trusted_cas(), &request).await {
                 Ok(mut renewed) => {
                     identity.use_certificates(&renewed)?;
                     if is_down {
@@ -84,7 +99,9 @@ pub async fn renew_as_edge(
                         renewed.cores = identity.credentials().cores;
                     }
                     debug!("the edge has new certificates");
-                    report(identity.update(|credentials| *credentials = renewed).await);
+                    unconfirmed.take_if(|wanted| saved.follows(*wanted));
+                    let updated = identity.update(|credentials| *credentials = renewed).await;
+                    report(updated.map(|()| saved = identity.trusted_cas()));
                 }
                 Err(CallError::Refused(reason)) => return Err(CredentialsError::Refused(reason)),
                 Err(CallError::Unavailable(problems)) if Instant::now() >= log_next => {

@@ -81,7 +81,7 @@ pub(crate) fn explain(error: &ConnectionError) -> String {
     let advice = if has_any(&["expired", "not valid yet"]) {
         "The clock of one of the two machines is wrong, or a node has not renewed its certificate yet: an edge does that through the TCP admin port of a core"
     } else if has_any(&["certificate", "unknownissuer"]) {
-        "The two nodes have joined different clusters"
+        "The two nodes have joined different clusters, or one of them has missed the rotation of the CA"
     } else {
         return error;
     };

@@ -17,6 +17,7 @@ use rcgen::{
 use ring::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use time::OffsetDateTime;
 use tributary_access::{Fingerprint, new_secret};
@@ -44,11 +45,22 @@ pub enum PeerName {
     Edge(String),
 }
 
-/// The certificate of a CA with its private key, both as PEM.
-#[derive(Clone)]
+/// The CA of a cluster with its private key. All fields are PEM.
+#[derive(Clone, Serialize, Deserialize)]
 pub struct CertificateAuthority {
+    /// The CA's certificate. During a rotation, that of the previous CA follows it.
     pub certificate: String,
     pub key: String,
+    /// During a rotation, the previous CA's certificate for this one. Nodes send it after their own,
+    /// so a peer accepts them whichever of the two CAs it trusts (decision 0095).
+    pub cross_certificate: String,
+}
+
+/// The hashes of the CA certificates that a client trusts: one, or two during a rotation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TrustedCas {
+    pub current: Fingerprint,
+    pub previous: Option<Fingerprint>,
 }
 
 /// The private key of a node. It never leaves the node.
@@ -135,12 +147,30 @@ impl CertificateAuthority {
     /// Makes the CA of a new cluster.
     pub fn create(now_ms: i64) -> Result<Self, PkiError> {
         let key = NodeKey::generate();
-        // CAs have distinct names, so that a certificate of another one is recognised as such.
-        let name = format!("Tributary CA {:.16}", key.public().fingerprint().to_string());
-        let mut params = parameters(name, now_ms, CA_LIFETIME);
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        Ok(CertificateAuthority { certificate: params.self_signed(&key.0)?.pem(), key: key.pem() })
+        let certificate = ca_parameters(&key, now_ms).self_signed(&key.0)?.pem();
+        Ok(CertificateAuthority { certificate, key: key.pem(), cross_certificate: String::new() })
+    }
+
+    /// Makes the CA that replaces this one.
+    pub fn successor(&self, now_ms: i64) -> Result<Self, PkiError> {
+        let mut new = Self::create(now_ms)?;
+        let key = NodeKey::from_pem(&new.key)?;
+        let mut params = ca_parameters(&key, now_ms);
+        params.use_authority_key_identifier_extension = true;
+        new.cross_certificate = params.signed_by(&key.0, &self.issuer()?)?.pem();
+        new.certificate += &self.without_previous().certificate;
+        Ok(new)
+    }
+
+    #[must_use]
+    pub fn without_previous(&self) -> Self {
+        let first = self.certificate.split_inclusive("-----END CERTIFICATE-----\n").next();
+        let certificate = first.unwrap_or_default().into();
+        CertificateAuthority {
+            certificate,
+            key: self.key.clone(),
+            cross_certificate: String::new(),
+        }
     }
 
     /// Issues the certificate by which other nodes recognise a node.
@@ -184,11 +214,69 @@ impl CertificateAuthority {
     }
 
     fn sign(&self, mut params: CertificateParams, key: &PublicKey) -> Result<String, PkiError> {
-        let issuer = Issuer::from_ca_cert_pem(&self.certificate, KeyPair::from_pem(&self.key)?)?;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
-        Ok(params.signed_by(key, &issuer)?.pem())
+        Ok(params.signed_by(key, &self.issuer()?)?.pem() + &self.cross_certificate)
     }
+
+    fn issuer(&self) -> Result<Issuer<'static, KeyPair>, PkiError> {
+        Ok(Issuer::from_ca_cert_pem(&self.certificate, KeyPair::from_pem(&self.key)?)?)
+    }
+}
+
+impl TrustedCas {
+    /// The first two certificates of a PEM text.
+    pub fn of_pem(certificates: &str) -> Option<Self> {
+        let all = CertificateDer::pem_slice_iter(certificates.as_bytes());
+        let mut all = all.map_while(Result::ok).map(Fingerprint::of);
+        Some(TrustedCas { current: all.next()?, previous: all.next() })
+    }
+
+    pub fn contains(self, ca: Fingerprint) -> bool {
+        self.current == ca || self.previous == Some(ca)
+    }
+
+    pub fn overlaps(self, other: Self) -> bool {
+        self.contains(other.current) || other.previous.is_some_and(|ca| self.contains(ca))
+    }
+
+    /// Whether a node with these CAs has the current one of its cluster, and none that is withdrawn.
+    pub fn follows(self, of_cluster: Self) -> bool {
+        self.current == of_cluster.current && self.previous.is_none_or(|ca| of_cluster.contains(ca))
+    }
+
+    /// Reads what `Display` has written.
+    pub fn parse(text: &str) -> Option<Self> {
+        let mut all = text.split(',').map_while(|hash| hash.to_owned().try_into().ok());
+        Some(TrustedCas { current: all.next()?, previous: all.next() })
+    }
+}
+
+impl From<Fingerprint> for TrustedCas {
+    fn from(current: Fingerprint) -> Self {
+        TrustedCas { current, previous: None }
+    }
+}
+
+impl fmt::Display for TrustedCas {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.current)?;
+        self.previous.map_or(Ok(()), |previous| write!(f, ",{previous}"))
+    }
+}
+
+tributary_access::stored_field!(TrustedCas as String, |cas| cas.to_string(), |text| {
+    TrustedCas::parse(&text)
+});
+
+fn ca_parameters(key: &NodeKey, now_ms: i64) -> CertificateParams {
+    // CAs have distinct names, so that a certificate of another one is recognised as such.
+    let name = format!("Tributary CA {:.16}", key.public().fingerprint().to_string());
+    let mut params = parameters(name, now_ms, CA_LIFETIME);
+    // The one CA below it is its successor.
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
+    params
 }
 
 fn parameters(common_name: String, now_ms: i64, lifetime: Duration) -> CertificateParams {

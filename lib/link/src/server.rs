@@ -23,7 +23,7 @@ use crate::budget::{Budget, PeerBudget};
 use crate::frame;
 use crate::pki::PeerName;
 use crate::tasks::Tasks;
-use crate::tls::Certified;
+use crate::tls::{Certified, Identity};
 
 /// The node at the other end of a connection, as its certificate describes it.
 #[derive(Clone, Debug)]
@@ -62,6 +62,7 @@ pub struct LinkServer {
 /// The state that all connections share.
 struct Shared {
     service: Arc<dyn LinkService>,
+    identity: Identity,
     budget: Budget,
     /// When a rejected connection was logged last. Peers try again and again.
     logged: Mutex<Option<Instant>>,
@@ -83,12 +84,16 @@ const BULK_TIMEOUT: Duration = Duration::from_secs(120);
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
 impl LinkServer {
-    /// The endpoint must accept connections: see
-    /// [`Identity::server_config`](crate::Identity::server_config).
-    pub fn new(endpoint: Endpoint, service: Arc<dyn LinkService>) -> Self {
+    /// The endpoint must accept connections: see [`Identity::server_config`].
+    pub fn new(endpoint: Endpoint, identity: Identity, service: Arc<dyn LinkService>) -> Self {
         LinkServer {
             endpoint,
-            shared: Arc::new(Shared { service, budget: Budget::new(), logged: Mutex::default() }),
+            shared: Arc::new(Shared {
+                service,
+                identity,
+                budget: Budget::new(),
+                logged: Mutex::default(),
+            }),
         }
     }
 
@@ -144,6 +149,7 @@ impl Handshakes {
 
 async fn serve((incoming, permit): (Incoming, Handshake), shared: Arc<Shared>, shutdown: Shutdown) {
     let address = incoming.remote_address();
+    let trust = shared.identity.watch_trust();
     let handshake = timeout(HANDSHAKE_TIMEOUT, incoming.into_future()).await;
     drop(permit);
     let connection = match handshake.unwrap_or(Err(ConnectionError::TimedOut)) {
@@ -157,7 +163,8 @@ async fn serve((incoming, permit): (Incoming, Handshake), shared: Arc<Shared>, s
         }
         Err(error) => return shared.log_refusal(address, &error.to_string()),
     };
-    let Some(Certified { name, key, validity }) = certificate_of(&connection) else {
+    let chain = certificates_of(&connection).unwrap_or_default();
+    let Some(Certified { name, key, validity }) = chain.first().and_then(Certified::read) else {
         connection.close(1u8.into(), b"the certificate does not name a node");
         return shared.log_refusal(address, "the certificate does not name a node");
     };
@@ -169,10 +176,12 @@ async fn serve((incoming, permit): (Incoming, Handshake), shared: Arc<Shared>, s
     let expires = UNIX_EPOCH + Duration::from_secs(validity.expires_s.unsigned_abs() + 1);
     let mut expired =
         Box::pin(sleep(expires.duration_since(SystemTime::now()).unwrap_or_default()));
+    let mut withdrawn = Box::pin(trust.until_withdrawn(&chain[0], &chain[1..]));
     loop {
         let stream = tokio::select! {
             () = shutdown.requested() => break,
             () = &mut expired => return connection.close(1u8.into(), b"the certificate has expired"),
+            () = &mut withdrawn => return connection.close(1u8.into(), b"the CA was withdrawn"),
             stream = connection.accept_bi() => stream,
             true = requests.ended() => continue,
         };
@@ -244,7 +253,6 @@ impl Shared {
     }
 }
 
-fn certificate_of(connection: &Connection) -> Option<Certified> {
-    let identity = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
-    Certified::read(identity.first()?)
+fn certificates_of(connection: &Connection) -> Option<Vec<CertificateDer<'static>>> {
+    connection.peer_identity()?.downcast().ok().map(|chain| *chain)
 }

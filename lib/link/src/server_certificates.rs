@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
+use tributary_access::Fingerprint;
 
-use crate::pki::{CORE_DNS_NAME, NODE_DNS_NAME};
-use crate::tls::{IdentityError, provider, tls};
+use crate::pki::{CORE_DNS_NAME, NODE_DNS_NAME, TrustedCas};
+use crate::tls::{IdentityError, certificates_in, provider, tls};
 
 /// The certificates that a node shows on its TCP ports. A change applies to later connections.
 #[derive(Debug, Default)]
@@ -26,6 +27,11 @@ impl ServerCertificates {
         Ok(())
     }
 
+    /// The CA with which the node can verify its own ports now.
+    pub fn ca(&self) -> Option<TrustedCas> {
+        Some(Fingerprint::of(self.of_cluster.read().as_ref()?.cert.last()?).into())
+    }
+
     /// Sets the operator's own certificate. All clients get it, except those that ask for the
     /// cluster's own names.
     pub fn set_of_files(&self, chain: &str, key: &str) -> Result<(), IdentityError> {
@@ -35,10 +41,9 @@ impl ServerCertificates {
 }
 
 fn parse(chain: &str, key: &str) -> Result<Arc<CertifiedKey>, IdentityError> {
-    let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).collect::<Result<_, _>>();
     let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
         .map_err(|_| tls("the private key is not valid PEM"))?;
-    CertifiedKey::from_der(chain.map_err(tls)?, key, &provider()).map(Arc::new).map_err(tls)
+    CertifiedKey::from_der(certificates_in(chain)?, key, &provider()).map(Arc::new).map_err(tls)
 }
 
 impl ResolvesServerCert for ServerCertificates {

@@ -3,15 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use quinn::congestion::BbrConfig;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use thiserror::Error;
+use tokio::sync::watch;
 use tributary_access::Fingerprint;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -35,7 +36,7 @@ const MAX_REQUESTS: u32 = 1024;
 pub struct Identity {
     name: PeerName,
     /// All clones share the certificate, so that a renewal reaches every link.
-    credentials: Arc<Mutex<Credentials>>,
+    credentials: watch::Sender<Credentials>,
     transport: Arc<quinn::TransportConfig>,
 }
 
@@ -43,6 +44,7 @@ pub struct Identity {
 struct Credentials {
     client: quinn::ClientConfig,
     server: quinn::ServerConfig,
+    verifier: Arc<dyn ClientCertVerifier>,
     key: Fingerprint,
     validity: Validity,
 }
@@ -84,22 +86,22 @@ impl Identity {
     /// The certificates are PEM. That of the node may have expired: the node then runs, and renews
     /// it once it reaches a core.
     pub fn new(ca: &str, certificate: &str, key: &NodeKey) -> Result<Self, IdentityError> {
-        let certificate = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(tls)?;
+        let chain = certificates_in(certificate)?;
         let key = PrivateKeyDer::from_pem_slice(key.pem().as_bytes()).map_err(tls)?;
-        let ca = CertificateDer::from_pem_slice(ca.as_bytes()).map_err(tls)?;
         let Certified { name, key: fingerprint, validity } =
-            Certified::read(&certificate).ok_or(IdentityError::NoName)?;
+            chain.first().and_then(Certified::read).ok_or(IdentityError::NoName)?;
         let mut roots = RootCertStore::empty();
-        roots.add(ca).map_err(tls)?;
+        certificates_in(ca)?.into_iter().try_for_each(|ca| roots.add(ca)).map_err(tls)?;
         let roots = Arc::new(roots);
         let provider = link_provider();
 
         let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone());
+        let verifier = verifier.build().map_err(tls)?;
         let mut server = ServerConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(tls)?
-            .with_client_cert_verifier(verifier.build().map_err(tls)?)
-            .with_single_cert(vec![certificate.clone()], key.clone_key())
+            .with_client_cert_verifier(verifier.clone())
+            .with_single_cert(chain.clone(), key.clone_key())
             .map_err(tls)?;
         server.alpn_protocols = vec![ALPN.to_vec()];
         // A resumed session would stand for the certificate with which it began, also after a
@@ -112,13 +114,18 @@ impl Identity {
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(tls)?
             .with_root_certificates(roots)
-            .with_client_auth_cert(vec![certificate], key)
+            .with_client_auth_cert(chain, key)
             .map_err(tls)?;
         client.alpn_protocols = vec![ALPN.to_vec()];
         let client = QuicClientConfig::try_from(client).map_err(tls)?;
         let client = quinn::ClientConfig::new(Arc::new(client));
-        let credentials =
-            Arc::new(Mutex::new(Credentials { client, server, key: fingerprint, validity }));
+        let credentials = watch::Sender::new(Credentials {
+            client,
+            server,
+            verifier,
+            key: fingerprint,
+            validity,
+        });
         Ok(Identity { name, credentials, transport: transport(CongestionControl::Cubic) })
     }
 
@@ -133,18 +140,18 @@ impl Identity {
         if new.name != self.name {
             return Err(IdentityError::OtherName { own: self.name.clone(), new: new.name.clone() });
         }
-        let credentials = new.credentials.lock().clone();
-        *self.credentials.lock() = credentials;
+        let credentials = new.credentials.borrow().clone();
+        self.credentials.send_replace(credentials);
         Ok(())
     }
 
     pub fn validity(&self) -> Validity {
-        self.credentials.lock().validity
+        self.credentials.borrow().validity
     }
 
     /// The hash of the node's public key.
     pub fn key(&self) -> Fingerprint {
-        self.credentials.lock().key
+        self.credentials.borrow().key
     }
 
     pub fn name(&self) -> &PeerName {
@@ -153,16 +160,41 @@ impl Identity {
 
     /// The configuration of an endpoint that accepts connections.
     pub fn server_config(&self) -> quinn::ServerConfig {
-        let mut server = self.credentials.lock().server.clone();
+        let mut server = self.credentials.borrow().server.clone();
         server.transport_config(self.transport.clone());
         server
     }
 
+    pub(crate) fn watch_trust(&self) -> TrustWatch {
+        TrustWatch(self.credentials.subscribe())
+    }
+
     pub(crate) fn client_config(&self) -> quinn::ClientConfig {
-        let mut client = self.credentials.lock().client.clone();
+        let mut client = self.credentials.borrow().client.clone();
         client.transport_config(self.transport.clone());
         client
     }
+}
+
+/// Notices when the CA of a connected peer is withdrawn. It has to be made before the handshake.
+pub(crate) struct TrustWatch(watch::Receiver<Credentials>);
+
+impl TrustWatch {
+    pub(crate) async fn until_withdrawn(
+        mut self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+    ) {
+        while self.0.changed().await.is_ok() {
+            if self.0.borrow().verifier.verify_client_cert(own, others, UnixTime::now()).is_err() {
+                return;
+            }
+        }
+    }
+}
+
+pub(crate) fn certificates_in(pem: &str) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
+    CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().map_err(tls)
 }
 
 pub fn provider() -> Arc<CryptoProvider> {

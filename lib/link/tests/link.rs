@@ -57,7 +57,7 @@ fn serve(identity: &Identity, at: SocketAddr) -> (SocketAddr, watch::Sender<bool
     let endpoint = Endpoint::server(identity.server_config(), at).expect("binds");
     let address = endpoint.local_addr().expect("bound");
     let (stop, shutdown) = Shutdown::channel();
-    let server = LinkServer::new(endpoint, Arc::new(Echo));
+    let server = LinkServer::new(endpoint, identity.clone(), Arc::new(Echo));
     tokio::spawn(server.run(shutdown));
     (address, stop)
 }
@@ -116,6 +116,44 @@ async fn certificates_of_others_are_refused() {
     let error = ask(&link(identity(&ours, "edge/b"), &[posing]), 0).await;
     let error = error.expect_err("refused").to_string();
     assert!(error.contains("not valid for name") || error.contains("certificate"), "{error}");
+}
+
+#[tokio::test]
+async fn both_cas_are_trusted_until_the_previous_one_is_withdrawn() {
+    let old = ca();
+    let new = old.successor(now_ms()).expect("creates");
+    let only_new = new.without_previous();
+    for (of_core, of_edge, is_accepted) in [
+        (&old, &new, true),
+        (&new, &old, true),
+        (&new, &only_new, true),
+        (&only_new, &new, true),
+        (&only_new, &old, false),
+    ] {
+        let (address, _stop) = serve(&identity(of_core, "core/a"), ANYWHERE);
+        let answer = ask(&link(identity(of_edge, "edge/b"), &[address]), 0).await;
+        assert_eq!(answer.is_ok(), is_accepted, "{answer:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_withdrawal_ends_the_connection_of_a_certificate_from_the_old_key() {
+    let old = ca();
+    let new = old.successor(now_ms()).expect("creates");
+    let own = identity(&new, "core/a");
+    let endpoint = Endpoint::server(own.server_config(), ANYWHERE).expect("binds");
+    let (_stop, shutdown) = Shutdown::channel();
+    tokio::spawn(LinkServer::new(endpoint.clone(), own.clone(), Arc::new(Echo)).run(shutdown));
+    // The thief trusts the new CA, so only the core can refuse.
+    let stolen = CertificateAuthority { certificate: old.certificate + &new.certificate, ..old };
+    let thief = link(identity(&stolen, "core/b"), &[endpoint.local_addr().expect("bound")]);
+    ask(&thief, 0).await.expect("both CAs are trusted");
+
+    own.renew(&identity(&new.without_previous(), "core/a")).expect("has the same name");
+    endpoint.set_server_config(Some(own.server_config()));
+    for _ in 0..3 {
+        ask(&thief, 0).await.expect_err("the CA is withdrawn");
+    }
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use tributary_access::Fingerprint;
 use tributary_proto::Timeline;
 
 use crate::membership::Membership;
@@ -16,6 +17,9 @@ pub struct BackupState {
     pub began_ms: i64,
     /// When the cluster metadata was last uploaded. It is zero until then.
     pub metadata_ms: i64,
+    /// The CA in that upload, and the fingerprint of the key that has encrypted it.
+    pub ca: Option<Fingerprint>,
+    pub key: String,
     /// The shards whose tables are in the bucket.
     pub shards: BTreeMap<u16, ShardBackup>,
     /// These count the requests to upload all tables, and to verify the backup.
@@ -75,6 +79,8 @@ pub enum BackupChange {
         now_ms: i64,
     },
     MetadataUploaded {
+        ca: Option<Fingerprint>,
+        key: String,
         now_ms: i64,
     },
     LogUploaded {
@@ -123,7 +129,11 @@ impl BackupState {
             }
             _ if id != self.id => {}
             BackupChange::BeginBackup { .. } => {}
-            BackupChange::MetadataUploaded { now_ms } => self.metadata_ms = now_ms,
+            BackupChange::MetadataUploaded { ca, key, now_ms } => {
+                self.metadata_ms = now_ms;
+                self.ca = ca;
+                self.key = key;
+            }
             BackupChange::LogUploaded { shards } => {
                 for (shard, UploadedEntries { timeline, first, end, complete_ms }) in shards {
                     if let Some(known) = self.shards.get_mut(&shard)

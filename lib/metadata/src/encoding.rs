@@ -8,6 +8,7 @@ use super::audit::{Actor, AuditEvent, AuditLog, AuditRecord, AuditSection};
 use super::backup::{
     BackupChange, BackupGap, BackupState, ShardBackup, UploadedEntries, Verification,
 };
+use super::ca_rotation::CaChange;
 use super::checkpoint::{Checkpoint, Content};
 use super::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
 use super::losses::{DataLoss, LossCause, Losses};
@@ -52,7 +53,8 @@ stored_struct!(Membership {
     skipped_entries,
     generation,
     timelines,
-    rebuilds
+    rebuilds,
+    trusted_cas
 });
 stored_struct!(Rebuild { core, until_ms, accepts_loss });
 stored_struct!(Settings { max_round_trip, replace_after, certificate_lifetime, retention });
@@ -62,7 +64,7 @@ stored_struct!(Placement { timeline, entries, voters, learners });
 stored_struct!(EdgeMember { name, region, levels, signed_off_ms });
 stored_struct!(Registrations { tokens, nodes, ended });
 stored_struct!(Token { is_for_cores, name, location, hosts, uses_left, expires_ms });
-stored_struct!(Registration { key, location, hosts });
+stored_struct!(Registration { key, location, hosts, ca });
 stored_struct!(Rollout { latest, nodes });
 stored_struct!(Installation { release, is_automatic, lock, failures });
 stored_struct!(UpgradeLock { release, until_ms });
@@ -73,6 +75,8 @@ stored_struct!(BackupState {
     id,
     began_ms,
     metadata_ms,
+    ca,
+    key,
     shards,
     tables_round,
     verification_round,
@@ -115,7 +119,12 @@ stored_enum!(MetadataCommand in metadata_command {
     ChangeBackup { id, change },
     AcknowledgeLoss { id },
     Audited { record, command },
-} wrapping ChangeRegistry, Join, ChangeRollout, SkipEntry, RecordLoss, RecordAudit);
+} wrapping ChangeRegistry, Join, ChangeRollout, SkipEntry, RecordLoss, RecordAudit, ChangeCa);
+stored_enum!(CaChange in ca_change {
+    RotateCa { from, to },
+    ConfirmCa { key, ca },
+    WithdrawCa { previous, force },
+});
 stored_enum!(RolloutChange in rollout_change {
     AcquireLock { node, release, now_ms },
     Installed { node, release, is_automatic },
@@ -124,7 +133,7 @@ stored_enum!(RolloutChange in rollout_change {
 });
 stored_enum!(BackupChange in backup_change {
     BeginBackup { now_ms },
-    MetadataUploaded { now_ms },
+    MetadataUploaded { ca, key, now_ms },
     LogUploaded { shards },
     TablesUploaded { shard, tables, skips_log },
     RequestTables { round },

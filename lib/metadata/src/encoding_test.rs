@@ -9,7 +9,7 @@ use tributary_access::{
     Fingerprint, Key, Limits, MetricRules, RegistryChange, Restrictions, Retention, Role, Scope,
     TemplateMode, TenantSpec,
 };
-use tributary_link::pki::PeerName;
+use tributary_link::pki::{PeerName, TrustedCas};
 use tributary_model::{
     AttributeSum, Duration, Rename, Sampling, SpanFilter, SpanProcessing, Tenant,
 };
@@ -19,6 +19,7 @@ use tributary_span_names::{Template, TemplateChanges, TemplateState};
 
 use super::audit::{Actor, AuditEvent, AuditRecord};
 use super::backup::{BackupChange, ShardBackup, UploadedEntries, Verification};
+use super::ca_rotation::CaChange;
 use super::checkpoint::{Checkpoint, Content};
 use super::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
 use super::losses::{DataLoss, LossCause};
@@ -166,7 +167,11 @@ fn additions() -> Vec<MetadataCommand> {
         SkipEntry(SkippedEntry { shard: 1, index: 2, hash: 3 }),
         BeginRebuild { shard: 1, timeline, core: 1, accepts_loss: true },
         backup(BackupChange::BeginBackup { now_ms: 1 }),
-        backup(BackupChange::MetadataUploaded { now_ms: 2 }),
+        backup(BackupChange::MetadataUploaded {
+            ca: Some(fingerprint),
+            key: "k".into(),
+            now_ms: 2,
+        }),
         backup(BackupChange::TablesUploaded { shard: 1, tables: tables(3), skips_log: false }),
         backup(BackupChange::LogUploaded {
             shards: [(1, UploadedEntries { timeline, first: 3, end: 4, complete_ms: Some(4) })]
@@ -195,7 +200,12 @@ fn of_access() -> Vec<MetadataCommand> {
     let actor = Actor { name: "key:app".into(), address: "::1".into(), section: "shop".into() };
     let event = AuditEvent::new("series.delete", "up").of_tenant("shop");
     let record = AuditRecord { id: 1, time_ms: 2, actor, event, error: None };
+    let [current, previous] = ["new", "old"].map(Fingerprint::of);
+    let to = TrustedCas { current, previous: Some(previous) };
     vec![
+        ChangeCa(CaChange::RotateCa { from: None, to }),
+        ChangeCa(CaChange::ConfirmCa { key: "c".into(), ca: current }),
+        ChangeCa(CaChange::WithdrawCa { previous, force: true }),
         RecordAudit(record.clone()),
         Audited { record: Box::new(record), command: Box::new(Barrier) },
     ]

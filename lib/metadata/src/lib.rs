@@ -6,6 +6,7 @@
 
 mod audit;
 mod backup;
+mod ca_rotation;
 mod checkpoint;
 mod cluster_metadata;
 mod encoding;
@@ -29,6 +30,7 @@ pub use audit::{Actor, AuditEvent, AuditLog, AuditRecord};
 pub use backup::{
     BackupChange, BackupGap, BackupState, ShardBackup, UploadedEntries, Verification,
 };
+pub use ca_rotation::CaChange;
 pub use checkpoint::{Checkpoint, Content};
 pub use cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
 pub use losses::{DataLoss, LossCause, Losses};

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tributary_link::pki::TrustedCas;
 use tributary_proto::link::{CoreMember, Cores};
 use tributary_proto::node::CoreAddress;
 use tributary_proto::{EdgeId, Timeline};
@@ -44,6 +45,8 @@ pub struct Membership {
     pub(crate) timelines: BTreeMap<u16, Timeline>,
     /// The shards that are being rebuilt. None of their replicas runs meanwhile.
     pub rebuilds: BTreeMap<u16, Rebuild>,
+    /// It is `None` as long as the cluster has its first CA.
+    pub trusted_cas: Option<TrustedCas>,
 }
 
 /// The order to a core to make the first replica of a shard's new timeline.

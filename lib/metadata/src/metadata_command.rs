@@ -11,6 +11,7 @@ use tributary_ring::REPLICAS;
 
 use crate::audit::{Actor, AuditRecord};
 use crate::backup::BackupChange;
+use crate::ca_rotation::CaChange;
 use crate::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
 use crate::losses::DataLoss;
 use crate::membership::{Departure, Rebuild, ReplaceRejection, SkippedEntry, newest_level};
@@ -129,6 +130,7 @@ pub enum MetadataCommand {
     },
     /// Records the intent or the outcome of an action outside the cluster metadata.
     RecordAudit(AuditRecord),
+    ChangeCa(CaChange),
 }
 
 impl ClusterMetadata {
@@ -183,6 +185,7 @@ impl ClusterMetadata {
                 self.membership.settings = to;
                 Arc::make_mut(&mut self.tenant_registry).set_default_retention(to.retention.into());
             }
+            MetadataCommand::ChangeCa(change) => self.change_ca(change)?,
             MetadataCommand::FinishUpgrade => self.finish_upgrade()?,
             MetadataCommand::ChangeRegistry(change) => {
                 Arc::make_mut(&mut self.tenant_registry).apply(change)?;

@@ -57,6 +57,8 @@ pub struct Registration {
     pub key: String,
     pub location: String,
     pub hosts: Vec<String>,
+    /// The CA that the node has confirmed since the last rotation began.
+    pub ca: Option<Fingerprint>,
 }
 
 /// The details that a joining node provides about itself.
@@ -145,6 +147,7 @@ impl Registrations {
             key: applicant.key.clone(),
             location: location.clone(),
             hosts: hosts.clone(),
+            ca: None,
         };
         self.tokens.entry(applicant.token).and_modify(|token| token.uses_left -= 1);
         Ok((name, node))

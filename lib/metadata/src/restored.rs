@@ -42,6 +42,7 @@ impl RestoredState {
         let mut membership = self.next_generation(old, new.cores, |_| id);
         if self.is_copy {
             membership.cluster = new.cluster;
+            membership.trusted_cas = None;
         }
         membership
     }

@@ -9,15 +9,14 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
-use tributary_access::Fingerprint;
-use tributary_link::pki::CORE_DNS_NAME;
+use tributary_link::pki::{CORE_DNS_NAME, TrustedCas};
 use tributary_link::tcp::{self, Alpn};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Makes one connection: with TLS if there is a `ca`, whose certificate the core must have. Errors
 /// say what is wrong.
-pub async fn connect(address: &str, ca: Option<Fingerprint>) -> Result<Channel> {
+pub async fn connect(address: &str, ca: Option<TrustedCas>) -> Result<Channel> {
     if address.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err()) {
         bail!("{address:?} is not the address of an admin port, such as localhost:7444");
     }

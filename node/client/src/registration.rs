@@ -6,10 +6,10 @@ use async_trait::async_trait;
 use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
-use tributary_access::Fingerprint;
 use tributary_admin_proto::registration_client::RegistrationClient;
 use tributary_admin_proto::{JoinRequest, NodeCredentials, RenewRequest};
 use tributary_identity::{CallError, Registrar};
+use tributary_link::pki::TrustedCas;
 
 use crate::connect::connect;
 
@@ -24,7 +24,7 @@ impl Registrar for GrpcRegistrar {
     async fn join(
         &self,
         cores: &[String],
-        ca: Fingerprint,
+        ca: TrustedCas,
         request: &JoinRequest,
     ) -> Result<NodeCredentials, CallError> {
         call_any(cores, ca, |mut core| async move { core.join(request.clone()).await }).await
@@ -33,7 +33,7 @@ impl Registrar for GrpcRegistrar {
     async fn renew(
         &self,
         cores: &[String],
-        ca: Fingerprint,
+        ca: TrustedCas,
         request: &RenewRequest,
     ) -> Result<NodeCredentials, CallError> {
         call_any(cores, ca, |mut core| async move { core.renew(request.clone()).await }).await
@@ -43,7 +43,7 @@ impl Registrar for GrpcRegistrar {
 /// Calls the registration service of one core after the other, until one of them responds.
 pub async fn call_any<A, F: Future<Output = Result<Response<A>, Status>>>(
     addresses: &[String],
-    ca: Fingerprint,
+    ca: TrustedCas,
     call: impl Fn(RegistrationClient<Channel>) -> F,
 ) -> Result<A, CallError> {
     let mut problems = Vec::new();

@@ -15,12 +15,11 @@ use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
-use tributary_access::Fingerprint;
 use tributary_admin_proto::admin_client::AdminClient;
 use tributary_admin_proto::{RegistryChanged, StatusRequest, StatusResponse};
 use tributary_client::{connect, read_secret};
 use tributary_identity::{CA_FILE, OPERATOR_KEY_FILE, is_on_loopback};
-use tributary_link::pki::fingerprint_of;
+use tributary_link::pki::TrustedCas;
 
 /// The timeout for a core's response. The core itself gives up earlier on a change that finds no
 /// majority.
@@ -128,13 +127,13 @@ impl AdminArgs {
         self.address.strip_prefix("http://").unwrap_or(&self.address).trim_end_matches('/')
     }
 
-    fn ca(&self) -> Result<Option<Fingerprint>> {
+    fn ca(&self) -> Result<Option<TrustedCas>> {
         let Some(file) = self.ca.clone().or_else(|| self.in_data_folder(CA_FILE)) else {
             return Ok(None);
         };
         let text = std::fs::read_to_string(&file)
             .with_context(|| format!("cannot read {}", file.display()))?;
-        fingerprint_of(&text)
+        TrustedCas::of_pem(&text)
             .map(Some)
             .with_context(|| format!("{} contains no certificate", file.display()))
     }

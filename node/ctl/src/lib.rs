@@ -19,7 +19,7 @@ mod tenants;
 
 use anyhow::Result;
 use clap::Subcommand;
-use cluster::{cores, edges, losses, settings, shards, status, tokens, upgrade};
+use cluster::{ca, cores, edges, losses, settings, shards, status, tokens, upgrade};
 use futures::future::LocalBoxFuture;
 pub use rule_files::read_matching;
 
@@ -70,9 +70,9 @@ pub enum Command {
     /// Lists and revokes join tokens
     #[command(subcommand)]
     Token(tokens::TokenCommand),
-    /// Shows the certificate authority that clients have to trust
+    /// Shows and rotates the certificate authority (CA) that clients have to trust
     #[command(subcommand)]
-    Ca(tokens::CaCommand),
+    Ca(ca::CaCommand),
     /// Shows and changes the settings that all cores share, such as retention
     #[command(subcommand)]
     Settings(settings::SettingsCommand),
@@ -85,7 +85,7 @@ pub enum Command {
 pub fn run(command: Command) -> LocalBoxFuture<'static, Result<u8>> {
     Box::pin(async move {
         let done = match command {
-            Command::Ca(command) => tokens::show_ca(command).await,
+            Command::Ca(command) => ca::run(command).await,
             Command::Audit(args) => audit::run(args).await,
             Command::Backup(command) => backup::run(command).await,
             Command::Tenant(command) => tenants::run(command).await,

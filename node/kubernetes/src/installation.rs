@@ -75,11 +75,19 @@ impl Installation {
             let created = ConfigMap {
                 metadata: ObjectMeta { name, labels, annotations, ..ObjectMeta::default() },
                 data: Some([(CA_KEY.into(), ca.into())].into()),
-                immutable: Some(true),
                 ..ConfigMap::default()
             };
             let api = Api::default_namespaced(self.client.clone());
             call(api.create(&PostParams::default(), &created)).await.map(|_| ca.into())
+        })
+    }
+
+    pub fn replace_ca<'a>(&'a self, ca: &'a str) -> BoxFuture<'a, Result<(), ApiError>> {
+        Box::pin(async move {
+            let api = Api::<ConfigMap>::default_namespaced(self.client.clone());
+            let mut published = call(api.get(&self.ca_name())).await?;
+            published.data = Some([(CA_KEY.into(), ca.into())].into());
+            call(api.replace(&self.ca_name(), &PostParams::default(), &published)).await.map(drop)
         })
     }
 

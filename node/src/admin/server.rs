@@ -14,9 +14,7 @@ use tributary_api::Api;
 use tributary_backup::BackupListing;
 use tributary_client::{ARCHIVE_PATH, SCRIPT_PATH};
 use tributary_config::{Config, change_setting};
-use tributary_control::ControlError;
 use tributary_core::CoreHandle;
-use tributary_identity::NodeIdentity;
 use tributary_model::Tenant;
 use tributary_rules::FileChange;
 
@@ -32,7 +30,6 @@ const MAX_REGISTRATION_BYTES: usize = 4 << 10;
 pub(crate) struct AdminService {
     pub(crate) api: Api,
     pub(crate) core: CoreHandle,
-    pub(crate) identity: Option<Arc<NodeIdentity>>,
     pub(crate) archive: Arc<Archive>,
     /// Whether other nodes can join this core. Otherwise it takes its settings from its file at
     /// each start.
@@ -283,15 +280,14 @@ impl Admin for AdminService {
         &self,
         request: Request<CreateTokenRequest>,
     ) -> Answer<CreateTokenResponse> {
-        let identity = if self.is_peer { self.identity.as_ref() } else { None };
-        let Some(identity) = identity else {
+        if !self.is_peer {
             return Err(Status::failed_precondition(
                 "no node can join 'tributary dev': start it as 'tributary core --init' instead",
             ));
-        };
+        }
         let cores = self.core.control.tokens.create(request.into_inner()).await.map_err(status)?;
         Ok(Response::new(CreateTokenResponse {
-            ca_sha256: identity.ca.to_string(),
+            ca_sha256: self.core.control.ca.status().map_err(status)?.sha256,
             cores,
             archive: self.archive.describe(&self.core.cluster).await,
         }))
@@ -306,14 +302,21 @@ impl Admin for AdminService {
     }
 
     async fn get_ca(&self, _: Request<GetCaRequest>) -> Answer<GetCaResponse> {
-        let identity = self.identity.as_ref().ok_or_else(|| status(ControlError::NoCa))?;
-        Ok(Response::new(GetCaResponse { certificate: identity.credentials().ca }))
+        answer(self.core.control.ca.status())
+    }
+
+    async fn rotate_ca(&self, _: Request<RotateCaRequest>) -> Answer<GetCaResponse> {
+        answer(self.core.control.ca.rotate().await)
+    }
+
+    async fn withdraw_ca(&self, request: Request<WithdrawCaRequest>) -> Answer<GetCaResponse> {
+        answer(self.core.control.ca.withdraw(request.get_ref().force).await)
     }
 }
 
 impl AdminService {
     pub(crate) fn router(self, pod_joins: Option<PodJoins>) -> Router {
-        let registration = self.identity.is_some().then(|| RegistrationService {
+        let registration = self.core.control.ca.identity().is_ok().then(|| RegistrationService {
             cluster: self.core.cluster.clone(),
             control: self.core.control.clone(),
             archive: self.archive.clone(),

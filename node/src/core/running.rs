@@ -161,6 +161,12 @@ async fn start_core(
         backup: options::backup(&config.backup),
         table: options::table(&config.table).context("cannot open the bucket of table.url")?,
     };
+    let key_file =
+        Some(config.backup.key_file.clone()).filter(|file| !["", "-"].contains(&&**file));
+    if let Some((file, bucket)) = key_file.zip(environment.backup.as_ref()) {
+        let reader = backup::follow_keys(file, bucket.keys.clone());
+        process.input_stage().spawn_endless("the reader of backup.key_file", reader);
+    }
     match Core::start(environment, options).await {
         Err(error @ (CoreError::Disk(_) | CoreError::DamagedMetadata)) => {
             Err(error).context(process.folder().cannot_open())

@@ -94,9 +94,10 @@ impl CoreProcess {
         };
         let not_ready =
             process.health().not_ready("ca", "the CA is not published yet: see the log");
-        let ca = identity.credentials().ca;
+        let cluster = self.core.handle().cluster.clone();
         let instance = config.instance.clone();
-        let publication = keep_ca_published(installation.clone(), ca, instance, not_ready);
+        let publication =
+            keep_ca_published(installation.clone(), identity.clone(), cluster, instance, not_ready);
         process.input_stage().spawn_endless("the publication of the CA", publication);
         let (health, observed) = tokio::sync::watch::channel(health::ComponentHealth::Ok);
         process.health().watch("declarations", move || observed.borrow().clone());
@@ -116,12 +117,10 @@ impl CoreProcess {
                     identity.server.clone(),
                 )
             });
-        let identity = process.endpoints().identity().cloned();
         let archive = Arc::new(Archive::of_this_program());
         let service = AdminService {
             api,
             core: self.core.handle().clone(),
-            identity,
             archive,
             is_peer: self.profile.has(Role::Peer),
         };

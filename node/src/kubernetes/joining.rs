@@ -9,6 +9,7 @@
 //! No node can join before the CA is published. So a pod 0 that finds no CA cannot start a cluster
 //! beside an existing one.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -18,9 +19,10 @@ use tonic::Status;
 use tracing::{error, info, warn};
 use tributary_admin_proto::{JoinRequest, NodeCredentials};
 use tributary_control::Control;
-use tributary_identity::JoinToken;
+use tributary_identity::{JoinToken, NodeIdentity};
 use tributary_kubernetes::{ApiError, Installation};
-use tributary_link::pki::{PeerName, fingerprint_of};
+use tributary_link::pki::{PeerName, TrustedCas, fingerprint_of};
+use tributary_raft::Cluster;
 
 use crate::admin::status;
 use crate::health::NotReady;
@@ -79,19 +81,33 @@ async fn own_zone(installation: &Installation, token: &str) -> Result<Option<Str
     installation.zone_of(&pod).await.map(Some)
 }
 
-/// Publishes the CA whenever it is missing. The core is not ready before it has checked that once,
-/// and this returns only if it finds the CA of another cluster then.
+/// Publishes the CA whenever it is missing or was rotated. The core is not ready before it has
+/// checked that once, and this returns only if it finds the CA of another cluster then.
 pub(crate) async fn keep_ca_published(
     installation: Installation,
-    ca: String,
+    identity: Arc<NodeIdentity>,
+    cluster: Cluster,
     instance: String,
     not_ready: NotReady,
 ) {
     let name = installation.ca_name();
     let mut not_ready = Some(not_ready);
+    let mut own = Vec::new();
     loop {
+        let ca = identity.credentials().ca;
+        own.extend(TrustedCas::of_pem(&ca));
+        own.dedup();
+        let is_own = |cas| own.iter().any(|own| own.overlaps(cas));
         match installation.publish_ca(&ca, &instance).await {
-            Ok(published) if published == ca => drop(not_ready.take()),
+            Ok(published) if TrustedCas::of_pem(&published).is_some_and(is_own) => {
+                drop(not_ready.take());
+                if published != ca
+                    && cluster.leads_metadata()
+                    && let Err(error) = installation.replace_ca(&ca).await
+                {
+                    warn!(%error, "the ConfigMap {name} cannot be updated; will retry");
+                }
+            }
             Ok(_) if not_ready.is_none() => error!(
                 "the ConfigMap {name} was replaced, and new pods would join another cluster: delete it, and the volume and pod of the core that has created it"
             ),

@@ -9,14 +9,13 @@ use clap::{Args, Subcommand};
 use tokio::time::{Instant, sleep};
 use tonic::transport::Channel;
 use tonic::{Response, Status};
-use tributary_access::Fingerprint;
 use tributary_admin_proto::registration_client::RegistrationClient;
 use tributary_admin_proto::{
     AcquireLockRequest, FindArchiveRequest, ReportReleaseRequest, RolloutResponse,
 };
 use tributary_client::{ARCHIVE_PATH, call_any};
 use tributary_identity::{CallError, IdentityRecord};
-use tributary_link::pki::{PeerName, fingerprint_of};
+use tributary_link::pki::{PeerName, TrustedCas};
 
 use super::PortArgs;
 
@@ -62,7 +61,7 @@ enum Step {
 /// The admin ports that the node knows.
 struct Cores {
     addresses: Vec<String>,
-    ca: Fingerprint,
+    ca: TrustedCas,
 }
 
 pub async fn run(InstallerArgs { data, join, node, wait, step }: InstallerArgs) -> Result<()> {
@@ -79,7 +78,7 @@ pub async fn run(InstallerArgs { data, join, node, wait, step }: InstallerArgs) 
         .filter(|admin| !join.contains(admin));
     let cores = Cores {
         addresses: own.into_iter().chain(join.iter().cloned()).chain(known).collect(),
-        ca: fingerprint_of(&credentials.ca).context("the CA certificate is damaged")?,
+        ca: TrustedCas::of_pem(&credentials.ca).context("the CA certificate is damaged")?,
     };
     match step {
         Step::Name => println!("{}", credentials.name),

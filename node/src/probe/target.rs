@@ -1,17 +1,17 @@
 //! The targets of probes, and their results.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use http::Method;
 use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST};
 use reqwest::RequestBuilder;
-use tributary_access::Fingerprint;
 use tributary_http_client::{self as http_client, Response, root_cause};
-use tributary_link::ClientTls;
 use tributary_link::pki::NODE_DNS_NAME;
 use tributary_link::tcp::{Alpn, client_config};
+use tributary_link::{ClientTls, ServerCertificates};
 use tributary_model::{Labels, Signal};
 
 #[derive(Clone, Debug)]
@@ -20,8 +20,8 @@ pub struct Target {
     address: SocketAddr,
     path: String,
     key: Option<String>,
-    /// The CA that issued the port's certificate, if the port speaks TLS.
-    ca: Option<Fingerprint>,
+    /// The node's certificates, if the port speaks TLS. Their CA can change.
+    tls: Option<Arc<ServerCertificates>>,
     /// The labels of the target's samples: `job`, `instance` and others.
     pub labels: Labels,
 }
@@ -30,7 +30,7 @@ impl Target {
     /// An endpoint that is expected to respond to GET with a status of 2xx.
     pub fn page(job: &str, address: SocketAddr, path: &str) -> Self {
         let labels = Labels::from_pairs([("job", job), ("instance", &address.to_string())]);
-        Target { method: Method::GET, address, path: path.into(), key: None, ca: None, labels }
+        Target { method: Method::GET, address, path: path.into(), key: None, tls: None, labels }
     }
 
     /// An OTLP/HTTP receiver, which is expected to accept a request without spans. The probe sends
@@ -40,10 +40,10 @@ impl Target {
         Target { method: Method::POST, ..Target::page(job, address, Signal::Traces.http_path()) }
     }
 
-    /// Sends an API key with each probe, over TLS if there is a `ca`.
-    pub fn with_credentials(mut self, key: &str, ca: Option<Fingerprint>) -> Self {
+    /// Sends an API key with each probe, over TLS if there are certificates.
+    pub fn with_credentials(mut self, key: &str, tls: Option<Arc<ServerCertificates>>) -> Self {
         self.key = Some(key.into());
-        self.ca = ca;
+        self.tls = tls;
         self
     }
 
@@ -57,7 +57,7 @@ impl Target {
     }
 
     pub fn scheme(&self) -> &'static str {
-        if self.ca.is_some() { "https" } else { "http" }
+        if self.tls.is_some() { "https" } else { "http" }
     }
 
     pub fn address(&self) -> SocketAddr {
@@ -91,7 +91,7 @@ impl Target {
     /// Each request has a client of its own, so that it also checks that the port accepts
     /// connections.
     fn request(&self) -> Result<RequestBuilder> {
-        let (builder, url) = match self.ca {
+        let (builder, url) = match self.tls.as_ref().and_then(|certificates| certificates.ca()) {
             // A port presents the certificate of the cluster's CA only for this name.
             Some(ca) => (
                 http_client::builder_with_tls(client_config(ca, Alpn::Http1))
@@ -161,13 +161,10 @@ impl TargetState {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use axum::Router;
     use axum::routing::post;
     use http::HeaderMap;
-    use tributary_link::ServerCertificates;
-    use tributary_link::pki::{CertificateAuthority, NodeKey, PeerName, fingerprint_of};
+    use tributary_link::pki::{CertificateAuthority, NodeKey, PeerName};
     use tributary_link::tcp::TlsPolicy;
     use tributary_proto::{Clock, Shutdown, SystemClock};
 
@@ -181,25 +178,26 @@ mod tests {
         let key = NodeKey::generate();
         // The certificate of an edge is not valid for the address that is probed.
         let name = PeerName::Edge("north".into());
-        let chain =
-            ca.server_certificate(&name, &key.public(), &[], now_ms).unwrap() + &ca.certificate;
-        let certificates = Arc::<ServerCertificates>::default();
-        certificates.set_of_cluster(&chain, &key.pem()).unwrap();
+        let certificates_of = |ca: &CertificateAuthority| {
+            let own = ca.server_certificate(&name, &key.public(), &[], now_ms).unwrap();
+            let certificates = Arc::<ServerCertificates>::default();
+            certificates.set_of_cluster(&(own + &ca.certificate), &key.pem()).unwrap();
+            certificates
+        };
 
         let receive = |headers: HeaderMap| async move {
             assert_eq!(headers["x-api-key"], "secret");
             assert_eq!(headers[CONTENT_TYPE], "application/x-protobuf");
         };
         let router = Router::new().route("/v1/traces", post(receive));
-        let tls = TlsPolicy::Required(certificates, None);
+        let tls = TlsPolicy::Required(certificates_of(&ca), None);
         let options = tributary_http::Options { tls, ..Default::default() };
         let (listener, address) = listen_anywhere().await.unwrap();
         let (_stop, shutdown) = Shutdown::channel();
         tokio::spawn(tributary_http::serve(vec![listener], router, options, shutdown));
 
         let trusting = |ca: &CertificateAuthority| {
-            Target::receiver("edge", address)
-                .with_credentials("secret", fingerprint_of(&ca.certificate))
+            Target::receiver("edge", address).with_credentials("secret", Some(certificates_of(ca)))
         };
         trusting(&ca).probe().await.unwrap();
         let other = CertificateAuthority::create(now_ms).unwrap();

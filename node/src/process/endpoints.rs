@@ -110,9 +110,9 @@ impl Endpoints {
         if self.is_local() {
             return target;
         }
-        let ca = self.protection.has_tls().then_some(identity.ca);
+        let tls = self.protection.has_tls().then(|| identity.server.clone());
         target
-            .with_credentials(self.guard.access.probe_key(), ca)
+            .with_credentials(self.guard.access.probe_key(), tls)
             .with_label("instance", &with_port(identity.link.name().short(), port.port))
             .with_label("role", if identity.link.name().is_core() { "core" } else { "edge" })
     }

@@ -120,6 +120,7 @@ fn exchanges() -> Vec<Exchange> {
             ResponseKind::CountLabelSets,
             [LabelSetCounts::default()],
         ),
+        exchange(FetchCa::default(), ResponseKind::FetchCa, [FetchedCa::default()]),
         exchange(append, ResponseKind::AppendEntries, appended),
         exchange(
             RequestVote { raft_group: 3, vote, last: ENTRY, is_pre_vote: true },

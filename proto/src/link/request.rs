@@ -88,6 +88,7 @@ requests! {
     CompareRequests(CompareRequests) -> Empty = |_, answer| Some(answer);
     ShareNames(ShareNames) -> Empty = |_, answer| Some(answer);
     CountLabelSets(CountLabelSets) -> LabelSetCounts = |_, answer| Some(answer);
+    FetchCa(FetchCa) -> FetchedCa = |_, answer| Some(answer);
     AppendEntries(AppendEntries) -> append_response::Outcome = |_, answer| answer.outcome;
     RequestVote(RequestVote) -> RequestVoteResponse = |_, answer| answer.vote.is_some().then_some(answer);
     Forward(Forward) -> forward_response::Outcome = |_, answer| answer.outcome.filter(has_no_empty_answer);

@@ -53,6 +53,7 @@ impl ReplicaService {
             | RequestKind::CompareRequests(_)
             | RequestKind::ShareNames(_)
             | RequestKind::CountLabelSets(_)
+            | RequestKind::FetchCa(_)
             | RequestKind::CloseEdges(_) => {
                 ResponseKind::Rejected(format!("{} is no request for a replica", request.name()))
             }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::time::{sleep, timeout};
-use tributary_access::Fingerprint;
 use tributary_admin_proto::{JoinRequest, NodeCredentials, RenewRequest};
 use tributary_control::ControlError;
 use tributary_core::CoreHandle;
@@ -16,7 +15,7 @@ use tributary_identity::{
     Role,
 };
 use tributary_link::CongestionControl;
-use tributary_link::pki::CertificateAuthority;
+use tributary_link::pki::{CertificateAuthority, TrustedCas};
 use tributary_proto::{Clock, SystemClock};
 
 use super::surroundings::Surroundings;
@@ -120,7 +119,7 @@ impl Registrar for AdminPorts {
     async fn join(
         &self,
         cores: &[String],
-        _: Fingerprint,
+        _: TrustedCas,
         request: &JoinRequest,
     ) -> Result<NodeCredentials, CallError> {
         self.call_any(cores, request, |core, request| async move {
@@ -132,10 +131,13 @@ impl Registrar for AdminPorts {
     async fn renew(
         &self,
         cores: &[String],
-        _: Fingerprint,
+        ca: TrustedCas,
         request: &RenewRequest,
     ) -> Result<NodeCredentials, CallError> {
-        self.call_any(cores, request, |core, request| async move {
+        self.call_any(cores, &(ca, request.clone()), |core, (ca, request)| async move {
+            if !core.control.ca.identity()?.trusted_cas().overlaps(ca) {
+                return Err(ControlError::Unavailable("the TLS handshake fails".into()));
+            }
             core.control.registrations.renew(request).await
         })
         .await

@@ -200,7 +200,7 @@ impl EdgeSetup {
         let ended: anyhow::Result<()> = tokio::select! {
             () = edge.run(shutdown.clone()) => Ok(()),
             removed = shards.clone().keep_in_touch(handle.id(), handle.metrics().clone()) => Err(removed.into()),
-            failed = renew_as_edge(&identity, &admin, &joined, shards.problem(), found) => Ok(failed?),
+            failed = renew_as_edge(&identity, &admin, &joined, shards.problem(), shards.trusted_cas(), found) => Ok(failed?),
             () = follow_cores(&identity, shards.cores(), found) => unreachable!("`shards` has the sender"),
         };
         ended?;

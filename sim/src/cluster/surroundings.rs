@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tributary_backup::{Bucket, EncryptionKey};
+use tributary_backup::{Bucket, EncryptionKeys};
 use tributary_core::CoreHandle;
 use tributary_proto::link::RequestKind;
 
@@ -43,7 +43,7 @@ impl Surroundings {
 
     /// The bucket as a core uses it, if the plan has a backup.
     pub(crate) fn backup(&self) -> Option<Bucket> {
-        let key = || EncryptionKey::new(&"key ".repeat(8)).expect("it is long enough");
+        let key = || EncryptionKeys::new(&"key-".repeat(8)).expect("it is long enough");
         (self.plan.backup_every_s > 0)
             .then(|| Bucket::new("memory://".into(), self.bucket.clone(), key()))
     }

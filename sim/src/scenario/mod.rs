@@ -5,6 +5,7 @@
 //! to return what the clients have sent.
 
 mod backups;
+mod ca;
 mod checks;
 mod machines;
 mod membership;
@@ -71,6 +72,7 @@ async fn storm(world: &Rc<World>) -> Result<(), Violation> {
 async fn repeat(world: Rc<World>, fault: Fault, intensity: u64) {
     let longest_pause_ms = match fault {
         Fault::Tenants => 6_000,
+        Fault::CaRotations => 12_000,
         Fault::Blackouts => 80_000,
         // The first one always comes in time.
         Fault::Disasters | Fault::MajorityLosses => {
@@ -114,6 +116,7 @@ async fn inject(world: &World, fault: Fault) -> Result<(), Violation> {
         Fault::Losses => membership::lose(world).await,
         Fault::Tenants => tenants::change(world).await?,
         Fault::Tokens => tokens::race(world).await?,
+        Fault::CaRotations => ca::advance(world).await,
         Fault::Upgrades => upgrades::roll_out(world).await?,
         Fault::BucketOutages => backups::fail_bucket(world).await,
         Fault::ShardLosses => backups::lose_shard(world).await,

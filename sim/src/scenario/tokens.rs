@@ -100,7 +100,7 @@ async fn renew_and_remove(
     if !ca_key.is_empty() {
         return violated(NAME, format!("{name} has got the private key of the CA"));
     }
-    let request = RenewRequest { proof: key.prove("Renew", "").ok() };
+    let request = RenewRequest { proof: key.prove("Renew", "").ok(), ..RenewRequest::default() };
     let checked = world.cores.call(|core| async move {
         let renew = || core.control.registrations.renew(request.clone());
         if renew().await.is_err_and(|error| error.is_denial()) {

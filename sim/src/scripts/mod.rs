@@ -5,6 +5,7 @@
 //! to 3. Raft's safety is checked meanwhile, as in the scenario.
 
 mod backups;
+mod ca;
 mod changes;
 mod copies;
 mod edges;
@@ -84,6 +85,7 @@ pub static SCRIPTS: &[Script] = scripts! {
     faults::a_leader_whose_log_or_tables_fail_gives_up_leadership { head_bytes: 0 }
     faults::an_entry_that_panics_stops_only_its_shard_until_it_is_skipped {}
     sampling::traces_stay_whole_when_an_edge_and_the_relay_lose_power {}
+    ca::a_rotation_outlasts_its_core_and_waits_for_an_edge { shards: 2, duration: LONGEST }
     span_names::templates_are_learned_although_the_leader_and_an_edge_lose_power { shards: 2, duration: LONGEST }
     span_names::a_service_at_the_limit_costs_no_other_one_a_name_and_nor_does_a_restart { cores: 1, shards: 2 }
     survivors::one_survivor_goes_on_and_the_old_cores_are_refused {}

@@ -12,11 +12,12 @@ use object_store::{Error, GetOptions, ObjectMeta, ObjectStore, PutMode};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
+use tributary_access::Cipher;
 use tributary_journal::FORMAT;
 use tributary_proto::{Backoff, Metric, metrics, off_runtime_if_large};
 use tributary_store::export::{FileSum, Manifest, Part};
 
-use super::key::EncryptionKey;
+use super::key::{EncryptionKeys, encrypt};
 use super::log_object::{self, LogIndex, Run};
 use super::names::{
     GenerationName, LOG, LogName, METADATA, ManifestName, ObjectName, RESTORES, RestoreName,
@@ -28,7 +29,7 @@ use crate::error::{BackupError, Result, unless_damaged};
 const MARKER: &str = "backup.json";
 
 /// The version of the objects, apart from the format of the data in them.
-const VERSION: u32 = 2;
+const VERSION: u32 = 3;
 
 /// The largest object that is read, in bytes. A table has some 16 MiB, and a log object at most as
 /// much as the largest entries.
@@ -52,7 +53,7 @@ const PAGE: u64 = 1000;
 pub struct Bucket {
     pub(crate) url: String,
     store: Arc<dyn ObjectStore>,
-    key: EncryptionKey,
+    pub keys: EncryptionKeys,
     usage: Arc<Usage>,
     retry_timeout: Duration,
 }
@@ -66,7 +67,6 @@ pub(crate) struct Marker {
     pub(crate) cluster: String,
     /// A random id, by which the cores notice if the bucket was emptied.
     pub(crate) id: u64,
-    key_fingerprint: String,
 }
 
 metrics! {
@@ -87,8 +87,8 @@ metrics! {
 /// The owner of the bucket.
 impl Bucket {
     /// `url` names the root of `store` in messages and in the cluster status.
-    pub fn new(url: String, store: Arc<dyn ObjectStore>, key: EncryptionKey) -> Self {
-        Bucket { url, store, key, usage: Arc::default(), retry_timeout: Duration::ZERO }
+    pub fn new(url: String, store: Arc<dyn ObjectStore>, keys: EncryptionKeys) -> Self {
+        Bucket { url, store, keys, usage: Arc::default(), retry_timeout: Duration::ZERO }
     }
 
     /// The same bucket, which repeats a failing request for so long. A restore must not lose its
@@ -101,8 +101,7 @@ impl Bucket {
         &self.url
     }
 
-    /// Returns `None` if the bucket holds no backup, and an error if this build or this key cannot
-    /// read it.
+    /// Returns `None` if the bucket holds no backup, and an error if this build cannot read it.
     pub(crate) async fn marker(&self) -> Result<Option<Marker>> {
         let Some(text) = self.get(MARKER).await? else { return Ok(None) };
         let marker: Marker =
@@ -112,8 +111,6 @@ impl Bucket {
             Err(BackupError::OtherFormat { url, found: marker.format, needed: FORMAT })
         } else if marker.version != VERSION {
             Err(BackupError::OtherVersion { url })
-        } else if marker.key_fingerprint != self.key.fingerprint {
-            Err(BackupError::OtherKey { url })
         } else {
             Ok(Some(marker))
         }
@@ -124,14 +121,7 @@ impl Bucket {
         let mut marker = self.marker().await?;
         if marker.is_none() {
             let id = rand::random::<u64>().max(1);
-            let key_fingerprint = self.key.fingerprint.clone();
-            let new = Marker {
-                format: FORMAT,
-                version: VERSION,
-                cluster: cluster.into(),
-                id,
-                key_fingerprint,
-            };
+            let new = Marker { format: FORMAT, version: VERSION, cluster: cluster.into(), id };
             self.create(
                 MARKER,
                 serde_json::to_vec_pretty(&new).expect("text can be encoded").into(),
@@ -165,12 +155,17 @@ impl Bucket {
 
 /// Objects by their kind. Each read checks its object, and fails with [`BackupError::Damaged`].
 impl Bucket {
-    pub(crate) async fn put_state(&self, name: StateName, content: Vec<u8>) -> Result<()> {
-        self.create(name, self.key.encrypt(&name.to_string(), content)).await.map(drop)
+    pub(crate) async fn put_state(
+        &self,
+        name: StateName,
+        key: &Cipher,
+        content: Vec<u8>,
+    ) -> Result<()> {
+        self.create(name, encrypt(key, &name.to_string(), content)).await.map(drop)
     }
 
     pub(crate) async fn state(&self, name: StateName) -> Result<Vec<u8>> {
-        self.read(name, |encrypted| self.key.decrypt(&name.to_string(), &encrypted)).await
+        self.keys.decrypt(&name.to_string(), &self.read(name, Some).await?)
     }
 
     pub(crate) async fn manifest(&self, name: ManifestName) -> Result<Part> {

@@ -1,63 +1,65 @@
-//! The key that encrypts the cluster metadata, and with it the CA's private key.
+//! The keys that encrypt the cluster metadata, and with it the CA's private key.
+//!
+//! An object has the fingerprint of its key, the encrypted content, and a hash of both. So damage
+//! can be told from a missing key, and found without that key.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
-use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use ring::hmac;
-use tributary_model::codec::hex;
+use parking_lot::RwLock;
+use tributary_access::{Cipher, Fingerprint};
 
 use crate::error::{BackupError, Result};
 
-/// The shortest secret, in characters. It is not stretched as a password would be, so it has to be
-/// random.
+/// The shortest secret, in characters.
 const LEAST_CHARACTERS: usize = 32;
+const FINGERPRINT_BYTES: usize = 16;
 
+/// The first key encrypts, and all keys decrypt. Clones share them.
 #[derive(Clone)]
-pub struct EncryptionKey {
-    key: LessSafeKey,
-    /// A fingerprint that distinguishes encryption keys without revealing them.
-    pub(crate) fingerprint: String,
-}
+pub struct EncryptionKeys(Arc<RwLock<Vec<Cipher>>>);
 
-impl EncryptionKey {
-    pub fn new(secret: &str) -> Result<Self> {
-        if secret.len() < LEAST_CHARACTERS {
+impl EncryptionKeys {
+    /// Each line has one secret.
+    pub fn new(secrets: &str) -> Result<Self> {
+        let keys = EncryptionKeys(Arc::default());
+        keys.replace(secrets).map(|()| keys)
+    }
+
+    pub fn replace(&self, secrets: &str) -> Result<()> {
+        let secrets = secrets.lines().map(str::trim).filter(|line| !line.is_empty());
+        if secrets.clone().map(str::len).min() < Some(LEAST_CHARACTERS) {
             return Err(BackupError::ShortKey { least: LEAST_CHARACTERS });
         }
-        let secret = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
-        let [key, fingerprint] =
-            ["encryption", "fingerprint"].map(|purpose| hmac::sign(&secret, purpose.as_bytes()));
-        let key = UnboundKey::new(&CHACHA20_POLY1305, key.as_ref()).expect("both have 256 bits");
-        Ok(EncryptionKey {
-            key: LessSafeKey::new(key),
-            fingerprint: hex(&fingerprint.as_ref()[..8]),
-        })
+        *self.0.write() = secrets.map(Cipher::new).collect();
+        Ok(())
     }
 
-    /// The result can be decrypted only under the same `name`, so that one object cannot stand in
-    /// for another.
-    pub(crate) fn encrypt(&self, name: &str, mut content: Vec<u8>) -> Bytes {
-        let nonce: [u8; NONCE_LEN] = rand::random();
-        self.key
-            .seal_in_place_append_tag(
-                Nonce::assume_unique_for_key(nonce),
-                Aad::from(name),
-                &mut content,
-            )
-            .expect("the content is shorter than 256 GiB");
-        content.extend(nonce);
-        content.into()
+    pub(crate) fn first(&self) -> Cipher {
+        self.0.read()[0].clone()
     }
 
-    pub(crate) fn decrypt(&self, name: &str, encrypted: &[u8]) -> Option<Vec<u8>> {
-        let (sealed, nonce) = encrypted.split_last_chunk()?;
-        let mut content = sealed.to_vec();
-        let opened = self.key.open_in_place(
-            Nonce::assume_unique_for_key(*nonce),
-            Aad::from(name),
-            &mut content,
-        );
-        Some(opened.ok()?.to_vec())
+    pub(crate) fn find(&self, fingerprint: &str) -> Result<Cipher> {
+        let found = self.0.read().iter().find(|key| key.fingerprint == fingerprint).cloned();
+        found.ok_or_else(|| BackupError::OtherKey { fingerprint: fingerprint.into() })
     }
+
+    pub(crate) fn decrypt(&self, name: &str, object: &[u8]) -> Result<Vec<u8>> {
+        let damaged = || BackupError::damaged(name);
+        let intact =
+            object.split_last_chunk().filter(|(rest, hash)| Fingerprint::of(rest).0 == **hash);
+        let parts = intact.and_then(|(rest, _)| rest.split_at_checked(FINGERPRINT_BYTES));
+        let (fingerprint, encrypted) = parts.ok_or_else(damaged)?;
+        self.find(&fingerprint.escape_ascii().to_string())?
+            .decrypt(name, encrypted)
+            .ok_or_else(damaged)
+    }
+}
+
+pub(super) fn encrypt(key: &Cipher, name: &str, content: Vec<u8>) -> Bytes {
+    let mut object = [key.fingerprint.as_bytes(), &key.encrypt(name, content)].concat();
+    object.extend(Fingerprint::of(&object).0);
+    object.into()
 }
 
 #[cfg(test)]
@@ -66,12 +68,16 @@ mod tests {
 
     #[test]
     fn only_the_same_key_and_name_decrypt() {
-        let [key, other] = ["a", "b"].map(|letter| EncryptionKey::new(&letter.repeat(32)).unwrap());
-        let encrypted = key.encrypt("metadata/1", b"private key".into());
-        assert!(!encrypted.windows(7).any(|part| part == b"private"));
-        assert_eq!(key.decrypt("metadata/1", &encrypted).unwrap(), b"private key");
-        assert_eq!(key.decrypt("metadata/2", &encrypted), None);
-        assert_eq!(other.decrypt("metadata/1", &encrypted), None);
-        assert!(EncryptionKey::new("hunter2").is_err());
+        let [old, new] = ["a", "b"].map(|letter| letter.repeat(32));
+        let keys = EncryptionKeys::new(&old).unwrap();
+        let object = encrypt(&keys.first(), "1", b"private key".into());
+        assert!(!object.windows(7).any(|part| part == b"private"));
+        keys.replace(&format!("{new}\n{old}\n")).unwrap();
+        assert_eq!(keys.decrypt("1", &object).unwrap(), b"private key");
+        assert!(matches!(keys.decrypt("2", &object), Err(BackupError::Damaged { .. })));
+        keys.replace(&new).unwrap();
+        assert!(matches!(keys.decrypt("1", &object), Err(BackupError::OtherKey { .. })));
+        assert!(matches!(keys.decrypt("1", &object[1..]), Err(BackupError::Damaged { .. })));
+        assert!(keys.replace("hunter2").is_err() && keys.replace("").is_err());
     }
 }

@@ -9,9 +9,10 @@ use tributary_model::codec::{Reader, Writer};
 pub(crate) fn encode(metadata: &ClusterMetadata, ca: Option<&CertificateAuthority>) -> Vec<u8> {
     let mut w = Writer::new();
     w.bytes(&metadata.encode());
-    if let Some(CertificateAuthority { certificate, key }) = ca {
+    if let Some(CertificateAuthority { certificate, key, cross_certificate }) = ca {
         w.str(certificate);
         w.str(key);
+        w.str(cross_certificate);
     }
     w.into_bytes()
 }
@@ -22,8 +23,8 @@ pub(crate) fn decode(content: &[u8]) -> Option<(ClusterMetadata, Option<Certific
     if r.is_empty() {
         return Some((metadata, None));
     }
-    Some((
-        metadata,
-        Some(CertificateAuthority { certificate: r.str().ok()?.into(), key: r.str().ok()?.into() }),
-    ))
+    let mut text = || r.str().ok().map(String::from);
+    let ca =
+        CertificateAuthority { certificate: text()?, key: text()?, cross_certificate: text()? };
+    Some((metadata, Some(ca)))
 }

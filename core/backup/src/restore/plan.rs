@@ -114,8 +114,7 @@ impl Plan {
         let latest = match newest(source, &names, i64::MAX, metadata_object::decode).await? {
             Some(latest) => latest,
             None if names.is_empty() => return Err(BackupError::NoBackup { url }),
-            None if has_marker => return Err(BackupError::damaged(names[names.len() - 1])),
-            None => return Err(BackupError::OtherKey { url }),
+            None => return Err(BackupError::damaged(names[names.len() - 1])),
         };
         if !has_marker {
             warn!("{url} lacks backup.json, so it is not known whether this release has made it");

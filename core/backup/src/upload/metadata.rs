@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tributary_access::stored::Stored;
+use tributary_link::pki::fingerprint_of;
 use tributary_metadata::{BackupChange, ClusterMetadata, RuleStates};
 
 use super::uploader::Uploader;
@@ -34,6 +35,7 @@ pub(crate) struct MetadataUploads {
 impl MetadataUploads {
     /// Runs one round of uploads, and returns the delay until the next one.
     pub(crate) async fn round(&mut self, uploader: &Uploader) -> Result<Duration> {
+        check_key(uploader).await?;
         if uploader.cluster.leads_metadata() {
             self.upload_metadata(uploader).await?;
             self.upload_rules(uploader).await?;
@@ -45,23 +47,31 @@ impl MetadataUploads {
 
     /// Uploads after each change, and with all tables: at the beginning of each day, and on request.
     async fn upload_metadata(&mut self, uploader: &Uploader) -> Result<()> {
-        let Uploader { cluster, bucket, ca, .. } = uploader;
+        let Uploader { cluster, bucket, identity, .. } = uploader;
         let state = cluster.metadata();
-        if self.metadata == Some(state.for_backup())
+        let key = bucket.keys.first();
+        if state.backup.key != key.fingerprint {
+            self.uploaded_rules = None;
+        } else if self.metadata == Some(state.for_backup())
+            && state.backup.ca == identity.as_ref().map(|identity| identity.trusted_cas().current)
             && self.tables_round == state.backup.tables_round
             && day_of(state.backup.metadata_ms) >= day_of(uploader.now_ms())
         {
             return Ok(());
         }
         let id = uploader.connect().await?;
+        // This comes first, since a restore cannot go on from a CA that its metadata does not know.
+        let ca = identity.as_ref().map(|identity| identity.issuer());
         // With the progress of the backup, the object also shows how far the log has to reach.
         let metadata = cluster.latest_metadata().await?;
         // The name has to come after that of the last upload, even if that core's clock was ahead.
         let time_ms = uploader.now_ms().max(cluster.metadata().backup.metadata_ms + 1);
         let name =
             StateName { folder: METADATA, generation: metadata.membership.generation, time_ms };
-        bucket.put_state(name, metadata_object::encode(&metadata, ca.as_ref())).await?;
-        uploader.confirm(id, BackupChange::MetadataUploaded { now_ms: time_ms }).await?;
+        bucket.put_state(name, &key, metadata_object::encode(&metadata, ca.as_ref())).await?;
+        let ca = ca.and_then(|ca| fingerprint_of(&ca.certificate));
+        let uploaded = BackupChange::MetadataUploaded { ca, key: key.fingerprint, now_ms: time_ms };
+        uploader.confirm(id, uploaded).await?;
         self.metadata = Some(metadata.for_backup());
         self.tables_round = state.backup.tables_round;
         Ok(())
@@ -84,10 +94,27 @@ impl MetadataUploads {
         if self.uploaded_rules.as_ref() != Some(&rules) {
             let name =
                 StateName { folder: RULES, generation: state.membership.generation, time_ms };
-            uploader.bucket.put_state(name, rules.encode().into()).await?;
+            uploader
+                .bucket
+                .put_state(name, &uploader.bucket.keys.first(), rules.encode().into())
+                .await?;
         }
         self.uploaded_rules = Some(rules);
         self.next_rules = None;
         Ok(())
     }
+}
+
+/// Fails unless this core has the key of the latest upload. So a core with a wrong or an outdated key
+/// cannot change the key of the backup.
+async fn check_key(uploader: &Uploader) -> Result<()> {
+    let check = || match uploader.cluster.metadata().backup.key.as_str() {
+        "" => Ok(()),
+        in_use => uploader.bucket.keys.find(in_use).map(drop),
+    };
+    if check().is_err() {
+        // The backup at a new URL may have any key.
+        uploader.connect().await?;
+    }
+    check()
 }

@@ -1,10 +1,11 @@
 //! The state that the upload tasks of a core share.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tracing::warn;
-use tributary_link::pki::CertificateAuthority;
+use tributary_identity::NodeIdentity;
 use tributary_metadata::{BackupChange, MetadataCommand};
 use tributary_proto::ShardId;
 use tributary_raft::Cluster;
@@ -21,7 +22,7 @@ pub(crate) struct Uploader {
     pub(crate) cluster: Cluster,
     pub(crate) bucket: Bucket,
     pub(crate) options: Options,
-    pub(crate) ca: Option<CertificateAuthority>,
+    pub(crate) identity: Option<Arc<NodeIdentity>>,
     /// The shards that this core leads, and whose next entries no core uploads. They need new
     /// tables.
     pub(crate) stranded: Mutex<BTreeSet<ShardId>>,

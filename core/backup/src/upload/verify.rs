@@ -213,6 +213,8 @@ impl Verifier<'_> {
                 note_problem(&mut self.progress, error.to_string());
                 Ok(None)
             }
+            // The object is intact, and its key has been replaced since.
+            Err(BackupError::OtherKey { .. }) => Ok(None),
             read => read.map(Some),
         }
     }

@@ -137,6 +137,10 @@ impl EdgeService<'_> {
                     tenant_registry: tenant_registry.unwrap_or_default(),
                     membership_version: membership.version,
                     cores: membership.addresses(),
+                    trusted_cas: membership
+                        .trusted_cas
+                        .map(|cas| cas.to_string())
+                        .unwrap_or_default(),
                 }));
             }
             let _ = timeout(WATCH_CHECK_EVERY, registries.changed()).await;

@@ -19,13 +19,14 @@ use tokio_rustls::client::TlsStream;
 use tributary_access::Fingerprint;
 
 use super::server::Alpn;
+use crate::pki::TrustedCas;
 use crate::tls::provider;
 
 /// Makes the handshake with a node that has a certificate of the `ca` for `server_name`. Errors say
 /// what is wrong.
 pub async fn connect(
     stream: TcpStream,
-    ca: Fingerprint,
+    ca: TrustedCas,
     server_name: &'static str,
     alpn: Alpn,
 ) -> io::Result<TlsStream<TcpStream>> {
@@ -35,11 +36,10 @@ pub async fn connect(
 }
 
 /// The TLS settings of a client that accepts only nodes with a certificate of the `ca`.
-pub fn client_config(ca: Fingerprint, alpn: Alpn) -> ClientConfig {
+pub fn client_config(ca: TrustedCas, alpn: Alpn) -> ClientConfig {
     let verifier = verifier(move |ServerCertificate { own, others, name, now }| {
-        let ca = others.iter().find(|other| Fingerprint::of(other) == ca);
-        let ca = ca.ok_or(CertificateError::UnknownIssuer)?;
-        ServerCertificate { own, others: &[], name, now }.verify(std::slice::from_ref(ca))
+        let cas = others.iter().filter(|other| ca.contains(Fingerprint::of(other)));
+        ServerCertificate { own, others, name, now }.verify(&Vec::from_iter(cas.cloned()))
     });
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
@@ -58,7 +58,9 @@ fn explain(error: io::Error) -> io::Error {
         return error;
     };
     let advice = match fault {
-        CertificateError::UnknownIssuer => "its certificate is from the CA of another cluster",
+        CertificateError::UnknownIssuer => {
+            "its certificate is from the CA of another cluster, or the CA was rotated and the ca.pem or the token is from before that"
+        }
         CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. } => {
             "its certificate is not valid now, so the clock of one of the two machines is wrong"
         }

@@ -7,6 +7,8 @@ use tributary_access::{Key, RegistryChange, Role};
 use tributary_model::Duration;
 
 use super::shortened;
+use crate::backup::BackupChange;
+use crate::ca_rotation::CaChange;
 use crate::cluster_metadata::ClusterMetadata;
 use crate::metadata_command::MetadataCommand;
 use crate::registrations::Token;
@@ -85,7 +87,17 @@ impl ClusterMetadata {
                 AuditEvent::new("shard.rebuild", format!("shard {shard}{loss}"))
             }
             AcknowledgeLoss { id } => AuditEvent::new("loss.acknowledge", id),
+            ChangeCa(CaChange::RotateCa { to, .. }) => AuditEvent::new("ca.rotate", to.current),
+            ChangeCa(CaChange::WithdrawCa { previous, .. }) => {
+                AuditEvent::new("ca.withdraw", previous)
+            }
+            ChangeBackup { change: BackupChange::MetadataUploaded { key, .. }, .. }
+                if *key != self.backup.key =>
+            {
+                AuditEvent::new("backup.key", format!("the key with the fingerprint {key}"))
+            }
             Barrier
+            | ChangeCa(CaChange::ConfirmCa { .. })
             | Audited { .. }
             | RecordAudit(_)
             | JoinEdge { .. }

@@ -15,7 +15,7 @@ section! {
         pub url: String = String::new(),
         /// A file with the key that encrypts the cluster metadata: at least 32 random characters.
         /// If empty, the key is taken from the variable TRIBUTARY_BACKUP_KEY. Without this key, the
-        /// backup cannot be restored.
+        /// backup cannot be restored. To replace it, put a new key on a line above it.
         pub key_file: String = String::new(),
         /// A file with lines such as `AWS_ACCESS_KEY_ID=…`. If empty, the environment or the
         /// machine's identity is used.

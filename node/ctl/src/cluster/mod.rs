@@ -1,5 +1,6 @@
 //! The commands that concern the cluster and its nodes.
 
+pub(crate) mod ca;
 pub(crate) mod cores;
 pub(crate) mod edges;
 pub(crate) mod losses;

@@ -8,8 +8,7 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 use tributary_access::{Fingerprint, new_secret};
 use tributary_admin_proto::{
-    CreateTokenRequest, GetCaRequest, ListTokensRequest, RevokeTokenRequest, ServedArchive,
-    TokenInfo,
+    CreateTokenRequest, ListTokensRequest, RevokeTokenRequest, ServedArchive, TokenInfo,
 };
 use tributary_client::SCRIPT_PATH;
 use tributary_identity::{JoinToken, Role};
@@ -51,12 +50,6 @@ pub enum TokenCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
-}
-
-#[derive(Subcommand)]
-pub enum CaCommand {
-    /// Prints the certificate of the cluster's CA
-    Show(AdminArgs),
 }
 
 impl TokenArgs {
@@ -161,15 +154,5 @@ pub(crate) async fn run(command: TokenCommand) -> Result<()> {
         ]
     };
     print!("{}", table([header].into_iter().chain(tokens.into_iter().map(row)).collect()));
-    Ok(())
-}
-
-pub(crate) async fn show_ca(CaCommand::Show(admin): CaCommand) -> Result<()> {
-    let certificate =
-        admin.call(async |core| core.get_ca(GetCaRequest {}).await).await?.certificate;
-    match admin.output {
-        Output::Json => print_json(&json!({ "certificate": certificate })),
-        Output::Table => print!("{certificate}"),
-    }
     Ok(())
 }

@@ -1,0 +1,63 @@
+//! The steps by which the CA is replaced (decision 0095). The cluster metadata has only the hashes of
+//! the CA certificates.
+
+use std::sync::Arc;
+
+use tributary_access::Fingerprint;
+use tributary_link::pki::TrustedCas;
+
+use crate::cluster_metadata::ClusterMetadata;
+use crate::rejection::Rejection;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CaChange {
+    /// Begins a rotation, unless another change came first.
+    RotateCa { from: Option<TrustedCas>, to: TrustedCas },
+    /// Says that the node with this public key has saved a CA, and has certificates of it.
+    ConfirmCa { key: String, ca: Fingerprint },
+    /// Ends the trust in the previous CA. Without `force`, nothing may still need it.
+    WithdrawCa { previous: Fingerprint, force: bool },
+}
+
+impl ClusterMetadata {
+    /// The names of the nodes that still need the previous CA, and `backup` if a restore would.
+    pub fn needing_previous_ca(&self) -> Vec<String> {
+        let Some(TrustedCas { current, previous: Some(_) }) = self.membership.trusted_cas else {
+            return Vec::new();
+        };
+        let nodes = self.registrations.nodes.iter().filter(|(_, node)| node.ca != Some(current));
+        let has_backup = self.membership.staying().any(|(_, core)| !core.backup_url.is_empty());
+        let backup = (has_backup && self.backup.ca != Some(current)).then(|| "backup".into());
+        nodes.map(|(name, _)| name.to_string()).chain(backup).collect()
+    }
+
+    pub(crate) fn change_ca(&mut self, change: CaChange) -> Result<(), Rejection> {
+        let trusted = self.membership.trusted_cas;
+        match change {
+            CaChange::RotateCa { to, .. } if trusted == Some(to) => {}
+            CaChange::RotateCa { from, .. } if trusted != from => {
+                return Err(Rejection::CaRotating);
+            }
+            CaChange::RotateCa { to, .. } => {
+                self.membership.trusted_cas = Some(to);
+                let nodes = Arc::make_mut(&mut self.registrations).nodes.values_mut();
+                nodes.for_each(|node| node.ca = None);
+            }
+            CaChange::ConfirmCa { key, ca } if trusted.is_some_and(|cas| cas.current == ca) => {
+                let nodes = Arc::make_mut(&mut self.registrations).nodes.values_mut();
+                nodes.filter(|node| node.key == key).for_each(|node| node.ca = Some(ca));
+            }
+            CaChange::WithdrawCa { previous, force }
+                if trusted.is_some_and(|cas| cas.previous == Some(previous)) =>
+            {
+                let nodes = self.needing_previous_ca();
+                if !force && !nodes.is_empty() {
+                    return Err(Rejection::CaNeeded { nodes });
+                }
+                self.membership.trusted_cas = trusted.map(|cas| cas.current.into());
+            }
+            CaChange::ConfirmCa { .. } | CaChange::WithdrawCa { .. } => {}
+        }
+        Ok(())
+    }
+}
