@@ -112,16 +112,22 @@ pub enum Denied {
     NotGranted,
     #[error("the sign-in or the client certificate has expired, and has to be renewed")]
     PrincipalExpired,
+    #[error("{0}")]
+    NotSignedIn(String),
+    #[error("the token cannot be checked, since the OpenID provider does not respond; try again")]
+    ProviderDown,
 }
 
 impl Denied {
     pub fn status(&self) -> StatusCode {
         match self {
             // OTLP clients would drop their spans after 401.
-            Denied::NoRegistry => StatusCode::SERVICE_UNAVAILABLE,
-            Denied::NoKey | Denied::UnknownKey | Denied::Expired | Denied::PrincipalExpired => {
-                StatusCode::UNAUTHORIZED
-            }
+            Denied::NoRegistry | Denied::ProviderDown => StatusCode::SERVICE_UNAVAILABLE,
+            Denied::NoKey
+            | Denied::UnknownKey
+            | Denied::Expired
+            | Denied::PrincipalExpired
+            | Denied::NotSignedIn(_) => StatusCode::UNAUTHORIZED,
             _ => StatusCode::FORBIDDEN,
         }
     }

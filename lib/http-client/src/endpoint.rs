@@ -40,6 +40,8 @@ pub struct Endpoint {
 
 pub struct Request<'a> {
     pub method: Method,
+    /// A URL in place of the endpoint's own, which the server has named.
+    pub url: Option<&'a str>,
     /// The text that is appended to the endpoint's URL.
     pub path: &'a str,
     pub query: &'a [(&'a str, String)],
@@ -126,11 +128,8 @@ impl Endpoint {
     fn build(&self, loaded: &Loaded, request: &mut Request) -> reqwest::Result<reqwest::Request> {
         let body_bytes: usize = request.body.iter().map(Bytes::len).sum();
         let upload_time = Duration::from_secs((body_bytes / SLOWEST_BYTES_PER_SECOND) as u64);
-        let base = if request.path.is_empty() {
-            self.url.as_str()
-        } else {
-            self.url.trim_end_matches('/')
-        };
+        let url = request.url.unwrap_or(&self.url);
+        let base = if request.path.is_empty() { url } else { url.trim_end_matches('/') };
         let mut builder = loaded
             .client
             .request(request.method.clone(), format!("{base}{}", request.path))
@@ -204,6 +203,7 @@ impl Default for Request<'_> {
     fn default() -> Self {
         Request {
             method: Method::POST,
+            url: None,
             path: "",
             query: &[],
             headers: &[],

@@ -3,14 +3,17 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use axum::Router;
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use tonic::Status;
-use tributary_access::{Access, ConnectionActivity, Denied, KeyPolicy, Permission, Scope};
+use tributary_access::{
+    Access, Caller, ConnectionActivity, Denied, KeyPolicy, Permission, Principal, Scope,
+};
 use tributary_proto::{Clock, Counter};
 
 use crate::routes::Routes;
@@ -27,11 +30,20 @@ pub struct Guard {
     pub clock: Arc<dyn Clock>,
     /// The requests that were rejected.
     pub denied: Arc<Counter>,
+    /// Only cores with single sign-on have this.
+    pub users: Option<Arc<dyn Authenticator>>,
+}
+
+/// Finds the user of a request that has no valid API key.
+#[async_trait]
+pub trait Authenticator: Send + Sync {
+    /// Returns `None` if the request has neither a session nor a token.
+    async fn authenticate(&self, headers: &HeaderMap) -> Result<Option<Principal>, Denied>;
 }
 
 impl Guard {
     /// Checks each request for the permission that its route declares. Handlers find a
-    /// [`Caller`](tributary_access::Caller) among the extensions of the request.
+    /// [`Caller`] and the permission among the extensions of the request.
     pub fn protect(&self, routes: Routes) -> Router {
         let declared: HashMap<_, _> =
             routes.table().iter().map(|route| (route.path, route.permission)).collect();
@@ -49,6 +61,32 @@ impl Guard {
         permission_of: fn(&str) -> Option<Permission>,
     ) -> Router {
         self.layer(router, Arc::new(move |request, _| permission_of(request.uri().path())))
+    }
+
+    /// An error has the name of the caller, if that is known.
+    async fn authorize(
+        &self,
+        headers: &HeaderMap,
+        certificate: Option<&Principal>,
+        wanted: Permission,
+    ) -> Result<Caller, (Denied, String)> {
+        let decide = |principal: Option<&Principal>| {
+            let with = |wanted| {
+                self.access.authorize(self.keys, headers, principal, wanted, self.clock.now_ms())
+            };
+            let name = || match principal {
+                Some(principal) => principal.name.clone(),
+                None => with(Permission::AnyKey).unwrap_or_default().name,
+            };
+            with(wanted).map_err(|denied| (denied, name()))
+        };
+        match (decide(certificate), &self.users) {
+            (Err((Denied::NoKey | Denied::UnknownKey, _)), Some(users)) => {
+                let user = users.authenticate(headers).await;
+                decide(user.map_err(|denied| (denied, String::new()))?.as_ref())
+            }
+            (decided, _) => decided,
+        }
     }
 
     fn layer(&self, router: Router, requirement: Requirement) -> Router {
@@ -73,10 +111,7 @@ async fn check(
     let sender = connection.filter(|_| wanted == Permission::Data(Scope::Write));
     let certificate = sender.and_then(|sender| sender.certificate_for(request.headers()));
     let headers = request.headers();
-    let authorize = |wanted| {
-        guard.access.authorize(guard.keys, headers, certificate, wanted, guard.clock.now_ms())
-    };
-    match authorize(wanted) {
+    match guard.authorize(headers, certificate, wanted).await {
         Ok(caller) => {
             if let Some(connection) = request.extensions().get::<Arc<ConnectionActivity>>() {
                 connection.set_tenant(&caller.tenant);
@@ -85,9 +120,8 @@ async fn check(
             request.extensions_mut().insert(wanted);
             next.run(request).await
         }
-        Err(denied) => {
+        Err((denied, actor)) => {
             guard.denied.add(1);
-            let actor = authorize(Permission::AnyKey).map(|caller| caller.name).unwrap_or_default();
             let address = client_address(request.extensions());
             guard.access.refusals.log(&actor, &address, request.uri().path(), &denied.to_string());
             let content_type = request.headers().get(header::CONTENT_TYPE);

@@ -10,7 +10,7 @@ mod serve;
 mod timed_body;
 mod write_timeout;
 
-pub use guard::Guard;
+pub use guard::{Authenticator, Guard};
 pub use read_body::{BodyError, read_body};
 pub use routes::{Methods, Route, Routes};
 pub use serve::{Options, Protocol, client_address, serve};

@@ -17,6 +17,7 @@ use crate::raft_group_id::RaftGroupId;
 use crate::registrations::{Registration, Registrations};
 use crate::rollout::Rollout;
 use crate::rule_states::Documents;
+use crate::sign_outs::SignOuts;
 use crate::topology::Topology;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,6 +34,7 @@ pub struct ClusterMetadata {
     pub backup: Arc<BackupState>,
     pub losses: Arc<Losses>,
     pub audit: Arc<AuditLog>,
+    pub sign_outs: Arc<SignOuts>,
 }
 
 /// A committed membership of a Raft group, as its leader has reported it. The Raft group may be one

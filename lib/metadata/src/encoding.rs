@@ -20,6 +20,7 @@ use super::restored::RestoredState;
 use super::rollout::{Installation, Rollout, RolloutChange, UpgradeLock};
 use super::rule_states::{Evaluator, RuleChange, RuleStates};
 use super::settings::{RetentionPolicy, Settings};
+use super::sign_outs::SignOuts;
 
 stored_struct!(Checkpoint { entries, term, node, content });
 stored_struct!(ClusterMetadata {
@@ -32,8 +33,10 @@ stored_struct!(ClusterMetadata {
     placements,
     backup,
     losses,
-    audit
+    audit,
+    sign_outs
 });
+stored_struct!(SignOuts { by_user, forgotten_ms });
 stored_struct!(AuditLog { sections });
 stored_struct!(AuditSection { records });
 stored_struct!(AuditRecord { id, time_ms, actor, event, error });
@@ -119,6 +122,7 @@ stored_enum!(MetadataCommand in metadata_command {
     ChangeBackup { id, change },
     AcknowledgeLoss { id },
     Audited { record, command },
+    SignOut { user, now_ms },
 } wrapping ChangeRegistry, Join, ChangeRollout, SkipEntry, RecordLoss, RecordAudit, ChangeCa);
 stored_enum!(CaChange in ca_change {
     RotateCa { from, to },

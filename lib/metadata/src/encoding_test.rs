@@ -206,6 +206,7 @@ fn of_access() -> Vec<MetadataCommand> {
         ChangeCa(CaChange::RotateCa { from: None, to }),
         ChangeCa(CaChange::ConfirmCa { key: "c".into(), ca: current }),
         ChangeCa(CaChange::WithdrawCa { previous, force: true }),
+        SignOut { user: Fingerprint::of("1"), now_ms: 3 },
         RecordAudit(record.clone()),
         Audited { record: Box::new(record), command: Box::new(Barrier) },
     ]

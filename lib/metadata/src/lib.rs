@@ -24,6 +24,7 @@ mod restored;
 mod rollout;
 mod rule_states;
 mod settings;
+mod sign_outs;
 mod topology;
 
 pub use audit::{Actor, AuditEvent, AuditLog, AuditRecord};
@@ -45,4 +46,5 @@ pub use restored::{RestoredState, Survivors};
 pub use rollout::{Installation, LockRejection, Rollout, RolloutChange, UpgradeLock, archive_of};
 pub use rule_states::{DocumentChanges, Documents, Evaluator, RuleChange, RuleStates};
 pub use settings::{RetentionPolicy, Settings};
+pub use sign_outs::SignOuts;
 pub use topology::{Topology, is_majority};

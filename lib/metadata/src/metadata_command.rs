@@ -131,6 +131,10 @@ pub enum MetadataCommand {
     /// Records the intent or the outcome of an action outside the cluster metadata.
     RecordAudit(AuditRecord),
     ChangeCa(CaChange),
+    SignOut {
+        user: Fingerprint,
+        now_ms: i64,
+    },
 }
 
 impl ClusterMetadata {
@@ -186,6 +190,9 @@ impl ClusterMetadata {
                 Arc::make_mut(&mut self.tenant_registry).set_default_retention(to.retention.into());
             }
             MetadataCommand::ChangeCa(change) => self.change_ca(change)?,
+            MetadataCommand::SignOut { user, now_ms } => {
+                Arc::make_mut(&mut self.sign_outs).add(user, now_ms);
+            }
             MetadataCommand::FinishUpgrade => self.finish_upgrade()?,
             MetadataCommand::ChangeRegistry(change) => {
                 Arc::make_mut(&mut self.tenant_registry).apply(change)?;

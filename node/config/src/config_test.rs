@@ -84,7 +84,7 @@ fn error_for_an_unknown_field_has_its_line_and_the_known_fields() {
     );
     assert_eq!(
         parse_error("logs: {}\n"),
-        "line 1: logs: there is no such field; the file has names, memory, listen, edge, receivers, sources, destinations, forwarding, store, backup, query, rules, remote_write, table, web_ui, link, cluster, kubernetes, log"
+        "line 1: logs: there is no such field; the file has names, memory, listen, oidc, edge, receivers, sources, destinations, forwarding, store, backup, query, rules, remote_write, table, web_ui, link, cluster, kubernetes, log"
     );
 }
 

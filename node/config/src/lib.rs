@@ -43,9 +43,10 @@ pub use sections::forwarding::{Destination, Forwarding, Protocol, WhenFull};
 pub use sections::kafka::{InitialOffset, Kafka, MessageEncoding, Source};
 pub use sections::kubernetes::Kubernetes;
 pub use sections::link::{CongestionControl, Link};
-pub use sections::listen::{Listen, ListenAddress, Tls};
+pub use sections::listen::{ClientCertificates, Listen, ListenAddress, Tls};
 pub use sections::log::{Format, InvalidFormat, Level, Log};
 pub use sections::names::Names;
+pub use sections::oidc::{GroupRights, Oidc};
 pub use sections::query::Query;
 pub use sections::receivers::{Cors, Receivers};
 pub use sections::remote_write::RemoteWrite;
@@ -74,6 +75,8 @@ section! {
         /// Where the ports listen. If any but `health` listens beyond loopback, all others require
         /// TLS and an API key.
         pub listen: Listen = Listen::default(),
+        /// Single sign-on with OpenID Connect. Give all cores the same section. Edges ignore it.
+        pub oidc: Oidc = Oidc::default(),
         /// How spans are counted, and the limits of an edge.
         pub edge: Edge = Edge::default(),
         /// Limits and timeouts of the OTLP ports.
@@ -143,6 +146,7 @@ impl Config {
         let mut checks = Checks::default();
         self.memory.check("memory", &mut checks);
         checks.section("listen", |checks| self.listen.check(checks));
+        checks.section("oidc", |checks| self.oidc.check(checks));
         checks.section("edge", |checks| self.edge.check(checks));
         checks.section("receivers", |checks| self.receivers.check(checks));
         checks.count("sources", self.sources.len(), 0..=16);

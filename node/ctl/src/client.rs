@@ -16,10 +16,14 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 use tributary_admin_proto::admin_client::AdminClient;
-use tributary_admin_proto::{RegistryChanged, StatusRequest, StatusResponse};
+use tributary_admin_proto::login_client::LoginClient;
+use tributary_admin_proto::{RegistryChanged, SessionRequest, StatusRequest, StatusResponse};
 use tributary_client::{connect, read_secret};
 use tributary_identity::{CA_FILE, OPERATOR_KEY_FILE, is_on_loopback};
 use tributary_link::pki::TrustedCas;
+use tributary_proto::{Clock, SystemClock};
+
+use crate::session_file::SessionFile;
 
 /// The timeout for a core's response. The core itself gives up earlier on a change that finds no
 /// majority.
@@ -47,7 +51,7 @@ pub struct AdminArgs {
     #[arg(long, value_name = "FILE", env = "TRIBUTARY_CA")]
     ca: Option<PathBuf>,
     /// File with an operator's API key, or - for standard input. The default is TRIBUTARY_KEY, or
-    /// else the key in the data folder
+    /// else the session of `login`, or the key in the data folder
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
     /// Output format
@@ -87,12 +91,20 @@ impl AdminArgs {
         &self,
         call: impl AsyncFnOnce(&mut Client) -> Result<Response<A>, Status>,
     ) -> Result<A> {
-        let key = self.key()?.map(|key| format!("Bearer {key}").parse()).transpose();
+        let key =
+            Box::pin(self.key()).await?.map(|key| format!("Bearer {key}").parse()).transpose();
         let key = SendKey(
             key.context("the operator key contains characters that are not allowed in an API key")?,
         );
         let client = AdminClient::with_interceptor(self.connect().await?, key);
         self.answer(Box::pin(call(&mut client.max_decoding_message_size(MAX_RESPONSE_BYTES)))).await
+    }
+
+    pub(crate) async fn call_login<A>(
+        &self,
+        call: impl AsyncFnOnce(&mut LoginClient<Channel>) -> Result<Response<A>, Status>,
+    ) -> Result<A> {
+        self.answer(Box::pin(call(&mut LoginClient::new(self.connect().await?)))).await
     }
 
     pub(crate) async fn connect(&self) -> Result<Channel> {
@@ -123,7 +135,7 @@ impl AdminArgs {
         })
     }
 
-    fn address(&self) -> &str {
+    pub(crate) fn address(&self) -> &str {
         self.address.strip_prefix("http://").unwrap_or(&self.address).trim_end_matches('/')
     }
 
@@ -138,7 +150,7 @@ impl AdminArgs {
             .with_context(|| format!("{} contains no certificate", file.display()))
     }
 
-    fn key(&self) -> Result<Option<String>> {
+    async fn key(&self) -> Result<Option<String>> {
         if let Some(key) = self.key.get() {
             return Ok(key.clone());
         }
@@ -146,7 +158,22 @@ impl AdminArgs {
         if given.is_some() {
             return Ok(self.key.get_or_init(|| given).clone());
         }
+        if let Some(session) = self.session().await? {
+            return Ok(Some(session));
+        }
         read_secret(self.in_data_folder(OPERATOR_KEY_FILE).as_deref(), KEY_VARIABLE)
+    }
+
+    async fn session(&self) -> Result<Option<String>> {
+        let Some((file, saved)) = SessionFile::find(self.address())? else { return Ok(None) };
+        if saved.refresh_at_ms <= SystemClock.now_ms() {
+            let request = SessionRequest { session: saved.session.clone() };
+            match self.call_login(async |core| core.refresh(request).await).await {
+                Ok(new) => return file.save(&new).map(|()| Some(new.session)),
+                Err(error) => eprintln!("Warning: the session cannot be refreshed: {error:#}"),
+            }
+        }
+        Ok(Some(saved.session))
     }
 
     /// A file that exists, or that this user may not look at.
@@ -158,7 +185,7 @@ impl AdminArgs {
 /// The core does not accept the operator key, so asking again does not help.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{0}. 'tributary ctl' takes its API key from --key-file, from {KEY_VARIABLE}, or from the data folder that --data names. On the \
+    "{0}. 'tributary ctl' takes its credential from --key-file, from {KEY_VARIABLE}, from 'tributary ctl login', or from the data folder that --data names. On the \
      machine of a core, 'tributary ctl key recover' replaces a lost one"
 )]
 pub(crate) struct Denied(String);

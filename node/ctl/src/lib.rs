@@ -8,10 +8,12 @@ mod cluster;
 mod explain;
 mod import;
 mod keys;
+mod login;
 mod progress;
 mod rule_checks;
 mod rule_files;
 mod rules;
+mod session_file;
 mod slos;
 mod table;
 mod templates;
@@ -28,6 +30,10 @@ pub enum Command {
     /// Shows the cluster status, and what needs attention. Exits with 3 if the cluster is degraded,
     /// and with 4 if it is unhealthy
     Status(status::StatusArgs),
+    /// Signs in with single sign-on. Later commands for the same address then need no API key
+    Login(client::AdminArgs),
+    /// Ends all your sessions
+    Logout(client::AdminArgs),
     /// Adds, lists, drains and removes cores
     #[command(subcommand, visible_alias = "core")]
     Node(cores::NodeCommand),
@@ -87,6 +93,8 @@ pub fn run(command: Command) -> LocalBoxFuture<'static, Result<u8>> {
         let done = match command {
             Command::Ca(command) => ca::run(command).await,
             Command::Audit(args) => audit::run(args).await,
+            Command::Login(admin) => login::login(admin).await,
+            Command::Logout(admin) => login::logout(admin).await,
             Command::Backup(command) => backup::run(command).await,
             Command::Tenant(command) => tenants::run(command).await,
             Command::Cardinality(args) => cardinality::run(args).await,

@@ -3,6 +3,7 @@
 //! crate `control` decides.
 
 pub(crate) mod archive;
+mod login;
 mod registration;
 mod rules;
 mod server;

@@ -8,6 +8,7 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 use tributary_access::{Caller, Denied, Permission, Scope};
 use tributary_admin_proto::admin_server::{Admin, AdminServer};
+use tributary_admin_proto::login_server::LoginServer;
 use tributary_admin_proto::registration_server::RegistrationServer;
 use tributary_admin_proto::*;
 use tributary_api::Api;
@@ -16,9 +17,11 @@ use tributary_client::{ARCHIVE_PATH, SCRIPT_PATH};
 use tributary_config::{Config, change_setting};
 use tributary_core::CoreHandle;
 use tributary_model::Tenant;
+use tributary_oidc::SignIn;
 use tributary_rules::FileChange;
 
 use super::archive::Archive;
+use super::login::LoginService;
 use super::registration::RegistrationService;
 use super::rules;
 use super::status::{Answer, answer, backup_answer, core_answer, status};
@@ -26,6 +29,7 @@ use crate::kubernetes::PodJoins;
 
 /// The size of the largest request that a caller without an API key may send, in bytes.
 const MAX_REGISTRATION_BYTES: usize = 4 << 10;
+const MAX_LOGIN_BYTES: usize = 16 << 10;
 
 pub(crate) struct AdminService {
     pub(crate) api: Api,
@@ -315,7 +319,11 @@ impl Admin for AdminService {
 }
 
 impl AdminService {
-    pub(crate) fn router(self, pod_joins: Option<PodJoins>) -> Router {
+    pub(crate) fn router(
+        self,
+        pod_joins: Option<PodJoins>,
+        sign_in: Option<Arc<SignIn>>,
+    ) -> Router {
         let registration = self.core.control.ca.identity().is_ok().then(|| RegistrationService {
             cluster: self.core.cluster.clone(),
             control: self.core.control.clone(),
@@ -323,7 +331,9 @@ impl AdminService {
             pod_joins,
         });
         let files = self.archive.router();
-        let routes = Routes::new(AdminServer::new(self));
+        let login =
+            LoginServer::new(LoginService(sign_in)).max_decoding_message_size(MAX_LOGIN_BYTES);
+        let routes = Routes::new(AdminServer::new(self)).add_service(login);
         match registration {
             Some(service) => routes.add_service(
                 RegistrationServer::new(service).max_decoding_message_size(MAX_REGISTRATION_BYTES),
@@ -361,7 +371,7 @@ pub(crate) fn permission_of(path: &str) -> Option<Permission> {
         return None;
     }
     match path.strip_prefix("/tributary.admin.v1.").and_then(|name| name.split_once('/')) {
-        Some(("Registration", _)) => None,
+        Some(("Registration" | "Login", _)) => None,
         Some((
             "Admin",
             "Status" | "ListEdges" | "ListTenants" | "GetTenant" | "ListKeys" | "ListTokens"

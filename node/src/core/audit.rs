@@ -14,6 +14,7 @@ use tonic::{Code, Status};
 use tributary_access::{Caller, Permission};
 use tributary_http::client_address;
 use tributary_metadata::{Actor, AuditEvent, AuditRecord};
+use tributary_oidc::SignInError;
 use tributary_raft::{AuditScope, Cluster};
 
 /// A checkpoint, for example, has to respond also while the cluster has no majority.
@@ -64,6 +65,9 @@ async fn audit(State(cluster): State<Cluster>, mut request: Request, next: Next)
 
 /// It has only the status, since a message can quote a file with a secret in it.
 fn failure(response: &Response) -> Option<String> {
+    if let Some(error) = response.extensions().get::<SignInError>() {
+        return Some(error.to_string());
+    }
     match Status::from_header_map(response.headers()).map(|status| status.code()) {
         None if response.status().as_u16() >= 400 => Some(response.status().to_string()),
         None | Some(Code::Ok) => None,

@@ -22,6 +22,7 @@ mod roles;
 mod rules;
 mod running;
 mod servers;
+mod sign_in;
 
 #[cfg(test)]
 mod drain_test;

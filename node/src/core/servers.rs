@@ -10,6 +10,7 @@ use tributary_control::EdgeRegistry;
 use tributary_core::CoreHandle;
 use tributary_http as http;
 use tributary_http::{Guard, Protocol, Routes};
+use tributary_oidc::SignIn;
 use tributary_query::{self as query, Engine};
 use tributary_rules::Rules;
 
@@ -17,6 +18,7 @@ use super::audit::audited;
 use super::roles::Role;
 use super::rules::load_files;
 use super::running::CoreProcess;
+use super::sign_in;
 use crate::admin::AdminService;
 use crate::admin::archive::Archive;
 use crate::kubernetes::{self, Declarer, PodJoins, keep_ca_published};
@@ -65,8 +67,9 @@ impl CoreProcess {
         let api = self.query_api(probes.clone(), rules.clone(), edges);
         self.observe_probes(&probes);
         let pod_joins = self.follow_kubernetes()?;
-        self.serve_admin(listeners.admin, api.clone(), pod_joins);
-        let mut api = self.api_routes(api);
+        let sign_in = sign_in::start(&mut self.process, &self.core.handle().cluster)?;
+        self.serve_admin(listeners.admin, api.clone(), pod_joins, sign_in.clone());
+        let mut api = self.api_routes(api).merge(tributary_oidc::routes(sign_in));
         if self.profile.has(Role::RuleLoader) {
             api = api.merge(load_files(&mut self.process, rules).await?);
         }
@@ -107,7 +110,13 @@ impl CoreProcess {
         Ok(Some(PodJoins::new(installation, config.edge_hosts)))
     }
 
-    fn serve_admin(&mut self, listeners: Vec<TcpListener>, api: Api, pod_joins: Option<PodJoins>) {
+    fn serve_admin(
+        &mut self,
+        listeners: Vec<TcpListener>,
+        api: Api,
+        pod_joins: Option<PodJoins>,
+        sign_in: Option<Arc<SignIn>>,
+    ) {
         let process = &mut self.process;
         let Protection { keys, tls } =
             process.endpoints().identity().map_or_else(Protection::default, |identity| {
@@ -124,7 +133,7 @@ impl CoreProcess {
             archive,
             is_peer: self.profile.has(Role::Peer),
         };
-        let router = audited(service.router(pod_joins), &self.core.handle().cluster);
+        let router = audited(service.router(pod_joins, sign_in), &self.core.handle().cluster);
         let router = Guard { keys, ..process.endpoints().guard().clone() }
             .protect_grpc(router, admin::permission_of);
         let grpc = http::Options { protocol: Protocol::Grpc, tls, ..http::Options::default() };

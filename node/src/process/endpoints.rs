@@ -20,7 +20,7 @@ pub(crate) struct Endpoints {
     ports: Ports,
     identity: Option<Arc<NodeIdentity>>,
     protection: Protection,
-    guard: Guard,
+    pub(super) guard: Guard,
     /// Whether all ports are on loopback, with the default rules for API keys and TLS.
     is_private: bool,
 }
@@ -54,8 +54,13 @@ impl Endpoints {
         }
         let protection = Protection::of_clients(listen, ports.is_exposed(), certificates)
             .with_client_certificates(listen)?;
-        let guard =
-            Guard { access: Arc::default(), keys: protection.keys, clock, denied: Arc::default() };
+        let guard = Guard {
+            access: Arc::default(),
+            keys: protection.keys,
+            clock,
+            denied: Arc::default(),
+            users: None,
+        };
         Ok(Endpoints { ports, identity, protection, guard, is_private })
     }
 

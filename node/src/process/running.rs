@@ -211,6 +211,11 @@ impl Process {
         self.stages.input.spawn(name, |shutdown| http::serve(listeners, router, options, shutdown));
     }
 
+    /// Lets users in at the ports that are served from now on.
+    pub(crate) fn accept_users(&mut self, users: Arc<dyn http::Authenticator>) {
+        self.endpoints.guard.users = Some(users);
+    }
+
     pub(crate) fn serve_self_metrics(&mut self, listeners: Vec<TcpListener>) {
         let routes = self_metrics::routes(self.registry.clone());
         self.serve("the self-metrics port", listeners, routes);

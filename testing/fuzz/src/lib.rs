@@ -18,6 +18,7 @@
 //! - [`rule_files`]: a rule file, whose templates are expanded.
 //! - [`span_names`]: names from which templates are learned.
 //! - [`link_frames`]: a request of an edge on the link.
+//! - [`tributary_oidc::fuzzing`]: a token, a cookie, a link, or a document of an OpenID provider.
 //! - [`tributary_backup::fuzzing`]: the name and the content of an object in a bucket.
 //! - [`tributary_forward::fuzzing`]: a request that is converted, edited, masked and split for a
 //!   destination.

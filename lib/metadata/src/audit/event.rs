@@ -100,6 +100,7 @@ impl ClusterMetadata {
             | ChangeCa(CaChange::ConfirmCa { .. })
             | Audited { .. }
             | RecordAudit(_)
+            | SignOut { .. }
             | JoinEdge { .. }
             | ExpireEdges { .. }
             | JournalSent { .. }

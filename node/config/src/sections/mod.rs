@@ -10,6 +10,7 @@ pub(crate) mod link;
 pub(crate) mod listen;
 pub(crate) mod log;
 pub(crate) mod names;
+pub(crate) mod oidc;
 pub(crate) mod query;
 pub(crate) mod receivers;
 pub(crate) mod remote_write;

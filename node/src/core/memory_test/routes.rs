@@ -91,6 +91,8 @@ fn cases(route: &Route) -> Vec<Case> {
         "/api/v1/format_query" | "/api/v1/parse_query" => {
             answered(&format!("query={}", ["a{b=~'.*c'}"; 100].join(" or ")))
         }
+        // These need an OpenID provider, and read no data.
+        "/auth/login" | "/auth/callback" | "/auth/refresh" | "/auth/logout" => Vec::new(),
         DELETE => answered("match[]=many"),
         "/metrics"
         | "/api/v1/metadata"
@@ -105,7 +107,7 @@ fn cases(route: &Route) -> Vec<Case> {
         path => match route.permission {
             // The tests of the inputs have these.
             Some(Permission::Data(Scope::Write)) if WRITE_PATHS.contains(&path) => Vec::new(),
-            Some(Permission::Data(_)) => {
+            Some(Permission::Data(_) | Permission::ReadTenants) => {
                 panic!("{path} handles the data of tenants: add its most extreme requests here")
             }
             _ => answered(""),

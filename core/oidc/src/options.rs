@@ -1,0 +1,24 @@
+//! The provider, and what its groups may do.
+
+use std::collections::BTreeMap;
+
+use tributary_access::Role;
+use tributary_http_client::EndpointSettings;
+
+/// The section `oidc` of the configuration describes the fields.
+#[derive(Clone, Default)]
+pub struct Options {
+    pub issuer: String,
+    pub client_id: String,
+    /// It has a placeholder, and is empty for a public client.
+    pub client_secret: String,
+    /// It has no slash at its end.
+    pub external_url: String,
+    pub scopes: Vec<String>,
+    pub groups_claim: String,
+    pub groups: BTreeMap<String, Vec<Role>>,
+    pub audiences: Vec<String>,
+    pub max_age_ms: i64,
+    pub session_lifetime_ms: i64,
+    pub endpoint: EndpointSettings,
+}

@@ -1,0 +1,226 @@
+//! The requests to the OpenID provider. None is made before the first user signs in, so a core starts
+//! while the provider is down.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::{Method, Request as HttpRequest, header};
+use futures::future::BoxFuture;
+use oauth2::basic::{
+    BasicErrorResponse, BasicRevocationErrorResponse, BasicTokenIntrospectionResponse,
+    BasicTokenType,
+};
+use oauth2::{
+    AccessToken, AsyncHttpClient, AuthType, AuthUrl, ClientId, ClientSecret,
+    DeviceAuthorizationUrl, EndpointMaybeSet, EndpointNotSet, EndpointSet, ErrorResponse,
+    ExtraTokenFields, HttpResponse, RedirectUrl, RequestTokenError, StandardRevocableToken,
+    StandardTokenResponse, TokenUrl,
+};
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+use tracing::warn;
+use tributary_http_client::{Endpoint, Request, SettingsError, fill_in, is_https};
+use tributary_proto::Outcome;
+
+use crate::error::{Result, SignInError};
+use crate::options::Options;
+use crate::token::{Claims, SigningKeys, header_of};
+
+/// A key that the provider has removed is accepted for at most this long, while it responds.
+const DISCOVER_EVERY: Duration = Duration::from_secs(300);
+/// Tokens with unknown keys cause at most one discovery in this time.
+const MIN_DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
+
+pub(crate) type Tokens = StandardTokenResponse<IdToken, BasicTokenType>;
+type Client = oauth2::Client<
+    BasicErrorResponse,
+    Tokens,
+    BasicTokenIntrospectionResponse,
+    StandardRevocableToken,
+    BasicRevocationErrorResponse,
+    EndpointSet,
+    EndpointMaybeSet,
+    EndpointNotSet,
+    EndpointNotSet,
+    EndpointSet,
+>;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct IdToken {
+    pub(crate) id_token: Option<String>,
+}
+
+impl ExtraTokenFields for IdToken {}
+
+pub(crate) struct Provider {
+    options: Options,
+    /// The client for the issuer, which also serves the URLs of the discovery document.
+    endpoint: Endpoint,
+    discovered: Mutex<Result<Arc<Discovered>>>,
+    /// Held during a discovery. It has the time at which the last one began or ended.
+    attempt: tokio::sync::Mutex<Option<Instant>>,
+}
+
+struct Discovered {
+    at: Instant,
+    document: Document,
+    keys: SigningKeys,
+}
+
+#[derive(Deserialize)]
+struct Document {
+    issuer: String,
+    jwks_uri: String,
+    authorization_endpoint: AuthUrl,
+    token_endpoint: TokenUrl,
+    device_authorization_endpoint: Option<DeviceAuthorizationUrl>,
+    userinfo_endpoint: Option<String>,
+    token_endpoint_auth_methods_supported: Option<Vec<String>>,
+}
+
+impl Provider {
+    pub(crate) fn new(options: Options) -> std::result::Result<Self, SettingsError> {
+        fill_in(&options.client_secret)?;
+        let endpoint = Endpoint::new(&options.issuer, options.endpoint.clone())?;
+        let discovered =
+            Mutex::new(Err(SignInError::unavailable("the provider has not responded yet")));
+        Ok(Provider { options, endpoint, discovered, attempt: Default::default() })
+    }
+
+    pub(crate) async fn client(&self) -> Result<Client> {
+        let Options { client_id, client_secret, external_url, .. } = &self.options;
+        let document = &self.discover(|_| true).await?.document;
+        let redirect = RedirectUrl::new(format!("{external_url}/auth/callback"));
+        let methods = document.token_endpoint_auth_methods_supported.as_ref();
+        let has_basic = methods.is_none_or(|all| all.iter().any(|of| of == "client_secret_basic"));
+        let client = oauth2::Client::new(ClientId::new(client_id.clone()))
+            .set_auth_uri(document.authorization_endpoint.clone())
+            .set_token_uri(document.token_endpoint.clone())
+            .set_device_authorization_url_option(document.device_authorization_endpoint.clone())
+            .set_redirect_uri(redirect.map_err(SignInError::unavailable)?)
+            .set_auth_type(if has_basic { AuthType::BasicAuth } else { AuthType::RequestBody });
+        let secret = fill_in(client_secret).map_err(SignInError::unavailable)?;
+        Ok(if secret.is_empty() {
+            client
+        } else {
+            client.set_client_secret(ClientSecret::new(secret))
+        })
+    }
+
+    pub(crate) async fn verify(
+        &self,
+        token: &str,
+        audiences: &[String],
+        now_ms: i64,
+    ) -> Result<Claims> {
+        let header = header_of(token);
+        let has_key = |keys: &SigningKeys| header.as_ref().is_none_or(|of| keys.find(of).is_some());
+        self.discover(has_key).await?.keys.verify(token, audiences, &self.options, now_ms)
+    }
+
+    /// Returns `None` if the provider has no UserInfo endpoint.
+    pub(crate) async fn user_info(&self, token: &AccessToken) -> Result<Option<Claims>> {
+        let discovered = self.discover(|_| true).await?;
+        let Some(url) = &discovered.document.userinfo_endpoint else { return Ok(None) };
+        Ok(Some(Claims(self.get(url, Some(token)).await?)))
+    }
+
+    /// While the provider is down, the keys of the last discovery stay in use.
+    async fn discover(&self, suffices: impl Fn(&SigningKeys) -> bool) -> Result<Arc<Discovered>> {
+        let known = self.discovered.lock().clone().ok().filter(|known| suffices(&known.keys));
+        let is_under_way = self.attempt.try_lock().is_err();
+        if let Some(known) = known.filter(|of| of.at.elapsed() < DISCOVER_EVERY || is_under_way) {
+            return Ok(known);
+        }
+        let mut attempt = self.attempt.lock().await;
+        if attempt.is_none_or(|at| at.elapsed() >= MIN_DISCOVERY_INTERVAL) {
+            *attempt = Some(Instant::now());
+            let new = self.read_documents().await.inspect_err(|error| warn!("{error}"));
+            *attempt = Some(Instant::now());
+            let mut discovered = self.discovered.lock();
+            if new.is_ok() || discovered.is_err() {
+                *discovered = new;
+            }
+        }
+        self.discovered.lock().clone()
+    }
+
+    async fn read_documents(&self) -> Result<Arc<Discovered>> {
+        let issuer = &self.options.issuer;
+        let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
+        let document: Document = self.get(&url, None).await?;
+        if document.issuer != *issuer {
+            let problem = format!("oidc.issuer has to be {:.200}, as {url} says", document.issuer);
+            return Err(SignInError::Unavailable(problem));
+        }
+        let keys = SigningKeys::new(&self.get(&document.jwks_uri, None).await?);
+        Ok(Arc::new(Discovered { at: Instant::now(), document, keys }))
+    }
+
+    async fn get<T: DeserializeOwned>(&self, url: &str, token: Option<&AccessToken>) -> Result<T> {
+        let mut request = HttpRequest::builder().method(Method::GET).uri(url);
+        if let Some(token) = token {
+            request = request.header(header::AUTHORIZATION, format!("Bearer {}", token.secret()));
+        }
+        let response =
+            self.call(request.body(Vec::new()).map_err(SignInError::unavailable)?).await?;
+        let status = response.status();
+        let parsed = serde_json::from_slice(response.body()).ok().filter(|_| status.is_success());
+        parsed.ok_or_else(|| {
+            SignInError::Unavailable(format!("{url} answers {status} without the expected JSON"))
+        })
+    }
+}
+
+impl<'a> AsyncHttpClient<'a> for Provider {
+    type Error = SignInError;
+    type Future = BoxFuture<'a, Result<HttpResponse>>;
+
+    fn call(&'a self, request: HttpRequest<Vec<u8>>) -> Self::Future {
+        Box::pin(async move {
+            let (head, body) = request.into_parts();
+            let url = &head.uri.to_string();
+            let failed = |reason: &str| SignInError::Unavailable(format!("{url}: {reason}"));
+            if is_https(&self.options.issuer) && !is_https(url) {
+                return Err(failed("it lacks TLS"));
+            }
+            let headers = head.headers.iter();
+            let headers =
+                headers.filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)));
+            let request = Request {
+                method: head.method,
+                url: Some(url),
+                headers: &Vec::from_iter(headers),
+                body: vec![body.into()],
+                max_response_bytes: MAX_RESPONSE_BYTES,
+                ..Request::default()
+            };
+            let sent = self.endpoint.send(request).await.map_err(|outcome| match outcome {
+                Outcome::Unavailable { reason, .. } => failed(&reason),
+                _ => failed("it does not respond"),
+            })?;
+            if sent.status.is_server_error() {
+                return Err(failed(&format!("it answers {}", sent.status)));
+            }
+            let mut response = HttpResponse::new(sent.body.into());
+            *response.status_mut() = sent.status;
+            *response.headers_mut() = sent.headers;
+            Ok(response)
+        })
+    }
+}
+
+impl<T: ErrorResponse> From<RequestTokenError<SignInError, T>> for SignInError {
+    fn from(error: RequestTokenError<SignInError, T>) -> Self {
+        match error {
+            RequestTokenError::Request(error) => error,
+            RequestTokenError::ServerResponse(reason) => {
+                SignInError::Refused(format!("the provider refuses: {:.300}", reason.to_string()))
+            }
+            _ => SignInError::unavailable("the response of the provider cannot be read"),
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! The routes by which the web UI signs in and out.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Query, State};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::middleware::map_response;
+use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tributary_access::{Fingerprint, Role, Scope};
+use tributary_http::Methods::{Get, Post};
+use tributary_http::Routes;
+
+use crate::cookies::{Cookies, SESSION};
+use crate::error::{Result, SignInError};
+use crate::session::{CodeFlow, Sealed};
+use crate::sign_in::SignIn;
+
+/// The time that a user has for the provider's pages.
+const FLOW_MS: i64 = 600_000;
+/// A longer link does not fit into the cookie, and leads to the overview.
+const MAX_RETURN_BYTES: usize = 2500;
+
+type Configured = Option<Arc<SignIn>>;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Parameters {
+    return_to: String,
+    state: String,
+    code: String,
+    error: String,
+}
+
+#[rustfmt::skip]
+pub fn routes(sign_in: Configured) -> Routes {
+    Routes::default()
+        .route(Get, "/auth/session", None, session, "Says whether the cluster has single sign-on, and who is signed in.")
+        .route(Get, "/auth/login", None, login, "Sends the browser to the OpenID provider, and afterwards to the view `return_to`.")
+        .route(Get, "/auth/callback", None, callback, "The redirect URI, at which the browser gets its session.")
+        .route(Post, "/auth/refresh", None, refresh, "Extends the session, with the groups that the user has now.")
+        .route(Post, "/auth/logout", None, logout, "Ends all sessions of the user.")
+        .map(|router| router.route_layer(map_response(private)).with_state(sign_in))
+}
+
+async fn session(State(sign_in): State<Configured>, headers: HeaderMap) -> impl IntoResponse {
+    let login_url = sign_in.as_ref().map(|of| format!("{}/auth/login", of.options.external_url));
+    let user = sign_in.and_then(|sign_in| describe_user(&sign_in, &headers));
+    let body = json!({ "login_url": login_url, "user": user });
+    ([(header::CONTENT_TYPE, "application/json")], body.to_string())
+}
+
+fn describe_user(sign_in: &SignIn, headers: &HeaderMap) -> Option<Value> {
+    let SignIn { options, cluster, .. } = sign_in;
+    let session = sign_in.open(Cookies(options).session(headers)?).ok()?;
+    let principal = session.principal(options);
+    let is_valid = principal.expires_ms > cluster.now_ms();
+    let roles = if is_valid { principal.roles } else { Vec::new() };
+    let tenants = cluster.access().tenant_registry().tenants_of(&roles, Scope::Read);
+    Some(json!({
+        "name": session.user.name,
+        "needs_refresh": !is_valid,
+        "is_operator": roles.iter().any(Role::is_operator),
+        "tenants": Vec::from_iter(tenants.iter().map(ToString::to_string)),
+    }))
+}
+
+async fn login(
+    State(sign_in): State<Configured>,
+    Query(query): Query<Parameters>,
+) -> Result<Response> {
+    let sign_in = sign_in.ok_or_else(SignInError::not_configured)?;
+    let return_to = Some(query.return_to).filter(|link| is_view(link)).unwrap_or_default();
+    let (url, flow) = sign_in.begin_code_flow(return_to).await?;
+    let cookie = Cookies(&sign_in.options).set(
+        &flow_cookie(&flow.state),
+        &flow.seal(&sign_in.cipher()),
+        FLOW_MS,
+    );
+    Ok(([cookie], Redirect::to(&url)).into_response())
+}
+
+async fn callback(
+    State(sign_in): State<Configured>,
+    Query(query): Query<Parameters>,
+    headers: HeaderMap,
+) -> Result<Response> {
+    let sign_in = sign_in.ok_or_else(SignInError::not_configured)?;
+    let SignIn { options, cluster, .. } = &*sign_in;
+    let cookies = Cookies(options);
+    let name = &flow_cookie(&query.state);
+    let flow = cookies.get(&headers, name).and_then(|flow| CodeFlow::open(flow, &sign_in.cipher()));
+    let is_own =
+        |flow: &CodeFlow| flow.state == query.state && cluster.now_ms() < flow.began_ms + FLOW_MS;
+    let Some(flow) = flow.filter(is_own) else {
+        return Err(SignInError::Refused(format!(
+            "this browser has not begun this sign-in within the last 10 minutes: open {} again",
+            options.external_url
+        )));
+    };
+    if query.code.is_empty() {
+        return Err(SignInError::Refused(format!("the provider refuses: {:.100}", query.error)));
+    }
+    let view = format!("{}/{}", options.external_url, flow.return_to);
+    let session = sign_in.finish_code_flow(flow, query.code).await?.session;
+    let set =
+        [cookies.set(SESSION, &session, options.session_lifetime_ms), cookies.set(name, "", 0)];
+    Ok((AppendHeaders(set), Redirect::to(&view)).into_response())
+}
+
+async fn refresh(State(sign_in): State<Configured>, headers: HeaderMap) -> Result<Response> {
+    let sign_in = sign_in.ok_or_else(SignInError::not_configured)?;
+    let cookies = Cookies(&sign_in.options);
+    let session = sign_in.refresh(cookies.session(&headers).unwrap_or_default()).await?.session;
+    let cookie = cookies.set(SESSION, &session, sign_in.options.session_lifetime_ms);
+    Ok((StatusCode::NO_CONTENT, [cookie]).into_response())
+}
+
+async fn logout(State(sign_in): State<Configured>, headers: HeaderMap) -> Result<Response> {
+    let sign_in = sign_in.ok_or_else(SignInError::not_configured)?;
+    let cookies = Cookies(&sign_in.options);
+    let session =
+        cookies.session(&headers).ok_or_else(|| SignInError::refused("no user is signed in"))?;
+    sign_in.sign_out(session).await?;
+    Ok((StatusCode::NO_CONTENT, [cookies.set(SESSION, "", 0)]).into_response())
+}
+
+/// Whether a link is the name of a view with its parameters, such as `service?name=cart`.
+pub(crate) fn is_view(link: &str) -> bool {
+    let view = link.split(['?', '#']).next().unwrap_or_default();
+    link.len() <= MAX_RETURN_BYTES
+        && link.bytes().all(|byte| byte.is_ascii_graphic())
+        && view.bytes().all(|byte| byte.is_ascii_lowercase())
+}
+
+/// Several tabs can sign in at once. There are only 16 names, so the cookies cannot pile up.
+fn flow_cookie(state: &str) -> String {
+    format!("flow-{:.1}", Fingerprint::of(state).to_string())
+}
+
+async fn private(mut response: Response) -> Response {
+    for (name, value) in [
+        (header::CACHE_CONTROL, "no-store"),
+        (header::REFERRER_POLICY, "no-referrer"),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+    ] {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    response
+}
+
+impl IntoResponse for SignInError {
+    fn into_response(self) -> Response {
+        (self.status(), Extension(self.clone()), format!("Not signed in: {self}.\n"))
+            .into_response()
+    }
+}

@@ -1,0 +1,94 @@
+//! What clients hold for the cores: encrypted, so that they can neither read nor change it.
+
+use base64::Engine;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use oauth2::{PkceCodeVerifier, RefreshToken, StandardDeviceAuthorizationResponse};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tributary_access::{Cipher, Fingerprint, Principal};
+
+use crate::options::Options;
+
+const MAX_SEALED_BYTES: usize = 16 << 10;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct User {
+    /// The provider's permanent id of the user.
+    pub(crate) subject: String,
+    pub(crate) name: String,
+    /// Only the groups that the configuration names.
+    pub(crate) groups: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Session {
+    pub(crate) user: User,
+    pub(crate) began_ms: i64,
+    /// When the provider has last confirmed the user and the groups.
+    pub(crate) checked_ms: i64,
+    pub(crate) refresh_token: Option<RefreshToken>,
+}
+
+/// A sign-in of the web UI, while the browser is at the provider.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct CodeFlow {
+    pub(crate) state: String,
+    pub(crate) nonce: String,
+    pub(crate) verifier: PkceCodeVerifier,
+    pub(crate) return_to: String,
+    pub(crate) began_ms: i64,
+}
+
+pub(crate) trait Sealed: Serialize + DeserializeOwned {
+    /// It is part of the encryption, so one kind cannot pass for another.
+    const PREFIX: &'static str;
+
+    fn seal(&self, cipher: &Cipher) -> String {
+        let json = serde_json::to_vec(self).expect("its keys are strings");
+        Self::PREFIX.to_owned() + &BASE64_URL_SAFE_NO_PAD.encode(cipher.encrypt(Self::PREFIX, json))
+    }
+
+    fn open(sealed: &str, cipher: &Cipher) -> Option<Self> {
+        let text =
+            sealed.strip_prefix(Self::PREFIX).filter(|text| text.len() <= MAX_SEALED_BYTES)?;
+        let json = cipher.decrypt(Self::PREFIX, &BASE64_URL_SAFE_NO_PAD.decode(text).ok()?)?;
+        serde_json::from_slice(&json).ok()
+    }
+}
+
+impl Sealed for Session {
+    const PREFIX: &'static str = "trbs_";
+}
+
+impl Sealed for CodeFlow {
+    const PREFIX: &'static str = "trbc_";
+}
+
+impl Sealed for StandardDeviceAuthorizationResponse {
+    const PREFIX: &'static str = "trbd_";
+}
+
+impl User {
+    pub(crate) fn id(&self) -> Fingerprint {
+        Fingerprint::of(&self.subject)
+    }
+
+    /// The name has the subject too, since users can change the rest at many providers.
+    pub(crate) fn principal(&self, options: &Options, expires_ms: i64) -> Principal {
+        let roles = self.groups.iter().filter_map(|group| options.groups.get(group)).flatten();
+        let name = format!("user:{} ({:.100})", self.name, self.subject);
+        Principal { name, roles: roles.cloned().collect(), expires_ms }
+    }
+}
+
+impl Session {
+    /// The time after which it cannot be refreshed.
+    pub(crate) fn ends_ms(&self, options: &Options) -> i64 {
+        self.began_ms + options.session_lifetime_ms
+    }
+
+    pub(crate) fn principal(&self, options: &Options) -> Principal {
+        self.user
+            .principal(options, self.ends_ms(options).min(self.checked_ms + options.max_age_ms))
+    }
+}

@@ -1,0 +1,276 @@
+//! Begins, checks, refreshes and ends the sessions of users.
+
+use std::slice;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use axum::http::HeaderMap;
+use oauth2::{
+    AuthorizationCode, CsrfToken, PkceCodeChallenge, Scope, StandardDeviceAuthorizationResponse,
+    TokenResponse,
+};
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use tracing::info;
+use tributary_access::{Cipher, Denied, Principal, key_in, new_secret};
+use tributary_http::Authenticator;
+use tributary_http_client::SettingsError;
+use tributary_identity::NodeIdentity;
+use tributary_metadata::MetadataCommand;
+use tributary_raft::Cluster;
+
+use crate::cookies::Cookies;
+use crate::error::{Result, SignInError};
+use crate::options::Options;
+use crate::provider::{Provider, Tokens};
+use crate::session::{CodeFlow, Sealed, Session};
+use crate::token::header_of;
+
+/// The sign-ins that may wait for the provider at a time. Refreshes have as many slots again, which
+/// strangers cannot take.
+const SLOTS: usize = 32;
+/// Browsers drop a larger cookie.
+const MAX_SESSION_BYTES: usize = 4000;
+const ENDED: &str = "the session has ended: sign in again";
+
+pub struct SignIn {
+    pub(crate) options: Options,
+    pub(crate) cluster: Cluster,
+    identity: Arc<NodeIdentity>,
+    provider: Provider,
+    sign_ins: Semaphore,
+    refreshes: Semaphore,
+}
+
+pub struct SignedIn {
+    pub session: String,
+    pub name: String,
+    /// The time for which the session gives access without a refresh.
+    pub valid_ms: i64,
+}
+
+/// A sign-in of `ctl`, which the user confirms in a browser.
+pub struct DeviceFlow {
+    pub flow: String,
+    pub url: String,
+    pub user_code: String,
+    pub interval: Duration,
+    pub timeout: Duration,
+}
+
+pub enum DevicePoll {
+    Done(SignedIn),
+    /// The client has to ask again, and to lengthen its interval by this time.
+    Pending(Duration),
+}
+
+#[async_trait]
+impl Authenticator for SignIn {
+    async fn authenticate(
+        &self,
+        headers: &HeaderMap,
+    ) -> std::result::Result<Option<Principal>, Denied> {
+        let options = &self.options;
+        let of_session = |sealed| self.open(sealed).map(|session| session.principal(options));
+        let Some(sent) = key_in(headers) else {
+            return Ok(Cookies(options).session(headers).map(of_session).transpose()?);
+        };
+        let sent = String::from_utf8_lossy(&sent);
+        if sent.starts_with(Session::PREFIX) {
+            return Ok(Some(self.open(&sent)?.principal(options)));
+        }
+        // Grafana also forwards the ID token, which helps where the access token is opaque.
+        let id_token = headers.get("x-id-token").and_then(|value| value.to_str().ok());
+        let mut outcome = Ok(None);
+        for token in [&*sent, id_token.unwrap_or_default()] {
+            if !matches!(outcome, Ok(Some(_))) && header_of(token).is_some() {
+                outcome = self.of_token(token).await.map(Some);
+            }
+        }
+        Ok(outcome?)
+    }
+}
+
+impl SignIn {
+    /// Fails if a secret or a certificate cannot be read.
+    pub fn new(
+        options: Options,
+        cluster: Cluster,
+        identity: Arc<NodeIdentity>,
+    ) -> std::result::Result<Self, SettingsError> {
+        let provider = Provider::new(options.clone())?;
+        let [sign_ins, refreshes] = [SLOTS; 2].map(Semaphore::new);
+        Ok(SignIn { options, cluster, identity, provider, sign_ins, refreshes })
+    }
+
+    /// Returns the provider's URL to which the browser goes.
+    pub(crate) async fn begin_code_flow(&self, return_to: String) -> Result<(String, CodeFlow)> {
+        let (challenge, verifier) = PkceCodeChallenge::new_random_sha256();
+        let nonce = new_secret();
+        let client = self.provider.client().await?;
+        let request = client.authorize_url(CsrfToken::new_random).add_scopes(self.scopes());
+        let (url, state) =
+            request.set_pkce_challenge(challenge).add_extra_param("nonce", &nonce).url();
+        let began_ms = self.cluster.now_ms();
+        Ok((
+            url.into(),
+            CodeFlow { state: state.into_secret(), nonce, verifier, return_to, began_ms },
+        ))
+    }
+
+    pub(crate) async fn finish_code_flow(&self, flow: CodeFlow, code: String) -> Result<SignedIn> {
+        let _slot = slot(&self.sign_ins)?;
+        let client = self.provider.client().await?;
+        let request = client.exchange_code(AuthorizationCode::new(code));
+        let tokens = request.set_pkce_verifier(flow.verifier).request_async(&self.provider).await?;
+        self.session_of(tokens, Some(&flow.nonce), None).await
+    }
+
+    pub async fn begin_device_flow(&self) -> Result<DeviceFlow> {
+        let _slot = slot(&self.sign_ins)?;
+        let client = self.provider.client().await?;
+        let request = client.exchange_device_code();
+        let request =
+            request.map_err(|_| SignInError::refused("the provider has no device flow"))?;
+        let flow: StandardDeviceAuthorizationResponse =
+            request.add_scopes(self.scopes()).request_async(&self.provider).await?;
+        let with_code = flow.verification_uri_complete().map(|url| url.secret().clone());
+        Ok(DeviceFlow {
+            flow: flow.seal(&self.cipher()),
+            url: with_code.unwrap_or_else(|| flow.verification_uri().to_string()),
+            user_code: flow.user_code().secret().clone(),
+            interval: flow.interval(),
+            timeout: flow.expires_in(),
+        })
+    }
+
+    /// Asks the provider once. The client does the waiting, so that it holds no slot meanwhile.
+    pub async fn poll_device_flow(&self, sealed: &str) -> Result<DevicePoll> {
+        let flow = StandardDeviceAuthorizationResponse::open(sealed, &self.cipher());
+        let flow = flow.ok_or_else(|| SignInError::refused(ENDED))?;
+        let _slot = slot(&self.sign_ins)?;
+        let client = self.provider.client().await?;
+        let (wait, mut waits) = mpsc::unbounded_channel::<Duration>();
+        let sleep = move |interval| {
+            let _ = wait.send(interval);
+            std::future::pending()
+        };
+        let polls =
+            client.exchange_device_access_token(&flow).request_async(&self.provider, sleep, None);
+        tokio::select! {
+            tokens = polls => self.session_of(tokens?, None, None).await.map(DevicePoll::Done),
+            Some(next) = waits.recv() => Ok(DevicePoll::Pending(next.saturating_sub(flow.interval()))),
+        }
+    }
+
+    /// Asks the provider for the user's present groups.
+    pub async fn refresh(&self, sealed: &str) -> Result<SignedIn> {
+        let session = self.open(sealed)?;
+        let token = session.refresh_token.clone().ok_or_else(|| SignInError::refused(ENDED))?;
+        let _slot = slot(&self.refreshes)?;
+        // A core that lags would extend a session whose user has signed out.
+        self.cluster.latest_metadata().await.map_err(SignInError::unavailable)?;
+        self.open(sealed)?;
+        let client = self.provider.client().await?;
+        let tokens = client.exchange_refresh_token(&token).request_async(&self.provider).await?;
+        self.session_of(tokens, None, Some(session)).await
+    }
+
+    /// Ends all sessions of a user, and so also the copies of this one.
+    pub async fn sign_out(&self, sealed: &str) -> Result<()> {
+        let Ok(session) = self.open(sealed) else { return Ok(()) };
+        let now_ms = self.cluster.now_ms().max(session.began_ms);
+        let command = MetadataCommand::SignOut { user: session.user.id(), now_ms };
+        self.cluster.change(command).await.map_err(SignInError::unavailable)?;
+        info!(actor = session.principal(&self.options).name, action = "user.sign_out", "audit");
+        Ok(())
+    }
+
+    /// Decrypts a session that has not ended. It may still need a refresh.
+    pub(crate) fn open(&self, sealed: &str) -> Result<Session> {
+        let lasts = |session: &Session| {
+            self.cluster.now_ms() < session.ends_ms(&self.options)
+                && session.began_ms > self.cluster.metadata().sign_outs.last_ms(session.user.id())
+        };
+        Session::open(sealed, &self.cipher())
+            .filter(lasts)
+            .ok_or_else(|| SignInError::refused(ENDED))
+    }
+
+    /// All cores have the CA's private key, and no edge has it.
+    pub(crate) fn cipher(&self) -> Cipher {
+        let Options { issuer, client_id, .. } = &self.options;
+        Cipher::new(&format!("sessions {issuer} {client_id} {}", self.identity.issuer().key))
+    }
+
+    async fn of_token(&self, token: &str) -> Result<Principal> {
+        let options = &self.options;
+        if options.audiences.is_empty() {
+            return Err(SignInError::refused(
+                "the API accepts no tokens, since oidc.audiences is empty",
+            ));
+        }
+        let claims = self.provider.verify(token, &options.audiences, self.cluster.now_ms()).await?;
+        Ok(claims.user(options)?.principal(options, claims.expires_ms(options)))
+    }
+
+    /// Makes a session from the provider's response. Only that to a refresh may lack an ID token.
+    async fn session_of(
+        &self,
+        tokens: Tokens,
+        nonce: Option<&str>,
+        earlier: Option<Session>,
+    ) -> Result<SignedIn> {
+        let options = &self.options;
+        let checked_ms = self.cluster.now_ms();
+        let mismatch =
+            || SignInError::refused("the provider has sent no ID token for this sign-in");
+        let mut subject = earlier.as_ref().map(|session| session.user.subject.clone());
+        let mut claims = None;
+        if let Some(token) = &tokens.extra_fields().id_token {
+            let client = &options.client_id;
+            let id = self.provider.verify(token, slice::from_ref(client), checked_ms).await?;
+            if nonce.is_some_and(|nonce| id.text("nonce") != nonce)
+                || !["", client].contains(&id.text("azp"))
+            {
+                return Err(mismatch());
+            }
+            subject.get_or_insert_with(|| id.text("sub").into());
+            claims = Some(id);
+        }
+        if claims.as_ref().is_none_or(|claims| claims.groups(options).is_none()) {
+            claims = self.provider.user_info(tokens.access_token()).await?.or(claims);
+        }
+        let claims = claims.filter(|claims| Some(claims.text("sub")) == subject.as_deref());
+        let user = claims.ok_or_else(mismatch)?.user(options)?;
+        let (began_ms, earlier_token) = match earlier {
+            Some(earlier) => (earlier.began_ms, earlier.refresh_token),
+            None => {
+                info!(actor = user.principal(options, 0).name, action = "user.sign_in", "audit");
+                // The core at which the user has just signed out may have a clock that is ahead.
+                (checked_ms.max(self.cluster.metadata().sign_outs.last_ms(user.id()) + 1), None)
+            }
+        };
+        let refresh_token = tokens.refresh_token().cloned().or(earlier_token);
+        Ok(self.seal(Session { user, began_ms, checked_ms, refresh_token }))
+    }
+
+    fn seal(&self, session: Session) -> SignedIn {
+        let sealed = session.seal(&self.cipher());
+        if sealed.len() > MAX_SESSION_BYTES && session.refresh_token.is_some() {
+            return self.seal(Session { refresh_token: None, ..session });
+        }
+        let valid_ms = session.principal(&self.options).expires_ms - session.checked_ms;
+        SignedIn { session: sealed, name: session.user.name, valid_ms }
+    }
+
+    fn scopes(&self) -> Vec<Scope> {
+        self.options.scopes.iter().cloned().map(Scope::new).collect()
+    }
+}
+
+fn slot(slots: &Semaphore) -> Result<SemaphorePermit<'_>> {
+    slots
+        .try_acquire()
+        .map_err(|_| SignInError::unavailable("too many requests wait for the provider"))
+}

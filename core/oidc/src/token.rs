@@ -1,0 +1,183 @@
+//! Checks the tokens that the provider has signed, and reads their claims.
+
+use jsonwebtoken::errors::ErrorKind;
+use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
+use jsonwebtoken::{DecodingKey, Header, Validation};
+use serde_json::Value;
+
+use crate::error::{Result, SignInError};
+use crate::options::Options;
+use crate::session::User;
+use crate::signatures;
+
+const MAX_TOKEN_BYTES: usize = 32 << 10;
+const MAX_KEYS: usize = 64;
+/// How far the provider's clock may be ahead.
+const LEEWAY_S: u64 = 60;
+
+/// The provider's public keys, each with its id.
+pub(crate) struct SigningKeys(Vec<(Option<String>, DecodingKey)>);
+
+pub(crate) struct Claims(pub(crate) Value);
+
+/// Returns `None` unless the text has the form of a signed token.
+pub(crate) fn header_of(token: &str) -> Option<Header> {
+    jsonwebtoken::decode_header(Some(token).filter(|token| token.len() <= MAX_TOKEN_BYTES)?).ok()
+}
+
+impl SigningKeys {
+    /// Reads a JSON Web Key Set, without the keys for encryption and those of unknown kinds.
+    pub(crate) fn new(set: &Value) -> Self {
+        signatures::install();
+        let key = |value: &Value| {
+            let key: Jwk = serde_json::from_value(value.clone()).ok()?;
+            let decoded = DecodingKey::from_jwk(&key).ok()?;
+            let signs = matches!(key.common.public_key_use, None | Some(PublicKeyUse::Signature));
+            signs.then_some((key.common.key_id, decoded))
+        };
+        SigningKeys(
+            set["keys"].as_array().into_iter().flatten().filter_map(key).take(MAX_KEYS).collect(),
+        )
+    }
+
+    /// A token may lack the id of its key if there is only one.
+    pub(crate) fn find(&self, header: &Header) -> Option<&DecodingKey> {
+        let is_implied = header.kid.is_none() && self.0.len() == 1;
+        self.0.iter().find(|(id, _)| *id == header.kid || is_implied).map(|(_, key)| key)
+    }
+
+    pub(crate) fn verify(
+        &self,
+        token: &str,
+        audiences: &[String],
+        options: &Options,
+        now_ms: i64,
+    ) -> Result<Claims> {
+        let refused = |problem| SignInError::Refused(format!("the token {problem}"));
+        let header = header_of(token).ok_or_else(|| refused("is not a signed JWT"))?;
+        let key = self.find(&header).ok_or_else(|| refused("names no key of the provider"))?;
+        let mut validation = Validation::new(header.alg);
+        validation.set_audience(audiences);
+        validation.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
+        validation.validate_nbf = true;
+        validation.leeway = LEEWAY_S;
+        let decoded = jsonwebtoken::decode(token, key, &validation).map_err(|error| {
+            refused(match error.kind() {
+                ErrorKind::InvalidAudience => "is for an audience that oidc.audiences lacks",
+                ErrorKind::ExpiredSignature => "has expired",
+                ErrorKind::ImmatureSignature => "is not valid yet",
+                _ => "has a wrong signature, or lacks one of the claims exp, iss, aud and sub",
+            })
+        });
+        let claims = Claims(decoded?.claims);
+        if claims.text("iss") != options.issuer {
+            Err(refused("is from another issuer than oidc.issuer"))
+        } else if claims.text("sub").is_empty() {
+            Err(refused("names no user"))
+        } else if claims.time_ms("iat") > now_ms + 1000 * LEEWAY_S as i64 {
+            Err(refused("is not valid yet"))
+        } else if claims.expires_ms(options) <= now_ms {
+            Err(refused("has expired, or is older than oidc.max_age"))
+        } else {
+            Ok(claims)
+        }
+    }
+}
+
+impl Claims {
+    /// It is empty if the claim is missing.
+    pub(crate) fn text(&self, name: &str) -> &str {
+        self.0[name].as_str().unwrap_or_default()
+    }
+
+    pub(crate) fn expires_ms(&self, options: &Options) -> i64 {
+        self.time_ms("exp").min(self.time_ms("iat").saturating_add(options.max_age_ms))
+    }
+
+    /// The claim with the groups. Its name may be a path, such as `realm_access.roles`.
+    pub(crate) fn groups(&self, options: &Options) -> Option<&Value> {
+        let name = &options.groups_claim;
+        // At many providers, users can enter any address.
+        if name == "email" && self.0["email_verified"] != true {
+            return None;
+        }
+        self.0.get(name).or_else(|| name.split('.').try_fold(&self.0, |value, key| value.get(key)))
+    }
+
+    /// Fails unless the user is in one of the configured groups.
+    pub(crate) fn user(&self, options: &Options) -> Result<User> {
+        let claim = self.groups(options).unwrap_or(&Value::Null);
+        let listed = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
+        let groups = options.groups.keys().filter(|group| listed.iter().any(|own| own == *group));
+        let groups = Vec::from_iter(groups.cloned());
+        let names = ["email", "preferred_username", "sub"].map(|name| self.text(name));
+        let name = format!("{:.100}", names.iter().find(|name| !name.is_empty()).unwrap_or(&""));
+        if groups.is_empty() {
+            let claim = &options.groups_claim;
+            return Err(SignInError::Refused(format!(
+                "{name} has no access, since the claim {claim} has no group of oidc.groups: ask an operator"
+            )));
+        }
+        Ok(User { subject: self.text("sub").into(), name, groups })
+    }
+
+    fn time_ms(&self, name: &str) -> i64 {
+        (1000.0 * self.0[name].as_f64().unwrap_or(0.0)) as i64
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::Engine;
+    use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
+    use ring::signature::{Ed25519KeyPair, KeyPair};
+    use serde_json::json;
+
+    use super::*;
+
+    /// The groups of a valid token in which one claim is replaced. The provider's key has the seed 1.
+    fn groups_with(claim: &str, value: Value, algorithm: &str, seed: u8) -> Result<Vec<String>> {
+        let key = |seed| Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap();
+        let x = BASE64.encode(key(1).public_key());
+        let keys =
+            SigningKeys::new(&json!({ "keys": [{ "kty": "OKP", "crv": "Ed25519", "x": x }] }));
+        let now = jsonwebtoken::get_current_timestamp() as i64;
+        let mut claims =
+            json!({ "iss": "idp", "aud": "app", "sub": "1", "iat": now, "exp": now + 3600 });
+        claims["realm"] = json!({ "roles": ["shop", "other"] });
+        claims[claim] = value.as_i64().map_or(value, |seconds| json!(now + seconds));
+        let parts = [json!({ "alg": algorithm }), claims];
+        let signed = parts.map(|part| BASE64.encode(part.to_string())).join(".");
+        let token = format!("{signed}.{}", BASE64.encode(key(seed).sign(signed.as_bytes())));
+        let options = &Options {
+            issuer: "idp".into(),
+            groups_claim: "realm.roles".into(),
+            groups: ["shop", "ops"].map(|group| (group.into(), Vec::new())).into(),
+            max_age_ms: 900_000,
+            ..Options::default()
+        };
+        Ok(keys.verify(&token, &["app".into()], options, now * 1000)?.user(options)?.groups)
+    }
+
+    #[test]
+    fn only_a_fresh_token_of_the_provider_for_a_listed_audience_is_accepted() {
+        assert_eq!(groups_with("iat", json!(-899), "EdDSA", 1).unwrap(), ["shop"]);
+        for (algorithm, seed) in [("EdDSA", 2), ("none", 1), ("HS256", 1), ("RS256", 1)] {
+            assert!(groups_with("iat", json!(0), algorithm, seed).is_err(), "{algorithm}");
+        }
+        let wrong = json!({
+            "iat": [-900, 100, null],
+            "exp": [0, null, "never"],
+            "nbf": [100],
+            "iss": ["idp/", ["idp"], null],
+            "aud": ["other", [], true, null],
+            "sub": ["", null],
+            "realm": [null, { "roles": "Shop" }],
+        });
+        for (claim, values) in wrong.as_object().unwrap() {
+            for value in values.as_array().unwrap() {
+                assert!(groups_with(claim, value.clone(), "EdDSA", 1).is_err(), "{claim}: {value}");
+            }
+        }
+    }
+}

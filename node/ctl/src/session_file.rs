@@ -1,0 +1,65 @@
+//! The file in which `ctl` keeps a user's session for one address.
+
+use std::fs::{File, OpenOptions};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use serde::{Deserialize, Serialize};
+use tributary_admin_proto::UserSession;
+use tributary_proto::{Clock, SystemClock};
+
+/// It is locked while it is open, since many providers accept each refresh token only once.
+pub(crate) struct SessionFile {
+    path: PathBuf,
+    file: File,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct SavedSession {
+    pub(crate) session: String,
+    pub(crate) refresh_at_ms: i64,
+}
+
+impl SessionFile {
+    /// Returns `None` if the user has not signed in at this address.
+    pub(crate) fn find(address: &str) -> Result<Option<(Self, SavedSession)>> {
+        if !path_of(address).is_some_and(|path| path.exists()) {
+            return Ok(None);
+        }
+        let opened = Self::open(address)?;
+        Ok(serde_json::from_reader(&opened.file).ok().map(|saved| (opened, saved)))
+    }
+
+    pub(crate) fn open(address: &str) -> Result<Self> {
+        let path = path_of(address).context("a session needs HOME or XDG_CONFIG_HOME")?;
+        let open = || {
+            std::fs::create_dir_all(path.with_file_name(""))?;
+            let mut options = OpenOptions::new();
+            let file = options.read(true).write(true).create(true).mode(0o600).open(&path)?;
+            file.lock().map(|()| file)
+        };
+        let file = open().with_context(|| format!("cannot open {}", path.display()))?;
+        Ok(SessionFile { path, file })
+    }
+
+    pub(crate) fn save(&self, new: &UserSession) -> Result<()> {
+        let refresh_at_ms = SystemClock.now_ms() + new.valid_ms / 2;
+        let text =
+            serde_json::to_vec(&SavedSession { session: new.session.clone(), refresh_at_ms })?;
+        let written = self.file.set_len(0).and_then(|()| self.file.write_all_at(&text, 0));
+        written.with_context(|| format!("cannot write {}", self.path.display()))
+    }
+
+    pub(crate) fn remove(self) -> Result<()> {
+        std::fs::remove_file(&self.path)
+            .with_context(|| format!("cannot delete {}", self.path.display()))
+    }
+}
+
+fn path_of(address: &str) -> Option<PathBuf> {
+    let given = std::env::var_os("XDG_CONFIG_HOME").filter(|folder| !folder.is_empty());
+    let folder =
+        given.map(PathBuf::from).or_else(|| Some(std::env::home_dir()?.join(".config")))?;
+    Some(folder.join("tributary/sessions").join(address.replace('/', "_") + ".json"))
+}

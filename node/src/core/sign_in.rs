@@ -1,0 +1,41 @@
+//! Connects single sign-on to the configuration and to the ports.
+
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use tributary_access::KeyPolicy;
+use tributary_oidc::{Options, SignIn};
+use tributary_raft::Cluster;
+
+use crate::process::Process;
+
+/// Returns `None` unless the configuration names a provider.
+pub(super) fn start(process: &mut Process, cluster: &Cluster) -> Result<Option<Arc<SignIn>>> {
+    let oidc = process.config().oidc.clone();
+    if oidc.issuer.is_empty() {
+        return Ok(None);
+    }
+    let endpoints = process.endpoints();
+    let identity =
+        endpoints.identity().filter(|_| endpoints.protection().keys == KeyPolicy::Required);
+    let identity = identity.context(
+        "oidc needs ports that require credentials: add --listen 0.0.0.0 or listen.keys_on_loopback, and do not set listen.without_keys",
+    )?;
+    let options = Options {
+        endpoint: oidc.endpoint_settings(),
+        issuer: oidc.issuer,
+        client_id: oidc.client_id,
+        client_secret: oidc.client_secret,
+        external_url: oidc.external_url.trim_end_matches('/').into(),
+        scopes: oidc.scopes,
+        groups_claim: oidc.groups_claim,
+        groups: oidc.groups.into_iter().map(|(name, group)| (name, group.roles())).collect(),
+        audiences: oidc.audiences,
+        max_age_ms: oidc.max_age.as_ms() as i64,
+        session_lifetime_ms: oidc.session_lifetime.as_ms() as i64,
+    };
+    let sign_in =
+        Arc::new(SignIn::new(options, cluster.clone(), identity.clone()).context("oidc")?);
+    process.accept_users(sign_in.clone());
+    Ok(Some(sign_in))
+}
