@@ -271,10 +271,16 @@ fn block_on<T>(command: impl Future<Output = Result<T>>) -> Result<T> {
 }
 
 /// Ends the process quietly when the reader of its output has ended, such as `head`.
-#[allow(unsafe_code, reason = "signal has no safe interface")]
+/// The default action of SIGPIPE would also end it when a core closes a connection.
 fn end_with_reader() {
-    // SAFETY: it restores the default action of a signal, before there are other threads.
-    unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
+    let usual = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        let text = panic.payload_as_str().unwrap_or_default();
+        if text.starts_with("failed printing to") && text.contains("Broken pipe") {
+            std::process::exit(128 + libc::SIGPIPE);
+        }
+        usual(panic);
+    }));
 }
 
 fn check_config(file: &Path) -> Result<ExitCode> {
