@@ -41,6 +41,7 @@ pub(crate) struct Promise {
     timeline: Timeline,
     last_batch: u64,
     is_closed: bool,
+    has_watermark: bool,
 }
 
 /// A message of an edge, with the response.
@@ -163,7 +164,11 @@ impl Inner {
             *promise = Promise { timeline, ..Promise::default() };
         }
         let is_latest = promise.timeline == timeline;
-        promise.is_closed |= is_latest && matches!(message, ProducerMessage::Close { .. });
+        promise.has_watermark |= is_latest && matches!(message, ProducerMessage::Watermark { .. });
+        if is_latest && let ProducerMessage::Close { after, .. } = message {
+            // A shard may forget a producer at once that has sent nothing but its end.
+            promise.is_closed |= promise.has_watermark || *after > Seq(0);
+        }
         let ProducerMessage::Batch(DeltaBatch { seq, payload, .. }) = message else { return };
         if is_latest && seq.0 > promise.last_batch {
             promise.last_batch = seq.0;

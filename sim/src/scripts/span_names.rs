@@ -78,8 +78,8 @@ pub(super) async fn templates_are_learned_although_the_leader_and_an_edge_lose_p
         send(edge, "worker", (1..=10).map(|number| format!("job {number}"))).await;
     }
     cores.await_calls("worker", sent.get() + 20).await;
-    assert_eq!(cores.total(templated).await, Some(before + 18));
-    assert_eq!(cores.total(&format!("sum({CALLS}{{span_name=\"job 1\"}})")).await, Some(2));
+    cores.await_total(templated, before + 18).await;
+    cores.await_total(&format!("sum({CALLS}{{span_name=\"job 1\"}})"), 2).await;
 }
 
 pub(super) async fn a_service_at_the_limit_costs_no_other_one_a_name_and_nor_does_a_restart(
@@ -100,8 +100,8 @@ pub(super) async fn a_service_at_the_limit_costs_no_other_one_a_name_and_nor_doe
     send(edge, "quiet", names(10)).await;
     cores.await_calls("noisy|quiet", 210).await;
     let named = |service| format!("{CALLS}{{service_name={service:?},span_name!=\"\"}}");
-    assert_eq!(cores.total(&format!("count({} == 2)", named("noisy"))).await, Some(40));
-    assert_eq!(cores.total(&named("quiet")).await, Some(10));
+    cores.await_total(&format!("count({} == 2)", named("noisy")), 40).await;
+    cores.await_total(&named("quiet"), 10).await;
 }
 
 async fn limit(cores: &Cores, limits: Limits) {

@@ -109,7 +109,12 @@ impl Cores {
     pub(super) async fn await_calls(&self, services: &str, calls: u64) {
         let query =
             format!("sum(llm_traces_span_metrics_calls_total{{service_name=~{services:?}}})");
-        while self.total(&query).await != Some(calls) {
+        self.await_total(&query, calls).await;
+    }
+
+    /// Each query goes to any core, whose replicas may lag a little.
+    pub(super) async fn await_total(&self, query: &str, total: u64) {
+        while self.total(query).await != Some(total) {
             sleep(Duration::from_secs(1)).await;
         }
     }
