@@ -51,7 +51,7 @@ impl CaRotation {
             certificate: identity.credentials().ca,
             sha256: cas.current.to_string(),
             previous_sha256: cas.previous.map(|ca| ca.to_string()).unwrap_or_default(),
-            waiting_for: metadata.needing_previous_ca(),
+            waiting_for: metadata.needing_previous_ca(false),
         })
     }
 
@@ -80,21 +80,9 @@ impl CaRotation {
     pub async fn withdraw(&self, force: bool) -> Result<GetCaResponse, ControlError> {
         let is_saved = &mut *self.is_saved.lock().await;
         let metadata = self.cluster.latest_metadata().await?;
-        let Some(TrustedCas { current, previous: Some(previous) }) =
-            metadata.membership.trusted_cas
-        else {
+        let Some(previous) = metadata.membership.trusted_cas.and_then(|cas| cas.previous) else {
             return self.status();
         };
-        // Not even `force` may lock out a member, and with it perhaps the majority.
-        let is_ready =
-            |key| metadata.registrations.of_key(key).is_none_or(|(_, of)| of.ca == Some(current));
-        let behind = metadata.membership.staying().find(|(_, core)| !is_ready(&core.key));
-        if let Some((_, core)) = behind {
-            return Err(ControlError::Unavailable(format!(
-                "the core {} still needs the previous CA: try again when it runs, or remove it",
-                core.name
-            )));
-        }
         self.change(CaChange::WithdrawCa { previous, force }).await?;
         self.follow(is_saved).await?;
         self.status()

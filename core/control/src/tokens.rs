@@ -64,6 +64,14 @@ impl Tokens {
         Ok(cores)
     }
 
+    pub async fn revoke_all(&self) -> Result<(), ControlError> {
+        self.cluster.latest_metadata().await?;
+        for token in self.list() {
+            self.revoke(&token.id).await?;
+        }
+        Ok(())
+    }
+
     pub async fn revoke(&self, id: &str) -> Result<(), ControlError> {
         let found = self
             .cluster

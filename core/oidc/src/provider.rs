@@ -60,8 +60,8 @@ pub(crate) struct Provider {
     /// The client for the issuer, which also serves the URLs of the discovery document.
     endpoint: Endpoint,
     discovered: Mutex<Result<Arc<Discovered>>>,
-    /// Held during a discovery. It has the time at which the last one began or ended.
-    attempt: tokio::sync::Mutex<Option<Instant>>,
+    /// Held during a discovery. It has the time at which the last one ended.
+    attempt: Arc<tokio::sync::Mutex<Option<Instant>>>,
 }
 
 struct Discovered {
@@ -90,7 +90,7 @@ impl Provider {
         Ok(Provider { options, endpoint, discovered, attempt: Default::default() })
     }
 
-    pub(crate) async fn client(&self) -> Result<Client> {
+    pub(crate) async fn client(self: &Arc<Self>) -> Result<Client> {
         let Options { client_id, client_secret, external_url, .. } = &self.options;
         let document = &self.discover(|_| true).await?.document;
         let redirect = RedirectUrl::new(format!("{external_url}/auth/callback"));
@@ -111,7 +111,7 @@ impl Provider {
     }
 
     pub(crate) async fn verify(
-        &self,
+        self: &Arc<Self>,
         token: &str,
         audiences: &[String],
         now_ms: i64,
@@ -122,28 +122,35 @@ impl Provider {
     }
 
     /// Returns `None` if the provider has no UserInfo endpoint.
-    pub(crate) async fn user_info(&self, token: &AccessToken) -> Result<Option<Claims>> {
+    pub(crate) async fn user_info(self: &Arc<Self>, token: &AccessToken) -> Result<Option<Claims>> {
         let discovered = self.discover(|_| true).await?;
         let Some(url) = &discovered.document.userinfo_endpoint else { return Ok(None) };
         Ok(Some(Claims(self.get(url, Some(token)).await?)))
     }
 
     /// While the provider is down, the keys of the last discovery stay in use.
-    async fn discover(&self, suffices: impl Fn(&SigningKeys) -> bool) -> Result<Arc<Discovered>> {
+    async fn discover(
+        self: &Arc<Self>,
+        suffices: impl Fn(&SigningKeys) -> bool,
+    ) -> Result<Arc<Discovered>> {
         let known = self.discovered.lock().clone().ok().filter(|known| suffices(&known.keys));
         let is_under_way = self.attempt.try_lock().is_err();
         if let Some(known) = known.filter(|of| of.at.elapsed() < DISCOVER_EVERY || is_under_way) {
             return Ok(known);
         }
-        let mut attempt = self.attempt.lock().await;
+        let mut attempt = self.attempt.clone().lock_owned().await;
         if attempt.is_none_or(|at| at.elapsed() >= MIN_DISCOVERY_INTERVAL) {
-            *attempt = Some(Instant::now());
-            let new = self.read_documents().await.inspect_err(|error| warn!("{error}"));
-            *attempt = Some(Instant::now());
-            let mut discovered = self.discovered.lock();
-            if new.is_ok() || discovered.is_err() {
-                *discovered = new;
-            }
+            let provider = self.clone();
+            // It has a task of its own, or clients could cancel each one by disconnecting.
+            let discovery = tokio::spawn(async move {
+                let new = provider.read_documents().await.inspect_err(|error| warn!("{error}"));
+                *attempt = Some(Instant::now());
+                let mut discovered = provider.discovered.lock();
+                if new.is_ok() || discovered.is_err() {
+                    *discovered = new;
+                }
+            });
+            discovery.await.map_err(SignInError::unavailable)?;
         }
         self.discovered.lock().clone()
     }
@@ -218,7 +225,10 @@ impl<T: ErrorResponse> From<RequestTokenError<SignInError, T>> for SignInError {
         match error {
             RequestTokenError::Request(error) => error,
             RequestTokenError::ServerResponse(reason) => {
-                SignInError::Refused(format!("the provider refuses: {:.300}", reason.to_string()))
+                // The description after the code may quote the client's secret.
+                let reason = reason.to_string();
+                let code = reason.split([':', ' ']).next().unwrap_or_default();
+                SignInError::Refused(format!("the provider refuses: {code:.40}"))
             }
             _ => SignInError::unavailable("the response of the provider cannot be read"),
         }

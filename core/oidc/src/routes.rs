@@ -153,7 +153,6 @@ async fn private(mut response: Response) -> Response {
 
 impl IntoResponse for SignInError {
     fn into_response(self) -> Response {
-        (self.status(), Extension(self.clone()), format!("Not signed in: {self}.\n"))
-            .into_response()
+        (self.status(), Extension(self.clone()), format!("Error: {self}.\n")).into_response()
     }
 }

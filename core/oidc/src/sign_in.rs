@@ -37,7 +37,7 @@ pub struct SignIn {
     pub(crate) options: Options,
     pub(crate) cluster: Cluster,
     identity: Arc<NodeIdentity>,
-    provider: Provider,
+    provider: Arc<Provider>,
     sign_ins: Semaphore,
     refreshes: Semaphore,
 }
@@ -98,7 +98,7 @@ impl SignIn {
         cluster: Cluster,
         identity: Arc<NodeIdentity>,
     ) -> std::result::Result<Self, SettingsError> {
-        let provider = Provider::new(options.clone())?;
+        let provider = Arc::new(Provider::new(options.clone())?);
         let [sign_ins, refreshes] = [SLOTS; 2].map(Semaphore::new);
         Ok(SignIn { options, cluster, identity, provider, sign_ins, refreshes })
     }
@@ -122,7 +122,8 @@ impl SignIn {
         let _slot = slot(&self.sign_ins)?;
         let client = self.provider.client().await?;
         let request = client.exchange_code(AuthorizationCode::new(code));
-        let tokens = request.set_pkce_verifier(flow.verifier).request_async(&self.provider).await?;
+        let tokens =
+            request.set_pkce_verifier(flow.verifier).request_async(&*self.provider).await?;
         self.session_of(tokens, Some(&flow.nonce), None).await
     }
 
@@ -133,7 +134,7 @@ impl SignIn {
         let request =
             request.map_err(|_| SignInError::refused("the provider has no device flow"))?;
         let flow: StandardDeviceAuthorizationResponse =
-            request.add_scopes(self.scopes()).request_async(&self.provider).await?;
+            request.add_scopes(self.scopes()).request_async(&*self.provider).await?;
         let with_code = flow.verification_uri_complete().map(|url| url.secret().clone());
         Ok(DeviceFlow {
             flow: flow.seal(&self.cipher()),
@@ -156,7 +157,7 @@ impl SignIn {
             std::future::pending()
         };
         let polls =
-            client.exchange_device_access_token(&flow).request_async(&self.provider, sleep, None);
+            client.exchange_device_access_token(&flow).request_async(&*self.provider, sleep, None);
         tokio::select! {
             tokens = polls => self.session_of(tokens?, None, None).await.map(DevicePoll::Done),
             Some(next) = waits.recv() => Ok(DevicePoll::Pending(next.saturating_sub(flow.interval()))),
@@ -170,10 +171,11 @@ impl SignIn {
         let _slot = slot(&self.refreshes)?;
         // A core that lags would extend a session whose user has signed out.
         self.cluster.latest_metadata().await.map_err(SignInError::unavailable)?;
-        self.open(sealed)?;
         let client = self.provider.client().await?;
-        let tokens = client.exchange_refresh_token(&token).request_async(&self.provider).await?;
-        self.session_of(tokens, None, Some(session)).await
+        let tokens = client.exchange_refresh_token(&token).request_async(&*self.provider).await?;
+        let refreshed = self.session_of(tokens, None, Some(session)).await?;
+        // A sign-out or a rotation of the CA may have ended the session meanwhile.
+        self.open(sealed).map(|_| refreshed)
     }
 
     /// Ends all sessions of a user, and so also the copies of this one.

@@ -110,15 +110,24 @@ impl Claims {
         let listed = claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice);
         let groups = options.groups.keys().filter(|group| listed.iter().any(|own| own == *group));
         let groups = Vec::from_iter(groups.cloned());
-        let names = ["email", "preferred_username", "sub"].map(|name| self.text(name));
-        let name = format!("{:.100}", names.iter().find(|name| !name.is_empty()).unwrap_or(&""));
+        let name = self.name();
         if groups.is_empty() {
+            let problem =
+                if claim.is_null() { "is missing" } else { "has no group of oidc.groups" };
             let claim = &options.groups_claim;
             return Err(SignInError::Refused(format!(
-                "{name} has no access, since the claim {claim} has no group of oidc.groups: ask an operator"
+                "{name} has no access, since the claim {claim} {problem}: ask an operator"
             )));
         }
         Ok(User { subject: self.text("sub").into(), name, groups })
+    }
+
+    /// It has no characters with which a user could imitate another one's id in the audit log.
+    fn name(&self) -> String {
+        let email = if self.0["email_verified"] == false { "" } else { self.text("email") };
+        let name = [email, self.text("preferred_username")].into_iter().find(|of| !of.is_empty());
+        let plain = |c: char| if c.is_alphanumeric() || "@.+-".contains(c) { c } else { '_' };
+        name.unwrap_or(self.text("sub")).chars().map(plain).take(100).collect()
     }
 
     fn time_ms(&self, name: &str) -> i64 {

@@ -165,7 +165,8 @@ impl SeveralTenants {
         request: &AggregateRequest,
         statistic: Statistic,
     ) -> Result<AggregatedSeries, SourceError> {
-        let AggregatedSeries { metric, labels, values, present, warnings, infos, .. } = by_tenant;
+        let AggregatedSeries { metric, labels, values, present, mut warnings, infos, .. } =
+            by_tenant;
         let mut rows = BTreeMap::<Labels, Vec<usize>>::new();
         for (row, mut labels) in labels.into_iter().enumerate() {
             labels.remove(TENANT);
@@ -174,7 +175,9 @@ impl SeveralTenants {
         let mut histograms = BTreeMap::<Labels, Vec<HistogramSeries>>::new();
         if rows.values().any(|rows| rows.len() > 1) {
             for own in self.requests(request) {
-                for series in self.source.fine_histograms(&own).await?.series {
+                let found = self.source.fine_histograms(&own).await?;
+                warnings.extend(found.warnings);
+                for series in found.series {
                     histograms.entry(series.labels.clone()).or_default().push(series);
                 }
             }

@@ -107,10 +107,12 @@ pub enum Denied {
     #[error("X-Scope-OrgID may list at most {MAX_LISTED_TENANTS} tenants")]
     TooManyTenants,
     #[error(
-        "this user or client certificate lacks the permission or the tenant: ask an operator to check oidc.groups or listen.client_certificates"
+        "{name:.200} lacks {lacking}: ask an operator to check oidc.groups or listen.client_certificates"
     )]
-    NotGranted,
-    #[error("the sign-in or the client certificate has expired, and has to be renewed")]
+    NotGranted { name: String, lacking: &'static str },
+    #[error("the client certificate has expired: connect again with a new one")]
+    CertificateExpired,
+    #[error("the sign-in has expired, and has to be refreshed")]
     PrincipalExpired,
     #[error("{0}")]
     NotSignedIn(String),
@@ -122,13 +124,24 @@ impl Denied {
     pub fn status(&self) -> StatusCode {
         match self {
             // OTLP clients would drop their spans after 401.
-            Denied::NoRegistry | Denied::ProviderDown => StatusCode::SERVICE_UNAVAILABLE,
+            Denied::NoRegistry | Denied::ProviderDown | Denied::CertificateExpired => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
             Denied::NoKey
             | Denied::UnknownKey
             | Denied::Expired
             | Denied::PrincipalExpired
             | Denied::NotSignedIn(_) => StatusCode::UNAUTHORIZED,
             _ => StatusCode::FORBIDDEN,
+        }
+    }
+
+    fn lacking(&self) -> &'static str {
+        match self {
+            Denied::NoOperator => "the role operator",
+            Denied::ReadOnly => "the role of a full operator",
+            Denied::LacksScope(_) => "an existing tenant with the scope that this request needs",
+            _ => "access to the tenant of this request",
         }
     }
 }
@@ -243,7 +256,9 @@ impl Authorizer<'_> {
             return match self.with_roles(roles, named, wanted) {
                 Ok(caller) => Ok(Caller { name: name.clone(), ..caller }),
                 Err(Denied::TenantNotNamed) => Err(Denied::TenantNotNamed),
-                Err(_) => Err(Denied::NotGranted),
+                Err(denied) => {
+                    Err(Denied::NotGranted { name: name.clone(), lacking: denied.lacking() })
+                }
             };
         }
         let key = self.tenant_registry.keys.get(&sent.ok_or(Denied::NoKey)?);

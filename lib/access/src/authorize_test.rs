@@ -187,6 +187,9 @@ fn the_scope_of_one_role_does_not_apply_to_the_tenant_of_another() {
     for (tenant, wanted) in
         [("a", Data(Delete)), ("a|b", ReadTenants), ("deleted", Data(Read)), ("a", Observe)]
     {
-        assert_eq!(decide(tenant, wanted, 9), Err(Denied::NotGranted), "{tenant} {wanted:?}");
+        assert!(
+            matches!(decide(tenant, wanted, 9), Err(Denied::NotGranted { .. })),
+            "{tenant} {wanted:?}"
+        );
     }
 }

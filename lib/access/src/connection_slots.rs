@@ -28,6 +28,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tributary_model::Tenant;
 
+use crate::authorize::Denied;
 use crate::credentials::key_in;
 use crate::key::Principal;
 
@@ -163,8 +164,19 @@ impl ConnectionActivity {
 
     /// The client certificate, unless a request has an API key. A Collector may send for several
     /// tenants over one connection.
-    pub fn certificate_for(&self, headers: &HeaderMap) -> Option<&Principal> {
-        self.certificate.get()?.as_ref().filter(|_| key_in(headers).is_none())
+    pub fn certificate_for(
+        &self,
+        headers: &HeaderMap,
+        now_ms: i64,
+    ) -> Result<Option<&Principal>, Denied> {
+        let certificate = self.certificate.get().and_then(Option::as_ref);
+        let certificate = certificate.filter(|_| key_in(headers).is_none());
+        // The client may have renewed it, and presents the new one only on a new connection.
+        if certificate.is_some_and(|certificate| certificate.expires_ms <= now_ms) {
+            self.evicted.notify_one();
+            return Err(Denied::CertificateExpired);
+        }
+        Ok(certificate)
     }
 
     /// Creates a guard for one request, which can protect the connection.

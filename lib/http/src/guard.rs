@@ -67,13 +67,15 @@ impl Guard {
     async fn authorize(
         &self,
         headers: &HeaderMap,
-        certificate: Option<&Principal>,
+        sender: Option<&Arc<ConnectionActivity>>,
         wanted: Permission,
     ) -> Result<Caller, (Denied, String)> {
+        let now_ms = self.clock.now_ms();
+        let certificate = sender.map_or(Ok(None), |of| of.certificate_for(headers, now_ms));
+        let certificate = certificate.map_err(|denied| (denied, String::new()))?;
         let decide = |principal: Option<&Principal>| {
-            let with = |wanted| {
-                self.access.authorize(self.keys, headers, principal, wanted, self.clock.now_ms())
-            };
+            let with =
+                |wanted| self.access.authorize(self.keys, headers, principal, wanted, now_ms);
             let name = || match principal {
                 Some(principal) => principal.name.clone(),
                 None => with(Permission::AnyKey).unwrap_or_default().name,
@@ -109,9 +111,8 @@ async fn check(
     };
     let connection = request.extensions().get::<Arc<ConnectionActivity>>();
     let sender = connection.filter(|_| wanted == Permission::Data(Scope::Write));
-    let certificate = sender.and_then(|sender| sender.certificate_for(request.headers()));
     let headers = request.headers();
-    match guard.authorize(headers, certificate, wanted).await {
+    match guard.authorize(headers, sender, wanted).await {
         Ok(caller) => {
             if let Some(connection) = request.extensions().get::<Arc<ConnectionActivity>>() {
                 connection.set_tenant(&caller.tenant);

@@ -1,6 +1,8 @@
 //! The file `IDENTITY` of a data folder: the node's private key, and what its cluster has issued
 //! for that key.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use tributary_admin_proto::NodeCredentials;
 use tributary_journal::disk::Files;
@@ -25,6 +27,8 @@ pub struct IdentityRecord {
     pub is_bootstrapping: bool,
     /// The CAs that this core has proposed as the next one. Any of them may yet be committed.
     pub proposed_cas: Vec<CertificateAuthority>,
+    /// The hashes of the CAs that this core has had before.
+    pub earlier_cas: BTreeSet<String>,
 }
 
 impl IdentityRecord {
@@ -34,6 +38,7 @@ impl IdentityRecord {
             credentials: None,
             is_bootstrapping: false,
             proposed_cas: Vec::new(),
+            earlier_cas: BTreeSet::new(),
         }
     }
 

@@ -107,6 +107,12 @@ impl NodeIdentity {
         TrustedCas::of_pem(&self.credentials().ca).expect("the node uses these certificates")
     }
 
+    /// Whether one of these CAs is or was that of this core.
+    pub fn knows(&self, cas: TrustedCas) -> bool {
+        self.trusted_cas().overlaps(cas)
+            || self.record.lock().earlier_cas.contains(&cas.current.to_string())
+    }
+
     /// Creates and saves a successor of this core's CA, without using it.
     pub async fn propose_ca(&self) -> Result<TrustedCas> {
         let new = self.issuer().successor(self.clock.now_ms())?;
@@ -125,8 +131,10 @@ impl NodeIdentity {
     /// Has this core issue all certificates with a CA from now on, and saves that.
     pub async fn adopt_ca(&self, ca: CertificateAuthority) -> Result<()> {
         let trusted = TrustedCas::of_pem(&ca.certificate).ok_or(CredentialsError::Damaged)?;
+        let earlier = self.trusted_cas();
         {
             let mut record = self.record.lock();
+            record.earlier_cas.extend(earlier.previous.iter().map(ToString::to_string));
             record.proposed_cas.retain(|proposed| {
                 let signer = TrustedCas::of_pem(&proposed.certificate).and_then(|of| of.previous);
                 signer.is_some_and(|signer| trusted.contains(signer))

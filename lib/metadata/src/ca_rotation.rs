@@ -15,17 +15,25 @@ pub enum CaChange {
     RotateCa { from: Option<TrustedCas>, to: TrustedCas },
     /// Says that the node with this public key has saved a CA, and has certificates of it.
     ConfirmCa { key: String, ca: Fingerprint },
-    /// Ends the trust in the previous CA. Without `force`, nothing may still need it.
+    /// Ends the trust in the previous CA. Nothing may still need it, except edges with `force`.
     WithdrawCa { previous: Fingerprint, force: bool },
 }
 
 impl ClusterMetadata {
     /// The names of the nodes that still need the previous CA, and `backup` if a restore would.
-    pub fn needing_previous_ca(&self) -> Vec<String> {
+    /// The members are the cores that are not lost.
+    pub fn needing_previous_ca(&self, only_members: bool) -> Vec<String> {
         let Some(TrustedCas { current, previous: Some(_) }) = self.membership.trusted_cas else {
             return Vec::new();
         };
         let nodes = self.registrations.nodes.iter().filter(|(_, node)| node.ca != Some(current));
+        let is_member = |key: &str| {
+            self.membership
+                .cores
+                .iter()
+                .any(|(id, of)| of.key == key && !self.membership.is_lost(*id))
+        };
+        let nodes = nodes.filter(|(_, node)| !only_members || is_member(&node.key));
         let has_backup = self.membership.staying().any(|(_, core)| !core.backup_url.is_empty());
         let backup = (has_backup && self.backup.ca != Some(current)).then(|| "backup".into());
         nodes.map(|(name, _)| name.to_string()).chain(backup).collect()
@@ -50,8 +58,8 @@ impl ClusterMetadata {
             CaChange::WithdrawCa { previous, force }
                 if trusted.is_some_and(|cas| cas.previous == Some(previous)) =>
             {
-                let nodes = self.needing_previous_ca();
-                if !force && !nodes.is_empty() {
+                let nodes = self.needing_previous_ca(force);
+                if !nodes.is_empty() {
                     return Err(Rejection::CaNeeded { nodes });
                 }
                 self.membership.trusted_cas = trusted.map(|cas| cas.current.into());

@@ -9,7 +9,7 @@ use tributary_link::pki::PeerName;
 use tributary_proto::link::{CoreMember, Levels};
 use tributary_proto::{DAY_MS, EdgeId, ShardId, Timeline};
 
-use crate::audit::{AuditLog, AuditRecord};
+use crate::audit::{Actor, AuditLog, AuditRecord};
 use crate::backup::BackupState;
 use crate::losses::Losses;
 use crate::membership::Membership;
@@ -128,9 +128,18 @@ impl ClusterMetadata {
         self.placements.get(&shard.into()).is_some_and(|placement| placement.voters.contains(&core))
     }
 
-    /// The metadata without what changes all the time. Each change of the rest is uploaded.
+    /// The metadata without what changes all the time, or at the will of any user. Each change of
+    /// the rest is uploaded at once.
     pub fn for_backup(&self) -> Self {
-        ClusterMetadata { placements: BTreeMap::new(), backup: Arc::default(), ..self.clone() }
+        let mut audit = AuditLog::clone(&self.audit);
+        audit.sections.retain(|name, _| name == Actor::OPERATORS);
+        ClusterMetadata {
+            placements: BTreeMap::new(),
+            backup: Arc::default(),
+            audit: Arc::new(audit),
+            sign_outs: Arc::default(),
+            ..self.clone()
+        }
     }
 
     /// The name and the region of an edge, or its id if it is unknown.

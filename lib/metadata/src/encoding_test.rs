@@ -205,7 +205,6 @@ fn of_access() -> Vec<MetadataCommand> {
     vec![
         ChangeCa(CaChange::RotateCa { from: None, to }),
         ChangeCa(CaChange::ConfirmCa { key: "c".into(), ca: current }),
-        ChangeCa(CaChange::WithdrawCa { previous, force: true }),
         SignOut { user: Fingerprint::of("1"), now_ms: 3 },
         RecordAudit(record.clone()),
         Audited { record: Box::new(record), command: Box::new(Barrier) },
@@ -218,6 +217,7 @@ fn removals() -> Vec<MetadataCommand> {
     vec![
         Barrier,
         FinishUpgrade,
+        ChangeCa(CaChange::WithdrawCa { previous: fingerprint, force: true }),
         RemoveEdges { ids: vec!["0a".into()] },
         ExpireEdges { now_ms: 9 },
         ReplaceCore { id: 2 },

@@ -9,7 +9,7 @@ use tributary_proto::link::CoreMember;
 use tributary_proto::{ShardId, Timeline};
 use tributary_ring::REPLICAS;
 
-use crate::audit::{Actor, AuditRecord};
+use crate::audit::AuditRecord;
 use crate::backup::BackupChange;
 use crate::ca_rotation::CaChange;
 use crate::cluster_metadata::{ClusterMetadata, EdgeMember, Placement};
@@ -234,8 +234,8 @@ impl ClusterMetadata {
     fn audited(&mut self, record: AuditRecord, command: MetadataCommand) -> Result<(), Rejection> {
         let outcome = self.carry_out(command);
         let error = outcome.as_ref().err().map(ToString::to_string);
-        // Nodes repeat a rejected command again and again.
-        if error.is_none() || record.actor.section != Actor::NODES {
+        // A core that acts by itself repeats a rejected command again and again.
+        if error.is_none() || !record.actor.address.is_empty() {
             self.add_to_audit_log(AuditRecord { error: Some(error.unwrap_or_default()), ..record });
         }
         outcome

@@ -29,7 +29,7 @@ pub enum Rejection {
         "a rotation of the CA is under way: see 'tributary ctl ca status', and finish it with 'tributary ctl ca withdraw'"
     )]
     CaRotating,
-    #[error("these still need the previous CA: {}. Start the nodes that are stopped, or remove those that are gone for good. After --force, they have to join again", nodes.join(", "))]
+    #[error("these still need the previous CA: {}. Start the nodes that are stopped, or remove those that are gone for good. --force goes on without edges, which then have to join again", nodes.join(", "))]
     CaNeeded { nodes: Vec<String> },
     #[error("these nodes cannot read format level {level}: {}. Upgrade them, or remove those that are gone for good", nodes.join(", "))]
     NotUpgraded { level: u32, nodes: Vec<String> },

@@ -173,7 +173,7 @@ impl AdminArgs {
                 Err(error) => eprintln!("Warning: the session cannot be refreshed: {error:#}"),
             }
         }
-        Ok(Some(saved.session))
+        Ok((saved.expires_ms > SystemClock.now_ms()).then_some(saved.session))
     }
 
     /// A file that exists, or that this user may not look at.
@@ -185,7 +185,7 @@ impl AdminArgs {
 /// The core does not accept the operator key, so asking again does not help.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{0}. 'tributary ctl' takes its credential from --key-file, from {KEY_VARIABLE}, from 'tributary ctl login', or from the data folder that --data names. On the \
+    "{0}. 'tributary ctl' takes its credential from --key-file, from {KEY_VARIABLE}, from 'tributary ctl login' until you log out, or else from the data folder that --data names. On the \
      machine of a core, 'tributary ctl key recover' replaces a lost one"
 )]
 pub(crate) struct Denied(String);

@@ -19,6 +19,7 @@ pub(crate) struct SessionFile {
 pub(crate) struct SavedSession {
     pub(crate) session: String,
     pub(crate) refresh_at_ms: i64,
+    pub(crate) expires_ms: i64,
 }
 
 impl SessionFile {
@@ -44,9 +45,13 @@ impl SessionFile {
     }
 
     pub(crate) fn save(&self, new: &UserSession) -> Result<()> {
-        let refresh_at_ms = SystemClock.now_ms() + new.valid_ms / 2;
-        let text =
-            serde_json::to_vec(&SavedSession { session: new.session.clone(), refresh_at_ms })?;
+        let expires_ms = SystemClock.now_ms() + new.valid_ms;
+        let refresh_at_ms = expires_ms - new.valid_ms / 2;
+        let text = serde_json::to_vec(&SavedSession {
+            session: new.session.clone(),
+            refresh_at_ms,
+            expires_ms,
+        })?;
         let written = self.file.set_len(0).and_then(|()| self.file.write_all_at(&text, 0));
         written.with_context(|| format!("cannot write {}", self.path.display()))
     }

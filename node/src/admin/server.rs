@@ -265,13 +265,16 @@ impl Admin for AdminService {
     }
 
     async fn explain(&self, request: Request<ExplainRequest>) -> Answer<Explanation> {
-        let allowed = request.extensions().get::<Caller>().map(|caller| caller.tenant.clone());
+        let caller = request.extensions().get::<Caller>().cloned().expect("the guard adds it");
         let ExplainRequest { tenant, parameters } = request.into_inner();
-        let tenant = self.tenant(&tenant)?;
-        if allowed.as_ref() != Some(&tenant) {
+        // Only an operator may learn which tenants exist.
+        if caller.is_operator {
+            self.tenant(&tenant)?;
+        }
+        if caller.tenant.as_str() != tenant {
             return Err(Status::permission_denied(Denied::OtherTenant.to_string()));
         }
-        let explained = self.api.explain(tenant, parameters.into_iter().collect());
+        let explained = self.api.explain(caller.tenant, parameters.into_iter().collect());
         let explanation = explained.await.map_err(Status::failed_precondition)?;
         Ok(Response::new(Explanation { json: serde_json::json!(explanation).to_string() }))
     }
@@ -310,7 +313,12 @@ impl Admin for AdminService {
     }
 
     async fn rotate_ca(&self, _: Request<RotateCaRequest>) -> Answer<GetCaResponse> {
-        answer(self.core.control.ca.rotate().await)
+        let control = &self.core.control;
+        // A token that has leaked with the old CA's private key would give access to the new one.
+        if control.ca.status().map_err(status)?.previous_sha256.is_empty() {
+            control.tokens.revoke_all().await.map_err(status)?;
+        }
+        answer(control.ca.rotate().await)
     }
 
     async fn withdraw_ca(&self, request: Request<WithdrawCaRequest>) -> Answer<GetCaResponse> {

@@ -18,7 +18,9 @@ use tributary_client::check_key;
 use tributary_config::{Config, TenantFile};
 use tributary_core::CoreHandle;
 use tributary_kubernetes::Installation;
+use tributary_metadata::Actor;
 use tributary_model::Tenant;
+use tributary_raft::AuditScope;
 use tributary_rules::FileChange;
 
 use crate::health::ComponentHealth;
@@ -61,13 +63,16 @@ pub(crate) struct Declarer {
 
 impl Declarer {
     pub(crate) async fn run(self) {
+        let section = Actor::OPERATORS.into();
+        let audit =
+            AuditScope::new(Actor { name: "Helm values".into(), address: String::new(), section });
         let mut applied = None;
         loop {
             let mut problems = Vec::new();
             if self.core.cluster.leads_metadata() {
                 match self.read().await {
                     Ok(Some(declared)) if applied.as_ref() != Some(&declared) => {
-                        problems = Box::pin(self.apply(&declared)).await;
+                        problems = audit.run(Box::pin(self.apply(&declared))).await;
                         applied = problems.is_empty().then_some(declared);
                         if applied.is_some() {
                             info!("the declarations are applied");

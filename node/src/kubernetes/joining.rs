@@ -92,12 +92,9 @@ pub(crate) async fn keep_ca_published(
 ) {
     let name = installation.ca_name();
     let mut not_ready = Some(not_ready);
-    let mut own = Vec::new();
     loop {
         let ca = identity.credentials().ca;
-        own.extend(TrustedCas::of_pem(&ca));
-        own.dedup();
-        let is_own = |cas| own.iter().any(|own| own.overlaps(cas));
+        let is_own = |cas| identity.knows(cas);
         match installation.publish_ca(&ca, &instance).await {
             Ok(published) if TrustedCas::of_pem(&published).is_some_and(is_own) => {
                 drop(not_ready.take());

@@ -14,7 +14,7 @@ use axum::Extension;
 use axum::http::StatusCode;
 use tracing::{Instrument, debug_span};
 use tributary_metadata::AuditEvent;
-use tributary_model::METRIC_NAME;
+use tributary_model::{METRIC_NAME, rfc3339};
 use tributary_proto::ProposeError;
 use tributary_query::report::TARGET;
 use tributary_query::span_series::whole_groups;
@@ -48,7 +48,9 @@ pub(crate) async fn delete_series(
     let of_samples = TimeRange { from_ms: start.saturating_sub(1).min(latest), ..of_windows };
     // All selectors are checked before anything is deleted.
     let mut deletes = Vec::new();
-    for series in selectors(&parameters)? {
+    let selectors = selectors(&parameters)?;
+    let event = audit_event(&selectors, of_windows).of_tenant(api.tenant());
+    for series in selectors {
         let groups = whole_groups(&series, &api.storage().naming)
             .map_err(|error| ApiError::bad_parameter("match[]", error))?;
         if groups.is_some() && !of_windows.is_empty() {
@@ -65,7 +67,6 @@ pub(crate) async fn delete_series(
         }
         Ok(StatusCode::NO_CONTENT)
     };
-    let event = audit_event(&parameters).of_tenant(api.tenant());
     let audited = Box::pin(api.storage().cluster.audited(event, delete_all));
     // This handler runs on the workers, and so outside the task of its request.
     let outcome = match scope {
@@ -75,13 +76,15 @@ pub(crate) async fn delete_series(
     outcome.map_err(|error| ApiError::new(ApiErrorKind::Unavailable, error.to_string()))?
 }
 
-/// The number of selectors comes first, since long details are shortened.
-fn audit_event(parameters: &Parameters) -> AuditEvent {
-    let selectors = Vec::from_iter(parameters.all("match[]"));
-    let [start, end] = ["start", "end"].map(|name| parameters.get(name).unwrap_or("any"));
-    let count = selectors.len();
-    let details =
-        format!("start={start:.40} end={end:.40} selectors={count}: {}", selectors.join(" "));
+/// Long details are shortened, so the number of selectors and the shortest ones come first.
+fn audit_event(selectors: &[Vec<Matcher>], range: TimeRange) -> AuditEvent {
+    let text = |matchers: &Vec<Matcher>| {
+        format!("{{{}}}", Vec::from_iter(matchers.iter().map(Matcher::to_string)).join(","))
+    };
+    let mut texts = Vec::from_iter(selectors.iter().map(text));
+    texts.sort_by_key(String::len);
+    let [from, to] = [range.from_ms, range.to_ms].map(|ms| rfc3339::format(ms.max(0)));
+    let details = format!("from {from} to {to}, selectors={}: {}", texts.len(), texts.join(" "));
     AuditEvent::new("series.delete", details)
 }
 

@@ -20,18 +20,25 @@ const FINGERPRINT_BYTES: usize = 16;
 pub struct EncryptionKeys(Arc<RwLock<Vec<Cipher>>>);
 
 impl EncryptionKeys {
-    /// Each line has one secret.
+    /// Each line has one secret, or a comment after `#`.
     pub fn new(secrets: &str) -> Result<Self> {
         let keys = EncryptionKeys(Arc::default());
         keys.replace(secrets).map(|()| keys)
     }
 
+    /// The earlier keys still decrypt, so that a mistyped one can be corrected after it was used.
     pub fn replace(&self, secrets: &str) -> Result<()> {
-        let secrets = secrets.lines().map(str::trim).filter(|line| !line.is_empty());
+        let secrets = secrets
+            .lines()
+            .map(str::trim)
+            .filter(|line| !line.is_empty() && !line.starts_with('#'));
         if secrets.clone().map(str::len).min() < Some(LEAST_CHARACTERS) {
             return Err(BackupError::ShortKey { least: LEAST_CHARACTERS });
         }
-        *self.0.write() = secrets.map(Cipher::new).collect();
+        let new = Vec::from_iter(secrets.map(Cipher::new));
+        let mut keys = self.0.write();
+        keys.retain(|old| new.iter().all(|key| key.fingerprint != old.fingerprint));
+        keys.splice(..0, new);
         Ok(())
     }
 
@@ -75,7 +82,7 @@ mod tests {
         keys.replace(&format!("{new}\n{old}\n")).unwrap();
         assert_eq!(keys.decrypt("1", &object).unwrap(), b"private key");
         assert!(matches!(keys.decrypt("2", &object), Err(BackupError::Damaged { .. })));
-        keys.replace(&new).unwrap();
+        let keys = EncryptionKeys::new(&new).unwrap();
         assert!(matches!(keys.decrypt("1", &object), Err(BackupError::OtherKey { .. })));
         assert!(matches!(keys.decrypt("1", &object[1..]), Err(BackupError::Damaged { .. })));
         assert!(keys.replace("hunter2").is_err() && keys.replace("").is_err());

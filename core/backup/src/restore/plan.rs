@@ -167,7 +167,13 @@ async fn newest<T>(
 ) -> Result<Option<State<T>>> {
     let mut has_damaged_successor = false;
     for name in Vec::from_iter(names.iter().rev().filter(|name| name.time_ms <= until_ms)) {
-        let stored = unless_damaged(source.state(*name).await)?;
+        let stored = match source.state(*name).await {
+            Err(error @ BackupError::OtherKey { .. }) if name.folder == RULES => {
+                warn!("the states of rules and the incidents are left out: {error}");
+                return Ok(None);
+            }
+            read => unless_damaged(read)?,
+        };
         if let Some(content) = stored.as_deref().and_then(decode) {
             return Ok(Some(State { content, time_ms: name.time_ms, has_damaged_successor }));
         }

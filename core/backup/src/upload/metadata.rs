@@ -18,13 +18,16 @@ use crate::objects::retention::day_of;
 /// that is lost.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
+/// Sign-outs and the audit records of tenants wait so long, or any user could fill the bucket.
+const USER_CHANGES_EVERY_MS: i64 = 300_000;
+
 /// The states of rules are uploaded once in this many uploads of the log. After a restore, the
 /// rules catch up from there.
 const RULES_EVERY: u32 = 6;
 
 #[derive(Default)]
 pub(crate) struct MetadataUploads {
-    metadata: Option<ClusterMetadata>,
+    metadata: Option<Arc<ClusterMetadata>>,
     /// The last request for tables that it was uploaded after.
     tables_round: u64,
     uploaded_rules: Option<Arc<RuleStates>>,
@@ -49,10 +52,15 @@ impl MetadataUploads {
     async fn upload_metadata(&mut self, uploader: &Uploader) -> Result<()> {
         let Uploader { cluster, bucket, identity, .. } = uploader;
         let state = cluster.metadata();
+        let is_recent = uploader.now_ms() < state.backup.metadata_ms + USER_CHANGES_EVERY_MS;
+        let is_current = |uploaded: &ClusterMetadata| {
+            let is_same = uploaded.audit == state.audit && uploaded.sign_outs == state.sign_outs;
+            uploaded.for_backup() == state.for_backup() && (is_recent || is_same)
+        };
         let key = bucket.keys.first();
         if state.backup.key != key.fingerprint {
             self.uploaded_rules = None;
-        } else if self.metadata == Some(state.for_backup())
+        } else if self.metadata.as_deref().is_some_and(is_current)
             && state.backup.ca == identity.as_ref().map(|identity| identity.trusted_cas().current)
             && self.tables_round == state.backup.tables_round
             && day_of(state.backup.metadata_ms) >= day_of(uploader.now_ms())
@@ -72,7 +80,7 @@ impl MetadataUploads {
         let ca = ca.and_then(|ca| fingerprint_of(&ca.certificate));
         let uploaded = BackupChange::MetadataUploaded { ca, key: key.fingerprint, now_ms: time_ms };
         uploader.confirm(id, uploaded).await?;
-        self.metadata = Some(metadata.for_backup());
+        self.metadata = Some(metadata);
         self.tables_round = state.backup.tables_round;
         Ok(())
     }

@@ -99,6 +99,7 @@ impl Reporter<'_> {
             Some(Family::Instances) => setting_for(LimitedLabel(INSTANCE)),
             Some(Family::Dependencies | Family::Inbound) => setting_for(LimitedLabel(PEER)),
             Some(Family::Sum(_)) => "metrics.sums, or metrics.tokens: false".into(),
+            _ if row.name.contains(':') => "the recording rule or the SLOs that write it".into(),
             _ => FOR_SAMPLES.into(),
         };
     }

@@ -86,8 +86,10 @@ impl ExportHandler {
 
     fn caller(&self, headers: &HeaderMap, wanted: Permission) -> Result<Caller, Denied> {
         let Context { access, clock, .. } = &self.context;
-        let certificate = self.activity.as_ref().and_then(|of| of.certificate_for(headers));
-        access.authorize(self.keys, headers, certificate, wanted, clock.now_ms())
+        let now_ms = clock.now_ms();
+        let certificate =
+            self.activity.as_ref().map_or(Ok(None), |of| of.certificate_for(headers, now_ms))?;
+        access.authorize(self.keys, headers, certificate, wanted, now_ms)
     }
 
     /// Checks the API key of a request, and whether the consumer has room for it.
@@ -117,8 +119,13 @@ impl ExportHandler {
         }
         let access = &self.context.access;
         let tenant_with = |wanted| self.caller(&head.headers, wanted);
-        let caller = tenant_with(Permission::Data(Scope::Write))
-            .or_else(|_| tenant_with(Permission::AnyKey));
+        let caller = tenant_with(Permission::Data(Scope::Write)).or_else(|denied| {
+            let known = tenant_with(Permission::AnyKey);
+            let actor = known.as_ref().map_or("", |caller| &caller.name);
+            let address = self.sender.map(|address| address.to_string()).unwrap_or_default();
+            access.refusals.log(actor, &address, head.uri.path(), &denied.to_string());
+            known
+        });
         // Requests without a valid API key belong to no tenant, so the operator gets them.
         let tenant = caller.map_or_else(|_| Tenant::system(), |caller| caller.tenant);
         let message = format!("a request: {}", rejection.message());

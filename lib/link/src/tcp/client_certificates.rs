@@ -46,7 +46,7 @@ impl ClientCertificates {
         let tenants =
             BTreeSet::from_iter(names.iter().filter_map(|name| self.tenants.get(*name)).cloned());
         Some(Principal {
-            name: format!("certificate:{}", names.join(",")),
+            name: format!("certificate:{names:?}"),
             roles: vec![Role::Tenants { tenants, scopes: [Scope::Write].into() }],
             expires_ms: certificate.validity().not_after.timestamp().saturating_mul(1000),
         })
@@ -54,11 +54,12 @@ impl ClientCertificates {
 }
 
 /// The DNS names and URIs. The common name does not count, since the name constraints of a CA do
-/// not apply to it.
+/// not apply to it. For the same reason, one kind of name must not pass for the other.
 fn names_of<'a>(certificate: &X509Certificate<'a>) -> Option<Vec<&'a str>> {
     let names = &certificate.subject_alternative_name().ok()??.value.general_names;
     let text = |name: &GeneralName<'a>| match name {
-        GeneralName::DNSName(text) | GeneralName::URI(text) => Some(*text),
+        GeneralName::DNSName(text) if !text.contains(':') => Some(*text),
+        GeneralName::URI(text) if text.contains(':') => Some(*text),
         _ => None,
     };
     Some(names.iter().filter_map(text).collect())

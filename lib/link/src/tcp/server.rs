@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use rustls::ServerConfig;
-use rustls::server::WebPkiClientVerifier;
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -76,6 +76,10 @@ impl TlsAcceptor {
                 verifier.unwrap_or_else(WebPkiClientVerifier::no_client_auth),
             )
             .with_cert_resolver(certificates.clone());
+        if clients.is_some() {
+            // A resumed session would keep the certificate with which it began.
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+        }
         config.alpn_protocols = alpn.names();
         TlsAcceptor {
             tls: Some(Arc::new(config).into()),

@@ -13,7 +13,7 @@ use crate::cluster_metadata::ClusterMetadata;
 use crate::metadata_command::MetadataCommand;
 use crate::registrations::Token;
 use crate::rollout::RolloutChange;
-use crate::rule_states::DocumentChanges;
+use crate::rule_states::{DocumentChanges, Documents};
 use crate::settings::Settings;
 
 /// An action with its object. It never has a secret, or the text of a file that may contain one.
@@ -45,7 +45,7 @@ impl ClusterMetadata {
         let core = |id| self.membership.cores.get(id).map_or("", |core| &core.name);
         Some(match command {
             ChangeRegistry(change) => self.registry_event(change)?,
-            PutRuleFiles { files } => rules_event(files)?,
+            PutRuleFiles { files } => rules_event(files, &self.rule_files)?,
             ChangeSettings { from, to } => settings_event(*from, *to),
             CreateToken { fingerprint, token, .. } => {
                 let Token { is_for_cores, location, hosts, uses_left, .. } = token;
@@ -115,6 +115,10 @@ impl ClusterMetadata {
     fn registry_event(&self, change: &RegistryChange) -> Option<AuditEvent> {
         use RegistryChange::*;
         Some(match change {
+            // Files from git or Helm are applied again and again.
+            PutTenant { name, spec } if self.tenant_registry.tenants.get(name) == Some(spec) => {
+                return None;
+            }
             PutTenant { name, spec } => {
                 let action = if spec.revision == 0 { "tenant.create" } else { "tenant.change" };
                 let known = self.tenant_registry.tenants.get(name).cloned().unwrap_or_default();
@@ -163,16 +167,16 @@ fn key_event(action: &str, Key { name, role, .. }: &Key) -> AuditEvent {
 }
 
 /// The key of a file is `file/TENANT/NAME`.
-fn rules_event(files: &DocumentChanges) -> Option<AuditEvent> {
+fn rules_event(files: &DocumentChanges, known: &Documents) -> Option<AuditEvent> {
     let mut tenants = BTreeSet::new();
     let mut changes = Vec::new();
-    for (key, content) in files {
+    for (key, content) in files.iter().filter(|(key, new)| known.get(*key) != new.as_ref()) {
         let mut parts = key.splitn(3, '/').skip(1);
         tenants.extend(parts.next());
         let verb = if content.is_some() { "applied" } else { "deleted" };
         changes.push(format!("{verb} {}", parts.next().unwrap_or(key)));
     }
-    (!files.is_empty())
+    (!changes.is_empty())
         .then(|| AuditEvent::new("rules.change", list(changes)).of_tenant(list(tenants)))
 }
 

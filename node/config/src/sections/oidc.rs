@@ -77,6 +77,13 @@ impl Oidc {
         check_url("issuer", &self.issuer, &self.tls, checks);
         check_url("external_url", &self.external_url, &ClientTls::default(), checks);
         for (field, url) in [("issuer", &self.issuer), ("external_url", &self.external_url)] {
+            if url.contains("/.well-known/") || url.ends_with("/auth/callback") {
+                checks.invalid(
+                    field,
+                    "the URL of an endpoint",
+                    "the URL without /.well-known/… or /auth/callback",
+                );
+            }
             let is_remote =
                 |url: Uri| !matches!(url.host(), None | Some("localhost" | "127.0.0.1" | "[::1]"));
             if !is_https(url) && url.parse().is_ok_and(is_remote) {

@@ -13,7 +13,8 @@ pub enum CaCommand {
     Show(AdminArgs),
     /// Shows which nodes still need the previous CA
     Status(AdminArgs),
-    /// Creates a new CA. Nodes and clients can trust either one until the previous one is withdrawn
+    /// Creates a new CA, and ends all join tokens and sessions. Nodes and clients can trust either
+    /// CA until the previous one is withdrawn
     Rotate(AdminArgs),
     /// Ends the trust in the previous CA. Clients that lack the new one can no longer connect
     Withdraw {
