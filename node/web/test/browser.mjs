@@ -18,6 +18,7 @@ context.setDefaultTimeout(TIMEOUT_MS);
 export const page = await context.newPage();
 
 const errors = [];
+const expectedErrors = [];
 page.on("pageerror", (error) => errors.push(error.stack));
 page.on("console", (message) => {
   // The editor lets the server check unfinished queries. Chromium logs violations of the policy as errors.
@@ -26,9 +27,15 @@ page.on("console", (message) => {
 });
 afterEach(async () => {
   await page.unrouteAll({ behavior: "ignoreErrors" });
-  assert.deepEqual(errors.splice(0), []);
+  const unexpected = errors.splice(0).filter((error) => !expectedErrors.some((pattern) => pattern.test(error)));
+  assert.deepEqual(unexpected, []);
 });
 after(() => browser.close());
+
+/** Lets the tests of a file pass although the browser logs matching errors. */
+export function allowErrors(pattern) {
+  expectedErrors.push(pattern);
+}
 
 /** Waits until the web UI has the element, and nothing on it is still loading. */
 export async function loaded(selector) {

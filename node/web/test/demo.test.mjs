@@ -152,6 +152,7 @@ for (const [view, path, selector] of [
   ["query", `query${search({ "g0.expr": RATE, "g1.expr": "up" })}`, ".cm-content"],
   ["cardinality", "cardinality", "tbody a"],
   ["cluster", "cluster", "canvas"],
+  ["audit", "audit", ".pager"],
 ]) {
   test(`axe-core finds nothing in the view "${view}", and its text has no field name`, async () => {
     await open(path);

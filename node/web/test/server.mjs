@@ -15,16 +15,20 @@ export const TIMEOUT_MS = 60_000;
 process.once("SIGTERM", () => process.exit(1));
 
 /** Starts `tributary dev` with an empty data folder. */
-export async function startServer(config, ...flags) {
+export const startServer = (config, ...flags) => startNode("dev", config, flags);
+
+/** Starts a node with an empty data folder, and with further environment variables. */
+export async function startNode(role, config, flags, variables = {}) {
   if (!process.env.TRIBUTARY_BIN) throw new Error("Set TRIBUTARY_BIN to the path of the program.");
   const folder = mkdtempSync(join(tmpdir(), "tributary-page-"));
   writeFileSync(join(folder, "config.yaml"), JSON.stringify(config));
+  const env = { ...process.env, ...variables };
   let log;
   for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
     // All ports stay below those that the system hands out. If one is taken, the program ends.
     const offset = randomInt(5000, 19000);
     const options = ["--data", `data-${attempt}`, "--config", "config.yaml", "--port-offset", offset];
-    const child = spawn(resolve(process.env.TRIBUTARY_BIN), ["dev", ...options, ...flags], { cwd: folder });
+    const child = spawn(resolve(process.env.TRIBUTARY_BIN), [role, ...options, ...flags], { cwd: folder, env });
     const closed = once(child, "close");
     const kill = () => child.kill("SIGKILL");
     process.once("exit", kill);
@@ -35,10 +39,12 @@ export async function startServer(config, ...flags) {
     return {
       url: `http://localhost:${9090 + offset}/`,
       otlpUrl: `http://localhost:${4318 + offset}/v1/traces`,
+      adminAddress: `localhost:${7444 + offset}`,
+      data: join(folder, `data-${attempt}`),
       async stop() {
         kill();
         await closed;
-        rmSync(folder, { recursive: true });
+        rmSync(folder, { force: true, recursive: true });
       },
     };
   }
@@ -60,7 +66,8 @@ export async function sendSpans(server, service, name, endsMs, attributes = {}) 
   const pairs = Object.entries({ "service.name": service, ...attributes });
   const resource = { attributes: pairs.map(([key, stringValue]) => ({ key, value: { stringValue } })) };
   const body = JSON.stringify({ resourceSpans: [{ resource, scopeSpans: [{ spans }] }] });
-  const reply = await fetch(server.otlpUrl, { method: "POST", headers: { "Content-Type": "application/json" }, body });
+  const headers = { "Content-Type": "application/json", ...server.headers };
+  const reply = await fetch(server.otlpUrl, { method: "POST", headers, body });
   if (!reply.ok) throw new Error(await reply.text());
 }
 

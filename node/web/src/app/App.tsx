@@ -1,11 +1,14 @@
 import type { FunctionComponent } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import { AlertsView } from "../alerts/AlertsView";
+import { AuditView } from "../audit/AuditView";
 import { CardinalityView } from "../cardinality/CardinalityView";
 import { ClusterView } from "../cluster/ClusterView";
-import { changeKey, hasKey, keyRefusal } from "../core/api";
 import { clock } from "../core/format";
+import { changeKey, hasKey } from "../core/key";
+import { isSignInUnavailable, loginUrl, needsCredentials } from "../core/session";
 import { completeness, now, statusError } from "../core/status";
+import { tenantProblem, viewTenant } from "../core/tenant";
 import { parameters, view } from "../core/url";
 import { IncidentView } from "../incidents/IncidentView";
 import { IncidentsView } from "../incidents/IncidentsView";
@@ -16,6 +19,7 @@ import { StartView } from "../start/StartView";
 import { Header } from "./Header";
 import { KeyForm } from "./KeyForm";
 import { LateRegions } from "./LateRegions";
+import { SignInPrompt } from "./SignInPrompt";
 
 const VIEWS: Record<string, [title: string, FunctionComponent]> = {
   "": ["Services", StartView],
@@ -28,6 +32,7 @@ const VIEWS: Record<string, [title: string, FunctionComponent]> = {
   graph: ["Query", QueryView],
   cardinality: ["Cardinality", CardinalityView],
   cluster: ["Cluster", ClusterView],
+  audit: ["Audit log", AuditView],
 };
 
 export function App() {
@@ -35,7 +40,7 @@ export function App() {
   const { name, id = "" } = parameters.value;
   const title = View === IncidentView ? `${viewTitle} ${id}` : (View === ServiceView && name) || viewTitle;
   const hasOwnHeading = View === ServiceView || View === IncidentView;
-  const isReady = completeness.value !== undefined && !keyRefusal.value;
+  const isReady = completeness.value !== undefined && !needsCredentials.value && !tenantProblem.value;
   const main = useRef<HTMLElement>(null);
   const previousTitle = useRef(title);
 
@@ -52,14 +57,20 @@ export function App() {
       <Header isReady={isReady} />
       <main ref={main} tabIndex={-1}>
         {!(isReady && hasOwnHeading) && <h1 class="unseen">{title}</h1>}
-        {statusError.value && (
+        {statusError.value && !needsCredentials.value && (
           <p class="message bad" role="alert">
             {statusError.value} {isReady && `The data shown is from ${clock(now.value, true)}.`}
           </p>
         )}
-        {keyRefusal.value && <KeyForm />}
+        {tenantProblem.value && (
+          <p class="message bad" role="alert">
+            {tenantProblem.value}
+          </p>
+        )}
+        {needsCredentials.value && loginUrl.value && <SignInPrompt />}
+        {(needsCredentials.value || isSignInUnavailable.value) && <KeyForm />}
         {isReady && <LateRegions />}
-        {isReady && <View key={title} />}
+        {isReady && <View key={`${viewTenant.value} ${title}`} />}
       </main>
       <footer>
         {isReady && <span>Updated {clock(now.value, true)}</span>}

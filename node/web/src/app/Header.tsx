@@ -1,6 +1,9 @@
+import { mayBeOperator, user } from "../core/session";
+import { viewTenant } from "../core/tenant";
 import { period, toIso } from "../core/time";
 import { href, hrefWith, incidentsHref, view } from "../core/url";
 import { CopyButton } from "../ui/Copy";
+import { Account } from "./Account";
 import { RangePicker } from "./RangePicker";
 import { Selectors } from "./Selectors";
 
@@ -15,6 +18,7 @@ const TABS = {
 };
 
 export function Header({ isReady }: { isReady: boolean }) {
+  const tabs = isReady && mayBeOperator.value ? { ...TABS, "Audit log": ["audit"] } : TABS;
   return (
     <header>
       <a class="brand" href={href("")} aria-label="Tributary">
@@ -24,7 +28,7 @@ export function Header({ isReady }: { isReady: boolean }) {
         <span>Tributary</span>
       </a>
       <nav aria-label="Views">
-        {Object.entries(TABS).map(([title, views]) => (
+        {Object.entries(tabs).map(([title, views]) => (
           <a
             href={views[0] === "incidents" ? incidentsHref() : href(views[0])}
             aria-current={views.includes(view.value) ? "page" : undefined}
@@ -33,7 +37,8 @@ export function Header({ isReady }: { isReady: boolean }) {
           </a>
         ))}
       </nav>
-      {isReady && <Selectors />}
+      {user.value && <Account {...user.value} />}
+      {isReady && <Selectors key={viewTenant.value} />}
       {isReady && (
         <div class="tools">
           <RangePicker />

@@ -1,4 +1,5 @@
-import { changeKey, hasKey, keyRefusal } from "../core/api";
+import { changeKey, hasKey, keyRefusal } from "../core/key";
+import { chosenTenant } from "../core/tenant";
 import { Card } from "../ui/Card";
 
 export function KeyForm() {
@@ -14,7 +15,13 @@ export function KeyForm() {
     >
       <form class="tools" onSubmit={submit}>
         <input type="password" name="key" aria-label="API key" placeholder="API key" autocomplete="off" required />
-        <input name="tenant" aria-label="Tenant" placeholder="Tenant, if the key has several" size={28} />
+        <input
+          name="tenant"
+          aria-label="Tenant"
+          placeholder="Tenant, if the key has several"
+          size={28}
+          defaultValue={chosenTenant.value}
+        />
         <button class="primary">Open</button>
       </form>
       {hasKey && (

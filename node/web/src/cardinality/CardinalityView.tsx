@@ -1,5 +1,6 @@
-import { api, hasKey } from "../core/api";
+import { api } from "../core/api";
 import { bytes, count, percent, plural } from "../core/format";
+import { hasKey } from "../core/key";
 import { useLoad } from "../core/load";
 import type { CardinalityReport, CardinalityRow } from "../core/responses";
 import { serviceHref } from "../core/url";
@@ -23,7 +24,7 @@ export function CardinalityView() {
   ];
   const cost: Column<CardinalityRow>[] = [
     ["Series", (row) => count(row.series), "number"],
-    ["Disk", (row) => (total.bytes ? percent(row.bytes / total.bytes) : "–"), "number"],
+    ["Disk", (row) => (total.bytes ? roughPercent(row.bytes / total.bytes) : "–"), "number"],
     ["Limits", (row) => <Limits {...row} />],
   ];
   const largest: Column<CardinalityRow> = [
@@ -73,13 +74,18 @@ export function CardinalityView() {
 
 function Summary(total: CardinalityRow) {
   return (
-    <Card title="Cardinality" note="since midnight UTC and in all regions, whatever is selected above">
+    <Card title="Cardinality" note="since midnight UTC and in all regions, whatever range or region is selected">
       <p>
         The tenant {total.name} has had <strong>{plural(total.label_sets, "label set")}</strong> today, and{" "}
         {count(total.label_sets_yesterday)} in all of yesterday. Those of today are {count(total.series)} series, and
         take {bytes(total.bytes)} on disk so far.
       </p>
-      <Limits {...total} />
+      <div class="tools">
+        {total.limits.length > 0 && "Use of its limits:"}
+        <div>
+          <Limits {...total} />
+        </div>
+      </div>
       <p class="muted">
         A label set is one combination of label values. Shares of the disk are estimates. The settings are fields of the
         tenant's file. {hasKey && total.name === "system" && "Use a tenant's API key to see its services."}
@@ -92,14 +98,16 @@ function Limits({ limits, has_overflow }: CardinalityRow) {
   return (
     <>
       {limits.map(({ name, used, limit }) => (
-        <div class={used >= NEAR_LIMIT * limit ? "bad" : ""} title={`${count(used)} of ${count(limit)}`}>
-          {percent(used / limit)} of {name}
+        <div class={used >= NEAR_LIMIT * limit ? "nowrap bad" : "nowrap"} title={`${count(used)} of ${count(limit)}`}>
+          {roughPercent(used / limit)} of {name}
         </div>
       ))}
       {has_overflow && <span class="badge bad">spans have lost labels</span>}
     </>
   );
 }
+
+const roughPercent = (share: number) => (share > 0 && share < 0.001 ? `< ${percent(0.001)}` : percent(share));
 
 const growth = (today: number, yesterday: number) =>
   yesterday ? `${today < yesterday ? "−" : "+"}${count(Math.abs(today - yesterday))}` : "new";

@@ -1,5 +1,6 @@
 import { ago, plural } from "../core/format";
 import { useLoad } from "../core/load";
+import { mayBeOperator } from "../core/session";
 import { Card, Problem } from "../ui/Card";
 import { Copyable } from "../ui/Copy";
 import { Destinations } from "./Destinations";
@@ -12,8 +13,10 @@ import { Cores, EdgeTable, Regions, Targets } from "./tables";
 import "./cluster.css";
 
 export function ClusterView() {
-  const { data: state, error } = useLoad("cluster", (signal) => loadState({ signal }));
-  if (error?.status === 403) return <Regions />;
+  const { data: state, error } = useLoad(mayBeOperator.value ? "cluster" : undefined, (signal) =>
+    loadState({ signal }),
+  );
+  if (!mayBeOperator.value || error?.status === 403) return <Regions />;
   if (!state) return error ? <Problem error={error} /> : <p class="muted">Loading the cluster status…</p>;
   return (
     <>

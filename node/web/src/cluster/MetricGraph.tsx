@@ -13,7 +13,7 @@ interface Props {
   name?: (labels: Labels) => string;
 }
 
-/** A graph of the cluster's own metrics. An operator key reads the tenant that has them. */
+/** A graph of the cluster's own metrics. An operator reads the tenant that has them. */
 export function MetricGraph({ query, name = (labels) => Object.values(labels).join(), ...props }: Props) {
   const loaded = useLoad(query, (signal) => loadChart(query, { signal, name, ofSpans: false }));
   return <Graph {...props} loaded={loaded} queries={[query]} />;

@@ -129,7 +129,7 @@ export function Targets({ targets }: { targets: ActiveTarget[] }) {
 export function Regions() {
   const { regions } = completeness.value!;
   return (
-    <Card title="Regions" note="use an operator key to see cores, shards and edges">
+    <Card title="Regions" note="only operators see cores, shards and edges">
       {regions.length > 0 && (
         <Table
           label="All regions"

@@ -1,8 +1,11 @@
-import { signal } from "@preact/signals";
+import { ApiError, type HttpRequest, describeStatus, send } from "./http";
+import { keyHeaders, keyRefusal } from "./key";
 import type { Labels } from "./responses";
+import { checkSession, user } from "./session";
+import { viewTenant } from "./tenant";
+import { type Parameters, toSearch } from "./url";
 
-export type { Labels };
-export type Parameters = Record<string, string | number | undefined>;
+export type { Labels, Parameters };
 
 /** A sample of a native histogram, without its buckets. */
 export type HistogramSample = [seconds: number, histogram: { count: string; sum: string }];
@@ -19,31 +22,7 @@ export interface RequestOptions {
   maxAge?: number;
 }
 
-export class ApiError extends Error {
-  constructor(
-    message: string,
-    readonly status = 0,
-  ) {
-    super(message);
-  }
-}
-
 const MAX_URL_BYTES = 6000;
-const TIMEOUT_MS = 60_000;
-
-/** The API key is sent in a header and never in a cookie, so pages of other sites cannot use it. */
-export const keyHeaders: Record<string, string> = JSON.parse(sessionStorage.headers ?? "{}");
-export const hasKey = "X-API-Key" in keyHeaders;
-/** The server's reason for requiring an API key, or another one. */
-export const keyRefusal = signal<string>();
-
-export function changeKey(key = "", tenant = "") {
-  sessionStorage.headers = JSON.stringify({
-    ...(key && { "X-API-Key": key }),
-    ...(tenant && { "X-Scope-OrgID": tenant }),
-  });
-  location.reload();
-}
 
 export async function api<T>(
   path: string,
@@ -53,24 +32,24 @@ export async function api<T>(
   const { signal, maxAge = 5 } = options;
   const form = toSearch(parameters);
   const url = `api/v1/${path}${form.size ? `?${form}` : ""}`;
-  const init = { signal: AbortSignal.any([AbortSignal.timeout(TIMEOUT_MS), ...(signal ? [signal] : [])]) };
-  const request =
+  const reply =
     url.length > MAX_URL_BYTES
-      ? fetch(`api/v1/${path}`, { ...init, headers: keyHeaders, method: "POST", body: form })
-      : fetch(url, {
-          ...init,
-          headers: { ...keyHeaders, ...(maxAge > 0 && { "Cache-Control": `max-age=${maxAge}` }) },
-        });
-  const reply = await request.catch(() => Promise.reject(new ApiError("The server does not answer.")));
-  const answer = await reply.json().catch(() => ({ error: `The server answers with HTTP status ${reply.status}.` }));
-  if (reply.status === 401) keyRefusal.value = answer.error;
+      ? await sendAuthorized(`api/v1/${path}`, { signal, method: "POST", body: form })
+      : await sendAuthorized(url, { signal, headers: maxAge > 0 ? { "Cache-Control": `max-age=${maxAge}` } : {} });
+  const answer = await reply.json().catch(() => ({ error: describeStatus(reply) }));
+  if (reply.status === 401 && !user.value) keyRefusal.value = answer.error;
   if (answer.status !== "success") throw new ApiError(answer.error, reply.status);
   return answer;
 }
 
-export function toSearch(parameters: Parameters): URLSearchParams {
-  const given = Object.entries(parameters).filter(([, value]) => value !== undefined);
-  return new URLSearchParams(given.map(([name, value]) => [name, String(value)]));
+/** Sends a request with the credentials and the tenant. If the session needs a refresh, it is sent again after that. */
+export async function sendAuthorized(url: string, request: HttpRequest): Promise<Response> {
+  const headers: Record<string, string> = { ...request.headers, ...keyHeaders };
+  if (viewTenant.value) headers["X-Scope-OrgID"] = viewTenant.value;
+  const reply = await send(url, { ...request, headers });
+  if (reply.status !== 401 || !user.value) return reply;
+  await checkSession();
+  return user.value ? send(url, { ...request, headers }) : reply;
 }
 
 /** Evaluates a query that returns an instant vector. */

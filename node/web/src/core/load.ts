@@ -1,5 +1,5 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { ApiError } from "./api";
+import type { ApiError } from "./http";
 import { from, refreshedAt, to } from "./time";
 import { selectedLabels } from "./url";
 
@@ -36,6 +36,8 @@ export function useLoad<T>(key: unknown, load: (signal: AbortSignal) => Promise<
     // A refresh does not interrupt a slow request, which would then never end.
     const began = performance.now();
     if (key === undefined || running.current || began < restsUntil.current) return;
+    // The server logs each request that it forbids, and would forbid it again.
+    if (state.id === id && state.error?.status === 403) return;
     const { signal } = (running.current = new AbortController());
     const finish = (next: Parameters<typeof setState>[0]) => {
       if (signal.aborted) return;

@@ -1,7 +1,11 @@
 // What all views need from the server: its settings, its clock, and how complete the data is.
 import { batch, signal } from "@preact/signals";
-import { ApiError, api, keyRefusal } from "./api";
+import { api } from "./api";
+import type { ApiError } from "./http";
+import { keyRefusal } from "./key";
 import type { Completeness, ServerSettings } from "./responses";
+import { checkSession, loginUrl, needsCredentials, user } from "./session";
+import { tenantProblem } from "./tenant";
 
 export const REFRESH_MS = 10_000;
 
@@ -17,13 +21,16 @@ let timer: number | undefined;
 
 export async function keepRefreshing() {
   clearTimeout(timer);
-  if (keyRefusal.value) return;
+  if (needsCredentials.value) return;
   if (!document.hidden || !completeness.value) await refresh().catch(report);
   clearTimeout(timer);
   timer = setTimeout(keepRefreshing, REFRESH_MS - ((Date.now() - clockErrorMs) % REFRESH_MS) + 50);
 }
 
 async function refresh() {
+  // The session comes first, so that the views send no requests that the server would refuse and log.
+  if (user.value || loginUrl.value === undefined) await checkSession();
+  if (needsCredentials.value || tenantProblem.value) return;
   const [page, { data }] = await Promise.all([
     settings ? { data: settings } : api<ServerSettings>("status/page"),
     api<Completeness>("status/regions"),
@@ -39,5 +46,5 @@ async function refresh() {
 }
 
 function report(error: ApiError) {
-  (error.status === 403 ? keyRefusal : statusError).value = error.message;
+  (error.status === 403 && !user.value ? keyRefusal : statusError).value = error.message;
 }

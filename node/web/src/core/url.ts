@@ -1,14 +1,28 @@
 // The URL holds all that is on the screen. Links are relative, so that a proxy may add a path prefix.
 import { computed, signal } from "@preact/signals";
-import { type Labels, type Parameters, toSearch } from "./api";
+import type { Labels } from "./responses";
+
+export type Parameters = Record<string, string | number | undefined>;
 
 /** The labels that the selectors in the header choose. Each is also the name of a parameter. */
 export const ENVIRONMENT_LABELS = ["deployment_environment_name", "deployment_environment"];
 export const NAMESPACE_LABELS = ["service_namespace", "k8s_namespace_name"];
 const SELECTOR_LABELS = [...ENVIRONMENT_LABELS, ...NAMESPACE_LABELS, "region"];
 
-const VIEWS = ["", "service", "incidents", "incident", "map", "alerts", "query", "graph", "cardinality", "cluster"];
-const SHARED_PARAMETERS = ["from", "to", ...SELECTOR_LABELS, "tz"];
+const VIEWS = [
+  "",
+  "service",
+  "incidents",
+  "incident",
+  "map",
+  "alerts",
+  "query",
+  "graph",
+  "cardinality",
+  "cluster",
+  "audit",
+];
+const SHARED_PARAMETERS = ["tenant", "from", "to", ...SELECTOR_LABELS, "tz"];
 
 const url = signal(new URL(location.href));
 
@@ -24,7 +38,7 @@ export const selectedLabels = computed<Labels>(
     Object.fromEntries(Object.entries(parameters.value).filter(([name]) => SELECTOR_LABELS.includes(name))) as Labels,
 );
 
-/** A link to a view, with the present time range, environment, namespace and region. */
+/** A link to a view, with the present tenant, time range, environment, namespace and region. */
 export function href(target: string, own: Parameters = {}): string {
   const shared = Object.fromEntries(SHARED_PARAMETERS.map((name) => [name, parameters.value[name]]));
   const search = toSearch({ ...own, ...shared, ...own });
@@ -40,8 +54,13 @@ export const serviceHref = (name: string) => href("service", { name });
 export const incidentHref = (id: string) => href("incident", { id, from: undefined, to: undefined });
 export const incidentsHref = () => href("incidents", { from: undefined, to: undefined });
 
-export function queryHref(...queries: string[]): string {
-  return href("query", Object.fromEntries(queries.map((query, i) => [`g${i}.expr`, query])));
+export function queryHref(queries: string | string[], tenant = parameters.value.tenant): string {
+  return href("query", { ...Object.fromEntries([queries].flat().map((query, i) => [`g${i}.expr`, query])), tenant });
+}
+
+export function toSearch(parameters: Parameters): URLSearchParams {
+  const given = Object.entries(parameters).filter(([, value]) => value !== undefined);
+  return new URLSearchParams(given.map(([name, value]) => [name, String(value)]));
 }
 
 export function update(changes: Parameters, { replace = false } = {}) {

@@ -1,6 +1,7 @@
 import { useRef } from "preact/hooks";
-import { hasKey } from "../core/api";
 import { plural } from "../core/format";
+import { hasKey } from "../core/key";
+import { hasCredentials } from "../core/session";
 import { REFRESH_MS } from "../core/status";
 import { Card } from "../ui/Card";
 import { Copyable } from "../ui/Copy";
@@ -20,7 +21,7 @@ export function FirstMinutes() {
         ))}
       </div>
       <p class="note">
-        {hasKey ? (
+        {hasCredentials.value ? (
           "Replace KEY with an API key that has the write scope."
         ) : (
           <>

@@ -1,6 +1,7 @@
 import { useEffect, useState } from "preact/hooks";
-import { keyHeaders } from "../core/api";
+import { sendAuthorized } from "../core/api";
 import { plural } from "../core/format";
+import { isSignInUnavailable, mayBeOperator } from "../core/session";
 
 /** What has reached the OTLP ports of this node since it started. */
 export interface Arrivals {
@@ -36,13 +37,14 @@ const EXPLANATIONS: Record<string, string> = {
   profiles: "these are profiles, and no destination takes them",
 };
 
-/** Watches the node's own metrics. Returns `null` if the API key may not read them. */
+/** Watches the node's own metrics. Returns `null` if the user or the API key may not read them. */
 export function useArrivals(): Arrivals | null | undefined {
   const [arrivals, setArrivals] = useState<Arrivals | null>();
   useEffect(() => {
+    if (!mayBeOperator.value) return setArrivals(null);
     const abort = new AbortController();
     async function read() {
-      const reply = await fetch("metrics", { headers: keyHeaders, signal: abort.signal });
+      const reply = await sendAuthorized("metrics", { signal: abort.signal });
       if (reply.ok) return setArrivals(parse(await reply.text()));
       if (reply.status >= 500) return;
       abort.abort();
@@ -50,7 +52,7 @@ export function useArrivals(): Arrivals | null | undefined {
     }
     async function poll() {
       // The web UI reports elsewhere that the server does not answer.
-      if (!document.hidden) await read().catch(() => {});
+      if (!document.hidden && !isSignInUnavailable.value) await read().catch(() => {});
       if (!abort.signal.aborted) setTimeout(poll, POLL_MS);
     }
     poll();

@@ -3,6 +3,7 @@ import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { type Format, compact } from "../core/format";
 import type { Loaded } from "../core/load";
+import { viewTenant } from "../core/tenant";
 import { queryHref } from "../core/url";
 import { Problem } from "../ui/Card";
 import { Canvas } from "./Canvas";
@@ -73,7 +74,7 @@ export function Graph({
           Table
         </button>
         {queries && (
-          <a class="button quiet" href={queryHref(...queries)} aria-label={`Query of ${title}`}>
+          <a class="button quiet" href={queryHref(queries, viewTenant.value)} aria-label={`Query of ${title}`}>
             Query
           </a>
         )}

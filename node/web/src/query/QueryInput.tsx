@@ -1,5 +1,6 @@
 import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { type ApiError, api } from "../core/api";
+import { api } from "../core/api";
+import type { ApiError } from "../core/http";
 import { settings } from "../core/status";
 import { period } from "../core/time";
 import type { Editor, Server } from "../editor/options";

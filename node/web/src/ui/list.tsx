@@ -15,10 +15,10 @@ export function rowsOfPage<Row>(rows: Row[]): Row[] {
   return rows.slice((page - 1) * PAGE_ROWS, page * PAGE_ROWS);
 }
 
-export function Search({ label }: { label: string }) {
+export function Search({ label, parameter = "search" }: { label: string; parameter?: string }) {
   const input = useRef<HTMLInputElement>(null);
   const timer = useRef(0);
-  const { search = "" } = parameters.value;
+  const search = parameters.value[parameter] ?? "";
   useEffect(() => {
     if (document.activeElement !== input.current) input.current!.value = search;
   }, [search]);
@@ -26,7 +26,7 @@ export function Search({ label }: { label: string }) {
 
   function onInput() {
     clearTimeout(timer.current);
-    const apply = () => update({ search: input.current!.value || undefined, page: undefined }, { replace: true });
+    const apply = () => update({ [parameter]: input.current!.value || undefined, page: undefined }, { replace: true });
     timer.current = setTimeout(apply, TYPING_PAUSE_MS);
   }
   return (
