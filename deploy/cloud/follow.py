@@ -62,7 +62,9 @@ def follow(machine):
             secret_store.provide_backup_credentials(settings["access"])
             secret_store.provide_backup_key(store, cluster, name == cluster["first"])
         if settings["tls_secret"]:
-            secret_store.provide_certificate(settings["tls_secret"])
+            secret_store.provide_file(settings["tls_secret"], "tls.pem")
+        if settings["oidc_secret"]:
+            secret_store.provide_file(settings["oidc_secret"], "oidc-secret")
         install(store, settings, name, archive(cloud, machine, settings))
     finally:
         # Tokens must not expire because a release has failed.

@@ -1,7 +1,7 @@
 """The secrets of a cluster in the cloud's secret store, and the files in which a node finds its own.
 
 The operator's secret holds JSON with `key` and `ca`, and those for tokens hold JSON with the tokens by name. The secret
-of the backup holds its encryption key, and that for TLS holds PEM text.
+of the backup holds its encryption key, that for TLS holds PEM text, and that for OIDC holds the client secret.
 """
 
 import json
@@ -40,11 +40,11 @@ def cloud_of(secret):
     return aws if secret.startswith("arn:") else gcp
 
 
-def provide_certificate(secret):
-    """The node reads the file again when it changes."""
+def provide_file(secret, name):
+    """Copies a secret that the user keeps into a file. The node reads the file again when it changes."""
     if not (text := SecretStore({}).read_text(secret)):
-        raise Failure(f"the secret {secret} has no certificate yet")
-    write_for_node("tls.pem", text)
+        raise Failure(f"the secret {secret} has no value yet")
+    write_for_node(name, text)
 
 
 def provide_backup_credentials(access):

@@ -45,6 +45,7 @@ backup:
   # Such as s3://metrics/prod?region=eu-west-1. If empty, there is no backup.
   url: ""
   # A Secret whose entries become environment variables of the cores: TRIBUTARY_BACKUP_KEY, and the bucket's credentials.
+  # The cores read the key from a mounted file, so a new key applies without a restart.
   secretName: ""
 
 # Restores a backup instead of bootstrapping an empty cluster. It has no effect on a cluster that exists.
@@ -78,7 +79,7 @@ core:
     hosts: []
     # With the type NodePort, each core has two ports: 30740 (UDP) and 30741 (TCP) for core 0, 30742 and 30743 for core 1, …
     firstNodePort: 30740
-  # Like `config` above, but only for the cores.
+  # Like `config` above, but only for the cores. examples/single-sign-on.yaml sets the section `oidc` here.
   config: {}
   # DoNotSchedule enforces an even spread over the zones. It needs the label topology.kubernetes.io/zone on the nodes.
   zoneSpread: ScheduleAnyway

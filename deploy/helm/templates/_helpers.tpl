@@ -87,6 +87,10 @@ labels:
   {{- end }}
   {{- $_ := set $config "link" (dict "cores" $cores) }}
   {{- $_ := set $config "backup" (dict "url" $.Values.backup.url) }}
+  {{- if or $.Values.backup.url $.Values.restore.url }}
+    {{- /* Unlike the environment variable, the file follows the Secret while the pod runs. */}}
+    {{- $_ := set $config.backup "key_file" "/etc/tributary-backup/TRIBUTARY_BACKUP_KEY" }}
+  {{- end }}
   {{- if $.Values.edge.enabled }}
     {{- /* When all pods are deleted at once, the edges need this time to deliver their counts and see them backed up. */}}
     {{- $_ := set $config.edge "shutdown" (dict "delay" "20s") }}

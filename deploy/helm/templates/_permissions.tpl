@@ -1,4 +1,4 @@
-{{/* The first core publishes the CA in a ConfigMap. RBAC cannot restrict `create` to one name. */}}
+{{/* The cores publish the CA in a ConfigMap, and update it after a rotation. RBAC cannot restrict `create` to one name. */}}
 {{- define "tributary.coreRules" -}}
 {{- $name := include "tributary.name" . }}
 - { apiGroups: [""], resources: [configmaps], verbs: [create] }

@@ -7,6 +7,7 @@ that the caller can add the arguments, ports and probes. Takes the root context,
 {{- $role := index . 1 }}
 {{- $values := get $.Values $role }}
 {{- $name := include "tributary.name" $ }}
+{{- $hasBackup := and (eq $role "core") (or $.Values.backup.url $.Values.restore.url) }}
 {{- $ownCertificate := and $.Values.tls.enabled $.Values.tls.secretName -}}
 serviceAccountName: {{ $name }}-{{ $role }}
 automountServiceAccountToken: {{ or $.Values.core.enabled $.Values.kubernetesAttributes }}
@@ -36,6 +37,10 @@ volumes:
   - name: tls
     secret: { secretName: {{ quote $.Values.tls.secretName }} }
   {{- end }}
+  {{- if $hasBackup }}
+  - name: backup-secret
+    secret: { secretName: {{ quote $.Values.backup.secretName }} }
+  {{- end }}
   {{- with concat $values.volumes (last .) }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
@@ -55,7 +60,7 @@ containers:
       {{- with $values.env }}
       {{- toYaml . | nindent 6 }}
       {{- end }}
-    {{- if and (eq $role "core") (or $.Values.backup.url $.Values.restore.url) }}
+    {{- if $hasBackup }}
     envFrom:
       - secretRef:
           name: {{ required "A backup needs backup.secretName, a Secret with the entry TRIBUTARY_BACKUP_KEY." $.Values.backup.secretName | quote }}
@@ -66,6 +71,9 @@ containers:
       - { name: token, mountPath: /etc/tributary-token, readOnly: true }
       {{- if $ownCertificate }}
       - { name: tls, mountPath: /etc/tributary-tls, readOnly: true }
+      {{- end }}
+      {{- if $hasBackup }}
+      - { name: backup-secret, mountPath: /etc/tributary-backup, readOnly: true }
       {{- end }}
       {{- with $values.volumeMounts }}
       {{- toYaml . | nindent 6 }}

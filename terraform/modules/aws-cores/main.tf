@@ -22,6 +22,7 @@ module "inputs" {
   client_cidrs   = var.query_cidrs
   dns_names      = var.dns_names
   tls_secret     = var.tls_secret
+  oidc_secret    = var.oidc_secret
   ssh_public_key = var.ssh_public_key
   ssh_cidrs      = var.ssh_cidrs
   tags           = var.tags

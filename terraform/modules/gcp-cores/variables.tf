@@ -149,6 +149,12 @@ variable "tls_secret" {
   default     = null
 }
 
+variable "oidc_secret" {
+  description = "The id of a secret with the client secret for single sign-on, as plain text. The other fields of `oidc` go into `config`."
+  type        = string
+  default     = null
+}
+
 variable "ssh_public_key" {
   description = "An SSH public key for the user admin."
   type        = string

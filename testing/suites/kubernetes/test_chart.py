@@ -33,6 +33,22 @@ def test_scaling_and_declarations_leave_the_pod_templates_unchanged():
 
 
 @pytest.mark.parametrize(
+    ("example", "role", "folder"),
+    [
+        ("single-sign-on", "core", "/etc/tributary-oidc"),
+        ("production", "core", "/etc/tributary-backup"),
+        ("client-certificates", "edge", "/etc/tributary-clients"),
+    ],
+)
+def test_file_is_configured_and_mounted_only_for_its_role(example, role, folder):
+    objects = template("-f", CHART / f"examples/{example}.yaml").stdout.split("\n---\n")
+    [config] = [text for text in objects if f"{folder}/" in text]
+    [pods] = [text for text in objects if f"mountPath: {folder}" in text]
+    assert f"kind: ConfigMap\nmetadata:\n  name: tributary-{role}\n" in config
+    assert f"kind: StatefulSet\nmetadata:\n  name: tributary-{role}\n" in pods
+
+
+@pytest.mark.parametrize(
     ("mistake", "message"),
     [
         ("edge.replica=3", "replica"),

@@ -32,6 +32,22 @@ run "one_region" {
   }
 }
 
+run "single_sign_on" {
+  variables {
+    config      = "oidc: { client_id: tributary }"
+    oidc_secret = "arn:aws:secretsmanager:eu-west-1:123456789012:secret:oidc-a1b2c3"
+  }
+
+  assert {
+    condition     = yamldecode(jsondecode(module.settings.json).config).oidc == { client_id = "tributary", client_secret = "$${file:/etc/tributary/oidc-secret}" }
+    error_message = "The file with the client secret is added to the user's configuration."
+  }
+  assert {
+    condition     = jsondecode(module.settings.json).oidc_secret == var.oidc_secret && !strcontains(jsonencode(output.cluster), var.oidc_secret)
+    error_message = "Only the cores learn where the client secret is."
+  }
+}
+
 run "several_regions_without_a_backup" {
   variables {
     regions = [{ name = "eu-west-1", machines = { count = 1 } }, { name = "us-east-1", machines = { count = 2 } }]

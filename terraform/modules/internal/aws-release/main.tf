@@ -3,6 +3,8 @@
 locals {
   region = var.release.region
   name   = "${var.release.name}-${local.region}"
+
+  secrets = concat(var.release.tls_secret[*], var.release.oidc_secret[*])
 }
 
 resource "aws_s3_bucket" "this" {
@@ -59,8 +61,8 @@ resource "aws_iam_role_policy" "read" {
     Version = "2012-10-17"
     Statement = concat(
       [{ Effect = "Allow", Action = "s3:GetObject", Resource = "${aws_s3_bucket.this.arn}/*" }],
-      [for secret in var.release.tls_secret[*] : { Effect = "Allow", Action = "secretsmanager:GetSecretValue", Resource = secret }],
-      [for secret in var.release.tls_secret[*] : {
+      [for secret in local.secrets : { Effect = "Allow", Action = "secretsmanager:GetSecretValue", Resource = secret }],
+      [for secret in local.secrets : {
         Effect    = "Allow", Action = "kms:Decrypt", Resource = "arn:aws:kms:*:*:key/*"
         Condition = { StringEquals = { "kms:EncryptionContext:SecretARN" = secret } }
       }],

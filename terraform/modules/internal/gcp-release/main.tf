@@ -74,6 +74,13 @@ resource "google_secret_manager_secret_iam_member" "tls" {
   member    = "serviceAccount:${google_service_account.this.email}"
 }
 
+resource "google_secret_manager_secret_iam_member" "oidc" {
+  count     = length(var.release.oidc_secret[*])
+  secret_id = var.release.oidc_secret
+  role      = "roles/secretmanager.secretAccessor"
+  member    = "serviceAccount:${google_service_account.this.email}"
+}
+
 output "service_account" {
   value = { email = google_service_account.this.email, id = google_service_account.this.unique_id }
 }

@@ -53,6 +53,7 @@ output "release" {
     sha256         = local.is_url ? var.archive_sha256 : filesha256(var.archive)
     config         = var.config
     tls_secret     = var.tls_secret
+    oidc_secret    = var.oidc_secret
     ssh_public_key = var.ssh_public_key
     tags           = var.tags
   }

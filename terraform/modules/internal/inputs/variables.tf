@@ -153,6 +153,16 @@ variable "tls_secret" {
   }
 }
 
+variable "oidc_secret" {
+  type    = string
+  default = null
+
+  validation {
+    condition     = var.oidc_secret == null || can(regex(var.cloud == "aws" ? "^arn:aws:secretsmanager:" : "^projects/[^/]+/secrets/[^/]+$", var.oidc_secret))
+    error_message = "The oidc_secret must be ${var.cloud == "aws" ? "the ARN of a secret in Secrets Manager" : "the id of a secret, as in projects/PROJECT/secrets/NAME"}."
+  }
+}
+
 variable "tags" {
   type    = map(string)
   default = {}

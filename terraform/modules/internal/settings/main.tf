@@ -4,11 +4,13 @@ locals {
   # follow.py writes these files from the secret store.
   backup = { key_file = "/etc/tributary/backup.key", credentials_file = "/etc/tributary/backup.env" }
   tls    = { certificate = "/etc/tributary/tls.pem", key = "/etc/tributary/tls.pem" }
+  oidc   = { client_secret = "$${file:/etc/tributary/oidc-secret}" }
 
   own = try(yamldecode(var.release.config), {})
   added = merge(
     { for backup in try(var.cluster.backup[*], []) : "backup" => merge(local.backup, { url = backup.url }) },
     { for _ in var.release.tls_secret[*] : "listen" => { tls = local.tls } },
+    { for _ in var.release.oidc_secret[*] : "oidc" => local.oidc },
   )
   merged = merge(local.own, { for section, fields in local.added : section => merge(try(local.own[section], {}), fields) })
   config = length(local.added) == 0 ? var.release.config : yamlencode(local.merged)
@@ -28,6 +30,7 @@ output "json" {
     sha256         = var.release.sha256
     config         = local.installed_config
     tls_secret     = var.release.tls_secret
+    oidc_secret    = var.release.oidc_secret
     ssh_public_key = var.release.ssh_public_key
     machines       = merge(values(var.regions)[*].machines...)
     cluster        = var.cluster

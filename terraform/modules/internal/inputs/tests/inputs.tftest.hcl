@@ -134,3 +134,13 @@ run "refuses_a_url_as_dns_name" {
 
   expect_failures = [var.dns_names]
 }
+
+run "refuses_the_client_secret_itself" {
+  command = plan
+  variables {
+    regions     = [{ name = "eu-west-1", machines = var.machines, network = var.network }]
+    oidc_secret = "hunter2"
+  }
+
+  expect_failures = [var.oidc_secret]
+}
