@@ -143,7 +143,7 @@ def measure_cpu(directory, rounds=3, spans=1_000_000, batch=1000):
             return sender.server.cpu_seconds() - before
 
         measured = [[cpu_seconds(*load) for load in loads.values()] for _ in range(rounds)]
-        sender.finish()
+        core.await_total(f"sum({CALLS})", sender.sent)
         assert spans_by_name(core).keys() == set(templates)
     print_head("a million spans with", "CPU-seconds of the edge")
     for what, seconds in zip(loads, zip(*measured)):
