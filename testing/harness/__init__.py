@@ -16,6 +16,8 @@ traffic        millions of spans, with random counts
 faults         network partitions, lost responses, paused processes and full disks
 buckets        a folder, MinIO, Azurite and fake-gcs-server as the bucket of a backup
 alerts         rule groups, a real Alertmanager, and a stand-in for one
+certificates   a user's own CA, and its client certificates
+issuer         a stand-in for an OpenID provider
 ports          the standard ports, and port offsets that no other test uses
 processes      other programs, in the foreground and in the background
 tools          installs other projects' programs into the cache folder

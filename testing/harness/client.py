@@ -25,8 +25,11 @@ class Client:
 
     def with_key(self, key, tls):
         """A client of the same node that sends this API key."""
+        return self.with_headers({"Authorization": f"Bearer {key}"}, tls)
+
+    def with_headers(self, headers, tls):
         client = copy.copy(self)
-        client.tls, client.headers = tls, {"Authorization": f"Bearer {key}"}
+        client.tls, client.headers = tls, headers
         return client
 
     def port(self, standard):
@@ -136,7 +139,7 @@ def http_request(port, method, path, body=None, headers=None, host="127.0.0.1", 
     with contextlib.closing(connection):
         connection.request(method, path, body=body, headers=headers or {})
         answer = connection.getresponse()
-        headers = {name.lower(): value for name, value in answer.getheaders()}
+        headers = {name.lower(): answer.getheader(name) for name in answer.headers}
         return Reply(answer.status, headers, answer.read(), time.monotonic() - began)
 
 

@@ -1,5 +1,6 @@
 """Cores and edges that a test adds, stops, wipes and starts one by one."""
 
+import json
 import shutil
 import ssl
 from pathlib import Path
@@ -84,6 +85,16 @@ class Cluster:
         """Waits until all running cores report a healthy cluster, and returns the status of the first."""
         return [core.ctl("status", "--wait") for core in reversed(self.running())][-1]
 
+    def restorable_time(self):
+        """Waits until the backup can restore a time that is later than all data so far, and returns that time."""
+
+        def latest():
+            return self.cores[0].ctl("backup", "list")["periods"][-1]["to"]
+
+        self.cores[0].ctl("backup", "create")
+        began = latest()
+        return eventually(lambda: (found := latest()) > began and found)
+
     def ca_file(self):
         return self.cores[0].data / "ca.pem"
 
@@ -124,6 +135,10 @@ class Node(Server):
         answer = core.ctl(self.role, "token", "--name", self.name, *self.token_flags)
         token_file = write_file(self.directory, "token", answer["token"])
         return [*super().command(), "--join", ",".join(answer["join"]), "--token-file", str(token_file)]
+
+    def identity(self):
+        """The node's private key and its credentials."""
+        return json.loads((self.data / "IDENTITY").read_text())
 
     def lose_disk(self):
         self.kill()

@@ -77,11 +77,13 @@ class Exporters(contextlib.ExitStack):
         self.all.append(Sdk(service, process, retries=(language, protocol) != ("javascript", "grpc")))
         return self.all[-1]
 
-    def add_collector(self, protocol, to, ca_file=None, **extensions):
-        """With TLS, it needs one extension that adds the API key."""
+    def add_collector(self, protocol, to, ca_file=None, certificate=None, **extensions):
+        """With TLS, it needs a client certificate, or one extension that adds the API key."""
         name, port = ("otlp", OTLP_GRPC) if protocol == "grpc" else ("otlphttp", OTLP_HTTP)
         exporter = {"endpoint": f"{'https' if ca_file else 'http'}://{to.host}:{to.port(port)}"}
-        if ca_file:
+        if certificate:
+            exporter["tls"] = {"ca_file": ca_file, "cert_file": certificate.file, "key_file": certificate.key}
+        elif ca_file:
             exporter |= {"tls": {"ca_file": ca_file}, "auth": {"authenticator": next(iter(extensions))}}
         elif protocol == "grpc":
             exporter["tls"] = {"insecure": True}

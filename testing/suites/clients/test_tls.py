@@ -1,4 +1,4 @@
-"""Real clients use TLS and API keys with nothing but their own settings."""
+"""Real clients use TLS, API keys and client certificates with nothing but their own settings."""
 
 import os
 import time
@@ -6,6 +6,7 @@ import time
 import pytest
 
 from testing.harness import ports, processes, tools, write_file
+from testing.harness.certificates import Authority
 from testing.harness.client import CALLS, total
 from testing.harness.cluster import EXPOSED, Cluster
 from testing.harness.peers.comparison import assert_all_counted
@@ -58,3 +59,16 @@ def test_nothing_is_lost_while_an_api_key_is_rotated(tmp_path):
         # Debian's promtool has no file for HTTP settings, so the key is in the URL.
         command = [tools.promtool(), "query", "instant", f"https://any:{new}@{api}", f"sum({CALLS})"]
         assert "=>" in processes.run(command, env=os.environ | {"SSL_CERT_FILE": ca_file}).stdout
+
+
+def test_collector_sends_with_a_client_certificate(tmp_path):
+    authority = Authority(tmp_path)
+    listen = EXPOSED | authority.config({"collector.example.com": "shop"})
+    with Cluster(tmp_path, "a", listen=listen, store={"shards": 2}) as cluster, Exporters(tmp_path) as exporters:
+        cluster.add_edge("eu")
+        cluster.start()
+        core, edge = cluster.tenant_clients("shop")
+        for protocol in ("grpc", "http"):
+            exporters.add_collector(protocol, edge, cluster.ca_file(), authority.issue("collector.example.com"))
+        exporters.await_progress()
+        assert_all_counted(exporters, [edge], [core])

@@ -1,4 +1,4 @@
-"""Each route of each port, asked with each kind of API key; and TLS."""
+"""Each route of each port, asked with each kind of credential; and TLS."""
 
 import base64
 import contextlib
@@ -7,36 +7,78 @@ import http.client
 import os
 import re
 import ssl
+import time
 
 import grpc
 import pytest
 
 from testing.harness import ROOT, otlp, ports, processes, tools
 from testing.harness.cluster import EXPOSED
-from testing.harness.server import Server
+from testing.harness.server import Server, quick
 from testing.harness.waiting import eventually
 
 INVALID = {"none", "wrong", "expired", "revoked"}
-VALID = {"other tenant", "write", "read", "delete", "observer", "operator"}
+VALID = {"other tenant", "write", "read", "delete", "observer", "operator", "own list", "foreign list"}
 ALL, OBSERVERS, OPERATOR, READ = INVALID | VALID, {"observer", "operator"}, {"operator"}, {"read"}
+# The two lists name two tenants. The API key of the first has all scopes for both, and the other reads only one.
+READ_TENANTS = {"read", "own list"}
+
+# Each kind of token and session, with the kind of API key that it equals on the ports that accept users.
+USERS = {
+    "token to read": "read",
+    "token to write": "write",
+    "token of an observer": "observer",
+    "token of another tenant": "other tenant",
+    "token with own list": "own list",
+    "token with foreign list": "foreign list",
+    "token without a known group": "wrong",
+    "token for another audience": "wrong",
+    "token of another issuer": "wrong",
+    "expired token": "wrong",
+    "unsigned token": "wrong",
+    "forged token": "wrong",
+    "session to delete": "delete",
+    "session of an operator": "operator",
+    "ended session": "wrong",
+    "cookie": "read",
+    "cookie from another site": "none",
+}
+# The same for client certificates, on the routes that need the scope `write`.
+CERTIFICATES = {"mapped certificate": "write", "unmapped certificate": "other tenant"}
+KINDS = [*sorted(ALL), *USERS, *CERTIFICATES]
 
 # The kinds of API keys that may use each route of a core's API port. Paths without a leading slash are in /api/v1.
 # The list is written by hand, so that it does not share a mistake with the product's own table.
 API_ROUTES = [
-    (ALL, "GET", "/ /assets/page.js /health /-/healthy /-/ready"),
+    (ALL, "GET", "/ /assets/page.js /health /-/healthy /-/ready /auth/session /auth/login"),
     (VALID, "GET POST", "format_query parse_query"),
     (VALID, "GET", "notifications status/buildinfo status/flags status/page status/walreplay"),
-    (READ, "GET POST", "query query_range query_exemplars labels series"),
-    (READ, "GET", "label/job/values metadata rules alerts alertmanagers slos services causes heatmap /federate"),
+    (READ_TENANTS, "GET POST", "query query_range query_exemplars labels series"),
+    (READ_TENANTS, "GET", "label/job/values metadata /federate"),
+    (READ, "GET", "rules alerts alertmanagers slos services causes heatmap"),
     (READ, "GET", "incidents status/tsdb status/regions status/rejections status/slow_queries"),
     (READ, "GET", "status/cardinality status/templates"),
     ({"write"}, "POST", "write push"),
     ({"delete"}, "POST PUT", "admin/tsdb/delete_series"),
-    (OBSERVERS, "GET", "/metrics targets scrape_pools"),
+    (OBSERVERS, "GET", "/metrics targets scrape_pools audit"),
     (OBSERVERS, "GET", "status/config status/runtimeinfo status/cluster status/edges"),
     (OPERATOR, "POST", "admin/tsdb/checkpoint admin/tsdb/scrub"),
 ]
+# These routes take no other credential than a cookie. The first needs that of a sign-in that is under way.
+COOKIE_ROUTES = {"/auth/callback": "GET", "/auth/refresh": "POST", "/auth/logout": "POST"}
 GRPC_STATUS = {"UNAUTHENTICATED": 401, "PERMISSION_DENIED": 403, "UNIMPLEMENTED": 404, "UNAVAILABLE": 503}
+
+
+@pytest.fixture(scope="module")
+def exposed_config(authority, issuer):
+    scopes = ["write", "read", "delete"]
+    groups = {scope: {"tenants": ["shop"], "scopes": [scope]} for scope in scopes} | {
+        "other": {"tenants": ["other"], "scopes": scopes},
+        "both": {"tenants": ["shop", "other"], "scopes": scopes},
+        "observer": {"operator": "read_only"},
+        "operator": {"operator": "full"},
+    }
+    return quick(listen=EXPOSED | authority.config({"mapped.example.com": "shop"}), oidc=issuer.config(groups))
 
 
 @pytest.fixture(scope="module")
@@ -53,6 +95,8 @@ def keys(exposed):
         "expired": exposed.create_key("expired", "--tenant=shop", every_scope, "--ttl=1s"),
         "revoked": exposed.create_key("revoked", "--tenant=shop", every_scope),
         "other tenant": exposed.create_key("other", "--tenant=other", every_scope),
+        "own list": exposed.create_key("both", "--tenant=shop,other", every_scope),
+        "foreign list": keys["read"],
         "observer": exposed.create_key("observer", "--operator", "--read-only"),
         "operator": exposed.create_key("second-operator", "--operator"),
     }
@@ -60,6 +104,45 @@ def keys(exposed):
     exposed.await_tenant_registry()
     eventually(lambda: otlp.post(exposed.edges[0].with_key(keys["expired"], exposed.tls()), b"{}").status == 401)
     return keys
+
+
+@pytest.fixture(scope="module")
+def certificates(authority):
+    return {kind: authority.issue(f"{kind.split()[0]}.example.com") for kind in CERTIFICATES}
+
+
+@pytest.fixture(scope="module")
+def headers(exposed, keys, issuer):
+    """The headers of a request with each kind of credential."""
+    core = exposed.cores[0].with_headers({}, exposed.tls())
+    bearers = {
+        "token to read": issuer.token("read"),
+        "token to write": issuer.token("write"),
+        "token of an observer": issuer.token("observer"),
+        "token of another tenant": issuer.token("other"),
+        "token with own list": issuer.token("both"),
+        "token with foreign list": issuer.token("read"),
+        "token without a known group": issuer.token("unknown"),
+        "token for another audience": issuer.token("both", aud="wiki"),
+        "token of another issuer": issuer.token("both", iss="https://example.com"),
+        "expired token": issuer.token("both", exp=int(time.time()) - 1),
+        "unsigned token": issuer.token("both", algorithm="none"),
+        "forged token": issuer.token("both").rpartition(".")[0] + "." + issuer.token("read").rpartition(".")[2],
+        "session to delete": issuer.sign_in(core, "delete"),
+        "session of an operator": issuer.sign_in(core, "operator"),
+        "ended session": issuer.sign_in(core, "both", sub="signed-out"),
+    }
+    assert core.request(ports.API, "POST", "/auth/logout", headers=cookie(bearers["ended session"])).status == 204
+    sent = {kind: {"x-api-key": key} for kind, key in keys.items()}
+    sent |= {kind: {"authorization": f"Bearer {bearer}"} for kind, bearer in bearers.items()}
+    sent |= {kind: {} for kind in ("none", *CERTIFICATES)}
+    sent["cookie"] = cookie(issuer.sign_in(core, "read"))
+    sent["cookie from another site"] = {"cookie": sent["cookie"]["cookie"]}
+    return {kind: sent[kind] | {"x-scope-orgid": "shop|other" if "list" in kind else "shop"} for kind in KINDS}
+
+
+def cookie(session):
+    return {"cookie": f"__Host-tributary-session={session}", "x-requested-with": "tributary"}
 
 
 def api_routes():
@@ -75,6 +158,7 @@ def http_routes(core, edge):
         yield node, ports.SELF_METRICS, "GET", "/metrics", OBSERVERS
         yield node, ports.SPAN_METRICS, "GET", "/metrics", READ
         yield from ((node, ports.OTLP_HTTP, "POST", f"/v1/{name}", {"write"}) for name in ("traces", "metrics", "logs"))
+        yield from ((node, ports.OTLP_HTTP, "POST", f"/api/v1/{path}", {"write"}) for path in ("write", "push"))
         yield from ((node, ports.HEALTH, "GET", path, ALL) for path in ("/", "/health", "/health/status"))
 
 
@@ -87,58 +171,79 @@ def grpc_routes(core, edge):
     for service, body in re.findall(r"^service (\w+) \{(.*?)^\}", proto, re.M | re.S):
         for name in re.findall(r"rpc (\w+)\(", body):
             allowed = READ if name == "Explain" else OBSERVERS if re.match("Status|List|Get", name) else OPERATOR
-            # The registration service needs a signature instead of an API key, and these calls have none.
-            yield core, ports.ADMIN, f"/tributary.admin.v1.{service}/{name}", allowed if service == "Admin" else None
+            if service != "Admin":
+                # All but these two need a signature, a flow or a session in the message, and these calls have none.
+                allowed = ALL if name in ("Begin", "Logout") else None
+            yield core, ports.ADMIN, f"/tributary.admin.v1.{service}/{name}", allowed
 
 
-def headers(keys, kind):
-    return {"x-scope-orgid": "shop"} | ({} if kind == "none" else {"x-api-key": keys[kind]})
-
-
-def expected(node, kind, allowed):
+def expected(node, port, kind, allowed):
     if allowed is None:
         return 403
+    if kind in USERS:
+        kind = USERS[kind] if node.role == "core" and port not in (ports.OTLP_GRPC, ports.OTLP_HTTP) else "wrong"
+    if kind in CERTIFICATES:
+        kind = CERTIFICATES[kind] if allowed == {"write"} else "none"
     if allowed != ALL and (kind in INVALID or (node.role, kind) == ("edge", "operator")):
         return 401
     return "admitted" if kind in allowed else 403
 
 
 def test_list_of_routes_has_all_that_are_documented():
-    documented = set(re.findall(r"/api/v1/[\w/{}]*[\w}](?![\w/])", (ROOT / "docs/reference/routes.md").read_text()))
-    assert documented and {re.sub(r"\{\w+\}", "job", path) for path in documented} <= {
-        path for _, path, _ in api_routes()
-    }
+    page = (ROOT / "docs/reference/routes.md").read_text()
+    documented = set(re.findall(r"/(?:api/v1|auth)/[\w/{}]*[\w}](?![\w/])", page))
+    listed = {path for _, path, _ in api_routes()} | COOKIE_ROUTES.keys()
+    assert documented and {re.sub(r"\{\w+\}", "job", path) for path in documented} <= listed
 
 
-def test_each_http_route_admits_exactly_the_keys_that_it_should(exposed, keys):
-    @functools.cache  # A TLS handshake for each of the 1,400 requests would take most of the time.
-    def connect(port, has_tls):
+def test_each_http_route_admits_exactly_the_credentials_that_it_should(exposed, headers, certificates):
+    @functools.cache  # A TLS handshake for each of the thousands of requests would take most of the time.
+    def connect(port, has_tls, certificate):
         if has_tls:
-            return http.client.HTTPSConnection("127.0.0.1", port, context=exposed.tls())
+            context = certificate.tls(exposed.ca_file()) if certificate else exposed.tls()
+            return http.client.HTTPSConnection("127.0.0.1", port, context=context)
         return http.client.HTTPConnection("127.0.0.1", port)
 
     wrong = []
     for node, port, method, path, allowed in http_routes(*exposed.cores, *exposed.edges):
-        for kind in ALL:
-            connection = connect(node.port(port), port != ports.HEALTH)
-            connection.request(method, path, headers=headers(keys, kind))
+        for kind in KINDS:
+            connection = connect(node.port(port), port != ports.HEALTH, certificates.get(kind))
+            connection.request(method, path, headers=headers[kind])
             with connection.getresponse() as response:
                 status, _ = response.status, response.read()
             found = status if status in (401, 403, 404, 405) or status >= 500 else "admitted"
-            if found != expected(node, kind, allowed):
-                wrong.append(f"{node.name}:{port} {method} {path} with the key '{kind}': {found}")
+            if found != expected(node, port, kind, allowed):
+                wrong.append(f"{node.name}:{port} {method} {path} with '{kind}': {found}")
     assert not wrong, "\n".join(wrong)
 
 
-def test_each_grpc_method_admits_exactly_the_keys_that_it_should(exposed, keys):
-    credentials, wrong = grpc.ssl_channel_credentials(exposed.ca_file().read_bytes()), []
-    for node, port, method, allowed in grpc_routes(*exposed.cores, *exposed.edges):
-        with grpc.secure_channel(f"localhost:{node.port(port)}", credentials) as channel:
-            for kind in ALL:
-                code, _ = otlp.grpc_call_on(channel, method, b"", metadata=list(headers(keys, kind).items()))
-                if GRPC_STATUS.get(code, "admitted") != expected(node, kind, allowed):
-                    wrong.append(f"{node.name}:{port} {method} with the key '{kind}': {code}")
+def test_each_grpc_method_admits_exactly_the_credentials_that_it_should(exposed, headers, certificates):
+    @functools.cache
+    def connect(port, certificate):
+        ca_file = exposed.ca_file()
+        tls = certificate.grpc(ca_file) if certificate else grpc.ssl_channel_credentials(ca_file.read_bytes())
+        return channels.enter_context(grpc.secure_channel(f"localhost:{port}", tls))
+
+    wrong = []
+    with contextlib.ExitStack() as channels:
+        for node, port, method, allowed in grpc_routes(*exposed.cores, *exposed.edges):
+            # A rotation would end the sessions, so that method gets a message that cannot be decoded.
+            # That for Explain names the tenant.
+            message = {"RotateCa": b"\xff", "Explain": b"\n\x04shop"}.get(method.rsplit("/")[-1], b"")
+            for kind in KINDS:
+                channel = connect(node.port(port), certificates.get(kind))
+                code, _ = otlp.grpc_call_on(channel, method, message, metadata=list(headers[kind].items()))
+                if GRPC_STATUS.get(code, "admitted") != expected(node, port, kind, allowed):
+                    wrong.append(f"{node.name}:{port} {method} with '{kind}': {code}")
     assert not wrong, "\n".join(wrong)
+
+
+@pytest.mark.parametrize("path, method", COOKIE_ROUTES.items())
+def test_only_its_cookie_begins_refreshes_or_ends_a_session(exposed, headers, issuer, path, method):
+    core = exposed.cores[0].with_headers({}, exposed.tls())
+    headers = headers | {"cookie": cookie(issuer.sign_in(core, "read", sub="leaving"))}
+    found = {kind: core.request(ports.API, method, path, headers=sent).status for kind, sent in headers.items()}
+    assert found == dict.fromkeys(KINDS, 401) | {"cookie": 401 if path == "/auth/callback" else 204}
 
 
 def test_key_is_accepted_in_each_form_of_the_authorization_header(exposed, keys):

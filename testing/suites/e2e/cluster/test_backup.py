@@ -60,9 +60,7 @@ def test_a_shard_that_has_lost_replicas_is_rebuilt(cluster, replicas):
 def test_a_delete_is_undone_in_a_copy_and_in_the_cluster(cluster, tmp_path):
     core, config = cluster.cores[0], cluster.cores[0].config
     send(cluster, "deleted")
-    core.ctl("backup", "create")
-    began = core.ctl("backup", "list")["periods"][-1]["to"]
-    until = eventually(lambda: max(core.ctl("backup", "list")["periods"][-1]["to"], began).replace(began, ""))
+    until = cluster.restorable_time()
     assert core.post_form("admin/tsdb/delete_series", {"match[]": "{service_name='deleted'}"}).status == 204
     core.ctl("backup", "create")
     assert core.ctl("backup", "verify")["verified_ms"]

@@ -1,0 +1,140 @@
+"""The audit log has each change with its actor, on all cores and in the backup. The tests build on each other."""
+
+import json
+import time
+
+import pytest
+
+from testing.harness import otlp, write_file
+from testing.harness.alerts import rule_group
+from testing.harness.buckets import KEY, Folder
+from testing.harness.cluster import EXPOSED, Cluster
+from testing.harness.ports import API
+from testing.harness.server import quick
+from testing.harness.waiting import eventually
+
+DELETE = "admin/tsdb/delete_series", {"match[]": "{service_name='web'}"}
+OPERATOR, USER = "key:operator", "user:platform@example.com (platform)"
+REFUSALS_PER_MINUTE = 20
+# The actor, the action, the tenant and a part of the details of each change that the fixture `secrets` makes.
+CHANGES = [
+    (OPERATOR, "tenant.create", "shop", ""),
+    (OPERATOR, "tenant.change", "shop", "limits"),
+    (OPERATOR, "key.create", "shop", "eraser: delete"),
+    ("key:eraser", "series.delete", "shop", '{service_name="web"}'),
+    (USER, "series.delete", "shop", '{service_name="web"}'),
+    (USER, "request", "", "/checkpoint"),
+    (OPERATOR, "key.revoke", "shop", "eraser"),
+    (OPERATOR, "token.create", "", '"eu"'),
+    (OPERATOR, "token.revoke", "", ""),
+    (OPERATOR, "rules.change", "shop", "applied rules.yml"),
+    (OPERATOR, "settings.change", "", "to 123d"),
+    (OPERATOR, "rules.change", "shop", "deleted rules.yml"),
+    (OPERATOR, "series.delete", "shop", "all data"),
+    (OPERATOR, "tenant.delete", "shop", ""),
+]
+
+
+@pytest.fixture(scope="module")
+def cluster(directory, issuer):
+    oidc = issuer.config({"platform": {"operator": "full", "tenants": ["shop"], "scopes": ["delete"]}})
+    config = quick(listen=EXPOSED, oidc=oidc, log={"format": "json"})
+    with Folder(directory) as bucket, Cluster(directory, "ab", backup=bucket.config, **config) as cluster:
+        cluster.start()
+        yield cluster
+
+
+@pytest.fixture(scope="module", autouse=True)
+def secrets(cluster, issuer):
+    """Makes the changes of `CHANGES`, and returns the secrets that were involved."""
+    core, tls = cluster.cores[0], cluster.tls()
+    session, token = issuer.sign_in(core.with_headers({}, tls), "platform"), issuer.token("platform")
+    cluster.apply_tenant("shop")
+    cluster.apply_tenant("shop", limits={"groups": 10})
+    key = cluster.create_key("eraser", "--tenant=shop", "--scope=delete")
+    for credential in (key, session):
+        assert core.with_key(credential, tls).post_form(*DELETE).status == 204
+    assert core.with_key(token, tls).post_form("admin/tsdb/checkpoint", {}).status < 300
+    core.ctl("key", "revoke", "eraser")
+    assert core.with_key(key, tls).post_form(*DELETE).status == 401
+    join_token = core.ctl("edge", "token", "--region=eu")["token"]
+    core.ctl_text("token", "revoke", *(one["id"] for one in core.ctl("token", "list") if one["location"] == "eu"))
+    rule = {"alert": "Down", "expr": "up == 0", "annotations": {"link": "secret-b7f1"}}
+    write_file(core.directory, "rules.yml", {"groups": [rule_group("all", "1m", rule)]})
+    core.ctl_text("rule", "apply", "--tenant=shop", "rules.yml")
+    core.ctl("settings", "set", "store.retention.samples", "123d", "--force")
+    core.ctl("tenant", "delete", "shop", "--force")
+    of_cluster = cluster.key_file.read_text().strip(), KEY
+    return key, session, token.rpartition(".")[2], join_token.rpartition(".")[2], "secret-b7f1", *of_cluster
+
+
+def records(core, *flags):
+    """The records, the oldest first, without those of what the cores do by themselves at any time."""
+    return [one for one in core.ctl("audit", "--limit=0", *flags)[::-1] if not one["actor"].startswith("core/")]
+
+
+def logged(core, outcome):
+    lines = [json.loads(line) for line in core.log.read_text().split("\n")[:-1] if line.startswith("{")]
+    return [line for line in lines if line["message"] == "audit" and line.get("outcome") == outcome]
+
+
+def test_each_change_is_recorded_and_logged_with_its_actor_address_and_outcome(cluster):
+    core = cluster.cores[0]
+    for found in records(core), [line for line in logged(core, "succeeded") if line["address"]]:
+        found = found[-len(CHANGES) :]
+        assert [(one["actor"], one["action"], one["tenant"]) for one in found] == [change[:3] for change in CHANGES]
+        for record, (*_, details) in zip(found, CHANGES):
+            assert details in record["details"]
+            assert record["address"] in ("127.0.0.1", "::1") and record["outcome"] == "succeeded"
+    assert [line["action"] for line in logged(core, "started") if line["tenant"]] == ["series.delete"] * 3
+    assert [one["actor"] for one in records(core, "--search=node.join") if "core-2" in one["details"]] == ["node"]
+
+
+def test_change_that_the_cluster_rejects_is_recorded_as_failed(cluster):
+    core, began_ms = cluster.cores[0], int(1000 * time.time())
+    refusal = core.ctl_refusal("key", "create", "orphan", "--tenant=missing", "--scope=read")
+    [record] = records(core, "--tenant=missing")
+    assert (record["actor"], record["action"], record["outcome"]) == (OPERATOR, "key.create", "failed")
+    assert record["error"] and record["error"] in refusal
+    assert began_ms <= record["time_ms"] <= 1000 * time.time()
+
+
+def test_refused_requests_are_only_logged_and_at_a_limited_rate(cluster):
+    core, tls = cluster.cores[1], cluster.tls()
+    observer = core.with_key(core.ctl("key", "create", "observer", "--operator", "--read-only")["key"], tls)
+    stranger, before = core.with_key("x" * 40, tls), records(core)
+    assert otlp.post(stranger, b"{}").status == 401
+    for _ in range(5 * REFUSALS_PER_MINUTE):
+        assert stranger.post_form(*DELETE).status == 401
+    assert observer.request(API, "POST", "/api/v1/admin/tsdb/scrub").status == 403
+    [known] = eventually(lambda: [line for line in logged(core, "refused") if line["actor"]])
+    assert (known["actor"], known["address"], known["path"]) == (
+        "key:observer",
+        "127.0.0.1",
+        "/api/v1/admin/tsdb/scrub",
+    )
+    paths = [line["path"] for line in logged(core, "refused") if not line["actor"]]
+    assert REFUSALS_PER_MINUTE <= len(paths) <= 2 * REFUSALS_PER_MINUTE  # A second minute may have begun.
+    assert records(core) == before
+    assert "/v1/traces" in paths
+
+
+def test_api_of_another_core_has_the_same_records(cluster):
+    first, second = cluster.cores
+    operator = second.with_key(cluster.key_file.read_text().strip(), cluster.tls())
+    eventually(lambda: operator.api("audit")["data"]["records"] == first.ctl("audit", "--limit=0"))
+
+
+def test_restore_keeps_the_records_and_adds_its_own(cluster):
+    before = records(cluster.cores[0])
+    cluster.cores[0].ctl("backup", "create")
+    cluster.restore("a")
+    [core] = cluster.cores
+    assert records(core)[: len(before)] == before
+    eventually(lambda: [one["outcome"] for one in records(core, "--search=cluster.restore")] == ["succeeded"])
+
+
+def test_no_secret_is_in_a_record_or_in_the_log_of_a_process(cluster, secrets):
+    texts = [core.log.read_text() for core in (*cluster.lost, *cluster.cores)]
+    texts.append(json.dumps(cluster.cores[0].ctl("audit", "--limit=0")))
+    assert [secret for secret in secrets if any(secret in text for text in texts)] == []
