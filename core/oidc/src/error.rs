@@ -40,7 +40,7 @@ impl From<SignInError> for Denied {
     fn from(error: SignInError) -> Self {
         match error {
             SignInError::Refused(reason) => Denied::NotSignedIn(reason),
-            SignInError::Unavailable(_) => Denied::ProviderDown,
+            SignInError::Unavailable(_) => Denied::SignInUnavailable,
         }
     }
 }

@@ -47,14 +47,17 @@ pub fn routes(sign_in: Configured) -> Routes {
 
 async fn session(State(sign_in): State<Configured>, headers: HeaderMap) -> impl IntoResponse {
     let login_url = sign_in.as_ref().map(|of| format!("{}/auth/login", of.options.external_url));
-    let user = sign_in.and_then(|sign_in| describe_user(&sign_in, &headers));
+    let user = match sign_in {
+        Some(sign_in) => describe_user(&sign_in, &headers).await,
+        None => None,
+    };
     let body = json!({ "login_url": login_url, "user": user });
     ([(header::CONTENT_TYPE, "application/json")], body.to_string())
 }
 
-fn describe_user(sign_in: &SignIn, headers: &HeaderMap) -> Option<Value> {
+async fn describe_user(sign_in: &SignIn, headers: &HeaderMap) -> Option<Value> {
     let SignIn { options, cluster, .. } = sign_in;
-    let session = sign_in.open(Cookies(options).session(headers)?).ok()?;
+    let session = sign_in.check(Cookies(options).session(headers)?).await.ok()?;
     let principal = session.principal(options);
     let is_valid = principal.expires_ms > cluster.now_ms();
     let roles = if is_valid { principal.roles } else { Vec::new() };
@@ -123,8 +126,12 @@ async fn logout(State(sign_in): State<Configured>, headers: HeaderMap) -> Result
     let cookies = Cookies(&sign_in.options);
     let session =
         cookies.session(&headers).ok_or_else(|| SignInError::refused("no user is signed in"))?;
-    sign_in.sign_out(session).await?;
-    Ok((StatusCode::NO_CONTENT, [cookies.set(SESSION, "", 0)]).into_response())
+    let outcome = sign_in.sign_out(session).await.map(|()| StatusCode::NO_CONTENT);
+    let outcome = outcome.map_err(|error| {
+        let message = "This browser is signed out, but a copy of its session would still be valid";
+        (error.status(), format!("{message}: {error}.\n"))
+    });
+    Ok(([cookies.set(SESSION, "", 0)], outcome).into_response())
 }
 
 /// Whether a link is the name of a view with its parameters, such as `service?name=cart`.

@@ -2,6 +2,8 @@
 
 use std::slice;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -17,13 +19,13 @@ use tributary_http::Authenticator;
 use tributary_http_client::SettingsError;
 use tributary_identity::NodeIdentity;
 use tributary_metadata::MetadataCommand;
-use tributary_raft::Cluster;
+use tributary_raft::{AuditScope, Cluster};
 
 use crate::cookies::Cookies;
 use crate::error::{Result, SignInError};
 use crate::options::Options;
 use crate::provider::{Provider, Tokens};
-use crate::session::{CodeFlow, Sealed, Session};
+use crate::session::{CodeFlow, Sealed, Session, User};
 use crate::token::header_of;
 
 /// The sign-ins that may wait for the provider at a time. Refreshes have as many slots again, which
@@ -40,6 +42,8 @@ pub struct SignIn {
     provider: Arc<Provider>,
     sign_ins: Semaphore,
     refreshes: Semaphore,
+    /// Whether this core has had the latest cluster metadata since its start.
+    has_caught_up: AtomicBool,
 }
 
 pub struct SignedIn {
@@ -71,13 +75,13 @@ impl Authenticator for SignIn {
         headers: &HeaderMap,
     ) -> std::result::Result<Option<Principal>, Denied> {
         let options = &self.options;
-        let of_session = |sealed| self.open(sealed).map(|session| session.principal(options));
         let Some(sent) = key_in(headers) else {
-            return Ok(Cookies(options).session(headers).map(of_session).transpose()?);
+            let Some(cookie) = Cookies(options).session(headers) else { return Ok(None) };
+            return Ok(Some(self.check(cookie).await?.principal(options)));
         };
         let sent = String::from_utf8_lossy(&sent);
         if sent.starts_with(Session::PREFIX) {
-            return Ok(Some(self.open(&sent)?.principal(options)));
+            return Ok(Some(self.check(&sent).await?.principal(options)));
         }
         // Grafana also forwards the ID token, which helps where the access token is opaque.
         let id_token = headers.get("x-id-token").and_then(|value| value.to_str().ok());
@@ -100,7 +104,8 @@ impl SignIn {
     ) -> std::result::Result<Self, SettingsError> {
         let provider = Arc::new(Provider::new(options.clone())?);
         let [sign_ins, refreshes] = [SLOTS; 2].map(Semaphore::new);
-        Ok(SignIn { options, cluster, identity, provider, sign_ins, refreshes })
+        let has_caught_up = AtomicBool::new(false);
+        Ok(SignIn { options, cluster, identity, provider, sign_ins, refreshes, has_caught_up })
     }
 
     /// Returns the provider's URL to which the browser goes.
@@ -170,7 +175,7 @@ impl SignIn {
         let token = session.refresh_token.clone().ok_or_else(|| SignInError::refused(ENDED))?;
         let _slot = slot(&self.refreshes)?;
         // A core that lags would extend a session whose user has signed out.
-        self.cluster.latest_metadata().await.map_err(SignInError::unavailable)?;
+        self.catch_up().await?;
         let client = self.provider.client().await?;
         let tokens = client.exchange_refresh_token(&token).request_async(&*self.provider).await?;
         let refreshed = self.session_of(tokens, None, Some(session)).await?;
@@ -184,12 +189,28 @@ impl SignIn {
         let now_ms = self.cluster.now_ms().max(session.began_ms);
         let command = MetadataCommand::SignOut { user: session.user.id(), now_ms };
         self.cluster.change(command).await.map_err(SignInError::unavailable)?;
-        info!(actor = session.principal(&self.options).name, action = "user.sign_out", "audit");
+        self.log("user.sign_out", &session.user);
         Ok(())
     }
 
     /// Decrypts a session that has not ended. It may still need a refresh.
-    pub(crate) fn open(&self, sealed: &str) -> Result<Session> {
+    pub(crate) async fn check(&self, sealed: &str) -> Result<Session> {
+        let session = self.open(sealed)?;
+        if self.has_caught_up.load(Relaxed) {
+            return Ok(session);
+        }
+        // The session may have ended while this core was down.
+        self.catch_up().await?;
+        self.open(sealed)
+    }
+
+    async fn catch_up(&self) -> Result<()> {
+        self.cluster.latest_metadata().await.map_err(SignInError::unavailable)?;
+        self.has_caught_up.store(true, Relaxed);
+        Ok(())
+    }
+
+    fn open(&self, sealed: &str) -> Result<Session> {
         let lasts = |session: &Session| {
             self.cluster.now_ms() < session.ends_ms(&self.options)
                 && session.began_ms > self.cluster.metadata().sign_outs.last_ms(session.user.id())
@@ -199,10 +220,20 @@ impl SignIn {
             .ok_or_else(|| SignInError::refused(ENDED))
     }
 
-    /// All cores have the CA's private key, and no edge has it.
+    /// All cores have the CA's private key, and no edge has it. A core hears of a rotation before it
+    /// gets the new key. A new generation ends all sessions, since it can lack the last sign-outs.
     pub(crate) fn cipher(&self) -> Cipher {
         let Options { issuer, client_id, .. } = &self.options;
-        Cipher::new(&format!("sessions {issuer} {client_id} {}", self.identity.issuer().key))
+        let membership = self.cluster.membership();
+        let generation = membership.generation;
+        let ca = membership.trusted_cas.map(|cas| cas.current.to_string()).unwrap_or_default();
+        let key = &self.identity.issuer().key;
+        Cipher::new(&format!("sessions {issuer} {client_id} {generation} {ca} {key}"))
+    }
+
+    fn log(&self, action: &str, user: &User) {
+        let actor = user.principal(&self.options, 0).name;
+        info!(actor, address = AuditScope::current_address(), action, "audit");
     }
 
     async fn of_token(&self, token: &str) -> Result<Principal> {
@@ -248,7 +279,7 @@ impl SignIn {
         let (began_ms, earlier_token) = match earlier {
             Some(earlier) => (earlier.began_ms, earlier.refresh_token),
             None => {
-                info!(actor = user.principal(options, 0).name, action = "user.sign_in", "audit");
+                self.log("user.sign_in", &user);
                 // The core at which the user has just signed out may have a clock that is ahead.
                 (checked_ms.max(self.cluster.metadata().sign_outs.last_ms(user.id()) + 1), None)
             }

@@ -11,6 +11,8 @@ use crate::session::User;
 use crate::signatures;
 
 const MAX_TOKEN_BYTES: usize = 32 << 10;
+/// The values of the header `typ` in access tokens and ID tokens.
+const TOKEN_TYPES: [&str; 4] = ["jwt", "jose", "at+jwt", "id_token+jwt"];
 const MAX_KEYS: usize = 64;
 /// How far the provider's clock may be ahead.
 const LEEWAY_S: u64 = 60;
@@ -72,6 +74,8 @@ impl SigningKeys {
         let claims = Claims(decoded?.claims);
         if claims.text("iss") != options.issuer {
             Err(refused("is from another issuer than oidc.issuer"))
+        } else if !is_credential(&header, &claims) {
+            Err(refused("is neither an access token nor an ID token"))
         } else if claims.text("sub").is_empty() {
             Err(refused("names no user"))
         } else if claims.time_ms("iat") > now_ms + 1000 * LEEWAY_S as i64 {
@@ -82,6 +86,14 @@ impl SigningKeys {
             Ok(claims)
         }
     }
+}
+
+/// Providers sign other tokens with the same key, such as those that announce a sign-out.
+fn is_credential(header: &Header, claims: &Claims) -> bool {
+    let kind = header.typ.as_deref().unwrap_or("jwt").to_ascii_lowercase();
+    TOKEN_TYPES.contains(&kind.trim_start_matches("application/"))
+        && claims.0.get("events").is_none()
+        && !["Refresh", "Offline"].contains(&claims.text("typ"))
 }
 
 impl Claims {
@@ -181,6 +193,8 @@ mod tests {
             "iss": ["idp/", ["idp"], null],
             "aud": ["other", [], true, null],
             "sub": ["", null],
+            "events": [{}],
+            "typ": ["Refresh"],
             "realm": [null, { "roles": "Shop" }],
         });
         for (claim, values) in wrong.as_object().unwrap() {

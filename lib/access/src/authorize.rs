@@ -116,15 +116,17 @@ pub enum Denied {
     PrincipalExpired,
     #[error("{0}")]
     NotSignedIn(String),
-    #[error("the token cannot be checked, since the OpenID provider does not respond; try again")]
-    ProviderDown,
+    #[error(
+        "the sign-in cannot be checked, since the OpenID provider or most cores do not respond: try again, or use an API key"
+    )]
+    SignInUnavailable,
 }
 
 impl Denied {
     pub fn status(&self) -> StatusCode {
         match self {
             // OTLP clients would drop their spans after 401.
-            Denied::NoRegistry | Denied::ProviderDown | Denied::CertificateExpired => {
+            Denied::NoRegistry | Denied::SignInUnavailable | Denied::CertificateExpired => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
             Denied::NoKey

@@ -33,6 +33,11 @@ impl AuditScope {
         SCOPE.scope(self.clone(), work)
     }
 
+    /// The address of the client whose request this task handles.
+    pub fn current_address() -> Option<String> {
+        SCOPE.try_with(|scope| scope.actor.address.clone()).ok()
+    }
+
     pub fn has_record(&self) -> bool {
         self.has_record.load(Relaxed)
     }

@@ -54,7 +54,7 @@ impl MetadataUploads {
         let state = cluster.metadata();
         let is_recent = uploader.now_ms() < state.backup.metadata_ms + USER_CHANGES_EVERY_MS;
         let is_current = |uploaded: &ClusterMetadata| {
-            let is_same = uploaded.audit == state.audit && uploaded.sign_outs == state.sign_outs;
+            let is_same = uploaded.audit == state.audit;
             uploaded.for_backup() == state.for_backup() && (is_recent || is_same)
         };
         let key = bucket.keys.first();
