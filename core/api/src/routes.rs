@@ -46,8 +46,9 @@ pub fn routes(api: Api) -> Routes {
                 .layer(CompressionLayer::new().quality(CompressionLevel::Fastest))
         })
     };
+    let answers = SharedAnswers::new(api.storage().cluster.access().clone());
     let shared = finished(admitted(reads()))
-        .map(|router| router.route_layer(from_fn_with_state(SharedAnswers::default(), share)));
+        .map(|router| router.route_layer(from_fn_with_state(answers, share)));
     let others = admitted(parsing().merge(same_origin(deletes())))
         .merge(statuses())
         .merge(same_origin(operations()));

@@ -18,7 +18,7 @@ use futures::{StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
-use tributary_access::Caller;
+use tributary_access::{Access, Caller};
 use tributary_model::Tenant;
 
 const MAX_AGE: Duration = Duration::from_secs(60);
@@ -29,13 +29,18 @@ const MAX_BYTES: usize = 64 << 20;
 /// quarter of all bytes.
 const PLACE_BYTES: usize = 8 << 10;
 
-#[derive(Clone, Default)]
-pub(crate) struct SharedAnswers(Arc<Mutex<HashMap<Question, Arc<OnceCell<Answer>>>>>);
+#[derive(Clone)]
+pub(crate) struct SharedAnswers {
+    access: Arc<Access>,
+    slots: Arc<Mutex<HashMap<Question, Arc<OnceCell<Answer>>>>>,
+}
 
 /// All that a response depends on.
 #[derive(PartialEq, Eq, Hash)]
 struct Question {
     tenant: Tenant,
+    /// A tenant can be deleted, and another one can get its name.
+    registry_version: u64,
     listed: Vec<Tenant>,
     is_operator: bool,
     uri: String,
@@ -71,6 +76,10 @@ pub(crate) async fn share(
 }
 
 impl SharedAnswers {
+    pub(crate) fn new(access: Arc<Access>) -> Self {
+        SharedAnswers { access, slots: Arc::default() }
+    }
+
     /// `None` if the request does not share, or if there is no room.
     fn slot_of(&self, request: &Request) -> Option<Arc<OnceCell<Answer>>> {
         let headers = request.headers();
@@ -90,6 +99,7 @@ impl SharedAnswers {
             request.extensions().get::<Caller>().cloned()?;
         let question = Question {
             tenant,
+            registry_version: self.access.tenant_registry().version,
             listed,
             is_operator,
             uri: uri.to_string(),
@@ -104,7 +114,7 @@ impl SharedAnswers {
             Some(answer) => answer.finished.elapsed() < question.max_age,
             None => Arc::strong_count(place) > 1,
         };
-        let mut all = self.0.lock();
+        let mut all = self.slots.lock();
         if let Some(place) = all.get(&question).filter(|place| is_current(&question, place)) {
             return Some(place.clone());
         }
@@ -153,6 +163,7 @@ mod tests {
     use axum::routing::get;
     use futures::future::join_all;
     use tower::ServiceExt;
+    use tributary_access::TenantRegistry;
 
     use super::*;
 
@@ -165,7 +176,8 @@ mod tests {
             vec![computed.fetch_add(1, Ordering::Relaxed) as u8; length]
         };
         let router = Router::new().route("/api/v1/query", get(handler));
-        let router = router.layer(from_fn_with_state(SharedAnswers::default(), share));
+        let access = Arc::<Access>::default();
+        let router = router.layer(from_fn_with_state(SharedAnswers::new(access.clone()), share));
         // The number of the computation, and the length of the response.
         let ask = async |tenant: &str, query: &str, max_age: u32| {
             let request = Request::get(format!("/api/v1/query?{query}"))
@@ -186,5 +198,8 @@ mod tests {
         for number in [5, 6] {
             assert_eq!(ask("shop", "large", 5).await, (number, MAX_RESPONSE_BYTES + 1));
         }
+        assert_eq!(ask("shop", "a", 5).await.0, 4);
+        access.offer(&Arc::new(TenantRegistry { version: 2, ..TenantRegistry::first() }));
+        assert_eq!(ask("shop", "a", 5).await.0, 7);
     }
 }
