@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use tributary_access::Access;
 use tributary_control::{Control, EdgeRegistry};
 use tributary_journal::disk::real::RealDisk;
+use tributary_metadata::AuditEvent;
 use tributary_model::{Naming, Tenant};
 use tributary_proto::Clock;
 use tributary_query::Engine;
@@ -19,6 +20,7 @@ use tributary_store::ScrubHandle;
 use crate::metrics::ApiMetrics;
 use crate::options::Options;
 use crate::request::admission::Admission;
+use crate::request::error::{ApiError, ApiErrorKind};
 
 /// The API's shared state. Clones refer to the same state.
 #[derive(Clone)]
@@ -98,6 +100,16 @@ impl Api {
 
     pub(crate) fn storage(&self) -> &Storage {
         &self.0.storage
+    }
+
+    /// Runs an action once the audit log has its intent.
+    pub(crate) async fn audited<T>(
+        &self,
+        event: AuditEvent,
+        action: impl Future<Output = Result<T, ApiError>>,
+    ) -> Result<T, ApiError> {
+        let outcome = Box::pin(self.storage().cluster.audited(event, action)).await;
+        outcome.map_err(|error| ApiError::new(ApiErrorKind::Unavailable, error.to_string()))?
     }
 
     pub(crate) fn admission(&self) -> &Admission {

@@ -9,7 +9,7 @@ use tributary_link::pki::PeerName;
 use tributary_proto::link::{CoreMember, Levels};
 use tributary_proto::{DAY_MS, EdgeId, ShardId, Timeline};
 
-use crate::audit::{Actor, AuditLog, AuditRecord};
+use crate::audit::{AuditLog, AuditOwner, AuditRecord};
 use crate::backup::BackupState;
 use crate::losses::Losses;
 use crate::membership::Membership;
@@ -132,7 +132,7 @@ impl ClusterMetadata {
     /// the rest is uploaded at once.
     pub fn for_backup(&self) -> Self {
         let mut audit = AuditLog::clone(&self.audit);
-        audit.sections.retain(|name, _| name == Actor::OPERATORS);
+        audit.sections.retain(|owner, _| *owner == AuditOwner::Operators);
         ClusterMetadata {
             placements: BTreeMap::new(),
             backup: Arc::default(),

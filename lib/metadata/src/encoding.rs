@@ -4,7 +4,7 @@ use bytes::Bytes;
 use tributary_access::stored::{Field, Stored, messages};
 use tributary_access::{stored_enum, stored_field, stored_struct};
 
-use super::audit::{Actor, AuditEvent, AuditLog, AuditRecord, AuditSection};
+use super::audit::{Actor, AuditEvent, AuditLog, AuditOwner, AuditRecord, AuditSection};
 use super::backup::{
     BackupChange, BackupGap, BackupState, ShardBackup, UploadedEntries, Verification,
 };
@@ -37,6 +37,9 @@ stored_struct!(ClusterMetadata {
     sign_outs
 });
 stored_struct!(SignOuts { by_user, forgotten_ms });
+stored_field!(AuditOwner as String, |owner| owner.name().into(), |name| AuditOwner::from_name(
+    &name
+));
 stored_struct!(AuditLog { sections });
 stored_struct!(AuditSection { records });
 stored_struct!(AuditRecord { id, time_ms, actor, event, error });

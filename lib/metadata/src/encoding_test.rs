@@ -17,7 +17,7 @@ use tributary_proto::Timeline;
 use tributary_proto::link::{CoreMember, Levels};
 use tributary_span_names::{Template, TemplateChanges, TemplateState};
 
-use super::audit::{Actor, AuditEvent, AuditRecord};
+use super::audit::{Actor, AuditEvent, AuditOwner, AuditRecord};
 use super::backup::{BackupChange, ShardBackup, UploadedEntries, Verification};
 use super::ca_rotation::CaChange;
 use super::checkpoint::{Checkpoint, Content};
@@ -197,7 +197,11 @@ fn additions() -> Vec<MetadataCommand> {
 
 /// The same for the fields about who has access, and what they have done.
 fn of_access() -> Vec<MetadataCommand> {
-    let actor = Actor { name: "key:app".into(), address: "::1".into(), section: "shop".into() };
+    let actor = Actor {
+        name: "key:app".into(),
+        address: "::1".into(),
+        section: AuditOwner::from_name("shop").unwrap(),
+    };
     let event = AuditEvent::new("series.delete", "up").of_tenant("shop");
     let record = AuditRecord { id: 1, time_ms: 2, actor, event, error: None };
     let [current, previous] = ["new", "old"].map(Fingerprint::of);

@@ -27,7 +27,7 @@ mod settings;
 mod sign_outs;
 mod topology;
 
-pub use audit::{Actor, AuditEvent, AuditLog, AuditRecord};
+pub use audit::{Actor, AuditEvent, AuditLog, AuditOwner, AuditRecord};
 pub use backup::{
     BackupChange, BackupGap, BackupState, ShardBackup, UploadedEntries, Verification,
 };

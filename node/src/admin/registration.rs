@@ -9,7 +9,7 @@ use tributary_admin_proto::registration_server::Registration;
 use tributary_admin_proto::*;
 use tributary_control::{Control, UpgradeWait};
 use tributary_http::client_address;
-use tributary_metadata::Actor;
+use tributary_metadata::{Actor, AuditOwner};
 use tributary_raft::{AuditScope, Cluster};
 
 use super::archive::{Archive, NO_ARCHIVE};
@@ -41,7 +41,7 @@ impl Registration for RegistrationService {
         let scope = AuditScope::new(Actor {
             name: "private key of a core".into(),
             address: client_address(request.extensions()),
-            section: Actor::OPERATORS.into(),
+            section: AuditOwner::Operators,
         });
         answer(scope.run(self.control.registrations.recover_key(request.into_inner())).await)
     }

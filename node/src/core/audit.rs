@@ -7,41 +7,25 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn_with_state};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use tokio::time::timeout;
 use tonic::{Code, Status};
 use tributary_access::{Caller, Permission};
 use tributary_http::client_address;
-use tributary_metadata::{Actor, AuditEvent, AuditRecord};
+use tributary_metadata::{Actor, AuditEvent, AuditOwner, AuditRecord};
 use tributary_oidc::SignInError;
 use tributary_raft::{AuditScope, Cluster};
 
-/// A checkpoint, for example, has to respond also while the cluster has no majority.
+/// A request that has changed nothing has to respond also while the cluster has no majority.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// A tenant must not evict these records, and a read-only operator not those of full operators.
-const DELETES_OF_OPERATORS: &str = "(deletes of operators)";
 
 /// The guard has to be added afterwards, so that it runs first.
 pub(super) fn audited(router: Router, cluster: &Cluster) -> Router {
     router.layer(from_fn_with_state(cluster.clone(), audit))
 }
 
-async fn audit(State(cluster): State<Cluster>, request: Request, next: Next) -> Response {
-    let is_operation = request.extensions().get() == Some(&Permission::Operate)
-        && request.uri().path().starts_with("/api/");
-    let recorded = record(cluster, request, next);
-    if !is_operation {
-        return recorded.await;
-    }
-    // A checkpoint or a scrub goes on if its client disconnects, so its record must too.
-    let response = tokio::spawn(recorded).await;
-    response.unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response())
-}
-
-async fn record(cluster: Cluster, mut request: Request, next: Next) -> Response {
+async fn audit(State(cluster): State<Cluster>, mut request: Request, next: Next) -> Response {
     let permission = request.extensions().get::<Permission>().copied();
     // Nodes join without a permission.
     if permission.is_some_and(|permission| !permission.is_audited()) {
@@ -49,15 +33,17 @@ async fn record(cluster: Cluster, mut request: Request, next: Next) -> Response 
     }
     let caller = request.extensions().get::<Caller>().cloned().unwrap_or_default();
     let (unnamed, section) = match permission {
-        None => ("node", Actor::NODES),
-        Some(Permission::Data(_)) if caller.is_operator => ("anonymous", DELETES_OF_OPERATORS),
-        Some(Permission::Data(_)) => ("anonymous", caller.tenant.as_str()),
-        Some(_) => ("anonymous", Actor::OPERATORS),
+        None => ("node", AuditOwner::Nodes),
+        Some(Permission::Data(_)) if caller.is_operator => {
+            ("anonymous", AuditOwner::DeletesOfOperators)
+        }
+        Some(Permission::Data(_)) => ("anonymous", AuditOwner::Tenant(caller.tenant.clone())),
+        Some(_) => ("anonymous", AuditOwner::Operators),
     };
     let scope = AuditScope::new(Actor {
         name: if caller.name.is_empty() { unnamed.into() } else { caller.name.clone() },
         address: client_address(request.extensions()),
-        section: section.into(),
+        section,
     });
     let path = request.uri().path().to_owned();
     request.extensions_mut().insert(scope.clone());

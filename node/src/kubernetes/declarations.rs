@@ -18,7 +18,7 @@ use tributary_client::check_key;
 use tributary_config::{Config, TenantFile};
 use tributary_core::CoreHandle;
 use tributary_kubernetes::Installation;
-use tributary_metadata::Actor;
+use tributary_metadata::{Actor, AuditOwner};
 use tributary_model::Tenant;
 use tributary_raft::AuditScope;
 use tributary_rules::FileChange;
@@ -63,7 +63,7 @@ pub(crate) struct Declarer {
 
 impl Declarer {
     pub(crate) async fn run(self) {
-        let section = Actor::OPERATORS.into();
+        let section = AuditOwner::Operators;
         let audit =
             AuditScope::new(Actor { name: "Helm values".into(), address: String::new(), section });
         let mut applied = None;

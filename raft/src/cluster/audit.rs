@@ -9,7 +9,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use tracing::{info, warn};
-use tributary_metadata::{Actor, AuditEvent, AuditRecord, MetadataCommand};
+use tributary_metadata::{Actor, AuditEvent, AuditOwner, AuditRecord, MetadataCommand};
 
 use super::handle::Cluster;
 use crate::replication::raft_groups::ChangeError;
@@ -90,7 +90,7 @@ impl Cluster {
         let actor = of_request.unwrap_or_else(|_| {
             let name = self.membership().cores.get(&self.id()).map(|core| core.name.clone());
             let name = format!("core/{}", name.unwrap_or_default());
-            Actor { name, address: String::new(), section: Actor::NODES.into() }
+            Actor { name, address: String::new(), section: AuditOwner::Nodes }
         });
         AuditRecord { id: rand::random(), time_ms: self.now_ms(), actor, event, error: None }
     }

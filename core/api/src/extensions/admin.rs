@@ -9,6 +9,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
 use serde::Serialize;
+use tributary_metadata::AuditEvent;
 use tributary_store::Progress;
 
 use crate::request::envelope::success;
@@ -39,7 +40,9 @@ pub(crate) async fn scrub(State(api): State<Api>) -> Result<Response, ApiError> 
     let store = api.storage().cluster.store();
     let scrub = &api.storage().scrub;
     let before = scrub.progress().rounds;
-    let Progress { rounds, shard, rows, .. } = scrub.round(SCRUB_TIMEOUT).await;
+    let round = async { Ok(scrub.round(SCRUB_TIMEOUT).await) };
+    let Progress { rounds, shard, rows, .. } =
+        api.audited(AuditEvent::new("store.scrub", ""), round).await?;
     let is_done = rounds > before;
     let shards = store.shards();
     let failed_shards = store.failed_shards().len();
@@ -48,7 +51,10 @@ pub(crate) async fn scrub(State(api): State<Api>) -> Result<Response, ApiError> 
 
 /// Writes all data in memory as rows, and then responds. Continues if the client disconnects.
 pub(crate) async fn checkpoint(State(api): State<Api>) -> Result<StatusCode, ApiError> {
-    let written = api.storage().cluster.store().checkpoint().await;
-    written.map_err(|error| ApiError::new(ApiErrorKind::Unavailable, error.to_string()))?;
+    let write = async {
+        let written = api.storage().cluster.store().checkpoint().await;
+        written.map_err(|error| ApiError::new(ApiErrorKind::Unavailable, error.to_string()))
+    };
+    api.audited(AuditEvent::new("store.checkpoint", ""), write).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -67,13 +67,12 @@ pub(crate) async fn delete_series(
         }
         Ok(StatusCode::NO_CONTENT)
     };
-    let audited = Box::pin(api.storage().cluster.audited(event, delete_all));
+    let audited = api.audited(event, delete_all);
     // This handler runs on the workers, and so outside the task of its request.
-    let outcome = match scope {
+    match scope {
         Some(scope) => scope.run(audited).await,
         None => audited.await,
-    };
-    outcome.map_err(|error| ApiError::new(ApiErrorKind::Unavailable, error.to_string()))?
+    }
 }
 
 /// Long details are shortened, so the number of selectors and the shortest ones come first.

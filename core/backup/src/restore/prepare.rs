@@ -7,7 +7,7 @@ use tracing::{info, warn};
 use tributary_journal::disk::Files;
 use tributary_link::pki::CertificateAuthority;
 use tributary_metadata::{
-    Actor, AuditEvent, AuditRecord, DataLoss, LossCause, Membership, RestoredState,
+    Actor, AuditEvent, AuditOwner, AuditRecord, DataLoss, LossCause, Membership, RestoredState,
 };
 use tributary_model::rfc3339;
 use tributary_raft::{LinkedCore, log_record};
@@ -97,7 +97,7 @@ impl Restore<'_> {
         let until = until_ms.map_or("its end".into(), rfc3339::format);
         let event =
             AuditEvent::new("cluster.restore", format!("{} up to {until}", self.source.url));
-        let section = Actor::OPERATORS.into();
+        let section = AuditOwner::Operators;
         let actor = Actor { name: "command line".into(), address: String::new(), section };
         let intent = AuditRecord { id: generation.into(), time_ms, actor, event, error: None };
         log_record(&intent);

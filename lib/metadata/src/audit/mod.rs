@@ -4,14 +4,15 @@
 //! for the nodes, and one for each tenant. A new record evicts only old ones of its own section.
 
 mod event;
+mod owner;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tributary_access::TenantRegistry;
-use tributary_model::Tenant;
 
 pub use self::event::AuditEvent;
+pub use self::owner::AuditOwner;
 
 const OPERATORS_BYTES: usize = 1 << 20;
 const NODES_BYTES: usize = 512 << 10;
@@ -22,12 +23,10 @@ const MAX_TENANT_BYTES: usize = 128 << 10;
 /// The size of a record apart from its texts.
 const RECORD_BYTES: usize = 32;
 const MAX_TEXT_BYTES: usize = 1000;
-/// The section of the tenants that were deleted, or that only a proxy knows.
-const OTHER_TENANTS: &str = "(other tenants)";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AuditLog {
-    pub(crate) sections: BTreeMap<String, Arc<AuditSection>>,
+    pub(crate) sections: BTreeMap<AuditOwner, Arc<AuditSection>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -53,13 +52,7 @@ pub struct Actor {
     pub name: String,
     /// The IP address of the client. It is empty if a core acts by itself.
     pub address: String,
-    /// The name of a tenant, [`Actor::OPERATORS`] or [`Actor::NODES`].
-    pub section: String,
-}
-
-impl Actor {
-    pub const OPERATORS: &str = "(operators)";
-    pub const NODES: &str = "(nodes)";
+    pub section: AuditOwner,
 }
 
 impl AuditRecord {
@@ -90,19 +83,22 @@ impl AuditLog {
     /// Adds a record, or the outcome to its intent. An outcome is final.
     pub(crate) fn put(&mut self, mut record: AuditRecord, registry: &TenantRegistry) {
         record.error = record.error.map(shortened);
-        let is_unknown = |name: &str| Tenant::new(name).is_ok_and(|of| !registry.has_tenant(&of));
-        let deleted = Vec::from_iter(self.sections.extract_if(.., |name, _| is_unknown(name)));
+        let is_unknown = |owner: &AuditOwner| match owner {
+            AuditOwner::Tenant(tenant) => !registry.has_tenant(tenant),
+            _ => false,
+        };
+        let deleted = Vec::from_iter(self.sections.extract_if(.., |owner, _| is_unknown(owner)));
         let records = deleted.iter().flat_map(|(_, section)| section.records.iter().cloned());
         for record in records.chain([Arc::new(record)]) {
-            let name = record.actor.section.as_str();
-            let name = if is_unknown(name) { OTHER_TENANTS } else { name };
-            let max_bytes = match name {
-                Actor::OPERATORS => OPERATORS_BYTES,
-                Actor::NODES | OTHER_TENANTS => NODES_BYTES,
+            let owner = &record.actor.section;
+            let owner = if is_unknown(owner) { AuditOwner::OtherTenants } else { owner.clone() };
+            let max_bytes = match owner {
+                AuditOwner::Operators => OPERATORS_BYTES,
+                AuditOwner::Nodes | AuditOwner::OtherTenants => NODES_BYTES,
                 _ => (ALL_TENANTS_BYTES / registry.tenants.len().max(1))
                     .clamp(MIN_TENANT_BYTES, MAX_TENANT_BYTES),
             };
-            Arc::make_mut(self.sections.entry(name.into()).or_default()).put(record, max_bytes);
+            Arc::make_mut(self.sections.entry(owner).or_default()).put(record, max_bytes);
         }
     }
 }
@@ -114,12 +110,22 @@ impl AuditSection {
             Some(_) => {}
             None => self.records.push(record),
         }
-        let mut bytes = 0;
-        let last_evicted = self.records.iter().rposition(|record| {
-            bytes += record.bytes();
-            bytes > max_bytes
-        });
-        self.records.drain(..last_evicted.map_or(0, |last| last + 1));
+        while let Some(evicted) = self.next_evicted(max_bytes) {
+            self.records.remove(evicted);
+        }
+    }
+
+    /// If the section is too large, returns the oldest record of the owner that has the most bytes.
+    fn next_evicted(&self, max_bytes: usize) -> Option<usize> {
+        let mut bytes = BTreeMap::<&AuditOwner, usize>::new();
+        for record in &self.records {
+            *bytes.entry(&record.actor.section).or_default() += record.bytes();
+        }
+        if bytes.values().sum::<usize>() <= max_bytes {
+            return None;
+        }
+        let most = bytes.values().max()?;
+        self.records.iter().position(|record| bytes[&record.actor.section] == *most)
     }
 }
 
@@ -134,10 +140,15 @@ fn shortened(mut text: String) -> String {
 
 #[cfg(test)]
 mod tests {
+    use tributary_model::Tenant;
+
     use super::*;
 
+    const OPERATORS: &str = "(operators)";
+
     fn record(id: u64, section: &str, error: Option<&str>) -> AuditRecord {
-        let actor = Actor { name: "key:a".into(), address: "::1".into(), section: section.into() };
+        let section = AuditOwner::from_name(section).unwrap();
+        let actor = Actor { name: "key:a".into(), address: "::1".into(), section };
         let event = AuditEvent::new("series.delete", "é".repeat(5000));
         AuditRecord { id, time_ms: id as i64, actor, event, error: error.map(Into::into) }
     }
@@ -147,22 +158,32 @@ mod tests {
         let tenants = ["a", "b"].map(|name| (Tenant::new(name).unwrap(), Default::default()));
         let registry = &TenantRegistry { tenants: tenants.into(), ..TenantRegistry::first() };
         let mut log = AuditLog::default();
-        for (id, section) in (0..).zip([Actor::OPERATORS, "a"].into_iter().chain(["b"; 3000])) {
+        for (id, section) in (0..).zip([OPERATORS, "a"].into_iter().chain(["b"; 3000])) {
             log.put(record(id, section, Some("")), registry);
         }
         let ids = Vec::from_iter(log.records().iter().map(|record| record.id));
         assert!(ids.starts_with(&[3001]) && ids.ends_with(&[1, 0]) && ids.len() < 130);
 
-        log.put(record(4000, Actor::OPERATORS, Some("")), &TenantRegistry::first());
+        log.put(record(4000, OPERATORS, Some("")), &TenantRegistry::first());
         assert_eq!((log.records().len(), log.sections.len()), (ids.len() + 1, 2));
+    }
+
+    #[test]
+    fn a_tenant_that_only_a_proxy_knows_keeps_its_share() {
+        let mut log = AuditLog::default();
+        for (id, tenant) in (0..).zip(["a"].into_iter().chain(["b"; 600])) {
+            log.put(record(id, tenant, Some("")), &TenantRegistry::first());
+        }
+        let records = log.records();
+        assert!(records.len() < 600 && records.last().unwrap().id == 0);
     }
 
     #[test]
     fn an_outcome_completes_its_intent_once() {
         let mut log = AuditLog::default();
         for error in [None, Some(""), None, Some("it exists already")] {
-            log.put(record(1, Actor::OPERATORS, error), &TenantRegistry::first());
+            log.put(record(1, OPERATORS, error), &TenantRegistry::first());
         }
-        assert_eq!(log.records(), [&record(1, Actor::OPERATORS, Some(""))]);
+        assert_eq!(log.records(), [&record(1, OPERATORS, Some(""))]);
     }
 }

@@ -23,7 +23,7 @@ CHANGES = [
     (OPERATOR, "key.create", "shop", "eraser: delete"),
     ("key:eraser", "series.delete", "shop", '{service_name="web"}'),
     (USER, "series.delete", "shop", '{service_name="web"}'),
-    (USER, "request", "", "/checkpoint"),
+    (USER, "store.checkpoint", "", ""),
     (OPERATOR, "key.revoke", "shop", "eraser"),
     (OPERATOR, "token.create", "", '"eu"'),
     (OPERATOR, "token.revoke", "", ""),
