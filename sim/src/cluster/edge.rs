@@ -126,18 +126,12 @@ impl EdgeSetup {
         let admin = AdminPorts { surroundings: self.surroundings.clone(), caller: machine.ip };
         let identity =
             admin.identity(Role::Edge, self.region, Some(self.token.clone()), None, &disk).await?;
-        // As in the binary, each edge prefers the cores in an order of its own.
-        let addresses = |cores: &[CoreAddress]| {
-            let mut addresses = Vec::from_iter(cores.iter().map(|core| core.link.clone()));
-            addresses.sort_by_key(|address| xxh3_64((address.clone() + self.region).as_bytes()));
-            addresses
-        };
         let endpoint =
             network::endpoint(network, (machine.ip, between(10_000..60_000) as u16).into(), None);
         let link = Arc::new(Link::new(
             endpoint,
             identity.link.clone(),
-            addresses(&identity.credentials().cores),
+            self.link_addresses(&identity.credentials().cores),
             RESPONSE_TIMEOUT,
             observed.protocol_errors.clone(),
         ));
@@ -147,16 +141,15 @@ impl EdgeSetup {
         let access = options.access.clone();
         let boot = fresh.boot;
         let began_ms = clock::now_ms();
-        let shards = Arc::new(
-            RemoteShards::load(
-                link.clone(),
-                self.region.into(),
-                Levels::SUPPORTED,
-                files.clone(),
-                access.clone(),
-            )
-            .await?,
+        let region = self.region.into();
+        let shards = RemoteShards::load(
+            link.clone(),
+            region,
+            Levels::SUPPORTED,
+            files.clone(),
+            access.clone(),
         );
+        let shards = Arc::new(shards.await?);
         let clock: Arc<dyn Clock> = Arc::new(self.clock.clone());
         let (edge, handle) =
             Edge::open(options.clone(), fresh, files.clone(), clock.clone(), shards.clone())
@@ -195,7 +188,7 @@ impl EdgeSetup {
             producer,
             began_ms,
         });
-        let found = |cores: &[CoreAddress]| link.set_addresses(addresses(cores));
+        let found = |cores: &[CoreAddress]| link.set_addresses(self.link_addresses(cores));
         let joined = admin.addresses();
         let ended: anyhow::Result<()> = tokio::select! {
             () = edge.run(shutdown.clone()) => Ok(()),
@@ -212,6 +205,13 @@ impl EdgeSetup {
             let _ = Box::pin(leave(options, files, clock, shards, patience, forwarding)).await;
         }
         Ok(())
+    }
+
+    /// As in the binary, each edge prefers the cores in an order of its own.
+    fn link_addresses(&self, cores: &[CoreAddress]) -> Vec<String> {
+        let mut addresses = Vec::from_iter(cores.iter().map(|core| core.link.clone()));
+        addresses.sort_by_key(|address| xxh3_64((address.clone() + self.region).as_bytes()));
+        addresses
     }
 
     async fn open_forwarder(
