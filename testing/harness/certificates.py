@@ -23,11 +23,12 @@ class Authority:
         """The field of the section `listen` that gives each of these names its tenant."""
         return {"client_certificates": {"ca_file": self.file, "tenants": tenants}}
 
-    def issue(self, name, common_name="client", days=1):
+    def issue(self, name, common_name="client", days=1, san_type=None):
         """A client certificate for a DNS name or a URI. With `days=0`, it expires after the current second."""
         home = Path(tempfile.mkdtemp(dir=self.directory))
         issued = ClientCertificate(home / "client.pem", home / "client.key")
-        names = "-subj", f"/CN={common_name}", "-addext", f"subjectAltName={'URI' if ':' in name else 'DNS'}:{name}"
+        san_type = san_type or ("URI" if ":" in name else "DNS")
+        names = "-subj", f"/CN={common_name}", "-addext", f"subjectAltName={san_type}:{name}"
         request = processes.run([*NEW_KEY, *names, "-addext", "extendedKeyUsage=clientAuth", "-keyout", issued.key])
         command = f"openssl x509 -req -copy_extensions copy -days {days}".split()
         processes.run([*command, "-CA", self.file, "-CAkey", self.key, "-out", issued.file], input=request.stdout)

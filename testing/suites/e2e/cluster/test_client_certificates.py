@@ -66,6 +66,11 @@ def test_other_names_and_other_tenants_are_forbidden(exposed, authority):
     assert send(edge, authority.issue(SHOP), headers={"x-scope-orgid": "billing"}) == FORBIDDEN
 
 
+def test_dns_name_and_uri_do_not_pass_for_each_other(exposed, authority):
+    for name, san_type in (SHOP, "URI"), (BILLING, "DNS"):
+        assert send(exposed.edges[0], authority.issue(name, san_type=san_type)) == FORBIDDEN, name
+
+
 def test_only_the_api_key_counts_if_a_request_has_one(exposed, authority, readers):
     [edge], valid = exposed.edges, {"authorization": readers["shop"].headers["Authorization"]}
     assert send(edge, authority.issue(SHOP), headers={"x-api-key": "x" * 40}) == UNAUTHENTICATED
