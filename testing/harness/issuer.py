@@ -11,6 +11,7 @@ from testing.harness import processes, tools
 from testing.harness.ports import API
 
 CLIENT, AUDIENCE = "tributary", "grafana"
+DEVICE_USER = "terminal"
 
 
 class Issuer(http.server.ThreadingHTTPServer):
@@ -33,26 +34,35 @@ class Issuer(http.server.ThreadingHTTPServer):
         client = {"client_id": CLIENT, "external_url": "https://localhost"}
         return {"issuer": self.url, "audiences": [AUDIENCE], "groups": groups} | client
 
-    def token(self, group, algorithm="RS256", **claims):
+    def token(self, group, algorithm="RS256", token_type="JWT", **claims):
         """A token of the user whose id is the name of their only group."""
         now = int(time.time())
         user = {"sub": group, "email": f"{group}@example.com", "groups": [group]}
         claims = {"iss": self.url, "aud": AUDIENCE, "iat": now, "exp": now + 3600} | user | claims
-        text = ".".join(_base64(json.dumps(part).encode()) for part in ({"alg": algorithm}, claims))
+        header = {"alg": algorithm, "typ": token_type}
+        text = ".".join(_base64(json.dumps(part).encode()) for part in (header, claims))
         if algorithm == "none":
             return f"{text}."
         return f"{text}.{_openssl_value('dgst', '-sha256', '-hex', '-sign', self.key, input=text)}"
 
     def sign_in(self, core, group, **claims):
         """Runs the authorization code flow, and returns the session."""
+        done = self.code_flow(core, group, **claims)
+        assert done.status == 303, done
+        return done.headers["set-cookie"].partition("tributary-session=")[2].split(";")[0]
+
+    def code_flow(self, core, group, **claims):
+        """Returns the core's last reply, whatever its status is."""
         begun = core.request(API, "GET", "/auth/login")
         assert begun.status == 303, begun
         flow = dict(parse_qsl(urlsplit(begun.headers["location"]).query))
         code = self.token(group, aud=CLIENT, nonce=flow["nonce"], **claims)
-        cookie = {"Cookie": begun.headers["set-cookie"].split(";")[0]}
-        done = core.request(API, "GET", f"/auth/callback?state={flow['state']}&code={code}", headers=cookie)
-        assert done.status == 303, done
-        return done.headers["set-cookie"].partition("tributary-session=")[2].split(";")[0]
+        sent = {"Cookie": begun.headers["set-cookie"].split(";")[0]}
+        return core.request(API, "GET", f"/auth/callback?state={flow['state']}&code={code}", headers=sent)
+
+    def exchange(self, token):
+        """The response of the token endpoint."""
+        return {"token_type": "Bearer", "access_token": "opaque", "id_token": token, "refresh_token": token}
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -68,16 +78,22 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
         form = dict(parse_qsl(self.rfile.read(int(self.headers["Content-Length"])).decode()))
         if self.path == "/token":
-            token = form.get("code") or form["refresh_token"]
-            self.answer({"token_type": "Bearer", "access_token": "opaque", "id_token": token, "refresh_token": token})
+            token = form.get("code") or form.get("refresh_token") or self.server.token(DEVICE_USER, aud=CLIENT)
+            self.answer(self.server.exchange(token))
         else:
-            self.answer({"device_code": "1", "user_code": "1", "verification_uri": self.server.url, "expires_in": 60})
+            codes = {"device_code": "1", "user_code": "1"}
+            self.answer(codes | {"verification_uri": self.server.url, "expires_in": 60, "interval": 1})
 
     def answer(self, document):
-        self.send_response_only(200)
+        self.send_response_only(400 if "error" in document else 200)
         self.send_header("Content-Type", "application/json")
         self.end_headers()
         self.wfile.write(json.dumps(document).encode())
+
+
+def cookie(session):
+    """The headers with which the web UI sends a session."""
+    return {"cookie": f"__Host-tributary-session={session}", "x-requested-with": "tributary"}
 
 
 def _openssl_value(*arguments, input=""):

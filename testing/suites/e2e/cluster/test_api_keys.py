@@ -14,6 +14,7 @@ import pytest
 
 from testing.harness import ROOT, otlp, ports, processes, tools
 from testing.harness.cluster import EXPOSED
+from testing.harness.issuer import cookie
 from testing.harness.server import Server, quick
 from testing.harness.waiting import eventually
 
@@ -141,10 +142,6 @@ def headers(exposed, keys, issuer):
     return {kind: sent[kind] | {"x-scope-orgid": "shop|other" if "list" in kind else "shop"} for kind in KINDS}
 
 
-def cookie(session):
-    return {"cookie": f"__Host-tributary-session={session}", "x-requested-with": "tributary"}
-
-
 def api_routes():
     for allowed, methods, paths in API_ROUTES:
         for path in paths.split():
@@ -244,6 +241,24 @@ def test_only_its_cookie_begins_refreshes_or_ends_a_session(exposed, headers, is
     headers = headers | {"cookie": cookie(issuer.sign_in(core, "read", sub="leaving"))}
     found = {kind: core.request(ports.API, method, path, headers=sent).status for kind, sent in headers.items()}
     assert found == dict.fromkeys(KINDS, 401) | {"cookie": 401 if path == "/auth/callback" else 204}
+
+
+def test_explain_does_not_tell_a_tenant_which_others_exist(exposed, keys):
+    tls = grpc.ssl_channel_credentials(exposed.ca_file().read_bytes())
+    with grpc.secure_channel(f"localhost:{exposed.cores[0].port(ports.ADMIN)}", tls) as channel:
+        existing, missing = (
+            otlp.grpc_call_on(
+                channel, "/tributary.admin.v1.Admin/Explain", message, metadata=[("x-api-key", keys["read"])]
+            )
+            for message in (b"\n\x05other", b"\n\x07missing")
+        )
+    assert existing[0] == "PERMISSION_DENIED" and missing == existing
+
+
+def test_logout_token_is_no_credential(exposed, issuer):
+    for token_type, status in ("application/at+JWT", 200), ("logout+jwt", 401):
+        user = exposed.cores[0].with_key(issuer.token("read", token_type=token_type), exposed.tls())
+        assert user.request(ports.API, "GET", "/api/v1/labels").status == status, token_type
 
 
 def test_key_is_accepted_in_each_form_of_the_authorization_header(exposed, keys):

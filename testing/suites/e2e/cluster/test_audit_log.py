@@ -9,13 +9,15 @@ from testing.harness import otlp, write_file
 from testing.harness.alerts import rule_group
 from testing.harness.buckets import KEY, Folder
 from testing.harness.cluster import EXPOSED, Cluster
-from testing.harness.ports import API
-from testing.harness.server import quick
+from testing.harness.issuer import DEVICE_USER
+from testing.harness.ports import ADMIN, API
+from testing.harness.server import quick, tributary
 from testing.harness.waiting import eventually
 
 DELETE = "admin/tsdb/delete_series", {"match[]": "{service_name='web'}"}
 OPERATOR, USER = "key:operator", "user:platform@example.com (platform)"
 REFUSALS_PER_MINUTE = 20
+CLIENT_SECRET = "secret-4c9e"
 # The actor, the action, the tenant and a part of the details of each change that the fixture `secrets` makes.
 CHANGES = [
     (OPERATOR, "tenant.create", "shop", ""),
@@ -37,7 +39,12 @@ CHANGES = [
 
 @pytest.fixture(scope="module")
 def cluster(directory, issuer):
-    oidc = issuer.config({"platform": {"operator": "full", "tenants": ["shop"], "scopes": ["delete"]}})
+    groups = {
+        "platform": {"operator": "full", "tenants": ["shop"], "scopes": ["delete"]},
+        "support": {"operator": "read_only", "tenants": ["default"], "scopes": ["delete"]},
+        DEVICE_USER: {"operator": "read_only"},
+    }
+    oidc = issuer.config(groups) | {"client_secret": f"${{file:{write_file(directory, 'secret', CLIENT_SECRET)}}}"}
     config = quick(listen=EXPOSED, oidc=oidc, log={"format": "json"})
     with Folder(directory) as bucket, Cluster(directory, "ab", backup=bucket.config, **config) as cluster:
         cluster.start()
@@ -64,7 +71,7 @@ def secrets(cluster, issuer):
     core.ctl_text("rule", "apply", "--tenant=shop", "rules.yml")
     core.ctl("settings", "set", "store.retention.samples", "123d", "--force")
     core.ctl("tenant", "delete", "shop", "--force")
-    of_cluster = cluster.key_file.read_text().strip(), KEY
+    of_cluster = cluster.key_file.read_text().strip(), KEY, CLIENT_SECRET
     return key, session, token.rpartition(".")[2], join_token.rpartition(".")[2], "secret-b7f1", *of_cluster
 
 
@@ -99,6 +106,44 @@ def test_change_that_the_cluster_rejects_is_recorded_as_failed(cluster):
     assert began_ms <= record["time_ms"] <= 1000 * time.time()
 
 
+def test_padding_does_not_hide_what_was_deleted(cluster, issuer):
+    core = cluster.cores[0]
+    form = {"match[]": f"#harmless{' ' * 1000}\nhidden", "start": "0" * 1000 + "86400"}
+    assert core.with_key(issuer.token("support"), cluster.tls()).post_form(DELETE[0], form).status == 204
+    details = records(core)[-1]["details"]
+    assert "hidden" in details and "from 1970-01-02" in details
+
+
+@pytest.mark.parametrize(
+    "claims, name",
+    [
+        ({"email": "admin@example.com", "email_verified": False}, "support"),
+        ({"email": "admin@example.com (admin) \u202e"}, "admin@example.com__admin___"),
+    ],
+)
+def test_user_cannot_imitate_another_actor(cluster, issuer, claims, name):
+    core = cluster.cores[0]
+    assert core.with_key(issuer.token("support", **claims), cluster.tls()).post_form(*DELETE).status == 204
+    assert records(core)[-1]["actor"] == f"user:{name} (support)"
+
+
+def test_sign_in_and_sign_out_are_logged_with_the_address(cluster, tmp_path, monkeypatch):
+    core, of_ctl = cluster.cores[0], f"user:{DEVICE_USER}@example.com ({DEVICE_USER})"
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    for command in ("login", "logout"):
+        tributary("ctl", command, f"--address=localhost:{core.port(ADMIN)}", "--ca", cluster.ca_file())
+    expected = [(USER, "user.sign_in"), (of_ctl, "user.sign_in"), (of_ctl, "user.sign_out")]
+    eventually(lambda: [(line["actor"], line["action"]) for line in logged(core, None)] == expected)
+    assert {line.get("address") for line in logged(core, None)} <= {"127.0.0.1", "::1"}
+
+
+def test_client_secret_in_an_error_of_the_provider_is_not_passed_on(cluster, issuer, monkeypatch):
+    monkeypatch.setattr(issuer, "exchange", lambda _: {"error": "invalid_client", "error_description": CLIENT_SECRET})
+    reply = issuer.code_flow(cluster.cores[0].with_headers({}, cluster.tls()), "platform")
+    assert reply.status == 401 and b"invalid_client" in reply.body
+    assert CLIENT_SECRET not in reply.body.decode()
+
+
 def test_refused_requests_are_only_logged_and_at_a_limited_rate(cluster):
     core, tls = cluster.cores[1], cluster.tls()
     observer = core.with_key(core.ctl("key", "create", "observer", "--operator", "--read-only")["key"], tls)
@@ -125,13 +170,20 @@ def test_api_of_another_core_has_the_same_records(cluster):
     eventually(lambda: operator.api("audit")["data"]["records"] == first.ctl("audit", "--limit=0"))
 
 
-def test_restore_keeps_the_records_and_adds_its_own(cluster):
+def test_restore_keeps_the_records_adds_its_own_and_ends_all_sessions(cluster, issuer):
+    def status_with(session):
+        return cluster.cores[0].with_key(session, cluster.tls()).request(API, "GET", "/api/v1/audit").status
+
+    session = issuer.sign_in(cluster.cores[0].with_headers({}, cluster.tls()), "platform")
+    assert status_with(session) == 200
     before = records(cluster.cores[0])
     cluster.cores[0].ctl("backup", "create")
     cluster.restore("a")
     [core] = cluster.cores
     assert records(core)[: len(before)] == before
     eventually(lambda: [one["outcome"] for one in records(core, "--search=cluster.restore")] == ["succeeded"])
+    assert status_with(issuer.sign_in(core.with_headers({}, cluster.tls()), "platform")) == 200
+    assert status_with(session) == 401
 
 
 def test_no_secret_is_in_a_record_or_in_the_log_of_a_process(cluster, secrets):
