@@ -57,9 +57,12 @@ async fn session(State(sign_in): State<Configured>, headers: HeaderMap) -> impl 
 
 async fn describe_user(sign_in: &SignIn, headers: &HeaderMap) -> Option<Value> {
     let SignIn { options, cluster, .. } = sign_in;
-    let session = sign_in.check(Cookies(options).session(headers)?).await.ok()?;
+    let sealed = Cookies(options).session(headers)?;
+    // If the session cannot be checked now, the web UI gets the reason from its refresh.
+    let is_checked = sign_in.check(sealed).await.is_ok();
+    let session = sign_in.open(sealed).ok()?;
     let principal = session.principal(options);
-    let is_valid = principal.expires_ms > cluster.now_ms();
+    let is_valid = is_checked && principal.expires_ms > cluster.now_ms();
     let roles = if is_valid { principal.roles } else { Vec::new() };
     let tenants = cluster.access().tenant_registry().tenants_of(&roles, Scope::Read);
     Some(json!({

@@ -210,7 +210,8 @@ impl SignIn {
         Ok(())
     }
 
-    fn open(&self, sealed: &str) -> Result<Session> {
+    /// Like [`Self::check`], but only by what this core knows already.
+    pub(crate) fn open(&self, sealed: &str) -> Result<Session> {
         let lasts = |session: &Session| {
             self.cluster.now_ms() < session.ends_ms(&self.options)
                 && session.began_ms > self.cluster.metadata().sign_outs.last_ms(session.user.id())
