@@ -117,7 +117,7 @@ impl RaftGroup {
             timeout(limit, ready).await.ok().flatten().ok_or(ReplicationError::SlowSuccessor)?;
         let instance = instance.clone();
         let vote = *vote;
-        if instance.leading_vote() != Some(vote) {
+        if instance.leading_vote() != Some(vote) || *self.leaders_vote.borrow() > Some(vote) {
             return Ok(());
         }
         let mut leaders = self.leaders_vote.subscribe();

@@ -42,7 +42,7 @@ impl RaftGroups {
         }
     }
 
-    /// Returns whether there was a step to take.
+    /// Returns whether another step may follow at once.
     async fn take_next_step(&self, group: &RaftGroup) -> Result<bool, ChangeError> {
         let leadership = group
             .leadership()
@@ -69,7 +69,8 @@ impl RaftGroups {
         let change = match step {
             Step::TransferLeadership(core) => {
                 group.transfer_leadership(&leadership, core).await?;
-                return Ok(true);
+                // The local replica may not have heard from its successor yet.
+                return Ok(false);
             }
             Step::AddLearner(core) => ChangeMembers::AddNodes([(core, EmptyNode {})].into()),
             Step::RemoveLearner(core) => ChangeMembers::RemoveNodes([core].into()),

@@ -10,6 +10,7 @@
 //! - A member keeps the entries that it has acknowledged until a newer leader replaces them.
 //! - An entry is committed only when another member has it, and no later leader has a different
 //!   entry at its index.
+//! - A leader asks a member only once to succeed it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,6 +31,7 @@ const ONE_LEADER: &str = "a term has one elected leader";
 const VOTES_STAY: &str = "no vote is given twice";
 const ENTRIES_STAY: &str = "acknowledged entries stay";
 const COMMITS_STAY: &str = "committed entries stay";
+const ONE_TRANSFER: &str = "a leadership is transferred once";
 
 /// The number of a term, and its candidate.
 type Term = (u64, u64);
@@ -43,6 +45,8 @@ struct Group {
     promises: BTreeMap<u64, Promise>,
     /// The terms that have got the vote of another member.
     granted: BTreeSet<Term>,
+    /// The terms whose leader has asked a member to succeed it, with that member.
+    transfers: BTreeSet<(Term, u64)>,
     /// The hash of each entry.
     entries: BTreeMap<(Term, u64), u64>,
     /// The highest index of each term that a follower has acknowledged.
@@ -82,6 +86,13 @@ impl RaftHistory {
                 key
             }
             RequestKind::RequestVote(request) => key(request.raft_group, request.vote),
+            RequestKind::TransferLeadership(transfer) => {
+                let group = groups.entry(key(transfer.raft_group, transfer.vote)).or_default();
+                if !group.transfers.insert((term_of(transfer.vote), core)) {
+                    return violated(ONE_TRANSFER, format!("core {core} gets {transfer:?} again"));
+                }
+                return Ok(Promise::default());
+            }
             // The sender has deleted or lost its replica, and says so.
             RequestKind::Export(export) if export.has_no_log => {
                 let timelines =
