@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use tributary_backup::Bucket;
+use tributary_model::Tenant;
 use tributary_oracle::WINDOW_MS;
+use tributary_rules::Gap;
 use tributary_store::{StoreHandle, View};
 
 use super::world::World;
@@ -20,6 +22,8 @@ use crate::random::{between, one_in, pause};
 const AFTERMATH: Duration = Duration::from_secs(5);
 /// How long after a restore the rules and their alert are checked again, and then for how long.
 const RULES_PERIOD_MS: i64 = 20_000;
+/// From this latency on, the queries of a rule group can take longer than its interval of 2 s.
+const SLOW_RULES_LATENCY: Duration = Duration::from_millis(100);
 
 impl World {
     /// Waits until the cluster has healed, restarts the edges to check what they remember, and then
@@ -70,10 +74,25 @@ impl World {
             period_ms = settled_ms + RULES_PERIOD_MS..=settled_ms + 2 * RULES_PERIOD_MS;
         }
         invariants::remote_write_has_no_gap(&self.observed.remote_store, period_ms.clone()).await?;
+        let (from_ms, mut to_ms) = period_ms.into_inner();
+        if self.plan.latency >= SLOW_RULES_LATENCY
+            && let Some(skipped_ms) = self.first_skipped_ms(from_ms)
+        {
+            self.trace.event(format_args!("a slow rule group has skipped {skipped_ms}"));
+            to_ms = to_ms.min(from_ms.max(skipped_ms - 1));
+        }
         let delivered = self.observed.delivered.clone();
         let checked =
-            self.cores.call(|core| invariants::rules_run_once(core, delivered, period_ms));
+            self.cores.call(|core| invariants::rules_run_once(core, delivered, from_ms..=to_ms));
         checked.await.expect("the cores run")
+    }
+
+    /// The beginning of the first gap after a time that a rule group reports because it was slow.
+    fn first_skipped_ms(&self, after_ms: i64) -> Option<i64> {
+        let groups = self.cores.in_use().next()?.handle().rules.groups(&Tenant::system());
+        let gaps = groups.iter().flat_map(|group| &group.state.gaps);
+        let skipped = gaps.filter(|gap| gap.reason == Gap::TOO_SLOW && gap.to_ms > after_ms);
+        skipped.map(|gap| gap.from_ms).min()
     }
 
     /// Acknowledges the losses that the cluster reports, and returns what may be missing.

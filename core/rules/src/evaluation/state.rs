@@ -39,6 +39,10 @@ pub struct Gap {
     pub reason: String,
 }
 
+impl Gap {
+    pub const TOO_SLOW: &str = "the rule group takes longer than its interval";
+}
+
 impl GroupState {
     /// `None` if the rule has not been evaluated yet.
     pub fn of(&self, rule: &Rule) -> Option<&RuleState> {

@@ -372,7 +372,7 @@ impl GroupTask {
         if is_too_slow && from_ms <= to_ms {
             self.evaluation.state.evaluated_ms = Some(to_ms);
             self.context.metrics.missed.add(((to_ms - from_ms) / group.interval_ms + 1) as u64);
-            self.add_gap(from_ms, to_ms, "the rule group takes longer than its interval".into());
+            self.add_gap(from_ms, to_ms, Gap::TOO_SLOW.into());
         }
         is_too_slow
     }

@@ -1,6 +1,7 @@
 //! A shard rejects the batches of a producer that it has closed.
 
 use bytes::Bytes;
+use futures::future::try_join_all;
 use tributary_proto::{DeltaBatch, Digest, ProducerMessage, Seq};
 use tributary_store::StoreHandle;
 
@@ -12,7 +13,7 @@ pub(crate) async fn closed_refuses_batches(
     observed: &Observed,
     store: &StoreHandle,
 ) -> Result<(), Violation> {
-    for (shard, producer) in observed.closed() {
+    let checks = observed.closed().into_iter().map(|(shard, producer)| async move {
         let batch = DeltaBatch {
             producer,
             shard,
@@ -23,7 +24,7 @@ pub(crate) async fn closed_refuses_batches(
         };
         let message = ProducerMessage::Batch(batch);
         let answer = store.propose(shard, message.clone()).await;
-        closed_stays_closed::check(true, shard, &message, &answer)?;
-    }
-    Ok(())
+        closed_stays_closed::check(true, shard, &message, &answer)
+    });
+    try_join_all(checks).await.map(drop)
 }
