@@ -37,7 +37,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::health::{ComponentHealth, Health};
 use crate::process::ports::{Ports, listen};
 use crate::process::{DataFolder, HealthPort, Options, Process, StopSignals, announce_readiness};
-use crate::{forwarding, inputs, levels, remote_write, self_metrics};
+use crate::{forwarding, inputs, remote_write, self_metrics};
 
 /// The timeout for a core's response. A core reports an unavailable shard much sooner, so only one
 /// that hangs reaches it.
@@ -285,7 +285,7 @@ async fn link_to_cores(
     let region = process.config().edge.external_labels.get("region").cloned().unwrap_or_default();
     let files = process.folder().disk.clone();
     let access = process.access();
-    let shards = RemoteShards::load(link.clone(), region, levels(), files, access).await?;
+    let shards = RemoteShards::load(link.clone(), region, files, access).await?;
     let problem = shards.problem();
     process.health().watch("core", move || match &*problem.borrow() {
         None => ComponentHealth::Ok,

@@ -36,8 +36,6 @@ pub mod scrape;
 pub mod self_metrics;
 pub mod web;
 
-use tributary_proto::link::Levels;
-
 /// The declarations of this crate's metrics.
 pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[
     probe::ProbeMetrics::SPECS,
@@ -48,11 +46,3 @@ pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[
     self_metrics::memory::SPECS,
     self_metrics::process::SPECS,
 ];
-
-/// The format levels of this build. In the build with injected bugs, `TRIBUTARY_PREVIOUS_LEVEL`
-/// hides the newest one, so that tests of rolling upgrades can begin with the level before it.
-fn levels() -> Levels {
-    let hides_newest =
-        cfg!(feature = "injected-bugs") && std::env::var_os("TRIBUTARY_PREVIOUS_LEVEL").is_some();
-    Levels { newest: Levels::SUPPORTED.newest - u32::from(hides_newest), ..Levels::SUPPORTED }
-}

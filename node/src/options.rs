@@ -12,6 +12,7 @@ use tributary_memory as memory;
 use tributary_model::codec::Writer;
 use tributary_model::{Labels, Layout};
 use tributary_otlp::{Config as CountingConfig, ConfigVersion};
+use tributary_proto::link::Levels;
 use tributary_query::MemoryCheck;
 use tributary_query::span_series;
 use tributary_raft::CoreOptions;
@@ -101,7 +102,7 @@ pub(crate) fn core(config: &Config, usual_shards: u16) -> CoreOptions {
         peers: config.link.cores.clone(),
         shards: if config.store.shards == 0 { usual_shards } else { config.store.shards as u16 },
         settings: config.settings(),
-        levels: crate::levels(),
+        levels: Levels::SUPPORTED,
         copy_bytes_per_second: config.store.copy_rate.get(),
         ..CoreOptions::default()
     }

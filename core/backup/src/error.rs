@@ -40,11 +40,9 @@ pub enum BackupError {
     )]
     OtherCluster { url: String, cluster: String },
     #[error(
-        "the backup at {url} has the data format {found}, and this build needs {needed}: use the release that made it"
+        "the backup at {url} has the data format {found}, and this build needs {needed}: use the release that made it, or a later one"
     )]
     OtherFormat { url: String, found: u32, needed: u32 },
-    #[error("the objects at {url} are those of another release: use that release, or another URL")]
-    OtherVersion { url: String },
     #[error("{core} has another backup URL: give all cores the same one")]
     OtherUrl { core: String },
     #[error("other cores find another backup at {url}: a folder has to be the same on all cores")]

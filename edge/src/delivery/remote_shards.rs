@@ -20,9 +20,8 @@ use tributary_journal::encode_message;
 use tributary_link::pki::TrustedCas;
 use tributary_link::{Link, LinkError};
 use tributary_proto::link::{
-    CommandResponse, EdgeProducers, ElectReplicas, ElectedReplicas, Hello, LINK_VERSION, Levels,
-    ListProducers, Propose, ReportLoss, ShardProgress, ShareDecisions, SharedDecisions, Watch,
-    Welcome,
+    CommandResponse, EdgeProducers, ElectReplicas, ElectedReplicas, Hello, Levels, ListProducers,
+    Propose, ReportLoss, ShardProgress, ShareDecisions, SharedDecisions, Watch, Welcome,
 };
 use tributary_proto::node::CoreAddress;
 use tributary_proto::{
@@ -41,7 +40,6 @@ pub struct RemoteShards {
     link: Arc<Link>,
     bundles: Arc<Bundles>,
     region: String,
-    levels: Levels,
     /// The format level of the cluster, or zero while no core has accepted this build.
     level: watch::Sender<u32>,
     /// Keeps the membership over restarts.
@@ -70,7 +68,6 @@ impl RemoteShards {
     pub async fn load(
         link: Arc<Link>,
         region: String,
-        levels: Levels,
         files: Arc<dyn Files>,
         access: Arc<Access>,
     ) -> disk::Result<Self> {
@@ -85,7 +82,6 @@ impl RemoteShards {
             link,
             bundles,
             region,
-            levels,
             level: watch::Sender::new(0),
             files,
             joined_cluster,
@@ -221,10 +217,9 @@ impl RemoteShards {
 
     fn hello(&self, edge: EdgeId) -> Hello {
         Hello {
-            version: LINK_VERSION,
             region: self.region.clone(),
             edge: edge.0.to_vec().into(),
-            levels: Some(self.levels),
+            levels: Some(Levels::SUPPORTED),
             registry_version: self.access.tenant_registry().version,
             ..Hello::default()
         }
@@ -292,16 +287,12 @@ impl Shards for RemoteShards {
 
     async fn propose(&self, shard: ShardId, message: ProducerMessage) -> Result<Ack, ProposeError> {
         let unavailable = |reason: String| ProposeError::Unavailable { shard, reason };
-        let level = *self
-            .level
-            .subscribe()
-            .wait_for(|level| *level > 0)
-            .await
-            .expect("the sender is in `self`");
+        // A core has to accept this build before it gets any data.
+        let _ = self.level.subscribe().wait_for(|level| *level > 0).await;
         let joined_cluster = *self.joined_cluster.borrow();
         let cluster =
             joined_cluster.ok_or_else(|| unavailable("no core was reached yet".into()))?;
-        if level >= Levels::BUNDLES && message.payload_bytes() <= bundles::MAX_PAYLOAD_BYTES {
+        if message.payload_bytes() <= bundles::MAX_PAYLOAD_BYTES {
             let answer = self.bundles.send(cluster, shard, &message).await;
             return self.ack_of(shard, answer.map_err(unavailable)?);
         }

@@ -135,7 +135,7 @@ pub(crate) enum FlushScope {
 /// The last batch number given to each shard, by shard.
 pub(crate) type LastSeqs = Vec<Seq>;
 
-const RECORD_V3: u8 = 3;
+const RECORD_V1: u8 = 3;
 const BOOT: u8 = 1;
 const REQUEST: u8 = 2;
 const CLOSED: u8 = 5;
@@ -143,7 +143,6 @@ const DEFINITIONS: u8 = 6;
 const SAMPLES: u8 = 7;
 const CHECKPOINT: u8 = 8;
 const REQUEST_WITH_OFFSET: u8 = 10;
-/// Number 9 is retired. It was used for flushes without known series.
 const FLUSH: u8 = 11;
 
 impl Record {
@@ -154,7 +153,7 @@ impl Record {
             _ => 0,
         };
         let mut w = Writer::onto(Vec::with_capacity(capacity));
-        w.u8(RECORD_V3);
+        w.u8(RECORD_V1);
         match self {
             Record::Boot { producer } => {
                 w.u8(BOOT);
@@ -192,7 +191,7 @@ impl Record {
     pub(crate) fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
         match r.u8()? {
-            RECORD_V3 => {}
+            RECORD_V1 => {}
             other => return Err(DecodeError::UnknownVersion(other)),
         }
         let record = match r.u8()? {
@@ -254,7 +253,7 @@ impl RequestHeader {
     /// Encodes a request's record.
     pub(crate) fn record(&self, deltas: &RequestDeltas) -> Bytes {
         let mut w = Writer::onto(Vec::with_capacity(128 + 8 * deltas.cells.len()));
-        w.u8(RECORD_V3);
+        w.u8(RECORD_V1);
         self.encode(&mut w);
         deltas.encode(&mut w);
         w.into_bytes().into()

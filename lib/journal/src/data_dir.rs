@@ -6,9 +6,9 @@ use thiserror::Error;
 
 use crate::disk::{Disk, DiskError, Files, Lock};
 
-/// Version of the directory's format. A new version makes builds refuse all older folders, so from
-/// the first release on, new encodings get a format level instead (decision 0033).
-pub const FORMAT: u32 = 29;
+/// The format of data folders and backups. A later release raises the stored number before it
+/// writes anything that this build would take for damage (decision 0096).
+pub const FORMAT: u32 = 1;
 
 const LOCK_FILE: &str = "LOCK";
 const FORMAT_FILE: &str = "FORMAT";
@@ -18,8 +18,8 @@ pub enum DataDirError {
     #[error(transparent)]
     Disk(#[from] DiskError),
     #[error(
-        "the data folder has format {found:?}, and this build needs {FORMAT}: start the build that \
-         wrote it, or name another folder"
+        "the data folder has format {found:?}, and this build needs {FORMAT}: start the release that \
+         wrote it or a later one, or name another folder"
     )]
     UnknownFormat { found: String },
     #[error(

@@ -17,8 +17,7 @@ use crate::log::MAX_RECORD_BYTES;
 /// The first byte of a record.
 pub const RECORD_V1: u8 = 1;
 
-// Kind 3 is no longer written. The store uses the kinds 4, 5, 7 to 9, 11, 12, 14 and 15 for its own
-// commands.
+// The store uses the kinds 7, 9, 11 and 14 to 17 for its own commands.
 const WATERMARK: u8 = 1;
 const BATCH: u8 = 2;
 const EXEMPLARS: u8 = 6;

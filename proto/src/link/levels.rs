@@ -21,10 +21,8 @@ pub enum UnfitBuild {
 }
 
 impl Levels {
-    /// The levels of this build.
-    pub const SUPPORTED: Levels = Levels { oldest: 1, newest: 2 };
-    /// The level from which an edge sends the messages for many shards in one request.
-    pub const BUNDLES: u32 = 2;
+    /// The levels of this build. The oldest one stays at 1, so that every backup can be restored.
+    pub const SUPPORTED: Levels = Levels { oldest: 1, newest: 1 };
 
     /// Checks that a node with these levels can work in a cluster of `level`.
     pub fn check(self, node: impl fmt::Display, level: u32) -> Result<(), UnfitBuild> {

@@ -48,8 +48,8 @@ fn lags_in(shards: &[u32]) -> ReadResponse {
 fn exchanges() -> Vec<Exchange> {
     let vote = Some(VOTE);
     let commands = acks().map(CommandResponse::from);
-    let hello = Hello { version: LINK_VERSION, edge: BYTES, ..Hello::default() };
-    let welcome = HelloResponse { version: LINK_VERSION, cluster: BYTES, shards: 16, level: 2 };
+    let hello = Hello { edge: BYTES, ..Hello::default() };
+    let welcome = HelloResponse { cluster: BYTES, shards: 16, level: 2 };
     let core = CoreMember { address: "a:7443".into(), name: "a".into(), ..Default::default() };
     let identity = CoreIdentity { node: 7, ..Default::default() };
     let reads = [ReadResponse { outcome: Some(ReadOutcome::Data(BYTES)) }, lags_in(&[3])];

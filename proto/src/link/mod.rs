@@ -23,10 +23,6 @@ pub use counts::CountRow;
 pub use levels::UnfitBuild;
 pub use request::{Request, Welcome};
 
-/// The version of these messages. A core rejects edges of another version. A change that cores can
-/// make one after the other gets a new format level instead: see [`Levels`].
-pub const LINK_VERSION: u32 = 22;
-
 /// The size of the largest response, in bytes.
 pub const MAX_RESPONSE_BYTES: usize = 256 << 20;
 

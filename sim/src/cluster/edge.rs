@@ -19,7 +19,6 @@ use tributary_journal::DataDir;
 use tributary_link::Link;
 use tributary_model::{Labels, Signal, Tenant};
 use tributary_otlp::Config;
-use tributary_proto::link::Levels;
 use tributary_proto::node::CoreAddress;
 use tributary_proto::{Clock, ProducerId, Shutdown};
 use tributary_receivers::{Consumer, ExportRequest};
@@ -142,13 +141,7 @@ impl EdgeSetup {
         let boot = fresh.boot;
         let began_ms = clock::now_ms();
         let region = self.region.into();
-        let shards = RemoteShards::load(
-            link.clone(),
-            region,
-            Levels::SUPPORTED,
-            files.clone(),
-            access.clone(),
-        );
+        let shards = RemoteShards::load(link.clone(), region, files.clone(), access.clone());
         let shards = Arc::new(shards.await?);
         let clock: Arc<dyn Clock> = Arc::new(self.clock.clone());
         let (edge, handle) =

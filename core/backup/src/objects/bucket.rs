@@ -28,9 +28,6 @@ use crate::error::{BackupError, Result, unless_damaged};
 
 const MARKER: &str = "backup.json";
 
-/// The version of the objects, apart from the format of the data in them.
-const VERSION: u32 = 3;
-
 /// The largest object that is read, in bytes. A table has some 16 MiB, and a log object at most as
 /// much as the largest entries.
 const MAX_OBJECT_BYTES: u64 = 1 << 30;
@@ -62,8 +59,6 @@ pub struct Bucket {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Marker {
     format: u32,
-    #[serde(default)]
-    version: u32,
     pub(crate) cluster: String,
     /// A random id, by which the cores notice if the bucket was emptied.
     pub(crate) id: u64,
@@ -109,8 +104,6 @@ impl Bucket {
         let url = self.url.clone();
         if marker.format != FORMAT {
             Err(BackupError::OtherFormat { url, found: marker.format, needed: FORMAT })
-        } else if marker.version != VERSION {
-            Err(BackupError::OtherVersion { url })
         } else {
             Ok(Some(marker))
         }
@@ -121,7 +114,7 @@ impl Bucket {
         let mut marker = self.marker().await?;
         if marker.is_none() {
             let id = rand::random::<u64>().max(1);
-            let new = Marker { format: FORMAT, version: VERSION, cluster: cluster.into(), id };
+            let new = Marker { format: FORMAT, cluster: cluster.into(), id };
             self.create(
                 MARKER,
                 serde_json::to_vec_pretty(&new).expect("text can be encoded").into(),

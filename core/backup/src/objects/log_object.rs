@@ -14,7 +14,7 @@ use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_proto::{ShardId, Timeline};
 use xxhash_rust::xxh3::xxh3_64;
 
-const LOG_V2: u8 = 2;
+const LOG_V1: u8 = 2;
 
 /// Consecutive entries of a shard, as the records that its log holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ pub(crate) fn encode(runs: &[Run], every: Duration) -> Bytes {
         records.iter().for_each(|record| content.bytes(record));
     }
     let mut object = Writer::new();
-    object.u8(LOG_V2);
+    object.u8(LOG_V1);
     object.bytes(&with_checksum(index.into_bytes()));
     compress(&content.into_bytes().into(), &mut object);
     with_checksum(object.into_bytes()).into()
@@ -96,7 +96,7 @@ pub(crate) fn decode_checked(object: &Bytes) -> Result<Vec<Run>, DecodeError> {
 
 fn index_bytes<'a>(r: &mut Reader<'a>) -> Result<&'a [u8], DecodeError> {
     match r.u8()? {
-        LOG_V2 => r.bytes(),
+        LOG_V1 => r.bytes(),
         other => Err(DecodeError::UnknownVersion(other)),
     }
 }

@@ -20,9 +20,9 @@ use tributary_link::PeerIdentity;
 use tributary_metadata::{EdgeMember, MetadataCommand, RaftGroupId};
 use tributary_model::codec::DecodeError;
 use tributary_proto::link::{
-    BundleResponse, CommandResponse, ElectReplicas, Empty, Hello, HelloResponse, LINK_VERSION,
-    Levels, ListProducers, Propose, ProposeBundle, ReportLoss, ResponseKind, ShareDecisions,
-    ShareNames, Watch, WatchResponse,
+    BundleResponse, CommandResponse, ElectReplicas, Empty, Hello, HelloResponse, Levels,
+    ListProducers, Propose, ProposeBundle, ReportLoss, ResponseKind, ShareDecisions, ShareNames,
+    Watch, WatchResponse,
 };
 use tributary_proto::{
     EdgeId, ProducerMessage, ProposeError, ReplicaElector, ShardId, Shards, off_runtime_if_large,
@@ -77,7 +77,6 @@ pub(crate) struct EdgeService<'a> {
 impl EdgeService<'_> {
     pub(crate) async fn hello(&self, hello: Hello) -> Answered<ResponseKind> {
         let Hello {
-            version,
             region,
             edge,
             waiting_messages,
@@ -88,11 +87,6 @@ impl EdgeService<'_> {
             is_signing_off,
             sampled_requests,
         } = hello;
-        if version != LINK_VERSION {
-            return Err(EdgeRejection::Elsewhere(format!(
-                "the edge speaks version {version} of the link, and this core {LINK_VERSION}: run the same release on both"
-            )));
-        }
         self.check_serving()?;
         self.check_majority()?;
         self.check_registered(EdgeRejection::Unavailable)?;
@@ -109,7 +103,6 @@ impl EdgeService<'_> {
             info!(peer = %self.peer.name, region, "an edge has connected");
         }
         Ok(ResponseKind::Hello(HelloResponse {
-            version: LINK_VERSION,
             cluster: self.cluster_id().to_vec().into(),
             shards: membership.shards.into(),
             level: membership.level,

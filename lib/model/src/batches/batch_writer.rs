@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use crate::batches::references::{REFERENCE_BYTES, ReferenceCoder};
-use crate::batches::section::{DELTA_SET_V3, WITH_REFERENCES};
+use crate::batches::section::{DELTA_SET_V1, WITH_REFERENCES};
 use crate::codec::Writer;
 use crate::{
     Delta, Layout, Point, RequestSamples, SampleRow, SeriesId, Tenant, WindowEnd, day_of,
@@ -204,7 +204,7 @@ impl<'a> BatchWriter<'a> {
     fn end_batch(&mut self) {
         self.end_tenant();
         let mut w = Writer::new();
-        w.u8(DELTA_SET_V3);
+        w.u8(DELTA_SET_V1);
         self.tenants.move_to(&mut w);
         if self.tenants_with_references.len > 0 {
             let set = std::mem::take(&mut w).into_bytes();

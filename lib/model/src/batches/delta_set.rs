@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use xxhash_rust::xxh3::xxh3_128;
 
-use crate::batches::section::{DELTA_SET_V3, Section, sections};
+use crate::batches::section::{DELTA_SET_V1, Section, sections};
 use crate::codec::{DecodeError, Reader, Writer};
 use crate::labels::Labels;
 use crate::sample::{Point, SeriesId};
@@ -111,7 +111,7 @@ impl DeltaSet {
 
     pub fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
-        w.u8(DELTA_SET_V3);
+        w.u8(DELTA_SET_V1);
         w.varint(self.tenants.len() as u64);
         for (tenant, content) in &self.tenants {
             w.str(tenant.as_str());

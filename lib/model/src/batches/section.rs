@@ -22,7 +22,7 @@ use crate::spans::window::WindowEnd;
 use crate::tenant::Tenant;
 
 /// The first byte of an encoded set: the version of its format.
-pub(crate) const DELTA_SET_V3: u8 = 3;
+pub(crate) const DELTA_SET_V1: u8 = 3;
 /// The first byte of a batch that has references.
 pub(crate) const WITH_REFERENCES: u8 = 4;
 
@@ -115,7 +115,7 @@ fn set(
 ) -> Result<(), DecodeError> {
     let mut r = Reader::new(bytes);
     match r.u8()? {
-        DELTA_SET_V3 => {}
+        DELTA_SET_V1 => {}
         other => return Err(DecodeError::UnknownVersion(other)),
     }
     let mut tenants = Ascending::default();

@@ -65,7 +65,7 @@ pub enum StatusCode {
 }
 
 /// The version of the group encoding: the first byte that is hashed.
-const GROUP_V4: u8 = 4;
+const GROUP_V1: u8 = 4;
 /// The number of bits of an id below its family, below its service, and below its placement.
 const BELOW_FAMILY: u32 = 120;
 const BELOW_SERVICE: u32 = 96;
@@ -157,7 +157,7 @@ impl Group {
 
 impl GroupId {
     pub(crate) fn hasher(tenant: &Tenant) -> IdHasher {
-        IdHasher::new(GROUP_V4, tenant)
+        IdHasher::new(GROUP_V1, tenant)
     }
 
     /// The id of an encoded group, which must be valid.

@@ -37,7 +37,7 @@ struct FineBuckets {
 }
 
 /// The first byte of an encoded layout. The values of removed encodings are never used again.
-const LAYOUT_V3: u8 = 3;
+const LAYOUT_V1: u8 = 3;
 
 impl Layout {
     pub const MAX_BOUNDS: usize = 1024;
@@ -152,7 +152,7 @@ impl Layout {
     }
 
     pub fn encode(&self, w: &mut Writer) {
-        w.u8(LAYOUT_V3);
+        w.u8(LAYOUT_V1);
         w.varint(self.window_ms);
         w.varint(self.bounds_ns.len() as u64);
         let mut previous = 0;
@@ -164,7 +164,7 @@ impl Layout {
 
     pub fn decode(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let tag = r.u8()?;
-        if tag != LAYOUT_V3 {
+        if tag != LAYOUT_V1 {
             return Err(DecodeError::UnknownVersion(tag));
         }
         let window_ms = r.varint()?.try_into().map_err(|_| DecodeError::Bad("window width"))?;

@@ -59,15 +59,15 @@ const PRODUCER_PREFIX: &[u8] = b"source/";
 /// Followed by the tenant: see [`super::RetentionCutoffs`].
 const CUTOFFS_PREFIX: &[u8] = b"kept/";
 const LAYOUT_PREFIX: &[u8] = b"layout/";
-const LAYOUT_V2: u8 = 2;
+const LAYOUT_V1: u8 = 2;
 /// Followed by the number of the log entry that made the delete.
 const TOMBSTONE_PREFIX: &[u8] = b"deleted/";
 /// Followed by the number of the run.
 const RUN_PREFIX: &[u8] = b"run/";
 const RUN_V1: u8 = 1;
 const GARBAGE_V1: u8 = 2;
-const COMMIT_V2: u8 = 2;
-const PRODUCER_V3: u8 = 3;
+const COMMIT_V1: u8 = 2;
+const PRODUCER_V1: u8 = 3;
 const EXPIRED_PRODUCERS_KEY: &[u8] = b"forgotten";
 const EXPIRED_PRODUCERS_V1: u8 = 1;
 const EVALUATOR_EPOCH_KEY: &[u8] = b"evaluator";
@@ -81,7 +81,7 @@ impl CheckpointRow {
     }
 
     pub(crate) fn value(self) -> Vec<u8> {
-        super::seal(COMMIT_V2, |w| {
+        super::seal(COMMIT_V1, |w| {
             w.varint(self.id);
             w.varint(self.applied);
             w.varint(self.leader.term);
@@ -90,7 +90,7 @@ impl CheckpointRow {
     }
 
     pub(crate) fn decode(value: &[u8]) -> Result<Self, Damaged> {
-        super::open(COMMIT_V2, value, |r| {
+        super::open(COMMIT_V1, value, |r| {
             let id = r.varint()?;
             let applied = r.varint()?;
             let leader = Leader { term: r.varint()?, node: r.varint()? };
@@ -101,7 +101,7 @@ impl CheckpointRow {
 
 impl ProducerState {
     pub(crate) fn value(&self) -> Vec<u8> {
-        super::seal(PRODUCER_V3, |w| {
+        super::seal(PRODUCER_V1, |w| {
             w.varint(self.last.0);
             w.signed(self.watermark_ms);
             w.u8(u8::from(self.closed) | u8::from(self.is_suspended) << 1);
@@ -111,7 +111,7 @@ impl ProducerState {
     }
 
     pub(crate) fn decode(value: &[u8]) -> Result<Self, Damaged> {
-        super::open(PRODUCER_V3, value, |r| {
+        super::open(PRODUCER_V1, value, |r| {
             let last = Seq(r.varint()?);
             let watermark_ms = r.signed()?;
             let flags = r.u8()?;
@@ -181,7 +181,7 @@ impl StateRow {
             StateRow::Checkpoint(row) => row.value(),
             StateRow::Producer(_, state) => state.value(),
             StateRow::RetentionCutoffs(_, cutoffs) => cutoffs.value(),
-            StateRow::Layout(_, layout, used_ms) => super::seal(LAYOUT_V2, |w| {
+            StateRow::Layout(_, layout, used_ms) => super::seal(LAYOUT_V1, |w| {
                 layout.encode(w);
                 w.signed(*used_ms);
             }),
@@ -222,7 +222,7 @@ impl StateRow {
             key.strip_prefix(LAYOUT_PREFIX).and_then(|rest| rest.split_first_chunk::<8>())
         {
             let (layout, used_ms) =
-                super::open(LAYOUT_V2, value, |r| Ok((Layout::decode(r)?, r.signed()?)))?;
+                super::open(LAYOUT_V1, value, |r| Ok((Layout::decode(r)?, r.signed()?)))?;
             Ok(StateRow::Layout(tenant(name)?, layout, used_ms))
         } else if let Some(at) = key.strip_prefix(TOMBSTONE_PREFIX) {
             let at = u64::from_be_bytes(at.try_into().map_err(|_| bad_key)?);

@@ -86,7 +86,7 @@ impl Default for RetentionCutoffs {
     }
 }
 
-const CUTOFFS_V2: u8 = 2;
+const CUTOFFS_V1: u8 = 2;
 
 impl RetentionCutoffs {
     /// Moves the cutoffs forward to those of `other`, rounded down to whole days. None moves back.
@@ -147,11 +147,11 @@ impl RetentionCutoffs {
     }
 
     pub(crate) fn value(self) -> Vec<u8> {
-        super::seal(CUTOFFS_V2, |w| self.write(w))
+        super::seal(CUTOFFS_V1, |w| self.write(w))
     }
 
     pub(crate) fn decode(value: &[u8]) -> Result<Self, Damaged> {
-        super::open(CUTOFFS_V2, value, Self::read)
+        super::open(CUTOFFS_V1, value, Self::read)
     }
 
     pub(crate) fn write(self, w: &mut Writer) {

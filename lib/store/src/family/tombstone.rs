@@ -23,13 +23,13 @@ pub(crate) struct Tombstone {
     pub(crate) commit: Option<u64>,
 }
 
-const TOMBSTONE_V3: u8 = 5;
+const TOMBSTONE_V1: u8 = 5;
 /// Version of a tombstone of expired series. The encoding is the same.
-const EXPIRED_V3: u8 = 6;
+const EXPIRED_V1: u8 = 6;
 
 impl Tombstone {
     pub(crate) fn value(&self) -> Vec<u8> {
-        let version = if self.is_expired_series { EXPIRED_V3 } else { TOMBSTONE_V3 };
+        let version = if self.is_expired_series { EXPIRED_V1 } else { TOMBSTONE_V1 };
         super::seal(version, |w| {
             w.varint(self.commit.unwrap_or_default());
             self.cutoffs.write(w);
@@ -38,8 +38,8 @@ impl Tombstone {
     }
 
     pub(crate) fn decode(at: u64, value: &[u8]) -> Result<Self, Damaged> {
-        let is_expired_series = value.first() == Some(&EXPIRED_V3);
-        let version = if is_expired_series { EXPIRED_V3 } else { TOMBSTONE_V3 };
+        let is_expired_series = value.first() == Some(&EXPIRED_V1);
+        let version = if is_expired_series { EXPIRED_V1 } else { TOMBSTONE_V1 };
         super::open(version, value, |r| {
             let commit = Some(r.varint()?).filter(|commit| *commit > 0);
             let cutoffs = RetentionCutoffs::read(r)?;

@@ -27,7 +27,6 @@ use tributary_journal::disk::real::{self, RealDisk};
 use tributary_link::quinn::Endpoint;
 use tributary_link::{CongestionControl, Link, ProtocolErrors};
 use tributary_model::{Labels, Signal, Tenant};
-use tributary_proto::link::Levels;
 use tributary_proto::{Clock, Shutdown, SystemClock};
 use tributary_receivers::{Consumer, ExportRequest};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
@@ -106,8 +105,7 @@ impl Arguments {
         options.config.external = Labels::from_pairs([("region", region.as_str())]);
         options.grace += FLUSH_SPREAD * number as u32 / self.tokens.len() as u32;
         let access = options.access.clone();
-        let shards =
-            RemoteShards::load(Arc::new(link), region, Levels::SUPPORTED, disk.clone(), access);
+        let shards = RemoteShards::load(Arc::new(link), region, disk.clone(), access);
         let shards = Arc::new(shards.await?);
         let clock = Arc::new(SystemClock);
         let (edge, handle) =

@@ -14,12 +14,9 @@ use crate::family::RetentionCutoffs;
 const SUSPEND_PRODUCERS: u8 = 7;
 const EXPIRE_PRODUCERS: u8 = 9;
 const RULE_SAMPLES: u8 = 11;
-/// Numbers 5 and 12 are retired. They were used for deletes without services.
 const DELETE: u8 = 14;
 const RULE_DELETE: u8 = 15;
-/// Number 4 is retired. It was used for cutoffs without that of samples.
 const SET_RETENTION: u8 = 16;
-/// Number 8 is retired. It was used while stored series expired by this command too.
 const EXPIRE_SERIES: u8 = 17;
 
 pub(crate) fn encode(command: &TimestampedCommand) -> Bytes {
