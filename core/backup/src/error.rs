@@ -3,6 +3,7 @@
 use thiserror::Error;
 use tributary_journal::disk::DiskError;
 use tributary_proto::ProposeError;
+use tributary_proto::link::UnfitBuild;
 use tributary_raft::ChangeError;
 use tributary_store::export::ExportError;
 
@@ -43,6 +44,8 @@ pub enum BackupError {
         "the backup at {url} has the data format {found}, and this build needs {needed}: use the release that made it, or a later one"
     )]
     OtherFormat { url: String, found: u32, needed: u32 },
+    #[error("the backup cannot be read, since {0}")]
+    UnfitBuild(#[from] UnfitBuild),
     #[error("{core} has another backup URL: give all cores the same one")]
     OtherUrl { core: String },
     #[error("other cores find another backup at {url}: a folder has to be the same on all cores")]

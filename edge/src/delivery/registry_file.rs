@@ -1,9 +1,9 @@
 //! The file `TENANTS` of an edge's data folder: the last tenant registry that the edge has
 //! received, so that it knows the API keys after a start without a core.
 
+use bytes::Bytes;
 use tracing::warn;
 use tributary_access::TenantRegistry;
-use tributary_access::stored::Stored;
 use tributary_journal::disk::{self, Files};
 
 const FILE: &str = "TENANTS";
@@ -11,13 +11,14 @@ const FILE: &str = "TENANTS";
 /// A damaged file counts as missing, since the cores send the tenant registry again.
 pub(crate) async fn load(files: &dyn Files) -> disk::Result<Option<TenantRegistry>> {
     let Some(stored) = files.read(FILE).await? else { return Ok(None) };
-    let tenant_registry = TenantRegistry::decode(&stored);
+    let tenant_registry = TenantRegistry::decode_known(&stored);
     if tenant_registry.is_none() {
         warn!("the file {FILE} is damaged, so the edge knows no API keys until it reaches a core");
     }
     Ok(tenant_registry)
 }
 
-pub(crate) async fn save(files: &dyn Files, tenant_registry: &TenantRegistry) -> disk::Result<()> {
-    files.replace(FILE, tenant_registry.encode()).await
+/// Saves what a core has sent, with the fields that the edge will know only after its upgrade.
+pub(crate) async fn save(files: &dyn Files, encoded: Bytes) -> disk::Result<()> {
+    files.replace(FILE, encoded).await
 }

@@ -13,8 +13,7 @@ use thiserror::Error;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
-use tributary_access::Access;
-use tributary_access::stored::Stored;
+use tributary_access::{Access, TenantRegistry};
 use tributary_journal::disk::{self, Files};
 use tributary_journal::encode_message;
 use tributary_link::pki::TrustedCas;
@@ -40,7 +39,7 @@ pub struct RemoteShards {
     link: Arc<Link>,
     bundles: Arc<Bundles>,
     region: String,
-    /// The format level of the cluster, or zero while no core has accepted this build.
+    /// The format level of the messages to the cores, or zero while no core has accepted this build.
     level: watch::Sender<u32>,
     /// Keeps the membership over restarts.
     files: Arc<dyn Files>,
@@ -113,7 +112,7 @@ impl RemoteShards {
     async fn watch(&self) -> Removed {
         let cluster: Bytes = self.joined().await.cluster.0.to_vec().into();
         let mut membership_version = 0;
-        let mut saved_version = self.access.tenant_registry().version;
+        let mut unsaved = None;
         loop {
             let request = Watch {
                 cluster: cluster.clone(),
@@ -133,20 +132,22 @@ impl RemoteShards {
                 self.cores.send_replace(answer.cores);
                 self.trusted_cas.send_replace(TrustedCas::parse(&answer.trusted_cas));
             }
-            match Stored::decode(&answer.tenant_registry) {
+            match TenantRegistry::decode_known(&answer.tenant_registry) {
                 // The edge uses it even if its disk is full, since an API key may have been
                 // revoked.
-                Some(tenant_registry) => self.access.offer(&Arc::new(tenant_registry)),
+                Some(tenant_registry) => {
+                    self.access.offer(&Arc::new(tenant_registry));
+                    unsaved = Some(answer.tenant_registry);
+                }
                 None if answer.tenant_registry.is_empty() => {}
                 None => {
-                    error!("the tenant registry cannot be read: run the same release on all nodes");
+                    error!("the tenant registry cannot be read: upgrade this edge");
                     sleep(LOG_EVERY).await;
                 }
             }
-            let tenant_registry = self.access.tenant_registry();
-            if tenant_registry.version > saved_version {
-                match registry_file::save(&*self.files, &tenant_registry).await {
-                    Ok(()) => saved_version = tenant_registry.version,
+            if let Some(encoded) = unsaved.clone() {
+                match registry_file::save(&*self.files, encoded).await {
+                    Ok(()) => unsaved = None,
                     Err(error) => {
                         warn!(%error, "the tenant registry cannot be saved; will retry");
                     }

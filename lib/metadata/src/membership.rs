@@ -178,8 +178,12 @@ impl Membership {
 
     /// Whether the cores run different builds, or could use a newer format level.
     pub fn is_upgrading(&self) -> bool {
-        let releases: BTreeSet<_> = self.staying().map(|(_, core)| &core.release).collect();
-        releases.len() > 1 || self.staying().any(|(_, core)| newest_level(core) > self.level)
+        self.has_mixed_builds() || self.staying().any(|(_, core)| newest_level(core) > self.level)
+    }
+
+    fn has_mixed_builds(&self) -> bool {
+        let builds = self.staying().map(|(_, core)| (&core.release, newest_level(core)));
+        BTreeSet::from_iter(builds).len() > 1
     }
 
     /// Checks whether enough cores would remain without a dead one. The error says why it may not
@@ -198,7 +202,8 @@ impl Membership {
             Err(ReplaceRejection::TooFewCores)
         } else if zones_left.len() < zones.len().min(REPLICAS) {
             Err(ReplaceRejection::FewerZones)
-        } else if self.is_upgrading() {
+        } else if self.has_mixed_builds() {
+            // A release that crashes must not make the cluster give up one core after the other.
             Err(ReplaceRejection::Upgrading)
         } else {
             Ok(())

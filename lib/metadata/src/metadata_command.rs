@@ -346,7 +346,7 @@ impl ClusterMetadata {
             Some(EdgeMember { name: owner, .. }) if owner != name => {
                 Err(Rejection::CopiedFolder { edge: name.clone(), owner: owner.clone() })
             }
-            Some(_) | None => Ok(levels.check(name, self.membership.level)?),
+            Some(_) | None => Ok(levels.check(name, levels.of_edge_in(self.membership.level))?),
         }
     }
 
@@ -435,12 +435,10 @@ impl ClusterMetadata {
         let cores =
             self.membership.cores.values().map(|core| (core.name.clone(), newest_level(core)));
         let level = cores.clone().map(|(_, newest)| newest).max().unwrap_or_default();
-        let edges = self.edges.values().filter(|edge| edge.is_awaited());
-        let nodes = cores.chain(edges.map(|edge| (edge.name.to_string(), edge.levels.newest)));
         let outdated: Vec<_> =
-            nodes.filter(|(_, newest)| *newest < level).map(|(name, _)| name).collect();
+            cores.filter(|(_, newest)| *newest < level).map(|(name, _)| name).collect();
         if !outdated.is_empty() {
-            return Err(Rejection::NotUpgraded { level, nodes: outdated });
+            return Err(Rejection::NotUpgraded { level, cores: outdated });
         }
         self.membership.level = self.membership.level.max(level);
         Ok(())

@@ -103,6 +103,10 @@ fn a_dead_core_is_replaced_only_where_that_is_safe() {
     report_that_all_has_moved(&mut state);
     state.apply(PutCore { id: 2, member: core(2, 'a', 2) }).unwrap();
     assert_eq!(refusal(&mut state, 3), "an upgrade is under way");
+    for (id, zone) in [(3, 'b'), (4, 'b'), (5, 'c')] {
+        state.apply(PutCore { id, member: core(id, zone, 2) }).unwrap();
+    }
+    assert_eq!(state.may_replace(3, |_| true), Ok(()), "the upgrade need not be finished");
     state.membership.settings.replace_after = tributary_model::Duration::ZERO;
     assert_eq!(refusal(&mut state, 3), "cluster.replace_after is off");
 }
@@ -122,7 +126,7 @@ fn two_dead_cores_of_one_zone_are_replaced_only_if_it_has_a_third() {
 }
 
 #[test]
-fn the_level_rises_once_all_nodes_read_it_and_then_keeps_old_builds_out() {
+fn the_level_rises_once_all_cores_read_it_and_then_keeps_only_old_cores_out() {
     let mut state = cluster("aa");
     let put = |id, newest| PutCore { id, member: core(id, 'a', newest) };
     let edge = |oldest, newest| {
@@ -138,12 +142,12 @@ fn the_level_rises_once_all_nodes_read_it_and_then_keeps_old_builds_out() {
     for command in [edge(1, 1), put(1, 2), put(2, 2), put(2, 1)] {
         state.apply(command).unwrap();
     }
-    assert!(state.apply(FinishUpgrade).unwrap_err().to_string().contains(": core-2, edge/x."));
-    for command in [edge(1, 2), put(2, 2), FinishUpgrade] {
+    assert!(state.apply(FinishUpgrade).unwrap_err().to_string().contains(": core-2."));
+    for command in [put(2, 2), FinishUpgrade, edge(1, 2), edge(1, 1)] {
         state.apply(command).unwrap();
     }
     assert_eq!(state.membership.level, 2);
-    for command in [edge(1, 1), put(2, 1), put(3, 1)] {
+    for command in [edge(0, 0), put(2, 1), put(3, 1)] {
         assert!(state.apply(command).unwrap_err().to_string().contains("too old"));
     }
 }

@@ -31,8 +31,8 @@ pub enum Rejection {
     CaRotating,
     #[error("these still need the previous CA: {}. Start the nodes that are stopped, or remove those that are gone for good. --force goes on without edges, which then have to join again", nodes.join(", "))]
     CaNeeded { nodes: Vec<String> },
-    #[error("these nodes cannot read format level {level}: {}. Upgrade them, or remove those that are gone for good", nodes.join(", "))]
-    NotUpgraded { level: u32, nodes: Vec<String> },
+    #[error("these cores cannot read format level {level}: {}. Upgrade them, or remove those that are gone for good", cores.join(", "))]
+    NotUpgraded { level: u32, cores: Vec<String> },
 
     #[error("there is no core {0:?}: see 'tributary ctl node list'")]
     UnknownCore(String),

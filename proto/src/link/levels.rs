@@ -1,7 +1,7 @@
 //! Format levels, which let builds of two releases work in one cluster.
 //!
 //! A new command, encoding or request gets the next level, and is used only once the cluster has
-//! that level.
+//! that level. An edge of an older release goes on at its own newest level (decision 0096).
 
 use std::fmt;
 
@@ -23,6 +23,11 @@ pub enum UnfitBuild {
 impl Levels {
     /// The levels of this build. The oldest one stays at 1, so that every backup can be restored.
     pub const SUPPORTED: Levels = Levels { oldest: 1, newest: 1 };
+
+    /// The level at which an edge with these levels and a cluster of `level` talk to each other.
+    pub fn of_edge_in(self, level: u32) -> u32 {
+        level.min(self.newest).max(Self::SUPPORTED.oldest)
+    }
 
     /// Checks that a node with these levels can work in a cluster of `level`.
     pub fn check(self, node: impl fmt::Display, level: u32) -> Result<(), UnfitBuild> {

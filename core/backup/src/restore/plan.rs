@@ -5,6 +5,7 @@ use tributary_access::stored::Stored;
 use tributary_link::pki::CertificateAuthority;
 use tributary_metadata::{ClusterMetadata, RuleStates};
 use tributary_model::rfc3339;
+use tributary_proto::link::Levels;
 
 use crate::error::{BackupError, Result, unless_damaged};
 use crate::gap::Gap;
@@ -116,6 +117,8 @@ impl Plan {
             None if names.is_empty() => return Err(BackupError::NoBackup { url }),
             None => return Err(BackupError::damaged(names[names.len() - 1])),
         };
+        let (ClusterMetadata { membership, .. }, _) = &latest.content;
+        Levels::SUPPORTED.check("this core", membership.level)?;
         if !has_marker {
             warn!("{url} lacks backup.json, so it is not known whether this release has made it");
         }

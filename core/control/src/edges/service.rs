@@ -105,7 +105,7 @@ impl EdgeService<'_> {
         Ok(ResponseKind::Hello(HelloResponse {
             cluster: self.cluster_id().to_vec().into(),
             shards: membership.shards.into(),
-            level: membership.level,
+            level: levels.of_edge_in(membership.level),
         }))
     }
 
@@ -273,7 +273,7 @@ impl EdgeService<'_> {
             return Ok(());
         }
         // The edge's next report corrects the region and the levels.
-        let level = self.cluster.membership().level;
+        let level = Levels::SUPPORTED.oldest;
         self.join(
             edge,
             EdgeMember {

@@ -82,7 +82,7 @@ fn about_members(cluster: &Cluster, status: &StatusResponse) -> Vec<String> {
         );
     }
     if membership.is_upgrading() {
-        warnings.push("an upgrade is under way: once all cores and edges run the new build, run 'tributary ctl upgrade finish'".into());
+        warnings.push("an upgrade is under way: once all cores run the new build, run 'tributary ctl upgrade finish'".into());
     }
     for id in membership.cores.keys().copied().filter(|id| !membership.is_lost(*id)) {
         if status.cores.iter().any(|core| core.node == id_text(id) && !core.is_up) {

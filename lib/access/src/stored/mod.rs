@@ -6,6 +6,7 @@
 //! does not compile.
 
 mod fields;
+mod older_edge;
 mod registry;
 
 use bytes::Bytes;
@@ -26,18 +27,26 @@ pub trait Stored: Field<Self::Message> {
     type Message: Message + Default;
 
     fn encode(&self) -> Bytes {
-        let mut encoded = self.to_field().encode_to_vec();
-        encoded.extend(xxh3_64(&encoded).to_le_bytes());
-        encoded.into()
+        encode_message(&self.to_field())
     }
 
     /// Returns `None` if the bytes are damaged, or are of a kind that this build does not know.
     fn decode(encoded: &[u8]) -> Option<Self> {
-        let (message, _) = encoded
-            .split_last_chunk()
-            .filter(|(message, checksum)| xxh3_64(message).to_le_bytes() == **checksum)?;
-        Self::from_field(Message::decode(message).ok()?)
+        Self::from_field(decode_message(encoded)?)
     }
+}
+
+fn encode_message(message: &impl Message) -> Bytes {
+    let mut encoded = message.encode_to_vec();
+    encoded.extend(xxh3_64(&encoded).to_le_bytes());
+    encoded.into()
+}
+
+fn decode_message<M: Message + Default>(encoded: &[u8]) -> Option<M> {
+    let (message, _) = encoded
+        .split_last_chunk()
+        .filter(|(message, checksum)| xxh3_64(message).to_le_bytes() == **checksum)?;
+    M::decode(message).ok()
 }
 
 /// Implements [`Field`] with a conversion in each direction.
