@@ -113,10 +113,7 @@ pub(crate) fn identity(role: Role, config: &Config) -> IdentityOptions {
         role,
         hosts: config.listen.names.clone(),
         ip: config.listen.resolve("", 0).and_then(|address| address.ip),
-        congestion_control: match config.link.congestion_control {
-            tributary_config::CongestionControl::Bbr => CongestionControl::Bbr,
-            tributary_config::CongestionControl::Cubic => CongestionControl::Cubic,
-        },
+        congestion_control: CongestionControl::Bbr,
     }
 }
 
@@ -191,12 +188,10 @@ pub(crate) fn receivers(receivers: &Receivers, budgets: &Budgets) -> receivers::
             max_buffered_bytes: budgets.bodies_bytes,
             flow_control_bytes: budgets.flow_control_bytes,
             connections: usize::try_from(receivers.max_connections).unwrap_or(usize::MAX),
-            streams: u32::try_from(receivers.max_streams).unwrap_or(u32::MAX),
             ..usual.limits
         },
         timeouts: Timeouts {
             read: receivers.read_timeout.get(),
-            header: receivers.header_timeout.get(),
             idle: receivers.idle_timeout.get(),
             age: receivers.max_connection_age.get(),
             ..usual.timeouts
@@ -260,9 +255,7 @@ edge:
 receivers:
   max_request: 1MiB
   max_connections: 7
-  max_streams: 9
   read_timeout: 1s
-  header_timeout: 2s
   idle_timeout: 3s
   max_connection_age: 4s
   cors: { allowed_origins: ['https://*.example.com'] }
@@ -291,8 +284,8 @@ receivers:
         let limits = options.limits;
         let timeouts = options.timeouts;
         assert_eq!((limits.request_bytes, limits.max_buffered_bytes), (1 << 20, 2 << 20));
-        assert_eq!((limits.flow_control_bytes, limits.streams), (32 << 20, 9));
-        assert_eq!((timeouts.read.as_secs(), timeouts.header.as_secs()), (1, 2));
+        assert_eq!(limits.flow_control_bytes, 32 << 20);
+        assert_eq!(timeouts.read.as_secs(), 1);
         assert_eq!((timeouts.idle.as_secs(), timeouts.age.as_secs()), (3, 4));
         assert_eq!(limits.connections, 7);
         let cors = options.cors.expect("configured");

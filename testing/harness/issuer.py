@@ -30,9 +30,9 @@ class Issuer(http.server.ThreadingHTTPServer):
         super().__exit__(*details)
 
     def config(self, groups):
-        """The section `oidc` of a core."""
-        client = {"client_id": CLIENT, "external_url": "https://localhost"}
-        return {"issuer": self.url, "audiences": [AUDIENCE], "groups": groups} | client
+        """The sections `oidc` and `web_ui` of a core."""
+        oidc = {"issuer": self.url, "client_id": CLIENT, "audiences": [AUDIENCE], "groups": groups}
+        return {"oidc": oidc, "web_ui": {"external_url": "https://localhost"}}
 
     def token(self, group, algorithm="RS256", token_type="JWT", **claims):
         """A token of the user whose id is the name of their only group."""

@@ -23,22 +23,20 @@ edge:
   dimensions: [http.request.method, http.route]
   external_labels: { region: eu-1, number: 7, "quoted": "a \"b\": c" }
   max_span_age: 1d
-  max_span_ahead: 1min
-  dedup: { window: 5min }
+  max_span_ahead: 1m
+  dedup: { window: 5m }
   groups: { limit: 5000, idle: 2h }
   journal: { limit: 2GiB }
 receivers:
   max_request: 8MiB
   max_connections: 100
-  max_streams: 10
   read_timeout: 1s
-  header_timeout: 2s
   idle_timeout: 3s
   max_connection_age: 1h
   cors:
     allowed_origins: ["https://*.example.com"]
     allowed_headers: [x-scope]
-    max_age: 1min
+    max_age: 1m
 store:
   retention: { raw: 30d, minutes: 60d, hours: 3660d }
 log: { format: json, level: debug }
@@ -182,9 +180,7 @@ fn error_for_an_invalid_value_says_what_is_accepted() {
         ("query: { memory: 1MiB }", "query.memory: 1MiB", "from 16MiB"),
         ("receivers: { max_request: 1KiB }", "receivers.max_request: 1KiB", "from 64KiB to 1GiB"),
         ("receivers: { max_connections: 0 }", "receivers.max_connections: 0", "from 1 to 1000000"),
-        ("receivers: { max_streams: 0 }", "receivers.max_streams: 0", "from 1 to 65536"),
         ("receivers: { read_timeout: 0s }", "receivers.read_timeout: 0s", "from 100ms to 1h"),
-        ("receivers: { header_timeout: 2h }", "receivers.header_timeout: 2h", "from 100ms to 1h"),
         ("receivers: { idle_timeout: 0s }", "receivers.idle_timeout: 0s", "from 1s to 1d"),
         (
             "receivers: { max_connection_age: 0s }",
@@ -218,6 +214,15 @@ fn error_for_an_invalid_value_says_what_is_accepted() {
         assert!(error.contains(path) && error.contains(accepted), "{text}: {error}");
         assert!(error.starts_with("line 1: ") || error.starts_with(path), "{text}: {error}");
     }
+}
+
+#[test]
+fn single_sign_on_needs_an_external_url_with_tls() {
+    let oidc = "oidc: { issuer: 'https://a', client_id: a, groups: { a: { operator: full } } }";
+    let plain = "web_ui: { external_url: 'http://b' }";
+    assert!(parse(plain).is_ok());
+    assert!(parse_error(oidc).contains("web_ui.external_url: empty"));
+    assert!(parse_error(&format!("{oidc}\n{plain}")).contains("a URL without TLS"));
 }
 
 #[test]

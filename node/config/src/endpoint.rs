@@ -12,7 +12,7 @@ use crate::checks::Checks;
 use crate::yaml::quoted;
 use crate::{Error, parse_checked};
 
-pub(crate) const URL: &str =
+const URL: &str =
     "a URL that begins with http:// or https://, without a user, a password or parameters";
 
 /// Declares the section of a server: its own fields with their defaults, and those of

@@ -42,7 +42,7 @@ pub use sections::edge::{Dedup, Edge, GroupLimits, Histogram, Journal};
 pub use sections::forwarding::{Destination, Forwarding, Protocol, WhenFull};
 pub use sections::kafka::{InitialOffset, Kafka, MessageEncoding, Source};
 pub use sections::kubernetes::Kubernetes;
-pub use sections::link::{CongestionControl, Link};
+pub use sections::link::Link;
 pub use sections::listen::{ClientCertificates, Listen, ListenAddress, Tls};
 pub use sections::log::{Format, InvalidFormat, Level, Log};
 pub use sections::names::Names;
@@ -181,7 +181,7 @@ impl Config {
             checks.section(&format!("remote_write.{name}"), |checks| target.check(checks));
         }
         checks.section("table", |checks| self.table.check(checks));
-        checks.section("web_ui", |checks| self.web_ui.check(checks));
+        checks.section("web_ui", |checks| self.web_ui.check(!self.oidc.issuer.is_empty(), checks));
         checks.section("link", |checks| self.link.check(checks));
         checks.section("cluster", |checks| self.cluster.check(checks));
         checks.section("kubernetes", |checks| self.kubernetes.check(checks));

@@ -18,7 +18,7 @@ const OWN_ALERTS: &str = include_str!("../../../deploy/alerts/tributary.yml");
 /// Returns the options of the rules, with the clients for Alertmanagers and remote write.
 pub(super) fn options(process: &Process) -> Result<Options> {
     let config = process.config();
-    let url = match config.rules.external_url.trim_end_matches('/') {
+    let url = match config.web_ui.external_url.trim_end_matches('/') {
         "" => process.endpoints().url(process.endpoints().ports().api),
         given => given.into(),
     };

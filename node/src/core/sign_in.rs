@@ -26,7 +26,7 @@ pub(super) fn start(process: &mut Process, cluster: &Cluster) -> Result<Option<A
         issuer: oidc.issuer,
         client_id: oidc.client_id,
         client_secret: oidc.client_secret,
-        external_url: oidc.external_url.trim_end_matches('/').into(),
+        external_url: process.config().web_ui.external_url.trim_end_matches('/').into(),
         scopes: oidc.scopes,
         groups_claim: oidc.groups_claim,
         groups: oidc.groups.into_iter().map(|(name, group)| (name, group.roles())).collect(),

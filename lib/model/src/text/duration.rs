@@ -8,7 +8,7 @@ use serde::de::{Deserialize, Deserializer, Error, Unexpected, Visitor};
 use thiserror::Error;
 
 /// A duration as Prometheus writes it: whole numbers with units from large to small, such as `30s`,
-/// `5m` or `1h30m`. `min` is read as `m`, and `us` and `ns` are units too.
+/// `5m` or `1h30m`. `us` and `ns` are units too.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Duration(std::time::Duration);
 
@@ -95,7 +95,6 @@ fn parse_ns(text: &str) -> Option<u64> {
         let unit;
         (unit, rest) =
             after.split_at(after.find(|c: char| c.is_ascii_digit()).unwrap_or(after.len()));
-        let unit = if unit == "min" { "m" } else { unit };
         let (_, unit_ns) = units.find(|(name, _)| *name == unit)?;
         total_ns = total_ns.checked_add(number.parse::<u64>().ok()?.checked_mul(*unit_ns)?)?;
     }
@@ -157,7 +156,7 @@ mod tests {
             ("250us", 250_000, "250us"),
             ("1400ms", 1_400_000_000, "1400ms"),
             ("1000ms", 1_000_000_000, "1s"),
-            ("10min", 600_000_000_000, "10m"),
+            ("10m", 600_000_000_000, "10m"),
             ("1h30m", 5_400_000_000_000, "1h30m"),
             ("1m5ms", 60_005_000_000, "1m5ms"),
             ("1y1w", 372 * 86_400_000_000_000, "372d"),
@@ -180,7 +179,8 @@ mod tests {
             "1.5s",
             "-1s",
             "5m1h",
-            "1m1min",
+            "1m1m",
+            "1min",
             "10S",
             "1 m",
             "300y",

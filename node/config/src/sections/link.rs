@@ -1,12 +1,7 @@
 //! The section `link`: the connections between nodes.
 
 use crate::checks::Checks;
-use crate::yaml::{choice, section};
-
-choice! {
-    /// How a node finds out how fast it may send.
-    pub enum CongestionControl { Bbr = "bbr", Cubic = "cubic", }
-}
+use crate::yaml::section;
 
 section! {
     /// Connections between nodes, for `tributary core` and `tributary edge`.
@@ -23,9 +18,6 @@ section! {
         /// together should have the same zone. If empty, the zone comes from --zone or from the
         /// core's token.
         pub zone: String = String::new(),
-        /// The congestion control algorithm. `bbr` stays fast on high-latency links that lose
-        /// packets. `cubic` slows down after each loss, as TCP usually does.
-        pub congestion_control: CongestionControl = CongestionControl::Bbr,
     }
 }
 

@@ -25,8 +25,6 @@ section! {
         pub client_id: String = String::new(),
         /// Its secret, as `${env:NAME}` or `${file:PATH}`. It is empty for a public client.
         pub client_secret: String = String::new(),
-        /// The URL at which users open the web UI. With `/auth/callback`, it is the redirect URI.
-        pub external_url: String = String::new(),
         /// The OAuth scopes. Some providers also need `groups` and `offline_access`.
         pub scopes: Vec<String> = ["openid", "email", "profile"].map(String::from).into(),
         /// The claim with the user's groups. It may be a path, such as `realm_access.roles`.
@@ -75,21 +73,7 @@ impl Oidc {
             return;
         }
         check_url("issuer", &self.issuer, &self.tls, checks);
-        check_url("external_url", &self.external_url, &ClientTls::default(), checks);
-        for (field, url) in [("issuer", &self.issuer), ("external_url", &self.external_url)] {
-            if url.contains("/.well-known/") || url.ends_with("/auth/callback") {
-                checks.invalid(
-                    field,
-                    "the URL of an endpoint",
-                    "the URL without /.well-known/… or /auth/callback",
-                );
-            }
-            let is_remote =
-                |url: Uri| !matches!(url.host(), None | Some("localhost" | "127.0.0.1" | "[::1]"));
-            if !is_https(url) && url.parse().is_ok_and(is_remote) {
-                checks.invalid(field, "a URL without TLS", "https://, unless it is on loopback");
-            }
-        }
+        check_sign_in_url("issuer", &self.issuer, checks);
         check_settings(&self.endpoint_settings(), checks);
         if self.client_id.is_empty() {
             checks.invalid("client_id", "empty", "the id of the client at the provider");
@@ -107,6 +91,22 @@ impl Oidc {
         checks.within("max_age", self.max_age, Duration::seconds(5)..=Duration::days(1));
         let longest = Duration::ms(SignOuts::KEPT_MS as u64);
         checks.within("session_lifetime", self.session_lifetime, Duration::minutes(1)..=longest);
+    }
+}
+
+/// Checks the URL of the provider or of the web UI, between which a sign-in redirects.
+pub(super) fn check_sign_in_url(field: &str, url: &str, checks: &mut Checks) {
+    if url.contains("/.well-known/") || url.ends_with("/auth/callback") {
+        checks.invalid(
+            field,
+            "the URL of an endpoint",
+            "the URL without /.well-known/… or /auth/callback",
+        );
+    }
+    let is_remote =
+        |url: Uri| !matches!(url.host(), None | Some("localhost" | "127.0.0.1" | "[::1]"));
+    if !is_https(url) && url.parse().is_ok_and(is_remote) {
+        checks.invalid(field, "a URL without TLS", "https://, unless it is on loopback");
     }
 }
 

@@ -14,12 +14,8 @@ section! {
         /// Maximum number of connections over all ports. A further one replaces the connection that
         /// has been idle longest.
         pub max_connections: u64 = 1024,
-        /// Maximum number of concurrent calls on one HTTP/2 connection.
-        pub max_streams: u64 = 128,
         /// How long the edge waits for a request's body. The client may send it again.
         pub read_timeout: Duration = Duration::seconds(30),
-        /// How long the edge waits for a request's headers before it closes the connection.
-        pub header_timeout: Duration = Duration::seconds(60),
         /// A connection without requests is closed after this time.
         pub idle_timeout: Duration = Duration::minutes(5),
         /// A connection is closed gracefully at this age, so that load balancers can distribute
@@ -51,9 +47,7 @@ impl Receivers {
     pub(crate) fn check(&self, checks: &mut Checks) {
         checks.within("max_request", self.max_request, Size::kib(64)..=Size::gib(1));
         checks.within("max_connections", self.max_connections, 1..=MOST_CONNECTIONS);
-        checks.within("max_streams", self.max_streams, 1..=65_536);
         checks.within("read_timeout", self.read_timeout, SHORTEST..=HOUR);
-        checks.within("header_timeout", self.header_timeout, SHORTEST..=HOUR);
         checks.within("idle_timeout", self.idle_timeout, Duration::seconds(1)..=Duration::days(1));
         let ages = Duration::seconds(1)..=Duration::days(366);
         checks.within("max_connection_age", self.max_connection_age, ages);

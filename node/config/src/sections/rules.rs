@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use tributary_model::{Duration, Tenant};
 
 use crate::checks::Checks;
-use crate::endpoint::{URL, check_settings, check_url, is_url, server_section};
+use crate::endpoint::{check_settings, check_url, server_section};
 use crate::yaml::{ToYaml, YamlWriter, section};
 
 section! {
@@ -19,9 +19,6 @@ section! {
         /// name stands for all its addresses. Further fields: `tenants`, if not all, and the
         /// credentials, TLS, proxy and timeout of docs/guides/outgoing-http.md.
         pub alertmanagers: Vec<Alertmanager> = Vec::new(),
-        /// The URL at which users reach the web UI, for the links in alerts. If empty, the core's
-        /// own address is used.
-        pub external_url: String = String::new(),
         /// Labels that are added to the alerts that are sent, unless they have them.
         pub external_labels: BTreeMap<String, String> = BTreeMap::new(),
         /// Whether the alerts about the cluster itself are evaluated.
@@ -46,9 +43,6 @@ impl ToYaml for Vec<Alertmanager> {
 
 impl Rules {
     pub(crate) fn check(&self, checks: &mut Checks) {
-        if !self.external_url.is_empty() && !is_url(&self.external_url) {
-            checks.invalid("external_url", &self.external_url, URL);
-        }
         for (index, alertmanager) in self.alertmanagers.iter().enumerate() {
             checks.section(&format!("alertmanagers[{index}]"), |checks| alertmanager.check(checks));
         }

@@ -79,7 +79,7 @@ def exposed_config(authority, issuer):
         "observer": {"operator": "read_only"},
         "operator": {"operator": "full"},
     }
-    return quick(listen=EXPOSED | authority.config({"mapped.example.com": "shop"}), oidc=issuer.config(groups))
+    return quick(listen=EXPOSED | authority.config({"mapped.example.com": "shop"}), **issuer.config(groups))
 
 
 @pytest.fixture(scope="module")

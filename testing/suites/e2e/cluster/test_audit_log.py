@@ -44,8 +44,9 @@ def cluster(directory, issuer):
         "support": {"operator": "read_only", "tenants": ["default"], "scopes": ["delete"]},
         DEVICE_USER: {"operator": "read_only"},
     }
-    oidc = issuer.config(groups) | {"client_secret": f"${{file:{write_file(directory, 'secret', CLIENT_SECRET)}}}"}
-    config = quick(listen=EXPOSED, oidc=oidc, log={"format": "json"})
+    sign_in = issuer.config(groups)
+    sign_in["oidc"]["client_secret"] = f"${{file:{write_file(directory, 'secret', CLIENT_SECRET)}}}"
+    config = quick(listen=EXPOSED, log={"format": "json"}, **sign_in)
     with Folder(directory) as bucket, Cluster(directory, "ab", backup=bucket.config, **config) as cluster:
         cluster.start()
         yield cluster

@@ -17,7 +17,7 @@ SIGN_OUT = "POST", "/auth/logout"
 
 @pytest.fixture(scope="module")
 def config(issuer):
-    return quick(listen=EXPOSED, oidc=issuer.config({"platform": {"operator": "full"}}))
+    return quick(listen=EXPOSED, **issuer.config({"platform": {"operator": "full"}}))
 
 
 @pytest.fixture(scope="module")
