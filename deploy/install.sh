@@ -484,7 +484,7 @@ uninstall() {
     say "Tributary is uninstalled, with its data."
     case $name in
         edge/*) say "Run 'tributary ctl edge remove ${name#*/}' on a core, so that queries stop waiting for this edge." ;;
-        core/*) say "Run 'tributary ctl node remove ${name#*/}' on another core, unless this one was drained." ;;
+        core/*) say "Run 'tributary ctl core remove ${name#*/}' on another core, unless this one was drained." ;;
     esac
 }
 

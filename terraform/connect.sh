@@ -13,8 +13,8 @@ tributary_read_secret() {
 tributary_connect() {
     set -- "$(tributary_read_secret "$(terraform output -raw operator_secret_id)")"
     [ -n "$1" ] || { echo "The first core has not published the operator key yet." >&2 && return 1; }
-    printf %s "$1" | jq -er .ca >ca.pem && TRIBUTARY_KEY=$(printf %s "$1" | jq -er .key) || return
-    export TRIBUTARY_KEY TRIBUTARY_CA="$PWD/ca.pem" TRIBUTARY_ADDRESS
+    printf %s "$1" | jq -er .ca >ca.pem && TRIBUTARY_API_KEY=$(printf %s "$1" | jq -er .key) || return
+    export TRIBUTARY_API_KEY TRIBUTARY_CA_FILE="$PWD/ca.pem" TRIBUTARY_ADDRESS
     for TRIBUTARY_ADDRESS in $(terraform output -json admin_addresses | jq -r '.[]'); do
         tributary ctl ca show >/dev/null && return
     done

@@ -97,7 +97,7 @@ def renew_tokens(store, key, secret, role, wanted):
 
 
 def ctl(key, *words):
-    environment = {**os.environ, "TRIBUTARY_KEY": key, "TRIBUTARY_DATA": DATA}
+    environment = {**os.environ, "TRIBUTARY_API_KEY": key, "TRIBUTARY_DATA": DATA}
     done = subprocess.run([PROGRAM, "ctl", *words, "-o", "json"], env=environment, capture_output=True, text=True)
     if done.returncode not in (0, *NOT_HEALTHY):
         kind = KeyRefused if "'tributary ctl key recover'" in done.stderr else Failure

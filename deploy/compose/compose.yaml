@@ -74,7 +74,7 @@ services:
     entrypoint: [/shell/sh, -ec]
     command:
       - |
-        token() { name=$$1; shift; [ -s /run/tributary/$$name ] || tributary ctl "$$@" --name $$name --ttl 30d --out /run/tributary/$$name; }
+        token() { name=$$1; shift; [ -s /run/tributary/$$name ] || tributary ctl "$$@" --name $$name --ttl 30d --token-file /run/tributary/$$name; }
         token core-2 core token --host core-2 --zone b
         token core-3 core token --host core-3 --zone c
         token edge-eu edge token --region eu-1

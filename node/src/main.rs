@@ -120,7 +120,7 @@ struct NodeArgsWithDemo {
     #[arg(long)]
     demo: bool,
     /// Seed of the generated traffic
-    #[arg(long, value_name = "N", default_value_t = 1, requires = "demo")]
+    #[arg(long, value_name = "N", default_value_t = 1, requires = "demo", hide = true)]
     demo_seed: u64,
 }
 

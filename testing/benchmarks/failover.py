@@ -63,7 +63,7 @@ def main(options, directory, running):
         cluster.start(fourth)
         cluster.settle()
     with measured("a core is drained"):
-        fourth.ctl("node", "drain", cluster.cores[0].name)
+        fourth.ctl("core", "drain", cluster.cores[0].name)
     over.set()
     sender.join()
     fourth.await_total(f"sum({CALLS})", sum(sent))

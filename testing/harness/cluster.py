@@ -145,5 +145,5 @@ class Node(Server):
         shutil.rmtree(self.data)
 
     def run_ctl(self, *arguments, **options):
-        key = "--key-file", self.cluster.key_file
+        key = "--api-key-file", self.cluster.key_file
         return super().run_ctl(*arguments, *key, **{"timeout": self.cluster.patience} | options)

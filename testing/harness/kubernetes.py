@@ -130,7 +130,7 @@ class Release:
         return json.loads(self.ctl_text(*arguments, "-o", "json"))
 
     def ctl_text(self, *arguments):
-        command = "tributary", "ctl", *arguments, "--key-file", "-"
+        command = "tributary", "ctl", *arguments, "--api-key-file", "-"
         options = {"input": OPERATOR_KEY, "successes": ctl_successes(arguments)}
         return self.kubectl("exec", "-i", "tributary-core-0", "--", *command, **options)
 

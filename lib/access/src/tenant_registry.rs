@@ -63,7 +63,7 @@ pub enum RegistryChange {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RegistryRejection {
     #[error(
-        "the tenant {name} has changed since revision {revision} was read: read it again with 'tributary ctl tenant get {name}', and repeat your change"
+        "the tenant {name} has changed since revision {revision} was read: read it again with 'tributary ctl tenant show {name}', and repeat your change"
     )]
     StaleRevision { name: Tenant, revision: u64 },
     #[error("the cluster already has this API key, under the name {0}")]

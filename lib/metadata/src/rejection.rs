@@ -34,7 +34,7 @@ pub enum Rejection {
     #[error("these cores cannot read format level {level}: {}. Upgrade them, or remove those that are gone for good", cores.join(", "))]
     NotUpgraded { level: u32, cores: Vec<String> },
 
-    #[error("there is no core {0:?}: see 'tributary ctl node list'")]
+    #[error("there is no core {0:?}: see 'tributary ctl core list'")]
     UnknownCore(String),
     #[error("{0} can only join with its own name and public key")]
     OtherIdentity(PeerName),
@@ -55,21 +55,21 @@ pub enum Rejection {
     #[error("the last core of a cluster cannot leave")]
     LastCore,
     #[error(
-        "{0} does not answer, so it cannot send what its journal holds: start it, or use 'tributary ctl node remove' if it is lost"
+        "{0} does not answer, so it cannot send what its journal holds: start it, or use 'tributary ctl core remove' if it is lost"
     )]
     DrainedCoreDown(String),
     #[error(
         "{0} is unreachable, and the drain would wait for it: start or remove it first, or use --force"
     )]
     OtherCoreDown(String),
-    #[error("{0} is running: use 'tributary ctl node drain {0}'")]
+    #[error("{0} is running: use 'tributary ctl core drain {0}'")]
     CoreRunning(String),
     #[error(
         "{group} has no majority without {core} ({shortage}): start the cores that are down first, or see 'When a shard is lost' in docs/guides/backup.md"
     )]
     NeededForMajority { group: RaftGroupId, core: String, shortage: String },
     #[error(
-        "the cluster has a majority, so it needs no force: use 'tributary ctl node remove' for a core that is lost"
+        "the cluster has a majority, so it needs no force: use 'tributary ctl core remove' for a core that is lost"
     )]
     HasMajority,
     #[error("{0} has answered within the last seconds, so it is not lost")]
@@ -101,7 +101,7 @@ pub enum Rejection {
     )]
     EntryApplied { shard: u16, index: u64 },
     #[error(
-        "{0} does not answer, and may have applied the entry: start it, or remove it with 'tributary ctl node remove'"
+        "{0} does not answer, and may have applied the entry: start it, or remove it with 'tributary ctl core remove'"
     )]
     ReplicaDown(String),
     #[error(

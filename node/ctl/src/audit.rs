@@ -4,10 +4,10 @@ use anyhow::Result;
 use clap::Args;
 use serde_json::json;
 use tributary_admin_proto::{AuditEntry, ListAuditRequest};
-use tributary_model::{Duration, rfc3339};
-use tributary_proto::{Clock, SystemClock};
+use tributary_model::rfc3339;
 
 use crate::client::{AdminArgs, Output, print_json};
+use crate::rules::time_ms;
 use crate::table::{printable, table};
 
 #[derive(Args)]
@@ -18,9 +18,10 @@ pub struct AuditArgs {
     /// Only the records with this text in their actor, address, action or details
     #[arg(long, value_name = "TEXT")]
     search: Option<String>,
-    /// Only the records of this last period, such as 7d
-    #[arg(long, value_name = "DURATION")]
-    since: Option<Duration>,
+    /// Start of the range: a duration before now, such as 7d, or a time such as
+    /// 2026-01-02T15:04:05Z
+    #[arg(long, value_name = "TIME", value_parser = time_ms)]
+    from: Option<i64>,
     /// The number of records, or 0 for all
     #[arg(long, default_value_t = 50)]
     limit: u64,
@@ -28,13 +29,11 @@ pub struct AuditArgs {
     admin: AdminArgs,
 }
 
-pub(crate) async fn run(
-    AuditArgs { tenant, search, since, limit, admin }: AuditArgs,
-) -> Result<()> {
+pub(crate) async fn run(AuditArgs { tenant, search, from, limit, admin }: AuditArgs) -> Result<()> {
     let request = ListAuditRequest {
         tenant: tenant.unwrap_or_default(),
         search: search.unwrap_or_default(),
-        since_ms: since.map_or(0, |since| SystemClock.now_ms() - since.as_ms() as i64),
+        since_ms: from.unwrap_or_default(),
         limit,
     };
     let records = admin.call(async |core| core.list_audit(request).await).await?.records;

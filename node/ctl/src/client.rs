@@ -29,7 +29,7 @@ use crate::session_file::SessionFile;
 /// majority.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(40);
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
-pub(crate) const KEY_VARIABLE: &str = "TRIBUTARY_KEY";
+pub(crate) const KEY_VARIABLE: &str = "TRIBUTARY_API_KEY";
 
 type Client = AdminClient<InterceptedService<Channel, SendKey>>;
 
@@ -48,12 +48,12 @@ pub struct AdminArgs {
     #[arg(long, value_name = "DIR", env = "TRIBUTARY_DATA", default_value_os_t = default_data())]
     pub(crate) data: PathBuf,
     /// File with the CA certificate, instead of the one in the data folder
-    #[arg(long, value_name = "FILE", env = "TRIBUTARY_CA")]
-    ca: Option<PathBuf>,
-    /// File with an operator's API key, or - for standard input. The default is TRIBUTARY_KEY, or
-    /// else the session of `login`, or the key in the data folder
+    #[arg(long, value_name = "FILE", env = "TRIBUTARY_CA_FILE")]
+    ca_file: Option<PathBuf>,
+    /// File with an operator's API key, or - for standard input. The default is TRIBUTARY_API_KEY,
+    /// or else the session of `login`, or the key in the data folder
     #[arg(long, value_name = "FILE")]
-    key_file: Option<PathBuf>,
+    api_key_file: Option<PathBuf>,
     /// Output format
     #[arg(long, short, value_enum, default_value_t = Output::Table)]
     pub(crate) output: Output,
@@ -112,7 +112,7 @@ impl AdminArgs {
         let ca = self.ca()?;
         if ca.is_none() && address.contains(':') && !is_on_loopback(address) {
             bail!(
-                "a core on another machine needs TLS: give --ca a file with the CA certificate, which 'tributary ctl ca show' prints"
+                "a core on another machine needs TLS: give --ca-file a file with the CA certificate, which 'tributary ctl ca show' prints"
             );
         }
         Box::pin(connect(address, ca)).await
@@ -140,7 +140,7 @@ impl AdminArgs {
     }
 
     fn ca(&self) -> Result<Option<TrustedCas>> {
-        let Some(file) = self.ca.clone().or_else(|| self.in_data_folder(CA_FILE)) else {
+        let Some(file) = self.ca_file.clone().or_else(|| self.in_data_folder(CA_FILE)) else {
             return Ok(None);
         };
         let text = std::fs::read_to_string(&file)
@@ -154,7 +154,7 @@ impl AdminArgs {
         if let Some(key) = self.key.get() {
             return Ok(key.clone());
         }
-        let given = read_secret(self.key_file.as_deref(), KEY_VARIABLE)?;
+        let given = read_secret(self.api_key_file.as_deref(), KEY_VARIABLE)?;
         if given.is_some() {
             return Ok(self.key.get_or_init(|| given).clone());
         }
@@ -185,7 +185,7 @@ impl AdminArgs {
 /// The core does not accept the operator key, so asking again does not help.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "{0}. 'tributary ctl' takes its credential from --key-file, from {KEY_VARIABLE}, from 'tributary ctl login' until you log out, or else from the data folder that --data names. On the \
+    "{0}. 'tributary ctl' takes its credential from --api-key-file, from {KEY_VARIABLE}, from 'tributary ctl login' until you log out, or else from the data folder that --data names. On the \
      machine of a core, 'tributary ctl key recover' replaces a lost one"
 )]
 pub(crate) struct Denied(String);

@@ -35,8 +35,8 @@ pub enum Command {
     /// Ends all your sessions
     Logout(client::AdminArgs),
     /// Adds, lists, drains and removes cores
-    #[command(subcommand, visible_alias = "core")]
-    Node(cores::NodeCommand),
+    #[command(subcommand)]
+    Core(cores::CoreCommand),
     /// Lists shards with their leaders and replicas, and repairs them
     #[command(subcommand)]
     Shard(shards::ShardCommand),
@@ -107,7 +107,7 @@ pub fn run(command: Command) -> LocalBoxFuture<'static, Result<u8>> {
             Command::Token(command) => tokens::run(command).await,
             Command::Status(args) => return status::run(args).await,
             Command::Loss(command) => losses::run(command).await,
-            Command::Node(command) => cores::run(command).await,
+            Command::Core(command) => cores::run(command).await,
             Command::Shard(command) => shards::run(command).await,
             Command::Edge(command) => edges::run(command).await,
             Command::Settings(command) => settings::run(command).await,

@@ -20,7 +20,7 @@ pub enum TenantCommand {
     /// Lists the tenants, with their usage next to each limit
     List(AdminArgs),
     /// Prints a tenant as a file that `apply` reads
-    Get {
+    Show {
         name: String,
         #[command(flatten)]
         admin: AdminArgs,
@@ -59,7 +59,7 @@ pub(crate) async fn run(command: TenantCommand) -> Result<()> {
                 Output::Table => print_table(&tenants),
             }
         }
-        TenantCommand::Get { name, admin } => {
+        TenantCommand::Show { name, admin } => {
             let yaml = admin
                 .call(async |core| core.get_tenant(GetTenantRequest { name }).await)
                 .await?

@@ -15,7 +15,7 @@ use crate::health::Health;
 use crate::process::ports::Ports;
 use crate::process::{HealthPort, Options, StopSignals, announce_readiness};
 
-/// How long a drained core still responds, so that a `tributary ctl node drain` that talks to it
+/// How long a drained core still responds, so that a `tributary ctl core drain` that talks to it
 /// sees the end.
 const LINGER: Duration = Duration::from_secs(3);
 

@@ -103,7 +103,7 @@ test("a user who leaves the group loses access, and the data leaves the screen",
 test("the audit log has a change under the name of the operator who has run ctl login", async (context) => {
   const folder = mkdtempSync(join(tmpdir(), "tributary-login-"));
   context.after(() => rmSync(folder, { recursive: true }));
-  const variables = { XDG_CONFIG_HOME: folder, TRIBUTARY_DATA: folder, TRIBUTARY_CA: join(first.data, "ca.pem") };
+  const variables = { XDG_CONFIG_HOME: folder, TRIBUTARY_DATA: folder, TRIBUTARY_CA_FILE: join(first.data, "ca.pem") };
   const asUser = (command) => ctl(third, command, variables);
   const login = asUser("login");
   const [instruction] = await once(createInterface(login.child.stderr), "line");

@@ -18,7 +18,7 @@ pub(super) async fn one_survivor_goes_on_and_the_old_cores_are_refused(cores: &C
         assert!(refusal(survivor, lost).await.contains(reason));
     }
     cores.lose_for_good(&[first, second]);
-    let advice = "'tributary ctl node force-new-cluster --lost core-1,core-2'";
+    let advice = "'tributary ctl core force-new-cluster --lost core-1,core-2'";
     cores.await_status(|status| status.warnings.iter().any(|text| text.contains(advice))).await;
     assert!(refusal(survivor, &[]).await.contains("add it to --lost"));
 

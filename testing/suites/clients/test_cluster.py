@@ -66,7 +66,7 @@ def test_counts_are_exact_after_growing_shrinking_and_losing_a_disk_and_a_zone(t
         first, second, third, fourth, fifth = cluster.cores
         cluster.start(fourth, fifth)
         cluster.settle()
-        first.ctl("node", "drain", second.name)
+        first.ctl("core", "drain", second.name)
         assert second.wait() == 0
         third.lose_disk()
         cluster.start(third)

@@ -38,7 +38,7 @@ def test_cores_grow_and_shrink_without_disturbing_clients(release):
             release.ctl_text("status", "--wait")
         with timed("From 5 to 3 cores"):
             for pod in ("tributary-core-4", "tributary-core-3"):
-                release.ctl_text("node", "drain", pod)
+                release.ctl_text("core", "drain", pod)
             for pod in ("tributary-core-4", "tributary-core-3"):
                 drained = release.get("pod", pod)
                 assert not is_ready(drained) and drained["status"]["containerStatuses"][0]["restartCount"] == 0

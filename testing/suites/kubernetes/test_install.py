@@ -28,7 +28,7 @@ def test_notes_lead_from_the_defaults_to_the_first_answer(image, tmp_path):
                 f"until {query} | grep shop; do sleep 0.5; done",
             ]
             processes.run(["bash", "-ec", "\n".join(script)], env=os.environ | {"no_proxy": "*"})
-        status = release.kubectl("exec", "tributary-core-0", "--", "tributary", "ctl", "node", "list")
+        status = release.kubectl("exec", "tributary-core-0", "--", "tributary", "ctl", "core", "list")
         for pod in release.pods("core").values():
             assert release.get("node", pod["spec"]["nodeName"])["metadata"]["labels"].get(ZONE, "") in status
         assert len({pod["spec"]["nodeName"] for pod in release.pods("core").values()}) == 3

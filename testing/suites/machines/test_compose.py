@@ -93,7 +93,7 @@ def test_the_cluster_starts_and_stops_without_restarts(docker):
 def test_a_single_edge_sends_to_a_core_on_another_machine(docker, site, archives):
     core = Machine(site, "core", "198.18.0.1", "cloud").boot()
     client = core.install_first_core(archives.first)
-    core.ctl(f"edge token --region laptop --host {GATEWAY} --out /root/token")
+    core.ctl(f"edge token --region laptop --host {GATEWAY} --token-file /root/token")
     join = {"TRIBUTARY_JOIN": f"{core.address}:7444", "TRIBUTARY_TOKEN": core.sh("cat /root/token")}
     docker.compose("--file", "edge.yaml", "up", "--wait", **join)
     send_and_await([client(GATEWAY)], client(core.address), "forwarded")

@@ -151,7 +151,7 @@ fn about_absence(cluster: &Cluster, status: &StatusResponse, id: u64) -> String 
     }
     if let Err(reason) = metadata.may_replace(id, |other| cluster.is_up(other)) {
         return format!(
-            "{name} is unreachable, and is not replaced, since {reason}: start it again, with an empty data folder if its disk is lost, or use 'tributary ctl node remove {name}'"
+            "{name} is unreachable, and is not replaced, since {reason}: start it again, with an empty data folder if its disk is lost, or use 'tributary ctl core remove {name}'"
         );
     }
     let silence = cluster.silence(id);
@@ -169,7 +169,7 @@ fn about_lost_majority(cluster: &Cluster, status: &StatusResponse) -> String {
     };
     let lost = Vec::from_iter(status.cores.iter().filter(is_lost).map(|core| core.name.as_str()));
     let flag = if lost.is_empty() { String::new() } else { format!(" --lost {}", lost.join(",")) };
-    let run = format!("run 'tributary ctl node force-new-cluster{flag}'");
+    let run = format!("run 'tributary ctl core force-new-cluster{flag}'");
     let way_out = match best_survivor(cluster, status) {
         None => "restore the cluster from its backup".to_owned(),
         Some(id) if id == cluster.id() => run,

@@ -1,4 +1,4 @@
-//! `tributary ctl node`.
+//! `tributary ctl core`.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 const RESTART_TIMEOUT: Duration = Duration::from_secs(900);
 
 #[derive(Subcommand)]
-pub enum NodeCommand {
+pub enum CoreCommand {
     /// Prints the command that joins a new core to the cluster
     Token {
         /// Failure domain of the core, such as its availability zone. The replicas of a shard are
@@ -70,10 +70,10 @@ pub struct LeaveArgs {
     admin: AdminArgs,
 }
 
-pub(crate) async fn run(command: NodeCommand) -> Result<()> {
+pub(crate) async fn run(command: CoreCommand) -> Result<()> {
     match command {
-        NodeCommand::Token { zone, token } => token.create(Role::Core, zone).await,
-        NodeCommand::List(admin) => {
+        CoreCommand::Token { zone, token } => token.create(Role::Core, zone).await,
+        CoreCommand::List(admin) => {
             let status = admin.status().await?;
             match admin.output {
                 Output::Json => print_json(&json!(cores_to_json(&status))),
@@ -81,17 +81,17 @@ pub(crate) async fn run(command: NodeCommand) -> Result<()> {
             }
             Ok(())
         }
-        NodeCommand::Drain { force, leave } => {
+        CoreCommand::Drain { force, leave } => {
             let request = DrainCoreRequest { core: leave.core.clone(), force };
             let leaving = leave.admin.call(async |core| core.drain_core(request).await).await?;
             follow(&leave, &leaving.node).await
         }
-        NodeCommand::Remove(leave) => {
+        CoreCommand::Remove(leave) => {
             let request = RemoveCoreRequest { core: leave.core.clone() };
             let leaving = leave.admin.call(async |core| core.remove_core(request).await).await?;
             follow(&leave, &leaving.node).await
         }
-        NodeCommand::ForceNewCluster { lost, admin } => force_new_cluster(lost, &admin).await,
+        CoreCommand::ForceNewCluster { lost, admin } => force_new_cluster(lost, &admin).await,
     }
 }
 
@@ -119,7 +119,7 @@ async fn force_new_cluster(lost: Vec<String>, admin: &AdminArgs) -> Result<()> {
     .await?;
     print_status(&status, admin.output);
     eprintln!(
-        "Add new cores with 'tributary ctl node token'. Check the latest changes of tenants and API keys, which this core may have missed."
+        "Add new cores with 'tributary ctl core token'. Check the latest changes of tenants and API keys, which this core may have missed."
     );
     Ok(())
 }

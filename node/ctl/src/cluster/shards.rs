@@ -79,7 +79,7 @@ async fn rebuild(request: RebuildShardsRequest, admin: AdminArgs) -> Result<()> 
             println!("Every shard has a majority, so none was rebuilt.");
         }
         Output::Table => println!(
-            "These shards accept writes again: {}. Remove the cores that are lost with 'tributary ctl node remove', and check with 'tributary ctl status --wait'.",
+            "These shards accept writes again: {}. Remove the cores that are lost with 'tributary ctl core remove', and check with 'tributary ctl status --wait'.",
             ranges(&shards)
         ),
     }

@@ -35,7 +35,7 @@ pub struct TokenArgs {
     uses: u32,
     /// Writes only the token to this file, for the node's --token-file
     #[arg(long, value_name = "FILE")]
-    out: Option<PathBuf>,
+    token_file: Option<PathBuf>,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -55,7 +55,7 @@ pub enum TokenCommand {
 impl TokenArgs {
     /// `location` is the region of an edge, or the zone of a core.
     pub(crate) async fn create(self, role: Role, location: String) -> Result<()> {
-        let TokenArgs { hosts, name, ttl, uses, out, admin } = self;
+        let TokenArgs { hosts, name, ttl, uses, token_file, admin } = self;
         let listen = match &hosts[..] {
             [] if location == "*" => " --region REGION --host HOST --listen 0.0.0.0",
             [] => "",
@@ -81,7 +81,7 @@ impl TokenArgs {
             ca: answer.ca_sha256.try_into().map_err(|error: &str| anyhow!(error))?,
             secret,
         };
-        if let Some(file) = out {
+        if let Some(file) = token_file {
             return write_secret(&file, &token.to_string());
         }
         let role = if is_for_cores { "core" } else { "edge" };

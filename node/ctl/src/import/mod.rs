@@ -49,9 +49,6 @@ pub struct ImportArgs {
     /// A label to set on all series, or to remove if the value is empty. It can be repeated
     #[arg(long = "label", value_name = "NAME=VALUE")]
     labels: Vec<String>,
-    /// A header for the source, such as 'Authorization: Bearer ${env:TOKEN}'. It can be repeated
-    #[arg(long = "source-header", value_name = "HEADER")]
-    source_headers: Vec<String>,
     /// YAML file with the source's headers, basic_auth, sigv4, tls, proxy and timeout
     #[arg(long, value_name = "FILE")]
     source_config: Option<PathBuf>,
@@ -61,13 +58,14 @@ pub struct ImportArgs {
     /// The tenant that gets the samples [default: that of the API key]
     #[arg(long)]
     tenant: Option<String>,
-    /// File with an API key that may write, or - for standard input. The default is TRIBUTARY_KEY
+    /// File with an API key that may write, or - for standard input. The default is
+    /// TRIBUTARY_API_KEY
     #[arg(long, value_name = "FILE")]
-    key_file: Option<PathBuf>,
+    api_key_file: Option<PathBuf>,
     /// File with the core's CA certificate, instead of the one in the data folder or those of the
     /// system
-    #[arg(long, value_name = "FILE", env = "TRIBUTARY_CA")]
-    ca: Option<PathBuf>,
+    #[arg(long, value_name = "FILE", env = "TRIBUTARY_CA_FILE")]
+    ca_file: Option<PathBuf>,
     /// Data folder of a core on this machine, which contains the CA certificate
     #[arg(long, value_name = "DIR", env = "TRIBUTARY_DATA", default_value_os_t = default_data())]
     data: PathBuf,

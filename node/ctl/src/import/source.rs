@@ -63,7 +63,7 @@ struct RawSeries {
 
 impl Source {
     pub(super) fn new(args: &ImportArgs) -> Result<Self> {
-        let mut settings = match &args.source_config {
+        let settings = match &args.source_config {
             Some(file) => {
                 let text = std::fs::read_to_string(file)
                     .with_context(|| format!("cannot read {}", file.display()))?;
@@ -71,11 +71,6 @@ impl Source {
             }
             None => ImportSource::default().endpoint_settings(),
         };
-        for header in &args.source_headers {
-            let (name, value) =
-                header.split_once(':').context("--source-header takes 'Name: value'")?;
-            settings.headers.insert(name.trim().into(), value.trim().into());
-        }
         let server = Server::new(&args.source, settings, args)?;
         let matchers = args
             .selector

@@ -33,11 +33,12 @@ pub(super) struct Target {
 
 impl Target {
     pub(super) fn new(args: &ImportArgs) -> Result<Self> {
-        let key = read_secret(args.key_file.as_deref(), KEY_VARIABLE)?
+        let key = read_secret(args.api_key_file.as_deref(), KEY_VARIABLE)?
             .map(|key| ("authorization", format!("Bearer {key}")));
         let tenant = args.tenant.clone().map(|tenant| ("x-scope-orgid", tenant));
         let headers = key.into_iter().chain(tenant).chain([(IMPORT_HEADER, "1".into())]);
-        let ca = args.ca.clone().or(Some(args.data.join(CA_FILE)).filter(|file| file.exists()));
+        let ca =
+            args.ca_file.clone().or(Some(args.data.join(CA_FILE)).filter(|file| file.exists()));
         let ca_file = ca.map(|file| file.display().to_string()).unwrap_or_default();
         let settings = EndpointSettings {
             headers: headers.map(|(name, value)| (name.into(), value)).collect(),

@@ -132,7 +132,7 @@ def test_sign_in_and_sign_out_are_logged_with_the_address(cluster, tmp_path, mon
     core, of_ctl = cluster.cores[0], f"user:{DEVICE_USER}@example.com ({DEVICE_USER})"
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     for command in ("login", "logout"):
-        tributary("ctl", command, f"--address=localhost:{core.port(ADMIN)}", "--ca", cluster.ca_file())
+        tributary("ctl", command, f"--address=localhost:{core.port(ADMIN)}", "--ca-file", cluster.ca_file())
     expected = [(USER, "user.sign_in"), (of_ctl, "user.sign_in"), (of_ctl, "user.sign_out")]
     eventually(lambda: [(line["actor"], line["action"]) for line in logged(core, None)] == expected)
     assert {line.get("address") for line in logged(core, None)} <= {"127.0.0.1", "::1"}

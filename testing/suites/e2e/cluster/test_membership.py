@@ -39,13 +39,13 @@ def cluster(directory):
 
 
 def test_one_of_three_cores_cannot_be_drained(cluster):
-    assert "fewer than three" in cluster.cores[0].ctl_refusal("node", "drain", "core-2")
+    assert "fewer than three" in cluster.cores[0].ctl_refusal("core", "drain", "core-2")
 
 
 def test_new_core_gets_replicas_and_leaderships(cluster):
     cluster.start(cluster.cores[3])
     assert [core["shards"] > 0 for core in cluster.settle()["cores"]] == [True] * 4
-    eventually(lambda: all(core["leaderships"] for core in cluster.cores[0].ctl("node", "list")), every=1)
+    eventually(lambda: all(core["leaderships"] for core in cluster.cores[0].ctl("core", "list")), every=1)
     cluster.assert_all_cores_count_all_spans()
 
 
@@ -71,10 +71,10 @@ def test_data_expires_by_the_retention_of_the_cluster_and_not_by_that_in_the_fil
 def test_core_that_is_removed_while_it_hangs_exits_and_can_join_again_as_a_new_node(cluster):
     first, *_, fourth = cluster.cores
     earlier_id = fourth.ctl("status")["node"]
-    assert "is running" in first.ctl_refusal("node", "remove", "core-4")
+    assert "is running" in first.ctl_refusal("core", "remove", "core-4")
     fourth.process.send_signal(signal.SIGSTOP)
     eventually(lambda: "since core-4 is " in first.ctl_text("status"), every=1)
-    assert len(eventually(lambda: first.ctl("node", "remove", "core-4"), every=1)["cores"]) == 3
+    assert len(eventually(lambda: first.ctl("core", "remove", "core-4"), every=1)["cores"]) == 3
     assert fourth.stop(signal.SIGCONT) == 1 and "was removed" in fourth.log.read_text()
     fourth.lose_disk()
     cluster.start(fourth)
@@ -86,7 +86,7 @@ def test_core_that_is_removed_while_it_hangs_exits_and_can_join_again_as_a_new_n
 def test_drained_core_delivers_the_spans_in_its_own_journal_and_exits(cluster):
     second = cluster.cores[1]
     cluster.send(second)
-    assert len(second.ctl("node", "drain", "core-2")["cores"]) == 3
+    assert len(second.ctl("core", "drain", "core-2")["cores"]) == 3
     assert second.wait() == 0
     cluster.assert_all_cores_count_all_spans()
 

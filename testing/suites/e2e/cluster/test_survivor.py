@@ -28,7 +28,7 @@ def test_one_survivor_becomes_a_cluster_and_says_what_it_may_lack(tmp_path):
         eventually(lambda: "accept no writes" in tributary(*health, "--allow-losses", fails=True).stderr)
         otlp.send(edge, otlp.spans(5, "shop", "pay"))
 
-        eventually(lambda: follow_advice(survivor, "node force-new-cluster"))
+        eventually(lambda: follow_advice(survivor, "core force-new-cluster"))
         survivor.await_total(f"sum({CALLS})", 12)
         await_exit_code(survivor, UNHEALTHY)
         assert "loss 1" in "".join(survivor.api("query", query=f"sum({CALLS})")["warnings"])

@@ -85,7 +85,7 @@ class Deployment:
         return {dict(labels)["region"] for labels in answer}
 
     def tributary(self, *words, fails=False, core=0):
-        environment = {"TRIBUTARY_KEY": self.operator["key"], "TRIBUTARY_CA": self.ca_file}
+        environment = {"TRIBUTARY_API_KEY": self.operator["key"], "TRIBUTARY_CA_FILE": self.ca_file}
         environment["TRIBUTARY_ADDRESS"] = f"{self.machines('core')[core].address}:{ports.ADMIN}"
         options = {"env": environment, "timeout": 900, "successes": ctl_successes(words)}
         return run([self.archives.program, *words], fails, **options).stdout
