@@ -24,6 +24,6 @@ pub struct Options {
     pub series: span_series::Options,
     pub rules: tributary_rules::Options,
     pub backup: tributary_backup::Options,
-    /// The table for analysts, if there is one.
+    /// The Parquet export, if there is one.
     pub table: Option<tributary_table::Options>,
 }

@@ -245,7 +245,7 @@ impl Core {
         if let Some(options) = self.table_options.take() {
             let metrics = self.handle.table_metrics.clone();
             let table = TableService { cluster: cluster.clone(), options, metrics };
-            services.spawn("the table for analysts", |shutdown| table.run(shutdown));
+            services.spawn("the Parquet export", |shutdown| table.run(shutdown));
         }
         services.spawn("the retention task", |shutdown| RetentionTask::new(cluster).run(shutdown));
     }

@@ -63,7 +63,7 @@ metrics! {
         /// OpenTelemetry SDKs and the Collector do not produce it.
         Counter "tributary_edge_spans_slow_total" => pub spans_slow;
         /// Spans that were counted in an overflow label set, because of a limit of their tenant or
-        /// of `edge.groups.limit` (`limit`), or for lack of `memory` (`memory`).
+        /// of `edge.label_sets.limit` (`limit`), or for lack of `memory` (`memory`).
         /// In the Collector: the span metrics connector's series with `otel.metric.overflow`.
         Counter "tributary_edge_spans_overflowed_total" by "reason" {
             pub spans_overflowed_limit = "limit",
@@ -84,7 +84,7 @@ metrics! {
         Gauge "tributary_edge_groups" => pub groups;
         /// Memory used for the table of label sets.
         Gauge "tributary_edge_groups_bytes" => pub groups_bytes;
-        /// Label sets that were removed from memory after `edge.groups.idle` without spans.
+        /// Label sets that were removed from memory after `edge.label_sets.idle` without spans.
         Counter "tributary_edge_groups_retired_total" => pub groups_retired;
         /// Memory used to remember the stored series whose labels the shards have, so that their
         /// samples travel without labels.
@@ -101,7 +101,7 @@ metrics! {
         /// are rejected.
         /// In the Collector: `otelcol_exporter_queue_size`, with a queue in memory.
         Gauge "tributary_edge_queue_bytes" => pub queue_bytes;
-        /// Size of the journal. The limit is `edge.journal.limit`.
+        /// Size of the journal. The limit is `edge.journal.max_size`.
         /// In the Collector: `otelcol_exporter_queue_size`, with a persistent queue; the limit is
         /// `otelcol_exporter_queue_capacity`.
         Gauge "tributary_edge_journal_bytes" => pub journal_bytes;
@@ -131,7 +131,7 @@ metrics! {
         /// In the Collector: `otelcol_exporter_queue_size`.
         Gauge "tributary_edge_outbox_messages" => pub outbox_messages;
         /// Size of the messages in the outbox on disk, including the kept ones. The limit is
-        /// `edge.outbox.limit`.
+        /// `edge.outbox.max_size`.
         Gauge "tributary_edge_outbox_bytes" => pub outbox_bytes;
         /// Age of the oldest waiting batch, measured from the end of its last window. It is 0 if no
         /// batch is waiting.

@@ -34,9 +34,9 @@ pub(crate) async fn of_pending_restore(
 
 /// Opens any bucket with the encryption key and the credentials of the configuration.
 pub(crate) fn open(url: &BucketUrl, config: &Backup) -> Result<Bucket> {
-    let secret = read_secret(given(&config.key_file), KEY_VARIABLE)?.with_context(|| {
+    let secret = read_secret(given(&config.encryption_key_file), KEY_VARIABLE)?.with_context(|| {
         format!(
-            "a backup needs an encryption key, in backup.key_file or in {KEY_VARIABLE}. A restore needs the key with \
+            "a backup needs an encryption key, in backup.encryption_key_file or in {KEY_VARIABLE}. A restore needs the key with \
              which the backup was made. For a new backup, make one with 'openssl rand -hex 32', and keep a copy away from the cluster"
         )
     })?;
@@ -45,7 +45,7 @@ pub(crate) fn open(url: &BucketUrl, config: &Backup) -> Result<Bucket> {
     Ok(Bucket::new(url.to_string(), store, EncryptionKeys::new(&secret)?))
 }
 
-/// Reads `backup.key_file` again and again, so that a key can be replaced without a restart.
+/// Reads `backup.encryption_key_file` again and again, so that a key can be replaced without a restart.
 pub(crate) async fn follow_keys(file: String, keys: EncryptionKeys) {
     let read = || anyhow::Ok(keys.replace(&std::fs::read_to_string(&file)?)?);
     let mut is_logged = false;

@@ -225,9 +225,8 @@ fn follow_token(identity: &NodeIdentity, ports: &Ports, config: &mut Config) {
     {
         warn!(region, "the edge has the region of its token, and not that in edge.external_labels");
     }
-    let lacks_names = config.listen.names.iter().any(|name| !identity.hosts.contains(name));
-    let has_own_certificate =
-        !config.listen.tls.certificate.is_empty() || config.listen.without_tls;
+    let lacks_names = config.listen.hosts.iter().any(|name| !identity.hosts.contains(name));
+    let has_own_certificate = !config.listen.tls.cert_file.is_empty() || config.listen.tls.insecure;
     if !has_own_certificate && (lacks_names || (ports.is_exposed() && identity.hosts.is_empty())) {
         warn!(hosts = ?identity.hosts, "the edge's certificate has only localhost and the hosts that its token named with --host, so clients that use other names refuse it");
     }

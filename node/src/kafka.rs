@@ -71,7 +71,7 @@ pub(crate) fn exporter(config: &Destination, kafka: &Kafka) -> Result<Arc<dyn Ex
         topics: topics(kafka, &Signal::ALL),
         headers: config.headers.clone(),
         compression: config.compression,
-        message_bytes: config.max_message().get(),
+        message_bytes: config.max_request_size().get(),
     })?)
 }
 
@@ -85,7 +85,7 @@ fn source_options(name: &str, source: &Source) -> Result<SourceOptions> {
         topics: topics(&kafka, &source.signals),
         brokers: brokers(kafka),
         tenant: Tenant::new(&source.tenant)?,
-        group: source.group.clone(),
+        group: source.group_id.clone(),
         encoding: match source.encoding {
             MessageEncoding::OtlpProto => Encoding::Protobuf,
             MessageEncoding::OtlpJson => Encoding::Json,

@@ -57,7 +57,7 @@ enum Command {
     },
     /// Makes a data folder with a copy of a cluster's data from its backup, to look at with `dev`
     Restore {
-        /// URL of the backup. Its encryption key is in TRIBUTARY_BACKUP_KEY or in backup.key_file
+        /// URL of the backup. Its encryption key is in TRIBUTARY_BACKUP_KEY or in backup.encryption_key_file
         #[arg(value_name = "URL")]
         url: BucketUrl,
         /// Data folder to create. It must not exist, or be empty
@@ -69,7 +69,7 @@ enum Command {
         /// Restores what there is, although the backup has a gap
         #[arg(long)]
         accept_loss: bool,
-        /// Configuration file, for backup.key_file and backup.credentials_file
+        /// Configuration file, for backup.encryption_key_file and backup.credentials_file
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
     },
@@ -331,7 +331,7 @@ fn run<F: Future<Output = Result<()>>>(
     let mut config = Config::load_or_default(args.config.as_deref())?;
     config.log.format = args.log_format.unwrap_or(config.log.format);
     config.listen.address = args.listen.unwrap_or(config.listen.address);
-    config.listen.names.extend(args.hosts);
+    config.listen.hosts.extend(args.hosts);
     for dimension in [NAMESPACE, WORKLOAD].map(String::from) {
         if config.kubernetes.attributes && !config.edge.dimensions.contains(&dimension) {
             config.edge.dimensions.push(dimension);

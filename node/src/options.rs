@@ -35,13 +35,13 @@ pub(crate) fn edge(
         dir: dir.to_owned(),
         config: counting(edge, labels),
         grace: edge.grace.get(),
-        journal_limit_bytes: edge.journal.limit.get(),
-        outbox_limit_bytes: edge.outbox.limit.get(),
+        journal_limit_bytes: edge.journal.max_size.get(),
+        outbox_limit_bytes: edge.outbox.max_size.get(),
         // Only whole segments can be deleted, so a small journal needs smaller ones.
-        segment_bytes: usual.segment_bytes.min(edge.journal.limit.get() / MIN_SEGMENTS),
+        segment_bytes: usual.segment_bytes.min(edge.journal.max_size.get() / MIN_SEGMENTS),
         groups: budgets.groups,
         group_bytes: budgets.groups_bytes,
-        group_idle: edge.groups.idle.get(),
+        group_idle: edge.label_sets.idle.get(),
         dedup_window: edge.dedup.window.get(),
         dedup_bytes: budgets.dedup_bytes,
         known_series_bytes: budgets.known_series_bytes,
@@ -98,7 +98,7 @@ pub(crate) fn check_query_memory(more_bytes: usize) -> Result<(), String> {
 pub(crate) fn core(config: &Config, usual_shards: u16) -> CoreOptions {
     CoreOptions {
         zone: config.link.zone.clone(),
-        address: config.link.address.clone(),
+        address: config.link.advertise_address.clone(),
         peers: config.link.cores.clone(),
         shards: if config.store.shards == 0 { usual_shards } else { config.store.shards as u16 },
         settings: config.settings(),
@@ -111,7 +111,7 @@ pub(crate) fn core(config: &Config, usual_shards: u16) -> CoreOptions {
 pub(crate) fn identity(role: Role, config: &Config) -> IdentityOptions {
     IdentityOptions {
         role,
-        hosts: config.listen.names.clone(),
+        hosts: config.listen.hosts.clone(),
         ip: config.listen.resolve("", 0).and_then(|address| address.ip),
         congestion_control: CongestionControl::Bbr,
     }
@@ -119,7 +119,7 @@ pub(crate) fn identity(role: Role, config: &Config) -> IdentityOptions {
 
 pub(crate) fn backup(backup: &tributary_config::Backup) -> tributary_backup::Options {
     tributary_backup::Options {
-        every: backup.every.get(),
+        every: backup.interval.get(),
         point_in_time: backup.point_in_time.get(),
         daily: backup.daily.get(),
     }
@@ -130,8 +130,8 @@ pub(crate) fn series(config: &Config, budgets: &Budgets) -> span_series::Options
     let histogram = &config.edge.histogram;
     let bounds_ns = (*histogram != Default::default()).then(|| histogram.bounds_ns());
     span_series::Options {
-        naming: config.names.naming(),
-        has_service_graph: config.names != tributary_config::Names::Tributary,
+        naming: config.span_metric_names.naming(),
+        has_service_graph: config.span_metric_names != tributary_config::Names::Tributary,
         bounds_ns: Arc::new(move |_| bounds_ns.clone()),
         max_points: budgets.max_points(),
         memory: MemoryCheck::new(check_query_memory),
@@ -141,26 +141,27 @@ pub(crate) fn series(config: &Config, budgets: &Budgets) -> span_series::Options
     }
 }
 
-/// Opens the bucket of the table for analysts, if one is configured.
-pub(crate) fn table(
-    table: &tributary_config::Table,
+/// Opens the bucket of the Parquet export, if one is configured.
+pub(crate) fn parquet_export(
+    export: &tributary_config::ParquetExport,
 ) -> anyhow::Result<Option<tributary_table::Options>> {
-    if table.url.is_empty() {
+    if export.url.is_empty() {
         return Ok(None);
     }
-    let url: tributary_bucket::BucketUrl = table.url.parse().map_err(anyhow::Error::msg)?;
-    let credentials = (!table.credentials_file.is_empty()).then(|| table.credentials_file.as_ref());
+    let url: tributary_bucket::BucketUrl = export.url.parse().map_err(anyhow::Error::msg)?;
+    let credentials =
+        (!export.credentials_file.is_empty()).then(|| export.credentials_file.as_ref());
     Ok(Some(tributary_table::Options {
         bucket: url.open(credentials)?,
-        is_folder: table.url.starts_with("file:"),
-        every: table.every.get(),
+        is_folder: export.url.starts_with("file:"),
+        every: export.interval.get(),
     }))
 }
 
 /// The number of shards is not set here, since a store has that of its cluster.
 pub(crate) fn store(store: &Store, budgets: &Budgets) -> tributary_store::Options {
     let usual = tributary_store::Options::default();
-    let max_bytes = store.log_size.get();
+    let max_bytes = store.max_log_size.get();
     // Only whole segments can be deleted, so a small log needs smaller ones.
     let segment_bytes = usual.log.segment_bytes.min(max_bytes / streams::MIN_SEGMENTS);
     tributary_store::Options {
@@ -184,7 +185,7 @@ pub(crate) fn receivers(receivers: &Receivers, budgets: &Budgets) -> receivers::
         keys: usual.keys,
         tls: usual.tls,
         limits: Limits {
-            request_bytes: receivers.max_request.in_memory(),
+            request_bytes: receivers.max_request_size.in_memory(),
             max_buffered_bytes: budgets.bodies_bytes,
             flow_control_bytes: budgets.flow_control_bytes,
             connections: usize::try_from(receivers.max_connections).unwrap_or(usize::MAX),
@@ -249,11 +250,11 @@ edge:
   max_span_age: 1h
   max_span_ahead: 0s
   exemplars: false
-  journal: { limit: 16MiB }
-  groups: { idle: 1m }
+  journal: { max_size: 16MiB }
+  label_sets: { idle: 1m }
   dedup: { window: 2m }
 receivers:
-  max_request: 1MiB
+  max_request_size: 1MiB
   max_connections: 7
   read_timeout: 1s
   idle_timeout: 3s
@@ -301,7 +302,7 @@ receivers:
         let usual = version("{}");
         assert_eq!(
             usual,
-            version("edge: { window: 10000ms, grace: 1s, journal: { limit: 2GiB } }")
+            version("edge: { window: 10000ms, grace: 1s, journal: { max_size: 2GiB } }")
         );
         for text in [
             "edge: { window: 5s }",
@@ -320,7 +321,7 @@ receivers:
     #[test]
     fn a_log_of_any_size_that_is_accepted_can_be_opened() {
         for size in ["1GiB", "1100MiB", "4GiB", "1TiB"] {
-            let text = format!("store: {{ log_size: {size} }}");
+            let text = format!("store: {{ max_log_size: {size} }}");
             let config = parsed(&text);
             let log = store(&config.store, &Budgets::default()).log;
             assert!(

@@ -11,7 +11,7 @@ from testing.harness.server import Server
 from testing.harness.waiting import DEADLINE_SECONDS, eventually
 
 # The section `listen` of a node that demands TLS and API keys.
-EXPOSED = {"address": "0.0.0.0", "names": ["localhost"]}
+EXPOSED = {"address": "0.0.0.0", "hosts": ["localhost"]}
 
 
 class Cluster:

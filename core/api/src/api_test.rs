@@ -566,7 +566,12 @@ async fn empty_answer_names_the_setting_for_other_names() {
         [("traces_spanmetrics_calls_total", "tempo"), ("traces_span_metrics_calls_total", "otel")]
     {
         let (_, answer) = world.get(&format!("/api/v1/query?query={query}")).await;
-        assert!(answer["infos"][0].as_str().unwrap().contains(&format!("'names: {preset}'")));
+        assert!(
+            answer["infos"][0]
+                .as_str()
+                .unwrap()
+                .contains(&format!("'span_metric_names: {preset}'"))
+        );
     }
     let (_, answer) = world.get("/api/v1/query?query=llm_traces_span_metrics_calls_total").await;
     assert!(answer.get("infos").is_none(), "{answer}");

@@ -33,7 +33,7 @@ pub enum BackupError {
     )]
     ShortKey { least: usize },
     #[error(
-        "the backup was made with another encryption key, whose fingerprint is {fingerprint}: add that key as a line of backup.key_file or TRIBUTARY_BACKUP_KEY, or use another URL"
+        "the backup was made with another encryption key, whose fingerprint is {fingerprint}: add that key as a line of backup.encryption_key_file or TRIBUTARY_BACKUP_KEY, or use another URL"
     )]
     OtherKey { fingerprint: String },
     #[error(

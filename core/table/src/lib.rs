@@ -1,4 +1,4 @@
-//! The table for analysts: span metrics by the minute, as Parquet files in a bucket.
+//! The Parquet export: span metrics by the minute, as Parquet files in a bucket.
 //!
 //! ```text
 //! tenant=shop/day=2026-12-27/shard-07.parquet    one row for each group and minute

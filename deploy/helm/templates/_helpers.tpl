@@ -62,12 +62,12 @@ labels:
 {{- $name := include "tributary.name" $ }}
 {{- $receives := eq $role (include "tributary.receiver" $) }}
 {{- $otlpHosts := include "tributary.hosts" (list $ "otlp") | fromJsonArray }}
-{{- $listen := dict "address" "0.0.0.0" "without_tls" (not $.Values.tls.enabled) "without_keys" (not $.Values.requireApiKeys) }}
+{{- $listen := dict "address" "0.0.0.0" "tls" (dict "insecure" (not $.Values.tls.enabled)) "require_api_keys" ($.Values.requireApiKeys | ternary "always" "never") }}
 {{- $kubernetes := dict "attributes" (and $receives $.Values.kubernetesAttributes) }}
 {{- /* Clients reconnect this often, and so spread over the edges that were added. */}}
 {{- $config := dict "listen" $listen "kubernetes" $kubernetes "receivers" (dict "max_connection_age" "5m") "edge" dict }}
 {{- if and $.Values.tls.enabled $.Values.tls.secretName }}
-  {{- $_ := set $listen "tls" (dict "certificate" "/etc/tributary-tls/tls.crt" "key" "/etc/tributary-tls/tls.key") }}
+  {{- $_ := set $listen "tls" (dict "cert_file" "/etc/tributary-tls/tls.crt" "key_file" "/etc/tributary-tls/tls.key") }}
 {{- end }}
 {{- if $.Values.core.enabled }}
   {{- $_ := merge $kubernetes (dict "name" $name "instance" $.Release.Name) }}
@@ -77,7 +77,7 @@ labels:
 {{- end }}
 {{- if eq $role "core" }}
   {{- $hosts := concat (include "tributary.hosts" (list $ "core") | fromJsonArray) $.Values.core.external.hosts }}
-  {{- $_ := set $listen "names" (concat $hosts ($receives | ternary $otlpHosts list)) }}
+  {{- $_ := set $listen "hosts" (concat $hosts ($receives | ternary $otlpHosts list)) }}
   {{- $_ := set $kubernetes "edge_hosts" $otlpHosts }}
   {{- /* The cores find each other by these names when all of them have new IP addresses. */}}
   {{- $domain := include "tributary.hosts" (list $ "core-pods") | fromJsonArray | first }}
@@ -89,7 +89,7 @@ labels:
   {{- $_ := set $config "backup" (dict "url" $.Values.backup.url) }}
   {{- if or $.Values.backup.url $.Values.restore.url }}
     {{- /* Unlike the environment variable, the file follows the Secret while the pod runs. */}}
-    {{- $_ := set $config.backup "key_file" "/etc/tributary-backup/TRIBUTARY_BACKUP_KEY" }}
+    {{- $_ := set $config.backup "encryption_key_file" "/etc/tributary-backup/TRIBUTARY_BACKUP_KEY" }}
   {{- end }}
   {{- if $.Values.edge.enabled }}
     {{- /* When all pods are deleted at once, the edges need this time to deliver their counts and see them backed up. */}}

@@ -132,7 +132,7 @@ impl Brokers {
             ));
             if !tls.key_file.is_empty() {
                 all.extend([
-                    ("ssl.certificate.location", &*tls.certificate_file),
+                    ("ssl.certificate.location", &*tls.cert_file),
                     ("ssl.key.location", &tls.key_file),
                 ]);
             }

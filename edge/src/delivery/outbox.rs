@@ -420,7 +420,7 @@ impl Outbox {
         if messages > 0 {
             warn!(
                 messages,
-                "the outbox is half full or fills the disk, and drops batches that the cores have but their backup lacks: see 'tributary ctl status', or raise edge.outbox.limit"
+                "the outbox is half full or fills the disk, and drops batches that the cores have but their backup lacks: see 'tributary ctl status', or raise edge.outbox.max_size"
             );
         }
         metrics.outbox_evicted_messages.add(messages);

@@ -177,9 +177,9 @@ impl Endpoint {
             Some(basic) => Some((fill_in(&basic.username)?, fill_in(&basic.password)?)),
             None => None,
         };
-        let proxy = fill_in(&self.settings.proxy)?;
-        let ClientTls { ca_file, certificate_file, key_file } = &self.settings.tls;
-        let tls_files = [ca_file, certificate_file, key_file].map(|file| std::fs::read(file).ok());
+        let proxy = fill_in(&self.settings.proxy_url)?;
+        let ClientTls { ca_file, cert_file, key_file } = &self.settings.tls;
+        let tls_files = [ca_file, cert_file, key_file].map(|file| std::fs::read(file).ok());
         let client = match &*latest {
             Some(old) if old.proxy == proxy && old.tls_files == tls_files => old.client.clone(),
             _ => Arc::new(self.new_client(&proxy)?),

@@ -75,8 +75,8 @@ async fn secrets_follow_their_file_and_are_redacted_if_the_server_quotes_them() 
 async fn request_goes_through_the_proxy_with_its_present_password() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let user = format!("//user:${{file:{}}}@", file.path().display());
-    let proxy = echo_server().await.replace("//", &user);
-    let endpoint = direct("http://far.invalid/push", EndpointSettings { proxy, ..settings() });
+    let proxy_url = echo_server().await.replace("//", &user);
+    let endpoint = direct("http://far.invalid/push", EndpointSettings { proxy_url, ..settings() });
     std::fs::write(&file, "hunter2").unwrap();
     let response = send_later(&endpoint).await.unwrap();
     assert!(echoed(&response).starts_with("POST http://far.invalid/push HTTP/1.1"));

@@ -28,7 +28,7 @@ pub enum SettingsError {
     UnreadableSecret { file: String, error: std::io::Error },
     #[error("the header {0} has a line break or another character that is not allowed")]
     Header(String),
-    #[error("the proxy is not a URL: a password in it has to be percent-encoded")]
+    #[error("proxy_url is not a URL: a password in it has to be percent-encoded")]
     Proxy,
     #[error("cannot read {file}: {error}")]
     UnreadablePem { file: String, error: pem::Error },

@@ -15,7 +15,7 @@ pub struct EndpointSettings {
     pub sigv4: Option<SigV4>,
     pub tls: ClientTls,
     /// The URL of a proxy. If it is empty, the environment's variables name the proxy.
-    pub proxy: String,
+    pub proxy_url: String,
     pub timeout: Duration,
 }
 

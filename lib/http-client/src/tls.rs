@@ -15,7 +15,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Reads the files of `tls`. The client follows no redirect, which would take secrets to another
 /// server.
 pub fn builder(url: &str, tls: &ClientTls) -> Result<ClientBuilder, SettingsError> {
-    let ClientTls { ca_file, certificate_file, key_file } = tls;
+    let ClientTls { ca_file, cert_file, key_file } = tls;
     let certificates = |file: &str| {
         let found: Result<Vec<_>, _> =
             CertificateDer::pem_file_iter(file).and_then(Iterator::collect);
@@ -42,7 +42,7 @@ pub fn builder(url: &str, tls: &ClientTls) -> Result<ClientBuilder, SettingsErro
         let key = PrivateKeyDer::from_pem_file(key_file)
             .map_err(|error| SettingsError::UnreadablePem { file: key_file.clone(), error })?;
         config
-            .with_client_auth_cert(certificates(certificate_file)?, key)
+            .with_client_auth_cert(certificates(cert_file)?, key)
             .map_err(|error| SettingsError::UnusableKey { file: key_file.clone(), error })?
     };
     config.alpn_protocols = vec![b"h2".into(), b"http/1.1".into()];

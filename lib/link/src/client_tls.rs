@@ -8,6 +8,6 @@ use serde::{Deserialize, Serialize};
 pub struct ClientTls {
     /// The CA certificates to trust, instead of those of the system.
     pub ca_file: String,
-    pub certificate_file: String,
+    pub cert_file: String,
     pub key_file: String,
 }

@@ -88,8 +88,8 @@ impl Checks {
 
     /// Checks the field `tls` of a server that the node connects to.
     pub(crate) fn client_tls(&mut self, tls: &ClientTls) {
-        if tls.certificate_file.is_empty() != tls.key_file.is_empty() {
-            let accepted = "both certificate_file and key_file, or neither";
+        if tls.cert_file.is_empty() != tls.key_file.is_empty() {
+            let accepted = "both cert_file and key_file, or neither";
             self.invalid("tls", "only one of them", accepted);
         }
     }

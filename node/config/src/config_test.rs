@@ -25,10 +25,10 @@ edge:
   max_span_age: 1d
   max_span_ahead: 1m
   dedup: { window: 5m }
-  groups: { limit: 5000, idle: 2h }
-  journal: { limit: 2GiB }
+  label_sets: { limit: 5000, idle: 2h }
+  journal: { max_size: 2GiB }
 receivers:
-  max_request: 8MiB
+  max_request_size: 8MiB
   max_connections: 100
   read_timeout: 1s
   idle_timeout: 3s
@@ -70,8 +70,8 @@ fn missing_fields_have_their_defaults() {
     for text in ["", "# nothing\n", "{}", "edge: {}\n", "log: {}\nreceivers:\n  cors: {}\n"] {
         assert_eq!(parse(text), Ok(Config::default()), "{text}");
     }
-    let one = parse("edge:\n  groups:\n    limit: 5\n").expect("is valid");
-    assert_eq!(one.edge.groups.idle, GroupLimits::default().idle);
+    let one = parse("edge:\n  label_sets:\n    limit: 5\n").expect("is valid");
+    assert_eq!(one.edge.label_sets.idle, GroupLimits::default().idle);
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn error_for_an_unknown_field_has_its_line_and_the_known_fields() {
     );
     assert_eq!(
         parse_error("logs: {}\n"),
-        "line 1: logs: there is no such field; the file has names, memory, listen, oidc, edge, receivers, sources, destinations, forwarding, store, backup, query, rules, remote_write, table, web_ui, link, cluster, kubernetes, log"
+        "line 1: logs: there is no such field; the file has span_metric_names, memory, listen, oidc, edge, receivers, sources, destinations, forwarding, store, backup, query, rules, remote_write, parquet_export, web_ui, link, cluster, kubernetes, log"
     );
 }
 
@@ -99,8 +99,8 @@ fn error_for_a_wrong_type_has_the_line_and_the_field() {
             format!("line 2: edge.grace: string \"soon\" is not accepted; give {duration}"),
         ),
         (
-            "receivers: { max_request: 64MB }\n",
-            "line 1: receivers.max_request: string \"64MB\" is not accepted; give a size: a whole number of \
+            "receivers: { max_request_size: 64MB }\n",
+            "line 1: receivers.max_request_size: string \"64MB\" is not accepted; give a size: a whole number of \
              bytes, or one with KiB, MiB, GiB or TiB, as in 64MiB"
                 .to_owned(),
         ),
@@ -148,7 +148,7 @@ fn error_for_malformed_yaml_has_the_line() {
 fn error_for_an_invalid_value_says_what_is_accepted() {
     for (text, path, accepted) in [
         ("edge: { window: 7s }", "edge.window: 7s", "divides a day"),
-        ("table: { url: /mnt/table }", "table.url: /mnt/table", "file:///folder"),
+        ("parquet_export: { url: /mnt/table }", "parquet_export.url: /mnt/table", "file:///folder"),
         ("edge: { window: 2m }", "edge.window: 2m", "from 1s to 1m"),
         ("edge: { window: 0s }", "edge.window: 0s", "from 1s"),
         ("edge: { window: 1171875us }", "edge.window: 1171875us", "divides a day"),
@@ -173,12 +173,16 @@ fn error_for_an_invalid_value_says_what_is_accepted() {
         ("edge: { max_span_age: 1s }", "edge.max_span_age: 1s", "from 1m to 3660d"),
         ("edge: { max_span_ahead: 2d }", "edge.max_span_ahead: 2d", "to 1d"),
         ("edge: { dedup: { window: 2d } }", "edge.dedup.window: 2d", "to 1d"),
-        ("edge: { groups: { idle: 1s } }", "edge.groups.idle: 1s", "from 1m"),
-        ("edge: { journal: { limit: 1MiB } }", "edge.journal.limit: 1MiB", "from 16MiB"),
+        ("edge: { label_sets: { idle: 1s } }", "edge.label_sets.idle: 1s", "from 1m"),
+        ("edge: { journal: { max_size: 1MiB } }", "edge.journal.max_size: 1MiB", "from 16MiB"),
         ("memory: 1MiB", "memory: 1MiB", "from 128MiB"),
         ("memory: 101%", "memory: 101%", "from 1% to 100%"),
         ("query: { memory: 1MiB }", "query.memory: 1MiB", "from 16MiB"),
-        ("receivers: { max_request: 1KiB }", "receivers.max_request: 1KiB", "from 64KiB to 1GiB"),
+        (
+            "receivers: { max_request_size: 1KiB }",
+            "receivers.max_request_size: 1KiB",
+            "from 64KiB to 1GiB",
+        ),
         ("receivers: { max_connections: 0 }", "receivers.max_connections: 0", "from 1 to 1000000"),
         ("receivers: { read_timeout: 0s }", "receivers.read_timeout: 0s", "from 100ms to 1h"),
         ("receivers: { idle_timeout: 0s }", "receivers.idle_timeout: 0s", "from 1s to 1d"),

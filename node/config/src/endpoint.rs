@@ -33,7 +33,7 @@ macro_rules! server_section {
             pub basic_auth: Option<tributary_http_client::BasicAuth>,
             pub sigv4: Option<tributary_http_client::SigV4>,
             pub tls: tributary_link::ClientTls,
-            pub proxy: String,
+            pub proxy_url: String,
             pub timeout: tributary_model::Duration,
         }
 
@@ -45,7 +45,7 @@ macro_rules! server_section {
                     basic_auth: None,
                     sigv4: None,
                     tls: Default::default(),
-                    proxy: String::new(),
+                    proxy_url: String::new(),
                     timeout: $timeout,
                 }
             }
@@ -58,7 +58,7 @@ macro_rules! server_section {
                     basic_auth: self.basic_auth.clone(),
                     sigv4: self.sigv4.clone(),
                     tls: self.tls.clone(),
-                    proxy: self.proxy.clone(),
+                    proxy_url: self.proxy_url.clone(),
                     timeout: self.timeout.get(),
                 }
             }
@@ -96,22 +96,22 @@ pub(crate) fn check_url(field: &str, url: &str, tls: &ClientTls, checks: &mut Ch
 
 /// No error quotes a value that may be a secret.
 pub(crate) fn check_settings(settings: &EndpointSettings, checks: &mut Checks) {
-    let EndpointSettings { headers, basic_auth, sigv4, tls, proxy, timeout } = settings;
+    let EndpointSettings { headers, basic_auth, sigv4, tls, proxy_url, timeout } = settings;
     for name in headers.keys().filter(|name| HeaderName::try_from(*name).is_err()) {
         checks.invalid("headers", name, "names of HTTP headers");
     }
     let of_headers = headers.values().map(|value| ("headers", value));
     let of_basic_auth = basic_auth.iter().flat_map(|basic| [&basic.username, &basic.password]);
     let texts = of_headers.chain(of_basic_auth.map(|text| ("basic_auth", text)));
-    for (field, text) in texts.chain([("proxy", proxy)]) {
+    for (field, text) in texts.chain([("proxy_url", proxy_url)]) {
         if !has_only_known_placeholders(text) {
             let accepted = "${env:NAME}, ${file:PATH} and ${tenant}";
             checks.invalid(field, "an unknown placeholder", accepted);
         }
     }
-    if proxy.contains('@') && !proxy.contains("${") {
+    if proxy_url.contains('@') && !proxy_url.contains("${") {
         let accepted = "a URL whose password is ${env:NAME} or ${file:PATH}";
-        checks.invalid("proxy", "a URL with a password", accepted);
+        checks.invalid("proxy_url", "a URL with a password", accepted);
     }
     if basic_auth.as_ref().is_some_and(|basic| !basic.password.contains("${")) {
         checks.invalid("basic_auth.password", "a password", "${env:NAME} or ${file:PATH}");
@@ -182,7 +182,7 @@ mod tests {
     #[test]
     fn all_servers_take_the_same_fields() {
         let fields = "headers: {a: '${env:A}'}, sigv4: {region: eu-west-1}, timeout: 7s, \
-            tls: {certificate_file: a.pem, key_file: a.key}, proxy: 'http://proxy:3128'";
+            tls: {cert_file: a.pem, key_file: a.key}, proxy_url: 'http://proxy:3128'";
         for settings in parse_everywhere(fields).map(Result::unwrap) {
             assert_eq!(settings.sigv4.unwrap().service, "aps");
             assert_eq!(settings.timeout.as_secs(), 7);
@@ -194,7 +194,7 @@ mod tests {
     fn mistakes_are_refused_for_all_servers_without_quoting_a_secret() {
         for fields in [
             "headers: {a: '${hunter2}'}",
-            "proxy: 'http://user:hunter2@proxy'",
+            "proxy_url: 'http://user:hunter2@proxy'",
             "basic_auth: {username: a, password: hunter2}",
             "headers: {Authorization: hunter2}, sigv4: {region: eu-west-1}",
             "sigv4: {}",

@@ -43,17 +43,17 @@ pub use sections::forwarding::{Destination, Forwarding, Protocol, WhenFull};
 pub use sections::kafka::{InitialOffset, Kafka, MessageEncoding, Source};
 pub use sections::kubernetes::Kubernetes;
 pub use sections::link::Link;
-pub use sections::listen::{ClientCertificates, Listen, ListenAddress, Tls};
+pub use sections::listen::{ClientCertificates, Listen, ListenAddress, RequireApiKeys, Tls};
 pub use sections::log::{Format, InvalidFormat, Level, Log};
 pub use sections::names::Names;
 pub use sections::oidc::{GroupRights, Oidc};
+pub use sections::parquet_export::ParquetExport;
 pub use sections::query::Query;
 pub use sections::receivers::{Cors, Receivers};
 pub use sections::remote_write::RemoteWrite;
 pub use sections::retention::{Retention, TenantRetention};
 pub use sections::rules::{Alertmanager, Rules};
 pub use sections::store::{Scrub, Store};
-pub use sections::table::Table;
 pub use sections::web_ui::WebUi;
 use serde::de::DeserializeOwned;
 pub use settings::change_setting;
@@ -67,7 +67,7 @@ section! {
         /// The names of span metrics and their labels: `tributary`, those of the Collector's span
         /// metrics connector (`otel`), or those of Tempo's metrics generator (`tempo`). They are
         /// applied when data is read, so a change also renames old data.
-        pub names: Names = Names::Tributary,
+        pub span_metric_names: Names = Names::Tributary,
         /// The memory that the node may use in total, from which all its budgets derive: a size
         /// such as 8GiB, or a share of the container or machine such as 50%. `auto` is 90%, but an
         /// edge without a container limit takes 25% and at most 2GiB. See docs/guides/memory.md.
@@ -103,9 +103,9 @@ section! {
         /// `{mimir: {url: "http://mimir/api/v1/push", match: ["up"]}}`. Give all cores the same
         /// section. docs/guides/remote-write.md describes the fields.
         pub remote_write: BTreeMap<String, RemoteWrite> = BTreeMap::new(),
-        /// The table for analysts: span metrics by the minute, as Parquet files. Give all cores the
+        /// The Parquet export: span metrics by the minute, as Parquet files. Give all cores the
         /// same section.
-        pub table: Table = Table::default(),
+        pub parquet_export: ParquetExport = ParquetExport::default(),
         /// The web UI.
         pub web_ui: WebUi = WebUi::default(),
         /// Connections between nodes, for `tributary core` and `tributary edge`.
@@ -180,7 +180,7 @@ impl Config {
         for (name, target) in &self.remote_write {
             checks.section(&format!("remote_write.{name}"), |checks| target.check(checks));
         }
-        checks.section("table", |checks| self.table.check(checks));
+        checks.section("parquet_export", |checks| self.parquet_export.check(checks));
         checks.section("web_ui", |checks| self.web_ui.check(!self.oidc.issuer.is_empty(), checks));
         checks.section("link", |checks| self.link.check(checks));
         checks.section("cluster", |checks| self.cluster.check(checks));

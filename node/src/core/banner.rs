@@ -15,7 +15,7 @@ pub(super) fn banner(command: &str, process: &Process) -> String {
     let [api, self_metrics, span_metrics] =
         [ports.api, ports.self_metrics, ports.span_metrics].map(|port| endpoints.url(port));
     let data = options.data.display();
-    let api_second = ports.api_second.port;
+    let api_victoriametrics = ports.api_victoriametrics.port;
     let health = endpoints.address(ports.health);
     let demo = match options.demo {
         Some(_) => format!("\n  demo         traffic of a small shop in {}", REGIONS.join(" and ")),
@@ -24,7 +24,7 @@ pub(super) fn banner(command: &str, process: &Process) -> String {
     let (credentials, next) = if endpoints.protection().keys == KeyPolicy::Optional
         && !endpoints.protection().has_tls()
     {
-        let calls = options.config.names.naming().calls;
+        let calls = options.config.span_metric_names.naming().calls;
         let next = format!(
             "Send a span:
   otel-cli span --service hello --name first --endpoint http://{http}/v1/traces --protocol http/protobuf
@@ -42,7 +42,7 @@ Query it after at most 15 s:
         "tributary {command} is ready. Data folder: {data}
   OTLP         {grpc} (gRPC), {http} (HTTP)
   web UI       {api}/
-  query API    {api}/api/v1/, also on port {api_second}
+  query API    {api}/api/v1/, also on port {api_victoriametrics}
   own metrics  {self_metrics}/metrics
   span metrics {span_metrics}/metrics, for Prometheus to scrape
   health       http://{health}/health/status

@@ -13,7 +13,7 @@ use tributary_rules::{External, Options, Rules};
 use crate::process::Process;
 use crate::rules::{ConfiguredFiles, alertmanager_target, remote_write_target};
 
-const OWN_ALERTS: &str = include_str!("../../../deploy/alerts/tributary.yml");
+const BUILTIN_ALERTS: &str = include_str!("../../../deploy/alerts/tributary.yml");
 
 /// Returns the options of the rules, with the clients for Alertmanagers and remote write.
 pub(super) fn options(process: &Process) -> Result<Options> {
@@ -33,9 +33,12 @@ pub(super) fn options(process: &Process) -> Result<Options> {
     Ok(Options {
         alertmanagers: alertmanagers.collect::<Result<_>>()?,
         remote_write: targets.collect::<Result<_>>()?,
-        naming: config.names.naming(),
+        naming: config.span_metric_names.naming(),
         external,
-        own_alerts: config.rules.own_alerts.then(|| (process.endpoints().own_tenant(), OWN_ALERTS)),
+        builtin_alerts: config
+            .rules
+            .builtin_alerts
+            .then(|| (process.endpoints().own_tenant(), BUILTIN_ALERTS)),
         max_points: process.budgets().max_points(),
         incidents_bytes: process.budgets().incidents_bytes,
         prometheus_semantics: config.query.prometheus_semantics,

@@ -100,7 +100,7 @@ impl CoreProcess {
         let mut options = Options { data: data.join("data"), ..Options::default() };
         let key_file = data.join("backup.key");
         std::fs::write(&key_file, "key ".repeat(9)).expect("writes");
-        options.config.backup.key_file = key_file.display().to_string();
+        options.config.backup.encryption_key_file = key_file.display().to_string();
         options.config.backup.url = format!("file://{}/backup", data.display());
         // No process listens on these ports, so no probe succeeds by chance.
         let ports = Ports::new(&options.config.listen, 50_000).expect("fits");
@@ -153,19 +153,20 @@ async fn start_core(
     let options = tributary_core::Options {
         member,
         store: options::store(&config.store, process.budgets()),
-        scrub_every: config.store.scrub.every.get(),
+        scrub_every: config.store.scrub.interval.get(),
         drain_delay: process.stop_delay(),
         edge: process.edge_options("edge", &Labels::default()),
         series: options::series(config, process.budgets()),
         rules,
         backup: options::backup(&config.backup),
-        table: options::table(&config.table).context("cannot open the bucket of table.url")?,
+        table: options::parquet_export(&config.parquet_export)
+            .context("cannot open the bucket of parquet_export.url")?,
     };
-    let key_file =
-        Some(config.backup.key_file.clone()).filter(|file| !["", "-"].contains(&&**file));
+    let key_file = Some(config.backup.encryption_key_file.clone())
+        .filter(|file| !["", "-"].contains(&&**file));
     if let Some((file, bucket)) = key_file.zip(environment.backup.as_ref()) {
         let reader = backup::follow_keys(file, bucket.keys.clone());
-        process.input_stage().spawn_endless("the reader of backup.key_file", reader);
+        process.input_stage().spawn_endless("the reader of backup.encryption_key_file", reader);
     }
     match Core::start(environment, options).await {
         Err(error @ (CoreError::Disk(_) | CoreError::DamagedMetadata)) => {

@@ -40,7 +40,7 @@ pub(super) struct ServerListeners {
 impl ServerListeners {
     pub(super) async fn bind(ports: &Ports) -> Result<Self> {
         let mut api = listen(ports.api, "Prometheus API").await?;
-        api.extend(listen(ports.api_second, "Prometheus API, second port").await?);
+        api.extend(listen(ports.api_victoriametrics, "Prometheus API, second port").await?);
         Ok(ServerListeners {
             api,
             self_metrics: listen(ports.self_metrics, "self-metrics").await?,
@@ -148,7 +148,7 @@ impl CoreProcess {
         let storage = api::Storage {
             scrub: self.core.handle().scrub.clone(),
             disk: Some((*self.process.folder().disk).clone()),
-            naming: config.names.naming(),
+            naming: config.span_metric_names.naming(),
             source: source.clone(),
             rules,
             cluster: self.cluster().clone(),

@@ -19,7 +19,7 @@ pub(super) fn start(process: &mut Process, cluster: &Cluster) -> Result<Option<A
     let identity =
         endpoints.identity().filter(|_| endpoints.protection().keys == KeyPolicy::Required);
     let identity = identity.context(
-        "oidc needs ports that require credentials: add --listen 0.0.0.0 or listen.keys_on_loopback, and do not set listen.without_keys",
+        "oidc needs ports that require credentials: set listen.require_api_keys to always, or leave it at auto and add --listen 0.0.0.0",
     )?;
     let options = Options {
         endpoint: oidc.endpoint_settings(),

@@ -100,7 +100,7 @@ async fn open_sampler(
     let config = &process.config().forwarding;
     let options = SamplerOptions {
         dir: "sampling".into(),
-        disk_bytes: config.sampling_limit.get(),
+        disk_bytes: config.tail_sampling_max_size.get(),
         memory_bytes: process.budgets().sampling_bytes as u64,
         files: process.folder().disk.clone(),
         clock: process.clock(),
@@ -119,7 +119,7 @@ async fn open_forwarder(
     let settings = Settings::read(&config.destinations)?;
     let options = Options {
         dir: "forwarding".into(),
-        limit_bytes: config.forwarding.limit.get(),
+        limit_bytes: config.forwarding.max_size.get(),
         clients_wait: config.forwarding.when_full == WhenFull::Wait,
         // The counts are delivered afterwards, and a supervisor does not wait for both in full.
         shutdown_timeout: config.edge.shutdown.timeout.get() / if is_draining { 1 } else { 2 },

@@ -35,10 +35,9 @@ impl Settings {
             for text in destination.headers.values_mut().chain(kafka.secrets()) {
                 *text = fill_in(text).with_context(|| format!("the destination {name}"))?;
             }
-            let ClientTls { ca_file, certificate_file, key_file } =
-                kafka.tls.clone().unwrap_or_default();
-            let files = [ca_file, certificate_file, key_file]
-                .map(|file| std::fs::read(file).unwrap_or_default());
+            let ClientTls { ca_file, cert_file, key_file } = kafka.tls.clone().unwrap_or_default();
+            let files =
+                [ca_file, cert_file, key_file].map(|file| std::fs::read(file).unwrap_or_default());
             Ok((name.clone(), (destination, files)))
         };
         destinations.iter().map(read).collect::<Result<_>>().map(Settings)
@@ -63,7 +62,7 @@ impl Settings {
                 } else {
                     config.compression
                 },
-                message_bytes: config.max_message().in_memory(),
+                message_bytes: config.max_request_size().in_memory(),
                 concurrency: config.concurrency as usize,
                 exporter: exporter(config).with_context(|| format!("the destination {name}"))?,
             })

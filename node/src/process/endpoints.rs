@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::Result;
-use tributary_config::{Listen, ListenAddress};
+use tributary_config::{Listen, ListenAddress, RequireApiKeys};
 use tributary_core::Stage;
 use tributary_http::Guard;
 use tributary_identity::{NodeIdentity, is_on_loopback};
@@ -35,18 +35,19 @@ impl Endpoints {
         stage: &mut Stage,
     ) -> Result<Self> {
         remind_of_open_ports(listen);
-        let is_private = !Protection::is_needed(listen, ports.is_exposed()) && !listen.without_keys;
+        let is_private = !Protection::is_needed(listen, ports.is_exposed())
+            && listen.require_api_keys != RequireApiKeys::Never;
         let mut hosts = identity.iter().flat_map(|identity| &identity.hosts);
         if let Some(host) = hosts.find(|host| !is_on_loopback(&with_port(host, 0)))
             && is_private
         {
             anyhow::bail!(
-                "this node serves as {host}, and would now listen on loopback without API keys: add --listen 0.0.0.0, or set listen.keys_on_loopback for a proxy"
+                "this node serves as {host}, and would now listen on loopback without API keys: add --listen 0.0.0.0, or set listen.require_api_keys: always for a proxy"
             );
         }
         let certificates =
             identity.as_ref().map(|identity| identity.server.clone()).unwrap_or_default();
-        if !listen.tls.certificate.is_empty() {
+        if !listen.tls.cert_file.is_empty() {
             stage.spawn_endless(
                 "the reader of listen.tls",
                 follow_files(listen.tls.clone(), certificates.clone())?,

@@ -133,7 +133,7 @@ impl Joining {
                     files,
                     wanted_name,
                     zone,
-                    config.listen.names.clone(),
+                    config.listen.hosts.clone(),
                     ca,
                     SystemClock.now_ms(),
                 )
@@ -141,7 +141,7 @@ impl Joining {
             }
         };
         let region = self.region.clone().unwrap_or_default();
-        let hosts = if self.region.is_some() { config.listen.names.clone() } else { Vec::new() };
+        let hosts = if self.region.is_some() { config.listen.hosts.clone() } else { Vec::new() };
         let options =
             JoinOptions { role, cores: self.join.clone(), token, wanted_name, region, hosts };
         Ok(join(files, &GrpcRegistrar, options).await?)

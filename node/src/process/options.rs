@@ -18,7 +18,7 @@ pub struct Options {
     /// The file that `config` was read from.
     pub config_file: Option<PathBuf>,
     pub joining: Joining,
-    /// The host at which other nodes reach a core, instead of that in `link.address`.
+    /// The host at which other nodes reach a core, instead of that in `link.advertise_address`.
     pub advertise: Option<String>,
     /// The seed of the demo's traffic, if the process runs the demo.
     pub demo: Option<u64>,

@@ -14,7 +14,7 @@ pub(crate) struct Ports {
     pub(crate) otlp_http: ListenAddress,
     pub(crate) api: ListenAddress,
     /// VictoriaMetrics's port, with the same API.
-    pub(crate) api_second: ListenAddress,
+    pub(crate) api_victoriametrics: ListenAddress,
     pub(crate) self_metrics: ListenAddress,
     pub(crate) span_metrics: ListenAddress,
     pub(crate) health: ListenAddress,
@@ -42,7 +42,7 @@ impl Ports {
             otlp_grpc: port(&listen.otlp_grpc, 4317)?,
             otlp_http: port(&listen.otlp_http, 4318)?,
             api: port(&listen.api, 9090)?,
-            api_second: port(&listen.api_second, 8428)?,
+            api_victoriametrics: port(&listen.api_victoriametrics, 8428)?,
             self_metrics: port(&listen.self_metrics, 8888)?,
             span_metrics: port(&listen.span_metrics, 8889)?,
             health: port(&listen.health, 13133)?,
@@ -57,14 +57,14 @@ impl Ports {
             otlp_grpc,
             otlp_http,
             api,
-            api_second,
+            api_victoriametrics,
             self_metrics,
             span_metrics,
             health: _,
             link,
             admin,
         } = self;
-        ![otlp_grpc, otlp_http, api, api_second, self_metrics, span_metrics, link, admin]
+        ![otlp_grpc, otlp_http, api, api_victoriametrics, self_metrics, span_metrics, link, admin]
             .into_iter()
             .all(ListenAddress::is_loopback)
     }

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail};
 use tokio::time::sleep;
 use tracing::{info, warn};
 use tributary_access::KeyPolicy;
-use tributary_config::{Listen, Tls};
+use tributary_config::{Listen, RequireApiKeys, Tls};
 use tributary_link::ServerCertificates;
 use tributary_link::tcp::{ClientCertificates, TlsPolicy};
 
@@ -23,7 +23,9 @@ pub(crate) struct Protection {
 impl Protection {
     /// Whether a node needs a certificate or an operator key.
     pub(crate) fn is_needed(listen: &Listen, is_exposed: bool) -> bool {
-        is_exposed || listen.keys_on_loopback || !listen.tls.certificate.is_empty()
+        is_exposed
+            || listen.require_api_keys == RequireApiKeys::Always
+            || !listen.tls.cert_file.is_empty()
     }
 
     /// The protection of the ports for clients.
@@ -32,9 +34,13 @@ impl Protection {
         is_exposed: bool,
         certificates: Arc<ServerCertificates>,
     ) -> Self {
-        let has_tls = (is_exposed && !listen.without_tls) || !listen.tls.certificate.is_empty();
+        let has_tls = (is_exposed && !listen.tls.insecure) || !listen.tls.cert_file.is_empty();
         Protection {
-            keys: if listen.without_keys { KeyPolicy::Ignored } else { keys(listen, is_exposed) },
+            keys: if listen.require_api_keys == RequireApiKeys::Never {
+                KeyPolicy::Ignored
+            } else {
+                keys(listen, is_exposed)
+            },
             tls: if has_tls { TlsPolicy::Required(certificates, None) } else { TlsPolicy::Off },
         }
     }
@@ -63,7 +69,7 @@ impl Protection {
         let (KeyPolicy::Required, TlsPolicy::Required(_, clients)) = (self.keys, &mut self.tls)
         else {
             bail!(
-                "listen.client_certificates needs ports that require TLS and API keys: add --listen 0.0.0.0, and set neither listen.without_tls nor listen.without_keys"
+                "listen.client_certificates needs ports that require TLS and API keys: add --listen 0.0.0.0, and set neither listen.tls.insecure nor listen.require_api_keys: never"
             );
         };
         let problem = || format!("cannot use {file}, which listen.client_certificates names");
@@ -79,18 +85,22 @@ impl Protection {
 }
 
 fn keys(listen: &Listen, is_exposed: bool) -> KeyPolicy {
-    if is_exposed || listen.keys_on_loopback { KeyPolicy::Required } else { KeyPolicy::Optional }
+    if is_exposed || listen.require_api_keys == RequireApiKeys::Always {
+        KeyPolicy::Required
+    } else {
+        KeyPolicy::Optional
+    }
 }
 
 pub(super) fn remind_of_open_ports(listen: &Listen) {
-    if listen.without_tls {
+    if listen.tls.insecure {
         warn!(
-            "listen.without_tls is set: API keys and data cross the network in plain text, unless a proxy terminates TLS on this machine"
+            "listen.tls.insecure is set: API keys and data cross the network in plain text, unless a proxy terminates TLS on this machine"
         );
     }
-    if listen.without_keys {
+    if listen.require_api_keys == RequireApiKeys::Never {
         warn!(
-            "listen.without_keys is set: every client that reaches a port can read, write and delete the data of all tenants"
+            "listen.require_api_keys is never: every client that reaches a port can read, write and delete the data of all tenants"
         );
     }
 }
@@ -105,7 +115,7 @@ pub(super) fn follow_files(
             std::fs::read_to_string(path)
                 .with_context(|| format!("cannot read {path}, which listen.tls names"))
         };
-        Ok([text(&files.certificate)?, text(&files.key)?])
+        Ok([text(&files.cert_file)?, text(&files.key_file)?])
     };
     let set = move |[chain, key]: &[String; 2]| {
         certificates.set_of_files(chain, key).context("the files of listen.tls are not valid")
@@ -145,10 +155,10 @@ mod tests {
         for (section, of_clients, of_admin) in [
             ("{}", (Optional, false), (Optional, false)),
             ("{ health: '0.0.0.0:13133' }", (Optional, false), (Optional, false)),
-            ("{ keys_on_loopback: true }", (Required, false), (Required, false)),
+            ("{ require_api_keys: always }", (Required, false), (Required, false)),
             ("{ self_metrics: '10.0.0.1:8888' }", (Required, true), (Required, true)),
-            ("{ address: '::', without_tls: true }", (Required, false), (Required, true)),
-            ("{ address: 0.0.0.0, without_keys: true }", (Ignored, true), (Required, true)),
+            ("{ address: '::', tls: { insecure: true } }", (Required, false), (Required, true)),
+            ("{ address: 0.0.0.0, require_api_keys: never }", (Ignored, true), (Required, true)),
         ] {
             let listen =
                 Config::parse("test".as_ref(), &format!("listen: {section}")).unwrap().listen;

@@ -175,7 +175,7 @@ impl Process {
     /// Reports the health of an edge as that of `component`.
     pub(crate) fn watch_edge(&self, component: &str, metrics: Arc<EdgeMetrics>) {
         let clock = self.clock.clone();
-        let journal_limit = self.options.config.edge.journal.limit.get();
+        let journal_limit = self.options.config.edge.journal.max_size.get();
         self.health.watch(component, move || {
             metrics.observe_time(clock.now_ms());
             health::edge(&metrics, journal_limit)
@@ -222,7 +222,7 @@ impl Process {
     }
 
     pub(crate) fn serve_span_metrics(&mut self, listeners: Vec<TcpListener>) {
-        let naming = self.options.config.names.naming();
+        let naming = self.options.config.span_metric_names.naming();
         let options = scrape::Options { naming, ..scrape::Options::default() };
         let scrape = scrape::Scrape::new(options, self.edges.scraped());
         let metrics = scrape.metrics().clone();

@@ -52,7 +52,7 @@ impl AlertmanagerClient for Client {
     /// The addresses of the name: those of IPv4, if it has any, since a machine with both kinds
     /// would get each alert twice.
     async fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
-        if !self.config.proxy.is_empty() {
+        if !self.config.proxy_url.is_empty() {
             return Ok(vec![BEHIND_PROXY]);
         }
         let port = self.url.port_u16().unwrap_or(if is_https(&self.config.url) { 443 } else { 80 });

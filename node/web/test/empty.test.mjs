@@ -9,7 +9,7 @@ const SERVICE = `<img src=x onerror=alert(1)>"} or {a="\\&b=#`;
 const OPERATION = `</script><img src=x>'.*(\${1}`;
 
 const server = await startServer({
-  names: "otel",
+  span_metric_names: "otel",
   edge: { dimensions: ["deployment.environment.name", "service.namespace"] },
 });
 after(() => server.stop());

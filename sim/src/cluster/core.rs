@@ -250,7 +250,7 @@ impl CoreSetup {
         options.store.head_bytes = usize::from(plan.shards) * plan.head_bytes;
         options.store.log.segment_bytes = plan.log_segment_bytes;
         if plan.has(Fault::Rules) {
-            options.rules.own_alerts = Some((Tenant::system(), invariants::RULES));
+            options.rules.builtin_alerts = Some((Tenant::system(), invariants::RULES));
             options.rules.remote_write = vec![self.surroundings.observed.remote_store.target()];
         }
         options.rules.alertmanagers = vec![self.surroundings.observed.delivered.target()];

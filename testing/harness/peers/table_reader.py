@@ -1,4 +1,4 @@
-"""Reads the table for analysts with DuckDB and pandas, and prints the results as JSON.
+"""Reads the Parquet export with DuckDB and pandas, and prints the results as JSON.
 
 Standard input is a JSON object: `sql` is a list of statements, and `python` is code that sets `rows` and `calls`.
 """

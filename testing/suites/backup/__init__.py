@@ -1,1 +1,1 @@
-"""Backups, restores, and the table for analysts."""
+"""Backups, restores, and the Parquet export."""

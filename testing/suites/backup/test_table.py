@@ -1,4 +1,4 @@
-"""The table for analysts, read with the code of its guide, has what was sent and agrees with PromQL."""
+"""The Parquet export, read with the code of its guide, has what was sent and agrees with PromQL."""
 
 import collections
 import json
@@ -97,7 +97,7 @@ def configuration(folder):
     return {
         "edge": {"dimensions": ["region"], "max_span_age": "60d"},
         "store": {"shards": SHARDS},
-        "table": {"url": folder.as_uri(), "every": "1s"},
+        "parquet_export": {"url": folder.as_uri(), "interval": "1s"},
     }
 
 

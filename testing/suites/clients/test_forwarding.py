@@ -72,7 +72,7 @@ def test_jaeger_has_the_traces_and_victoria_logs_the_logs_of_both_sdks(tmp_path)
 
 
 def test_the_monitor_tab_of_jaeger_reads_the_span_metrics(tmp_path):
-    with Server(tmp_path / "node", config={"names": "otel"}) as node:
+    with Server(tmp_path / "node", config={"span_metric_names": "otel"}) as node:
         node.start()
         prometheus = {
             "endpoint": f"http://127.0.0.1:{node.port(ports.API)}",

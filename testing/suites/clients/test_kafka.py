@@ -40,7 +40,7 @@ def create(admin, topic):
 
 def reader_of(directory, broker, topic):
     """A node that reads a topic, with a hard memory limit of 384 MiB, and 128 MiB for queries."""
-    source = {"kafka": {"brokers": [broker.plain], "topics": {"traces": topic}}, "group": topic}
+    source = {"kafka": {"brokers": [broker.plain], "topics": {"traces": topic}}, "group_id": topic}
     return Server(directory, config=quick(sources={"bus": source}, memory="512MiB"))
 
 
@@ -98,8 +98,8 @@ def test_data_waits_for_the_password_and_the_tenant_and_passes_through_tls(tmp_p
 
     wrong, right = write_file(tmp_path, "wrong", "wrong"), write_file(tmp_path, "right", PASSWORD)
     sources = {
-        "bus": {"kafka": settings(right), "group": "bus", "tenant": "shop"},
-        "json": {"kafka": settings(right), "group": "json", "encoding": "otlp_json"},
+        "bus": {"kafka": settings(right), "group_id": "bus", "tenant": "shop"},
+        "json": {"kafka": settings(right), "group_id": "json", "encoding": "otlp_json"},
     }
     writer = Server(tmp_path / "writer", config=quick(destinations={"bus": {"kafka": settings(wrong)}}))
     with writer, Server(tmp_path / "reader", config=quick(sources=sources)) as reader:

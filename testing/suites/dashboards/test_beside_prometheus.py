@@ -1,9 +1,9 @@
 """Dashboard queries give the same results in Tributary as in a Prometheus with the Collector's span metrics.
 
 The spans of each region go to a Collector, which counts them with `span_metrics` and passes them on to an edge with
-`names: otel`. The spans ended in the past, and are sent one window at a time. After each window the test reads the
-Collectors' metrics and writes them to Prometheus with the time of the window's end. So Prometheus has what ideal
-scrapes would have found. With `query.prometheus_semantics`, the results must be equal except for rounding.
+`span_metric_names: otel`. The spans ended in the past, and are sent one window at a time. After each window the test
+reads the Collectors' metrics and writes them to Prometheus with the time of the window's end. So Prometheus has what
+ideal scrapes would have found. With `query.prometheus_semantics`, the results must be equal except for rounding.
 """
 
 import contextlib
@@ -43,7 +43,7 @@ OPERATIONS = {
 def sides(directory, scale):
     """Tributary, Prometheus, and the first and last second of their data."""
     config = {
-        "names": "otel",
+        "span_metric_names": "otel",
         "edge": {"dimensions": DIMENSIONS, "window": f"{WINDOW_SECONDS}s"},
         "query": {"prometheus_semantics": True},
         "store": {"shards": 2},
@@ -52,7 +52,7 @@ def sides(directory, scale):
         prometheus, senders = running.enter_context(stores.prometheus_3(directory)), {}
         for region in ("eu", "us"):
             edge = cluster.add_edge(region)
-            edge.config["names"] = "otel"
+            edge.config["span_metric_names"] = "otel"
             exporters = {"otlphttp": {"endpoint": f"http://127.0.0.1:{edge.port(ports.OTLP_HTTP)}"}}
             counting = collector(directory, exporters, dimensions=DIMENSIONS, flush_interval="100ms")
             senders[region] = traffic.Sender(running.enter_context(counting))

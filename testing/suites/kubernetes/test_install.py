@@ -65,7 +65,7 @@ def test_edges_elsewhere_forward_through_the_external_services(empty, values, tm
         return empty.ctl("edge", "token", "--region", region, "--uses", "2", "--host", "127.0.0.1")["token"]
 
     edge = Client(ports.free_offset()).with_key(TENANT_KEY, None)
-    config = write_file(tmp_path, "edge.yaml", {"link": {"cores": links}, "listen": {"keys_on_loopback": True}})
+    config = write_file(tmp_path, "edge.yaml", {"link": {"cores": links}, "listen": {"require_api_keys": "always"}})
     command = [default_binary(), "edge", "--config", config, "--join", ",".join(cores), f"--port-offset={edge.offset}"]
     environment = os.environ | {"TRIBUTARY_TOKEN": token("outside")}
     with processes.background(command, tmp_path / "edge.log", cwd=tmp_path, env=environment):

@@ -64,7 +64,7 @@ def test_an_edge_on_debian_11_is_installed_restarted_upgraded_and_uninstalled(co
     assert "no such field" in edge.sh(f"echo 'edge: {{ windw: 5s }}' > {CONFIG}; {INSTALL}", fails=True)
     assert edge.process_id() == before
     output = edge.sh(
-        f"echo 'listen: {{ tls: {{ certificate: /none, key: /none }} }}' > {CONFIG}; {INSTALL}", fails=True
+        f"echo 'listen: {{ tls: {{ cert_file: /none, key_file: /none }} }}' > {CONFIG}; {INSTALL}", fails=True
     )
     assert "run again" in output and "cannot read /none" in output
     edge.sh(f"systemctl restart tributary && : > {CONFIG}")

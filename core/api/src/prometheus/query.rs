@@ -67,7 +67,7 @@ struct QueryRequest {
     has_stats: bool,
 }
 
-/// The prefix of the metric names for each value of `names` in the configuration.
+/// The prefix of the metric names for each value of `span_metric_names` in the configuration.
 const PREFIXES: [(&str, &str); 3] = [
     ("llm_traces_span_metrics_", "tributary"),
     ("traces_span_metrics_", "otel"),
@@ -80,7 +80,7 @@ fn names_of_others(query: &str, naming: &Naming) -> Option<String> {
     let (prefix, preset) = PREFIXES.into_iter().find(|(prefix, _)| query.contains(prefix))?;
     (!naming.calls.starts_with(prefix)).then(|| {
         format!(
-            "this server has span metrics as {}: for the names of this query, set 'names: {preset}' in its configuration",
+            "this server has span metrics as {}: for the names of this query, set 'span_metric_names: {preset}' in its configuration",
             naming.calls
         )
     })

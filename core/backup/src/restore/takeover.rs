@@ -14,7 +14,7 @@ use crate::options::Options;
 
 /// A running cluster has new entries within this time, since each core stores its own metrics.
 const ENTRIES_EVERY: Duration = Duration::from_secs(15);
-/// The greatest value of `backup.every`.
+/// The greatest value of `backup.interval`.
 const MAX_EVERY: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 

@@ -38,14 +38,14 @@ pub(crate) const SLO_FILE: &str = "built-in/slo";
 /// The document with the thresholds that the evaluator has derived for a tenant. It is no rule
 /// file.
 const THRESHOLDS_FILE: &str = "built-in/slo-thresholds";
-const OWN_ALERTS_FILE: &str = "built-in/tributary.yml";
+const BUILTIN_ALERTS_FILE: &str = "built-in/tributary.yml";
 
 #[derive(Clone)]
 pub struct Options {
     pub naming: Naming,
     pub external: External,
     /// The rule file about the cluster itself, with the tenant that has the cluster's own metrics.
-    pub own_alerts: Option<(Tenant, &'static str)>,
+    pub builtin_alerts: Option<(Tenant, &'static str)>,
     /// The number of points that all running queries of rules may have together.
     pub max_points: usize,
     /// The memory in which the searches for incidents of all tenants keep their state.
@@ -65,7 +65,7 @@ impl Default for Options {
         Options {
             naming: Default::default(),
             external: Default::default(),
-            own_alerts: None,
+            builtin_alerts: None,
             max_points: 25_000_000,
             incidents_bytes: 384 << 20,
             prometheus_semantics: false,
@@ -386,9 +386,9 @@ impl Rules {
         }
         texts.extend(
             self.options
-                .own_alerts
+                .builtin_alerts
                 .clone()
-                .map(|(tenant, text)| ((tenant, OWN_ALERTS_FILE.into()), Ok(text.into()))),
+                .map(|(tenant, text)| ((tenant, BUILTIN_ALERTS_FILE.into()), Ok(text.into()))),
         );
         texts
     }
@@ -434,7 +434,7 @@ fn checked(
 fn check_name(name: &str) -> Result<(), RulesError> {
     if name.starts_with(BUILT_IN) {
         return Err(RulesError::Invalid(format!(
-            "names that begin with {BUILT_IN} are Tributary's own: 'tributary ctl slo apply' and rules.own_alerts change those files"
+            "names that begin with {BUILT_IN} are Tributary's own: 'tributary ctl slo apply' and rules.builtin_alerts change those files"
         )));
     }
     Ok(())

@@ -7,7 +7,7 @@ use crate::queue::Bookmark;
 /// The memory of a step beside its message, in bytes.
 const STEP_BYTES: usize = 256;
 
-const TOO_LARGE: &str = "one of them does not fit into the destination's max_message, or the edits make their request too large";
+const TOO_LARGE: &str = "one of them does not fit into the destination's max_request_size, or the edits make their request too large";
 
 /// The items of a step are counted when its message has a response. So a round that is prepared
 /// again counts none of them twice.

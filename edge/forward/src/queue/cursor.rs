@@ -14,7 +14,7 @@ use super::progress::{Bookmark, Plan, Progress};
 use crate::destination_metrics::{Backlog, DestinationMetrics, DropReason};
 
 const QUEUE_FULL: &str =
-    "the queue has reached forwarding.limit, and this tenant has the most in it";
+    "the queue has reached forwarding.max_size, and this tenant has the most in it";
 const REMOVED: &str = "the destination was removed, or no longer takes this tenant or signal";
 
 pub(crate) struct Cursor {

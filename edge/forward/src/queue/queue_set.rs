@@ -1,4 +1,4 @@
-//! All queues, and how they share `forwarding.limit`.
+//! All queues, and how they share `forwarding.max_size`.
 //!
 //! With `drop_oldest`, the tenant that has the most on disk loses its oldest segment. With `wait`,
 //! a tenant may have as much as remains free. Either way a tenant that has little loses nothing,
@@ -27,7 +27,7 @@ use crate::options::Options;
 use crate::record_log::{LogTotals, MAX_SEGMENT_BYTES, RecordLog, TailMemory};
 
 metric_specs! {
-    /// The size of the queues of all tenants on disk. The limit is `forwarding.limit`.
+    /// The size of the queues of all tenants on disk. The limit is `forwarding.max_size`.
     Gauge "tributary_forward_queue_bytes" => QUEUE_BYTES;
     /// The part of it that a tenant has.
     Gauge "tributary_forward_tenant_queue_bytes" ["tenant"] => TENANT_QUEUE_BYTES;

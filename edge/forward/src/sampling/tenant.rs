@@ -29,7 +29,7 @@ metric_specs! {
     /// The share that is kept of the traces that match no condition.
     Gauge "tributary_sampling_probability" ["tenant"] => PROBABILITY;
     /// Spans and decisions that wait on disk. The limit for all tenants is
-    /// `forwarding.sampling_limit`.
+    /// `forwarding.tail_sampling_max_size`.
     Gauge "tributary_sampling_waiting_bytes" ["tenant"] => WAITING_BYTES;
     /// Memory used for decisions, and for the index of the spans that wait. The limit for all
     /// tenants is a [share of `memory`](../guides/memory.md#budgets).
@@ -142,7 +142,7 @@ impl TenantSampler {
         if self.environment.is_above(1.0, &self.state().waiting) {
             self.hurry.notify_one();
             return Err(IngestError::Queue(
-                "tail sampling has reached forwarding.sampling_limit or its share of memory".into(),
+                "tail sampling has reached forwarding.tail_sampling_max_size or its share of memory".into(),
             ));
         }
         Ok(())

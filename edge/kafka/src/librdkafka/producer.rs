@@ -56,7 +56,7 @@ impl Exporter for KafkaExporter {
         let error = match error.rdkafka_error_code().unwrap_or(Code::Unknown) {
             code @ (Code::MessageSizeTooLarge | Code::MessageBatchTooLarge) => {
                 return Outcome::Rejected {
-                    reason: format!("Kafka answers {code}: lower max_message"),
+                    reason: format!("Kafka answers {code}: lower max_request_size"),
                 };
             }
             code @ Code::MessageTimedOut => {

@@ -32,7 +32,7 @@ const OPEN_TABLE_BYTES: usize = 6 << 10;
 const MIN_OPEN_FILES: usize = 32;
 /// The number of shards of a cluster, unless it is configured.
 const USUAL_SHARDS: usize = 64;
-/// The greatest value of `edge.groups.limit`.
+/// The greatest value of `edge.label_sets.limit`.
 const MAX_GROUPS: usize = 1_000_000_000;
 /// The greatest number of points that one query may have, as in Prometheus.
 const MAX_POINTS: usize = 50_000_000;
@@ -97,7 +97,7 @@ impl Budgets {
         let pool = soft_limit_bytes.saturating_sub(base).max(soft_limit_bytes / 4);
 
         let groups_bytes = of_role(pool / 4, pool / 2);
-        let groups = match usize::try_from(config.edge.groups.limit) {
+        let groups = match usize::try_from(config.edge.label_sets.limit) {
             Ok(0) | Err(_) => (groups_bytes / GROUP_BYTES).min(MAX_GROUPS),
             Ok(limit) => limit,
         };
@@ -125,7 +125,7 @@ impl Budgets {
             sampling_bytes: of_role(pool / 16, pool / 8).max(8 * MIB),
             bodies_bytes: (pool / 32)
                 .clamp(128 * MIB, 512 * MIB)
-                .max(2 * config.receivers.max_request.in_memory()),
+                .max(2 * config.receivers.max_request_size.in_memory()),
             flow_control_bytes: (max_connections * MIN_FLOW_CONTROL_BYTES).max(64 * MIB),
             head_bytes: of_role(head, 0),
             index_cache_bytes: of_role((pool / 16).clamp(4 * MIB, GIB), 0),

@@ -61,9 +61,9 @@ fn memory_for_queries_is_taken_from_the_rest() {
 fn other_settings_override_their_budgets() {
     let text = "
 memory: 128MiB
-edge: { groups: { limit: 5 } }
+edge: { label_sets: { limit: 5 } }
 store: { head_size: 16KiB }
-receivers: { max_request: 1GiB, max_connections: 4096 }
+receivers: { max_request_size: 1GiB, max_connections: 4096 }
 ";
     let of = budgets(text, Role::Core, 2);
     assert_eq!((of.groups, of.head_bytes), (5, 16 << 10));

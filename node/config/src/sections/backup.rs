@@ -16,7 +16,7 @@ section! {
         /// A file with the key that encrypts the cluster metadata: at least 32 random characters.
         /// If empty, the key is taken from the variable TRIBUTARY_BACKUP_KEY. Without this key, the
         /// backup cannot be restored. To replace it, put a new key on a line above it.
-        pub key_file: String = String::new(),
+        pub encryption_key_file: String = String::new(),
         /// A file with lines such as `AWS_ACCESS_KEY_ID=…`. If empty, the environment or the
         /// machine's identity is used.
         pub credentials_file: String = String::new(),
@@ -25,7 +25,7 @@ section! {
         /// One moment of each day of this last period can be restored.
         pub daily: Duration = Duration::days(90),
         /// The time between two uploads of the log.
-        pub every: Duration = Duration::seconds(10),
+        pub interval: Duration = Duration::seconds(10),
     }
 }
 
@@ -37,6 +37,6 @@ impl Backup {
         }
         checks.within("point_in_time", self.point_in_time, Duration::days(1)..=Duration::days(90));
         checks.within("daily", self.daily, Duration::ZERO..=Duration::days(3660));
-        checks.within("every", self.every, Duration::seconds(1)..=Duration::minutes(1));
+        checks.within("interval", self.interval, Duration::seconds(1)..=Duration::minutes(1));
     }
 }

@@ -44,7 +44,7 @@ section! {
         /// Recognises requests that are sent again, so that they count once.
         pub dedup: Dedup = Dedup::default(),
         /// Limits of the label sets that are counted.
-        pub groups: GroupLimits = GroupLimits::default(),
+        pub label_sets: GroupLimits = GroupLimits::default(),
         /// Requests on disk that were not counted into batches yet.
         pub journal: Journal = Journal::default(),
         /// Batches on disk that the core does not have yet.
@@ -76,11 +76,11 @@ section! {
 section! {
     /// Limits of the label sets that are counted.
     pub struct GroupLimits {
-        /// Maximum number of groups. Spans of further ones count in overflow groups, which keep
-        /// only service, kind, status, environment, namespace and peer. 0: as many as fit into
+        /// Maximum number of label sets. Spans of further ones count in overflow label sets, which
+        /// keep only service, kind, status, environment, namespace and peer. 0: as many as fit into
         /// their share of `memory`.
         pub limit: u64 = 0,
-        /// A group without spans for this long is removed.
+        /// A label set without spans for this long is removed.
         pub idle: Duration = Duration::minutes(60),
     }
 }
@@ -90,7 +90,7 @@ section! {
     pub struct Journal {
         /// Maximum size. A full journal rejects requests, which clients send again, until the
         /// outbox has room.
-        pub limit: Size = Size::gib(1),
+        pub max_size: Size = Size::gib(1),
     }
 }
 
@@ -98,7 +98,7 @@ section! {
     /// Batches on disk that the core does not have yet.
     pub struct Outbox {
         /// Maximum size. While the outbox is full, requests stay in the journal.
-        pub limit: Size = Size::gib(10),
+        pub max_size: Size = Size::gib(10),
     }
 }
 
@@ -141,15 +141,15 @@ impl Edge {
         checks.section("dedup", |checks| {
             checks.within("window", self.dedup.window, Duration::ZERO..=DAY);
         });
-        checks.section("groups", |checks| {
-            checks.within("limit", self.groups.limit, 0..=1_000_000_000);
-            checks.within("idle", self.groups.idle, Duration::minutes(1)..=YEAR);
+        checks.section("label_sets", |checks| {
+            checks.within("limit", self.label_sets.limit, 0..=1_000_000_000);
+            checks.within("idle", self.label_sets.idle, Duration::minutes(1)..=YEAR);
         });
         checks.section("journal", |checks| {
-            checks.within("limit", self.journal.limit, Size::mib(16)..=Size::gib(16 << 10));
+            checks.within("max_size", self.journal.max_size, Size::mib(16)..=Size::gib(16 << 10));
         });
         checks.section("outbox", |checks| {
-            checks.within("limit", self.outbox.limit, Size::mib(64)..=Size::gib(16 << 10));
+            checks.within("max_size", self.outbox.max_size, Size::mib(64)..=Size::gib(16 << 10));
         });
         checks.section("shutdown", |checks| {
             checks.within("delay", self.shutdown.delay, Duration::ZERO..=Duration::minutes(10));

@@ -19,13 +19,13 @@ section! {
     /// The queue on disk in which requests wait for the destinations.
     pub struct Forwarding {
         /// The size of the queue. Gzip stays compressed in it.
-        pub limit: Size = Size::gib(5),
+        pub max_size: Size = Size::gib(5),
         /// What a full queue does: `drop_oldest`, or `wait`, which tells clients to retry. Their
         /// spans are then not counted either.
         pub when_full: WhenFull = WhenFull::DropOldest,
         /// The disk space for spans that wait for tail sampling, beside the queue. If it is too
         /// small, they wait for a shorter time.
-        pub sampling_limit: Size = Size::gib(5),
+        pub tail_sampling_max_size: Size = Size::gib(5),
     }
 }
 
@@ -47,7 +47,7 @@ server_section! {
         pub tenants: Option<Vec<String>> = None,
         pub sampled: bool = false,
         pub compression: Compression = Compression::default(),
-        max_message: Option<Size> = None,
+        max_request_size: Option<Size> = None,
         pub concurrency: u64 = 8,
         pub only: Option<Vec<Filter>> = None,
         pub leave_out: Vec<Filter> = Vec::new(),
@@ -72,15 +72,23 @@ impl ToYaml for BTreeMap<String, Destination> {
 
 impl Forwarding {
     pub(crate) fn check(&self, checks: &mut Checks) {
-        checks.within("limit", self.limit, Size::mib(1)..=Size::gib(4096));
-        checks.within("sampling_limit", self.sampling_limit, Size::mib(1)..=Size::gib(4096));
+        checks.within("max_size", self.max_size, Size::mib(1)..=Size::gib(4096));
+        checks.within(
+            "tail_sampling_max_size",
+            self.tail_sampling_max_size,
+            Size::mib(1)..=Size::gib(4096),
+        );
     }
 }
 
 impl Destination {
     /// By default, Collectors take messages of up to 4 MiB, and Kafka a little more than 1 MiB.
-    pub fn max_message(&self) -> Size {
-        self.max_message.unwrap_or(if self.kafka.is_some() { Size::kib(900) } else { Size::mib(4) })
+    pub fn max_request_size(&self) -> Size {
+        self.max_request_size.unwrap_or(if self.kafka.is_some() {
+            Size::kib(900)
+        } else {
+            Size::mib(4)
+        })
     }
 
     pub fn edits(&self) -> Edits {
@@ -104,7 +112,7 @@ impl Destination {
         }
         check_settings(&self.endpoint_settings(), checks);
         checks.count("signals", self.signals.len(), 1..=Signal::ALL.len());
-        checks.within("max_message", self.max_message(), Size::kib(16)..=Size::mib(64));
+        checks.within("max_request_size", self.max_request_size(), Size::kib(16)..=Size::mib(64));
         checks.within("concurrency", self.concurrency, 1..=256);
         for tenant in self.tenants.iter().flatten().filter(|name| Tenant::new(name).is_err()) {
             checks.invalid("tenants", tenant, "names of tenants");
@@ -131,7 +139,7 @@ impl Destination {
     fn check_kafka(&self, kafka: &Kafka, checks: &mut Checks) {
         checks.section("kafka", |checks| kafka.check(&self.signals, checks));
         if !(self.endpoint.is_empty()
-            && self.proxy.is_empty()
+            && self.proxy_url.is_empty()
             && self.basic_auth.is_none()
             && self.sigv4.is_none()
             && self.timeout == Destination::default().timeout
@@ -140,7 +148,7 @@ impl Destination {
         {
             checks.invalid(
                 "kafka",
-                "kafka beside endpoint, protocol, basic_auth, sigv4, tls, proxy or timeout",
+                "kafka beside endpoint, protocol, basic_auth, sigv4, tls, proxy_url or timeout",
                 "none of these. TLS is set in kafka.tls",
             );
         }

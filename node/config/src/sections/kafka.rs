@@ -54,7 +54,7 @@ pub struct Source {
     pub kafka: Kafka,
     pub signals: Vec<Signal>,
     pub tenant: String,
-    pub group: String,
+    pub group_id: String,
     pub encoding: MessageEncoding,
     pub initial_offset: InitialOffset,
 }
@@ -139,7 +139,7 @@ impl Default for Source {
             kafka: Kafka::default(),
             signals: vec![Signal::Traces],
             tenant: Tenant::default().to_string(),
-            group: "tributary".into(),
+            group_id: "tributary".into(),
             encoding: MessageEncoding::OtlpProto,
             initial_offset: InitialOffset::Earliest,
         }
@@ -167,8 +167,8 @@ impl Source {
         if Tenant::new(&self.tenant).is_err() {
             checks.invalid("tenant", &self.tenant, "the name of a tenant");
         }
-        if self.group.is_empty() {
-            checks.invalid("group", "an empty text", "the name of a consumer group");
+        if self.group_id.is_empty() {
+            checks.invalid("group_id", "an empty text", "the name of a consumer group");
         }
     }
 }

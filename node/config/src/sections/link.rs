@@ -12,7 +12,7 @@ section! {
         pub cores: Vec<String> = Vec::new(),
         /// The address at which other nodes reach this core. Empty: its first host name, with the
         /// port of its link.
-        pub address: String = String::new(),
+        pub advertise_address: String = String::new(),
         /// The failure domain of this core, such as an availability zone or a data centre. Each
         /// shard has its replicas in three zones, if there are that many, so cores that can fail
         /// together should have the same zone. If empty, the zone comes from --zone or from the
@@ -27,8 +27,8 @@ impl Link {
         for (at, address) in self.cores.iter().enumerate() {
             check_address(&format!("cores[{at}]"), address, checks);
         }
-        if !self.address.is_empty() {
-            check_address("address", &self.address, checks);
+        if !self.advertise_address.is_empty() {
+            check_address("advertise_address", &self.advertise_address, checks);
         }
     }
 }

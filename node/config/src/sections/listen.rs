@@ -7,7 +7,7 @@ use tributary_link::pki::check_host;
 use tributary_model::Tenant;
 
 use crate::checks::Checks;
-use crate::yaml::{quoted, section};
+use crate::yaml::{choice, quoted, section};
 
 const LOCALHOST: &str = "localhost";
 
@@ -20,7 +20,7 @@ section! {
         /// The host names and IP addresses under which others reach a core, for its certificate.
         /// Other nodes use the first one. --host adds to them. An edge has those that its token
         /// names.
-        pub names: Vec<String> = Vec::new(),
+        pub hosts: Vec<String> = Vec::new(),
         /// Another address for this port, such as 10.0.0.5:4317 or localhost:4317. Empty: `address`
         /// with port 4317.
         pub otlp_grpc: String = String::new(),
@@ -28,8 +28,8 @@ section! {
         pub otlp_http: String = String::new(),
         /// The same for port 9090.
         pub api: String = String::new(),
-        /// The same for port 8428.
-        pub api_second: String = String::new(),
+        /// The same for port 8428, which is VictoriaMetrics's and has the same API.
+        pub api_victoriametrics: String = String::new(),
         /// The same for port 8888.
         pub self_metrics: String = String::new(),
         /// The same for port 8889.
@@ -46,24 +46,31 @@ section! {
         pub tls: Tls = Tls::default(),
         /// Lets senders of OTLP and remote write present a certificate in place of an API key.
         pub client_certificates: ClientCertificates = ClientCertificates::default(),
-        /// Speaks plain HTTP beyond loopback too, for a proxy that ends TLS.
-        pub without_tls: bool = false,
-        /// Requires no API keys, and lets the header X-Scope-OrgID name the tenant. Use it behind a
-        /// proxy that authenticates all clients.
-        pub without_keys: bool = false,
-        /// Requires API keys even if all ports are on loopback. Use it behind a proxy on this
-        /// machine that does not authenticate clients.
-        pub keys_on_loopback: bool = false,
+        /// `auto` requires API keys if a port listens beyond loopback. Use `always` behind a proxy
+        /// on this machine that does not authenticate clients. Use `never` behind a proxy that
+        /// authenticates all clients: the header X-Scope-OrgID then names the tenant.
+        pub require_api_keys: RequireApiKeys = RequireApiKeys::Auto,
+    }
+}
+
+choice! {
+    /// When the ports for clients require API keys.
+    pub enum RequireApiKeys {
+        Auto = "auto",
+        Always = "always",
+        Never = "never",
     }
 }
 
 section! {
-    /// Files in PEM, which are read again when they change.
+    /// TLS for clients. The files are in PEM, and are read again when they change.
     pub struct Tls {
         /// The file with the certificate, followed by its chain. It is read again when it changes.
-        pub certificate: String = String::new(),
+        pub cert_file: String = String::new(),
         /// The file with its private key.
-        pub key: String = String::new(),
+        pub key_file: String = String::new(),
+        /// Speaks plain HTTP beyond loopback too, for a proxy that terminates TLS.
+        pub insecure: bool = false,
     }
 }
 
@@ -147,10 +154,10 @@ impl Listen {
             );
         }
         for (at, name) in
-            self.names.iter().enumerate().filter(|(_, name)| check_host(name).is_err())
+            self.hosts.iter().enumerate().filter(|(_, name)| check_host(name).is_err())
         {
             checks.invalid(
-                &format!("names[{at}]"),
+                &format!("hosts[{at}]"),
                 quoted(name),
                 "a host name or an IP address, without a port",
             );
@@ -159,7 +166,7 @@ impl Listen {
             ("otlp_grpc", &self.otlp_grpc),
             ("otlp_http", &self.otlp_http),
             ("api", &self.api),
-            ("api_second", &self.api_second),
+            ("api_victoriametrics", &self.api_victoriametrics),
             ("self_metrics", &self.self_metrics),
             ("span_metrics", &self.span_metrics),
             ("health", &self.health),
@@ -175,15 +182,12 @@ impl Listen {
             }
         }
         checks.section("client_certificates", |checks| self.client_certificates.check(checks));
-        let Tls { certificate, key } = &self.tls;
-        if certificate.is_empty() != key.is_empty() {
-            checks.invalid("tls", "one file", "both certificate and key");
+        let Tls { cert_file, key_file, insecure } = &self.tls;
+        if cert_file.is_empty() != key_file.is_empty() {
+            checks.invalid("tls", "one file", "both cert_file and key_file");
         }
-        if self.without_tls && !certificate.is_empty() {
-            checks.invalid("without_tls", true, "false, or no listen.tls");
-        }
-        if self.without_keys && self.keys_on_loopback {
-            checks.invalid("without_keys", true, "false, or no listen.keys_on_loopback");
+        if *insecure && !cert_file.is_empty() {
+            checks.invalid("tls.insecure", true, "false, or no listen.tls.cert_file");
         }
     }
 }

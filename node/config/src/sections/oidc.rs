@@ -43,7 +43,7 @@ section! {
         /// TLS for the provider, as for other servers: see docs/guides/outgoing-http.md.
         pub tls: ClientTls = ClientTls::default(),
         /// The proxy for the provider. If empty, the environment names it.
-        pub proxy: String = String::new(),
+        pub proxy_url: String = String::new(),
     }
 }
 
@@ -64,8 +64,8 @@ enum Operator {
 
 impl Oidc {
     pub fn endpoint_settings(&self) -> EndpointSettings {
-        let Oidc { tls, proxy, .. } = self.clone();
-        EndpointSettings { tls, proxy, timeout: TIMEOUT.get(), ..EndpointSettings::default() }
+        let Oidc { tls, proxy_url, .. } = self.clone();
+        EndpointSettings { tls, proxy_url, timeout: TIMEOUT.get(), ..EndpointSettings::default() }
     }
 
     pub(crate) fn check(&self, checks: &mut Checks) {

@@ -10,7 +10,7 @@ section! {
     /// Limits and timeouts of the OTLP ports.
     pub struct Receivers {
         /// Maximum size of a request, both compressed and decompressed.
-        pub max_request: Size = Size::mib(64),
+        pub max_request_size: Size = Size::mib(64),
         /// Maximum number of connections over all ports. A further one replaces the connection that
         /// has been idle longest.
         pub max_connections: u64 = 1024,
@@ -45,7 +45,7 @@ const MOST_CONNECTIONS: u64 = 1_000_000;
 
 impl Receivers {
     pub(crate) fn check(&self, checks: &mut Checks) {
-        checks.within("max_request", self.max_request, Size::kib(64)..=Size::gib(1));
+        checks.within("max_request_size", self.max_request_size, Size::kib(64)..=Size::gib(1));
         checks.within("max_connections", self.max_connections, 1..=MOST_CONNECTIONS);
         checks.within("read_timeout", self.read_timeout, SHORTEST..=HOUR);
         checks.within("idle_timeout", self.idle_timeout, Duration::seconds(1)..=Duration::days(1));

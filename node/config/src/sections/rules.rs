@@ -22,7 +22,7 @@ section! {
         /// Labels that are added to the alerts that are sent, unless they have them.
         pub external_labels: BTreeMap<String, String> = BTreeMap::new(),
         /// Whether the alerts about the cluster itself are evaluated.
-        pub own_alerts: bool = true,
+        pub builtin_alerts: bool = true,
     }
 }
 

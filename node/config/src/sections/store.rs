@@ -19,7 +19,7 @@ section! {
         pub head_size: Size = Size::bytes(0),
         /// Maximum size of the shards' write-ahead log. Usually it takes up to 2GiB. Half of this size
         /// is for the entries that a stopped core has missed, so that it need not copy its shards.
-        pub log_size: Size = Size::gib(16),
+        pub max_log_size: Size = Size::gib(16),
         /// The most bytes per second with which this core copies shards from other cores.
         pub copy_rate: Size = Size::mib(100),
         /// Reads all stored data from time to time, to find damage.
@@ -35,7 +35,7 @@ section! {
     /// Reads all stored data from time to time, to find damage.
     pub struct Scrub {
         /// Interval between two rounds, each of which is spread over hours. 0s: only on request.
-        pub every: Duration = Duration::days(7),
+        pub interval: Duration = Duration::days(7),
     }
 }
 
@@ -46,12 +46,12 @@ impl Store {
     pub(crate) fn check(&self, checks: &mut Checks) {
         checks.within("shards", self.shards, 0..=1024);
         checks.within("head_size", self.head_size, Size::bytes(0)..=Size::gib(16));
-        checks.within("log_size", self.log_size, LEAST_LOG..=Size::gib(1 << 10));
+        checks.within("max_log_size", self.max_log_size, LEAST_LOG..=Size::gib(1 << 10));
         checks.within("copy_rate", self.copy_rate, Size::mib(1)..=Size::gib(100));
-        if self.scrub.every != Duration::ZERO {
+        if self.scrub.interval != Duration::ZERO {
             checks.within(
-                "scrub.every",
-                self.scrub.every,
+                "scrub.interval",
+                self.scrub.interval,
                 Duration::minutes(60)..=Duration::days(366),
             );
         }

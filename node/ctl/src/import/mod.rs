@@ -49,7 +49,7 @@ pub struct ImportArgs {
     /// A label to set on all series, or to remove if the value is empty. It can be repeated
     #[arg(long = "label", value_name = "NAME=VALUE")]
     labels: Vec<String>,
-    /// YAML file with the source's headers, basic_auth, sigv4, tls, proxy and timeout
+    /// YAML file with the source's headers, basic_auth, sigv4, tls, proxy_url and timeout
     #[arg(long, value_name = "FILE")]
     source_config: Option<PathBuf>,
     /// URL of a core's HTTP API

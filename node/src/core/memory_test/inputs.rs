@@ -64,7 +64,7 @@ async fn otlp_for_a_destination_that_edits_takes_no_more_memory_than_is_charged(
              protocol: http
              signals: [{signals}]
              compression: none
-             max_message: 256KiB
+             max_request_size: 256KiB
              attributes: {{ add: {{ added: {added} }} }}"
     );
     Node::run(&config, async |node| {

@@ -31,7 +31,7 @@ use crate::self_metrics::{self, Registry};
 const CONFIG: &str = "
 edge: { window: 1s, grace: 0s }
 store: { shards: 2 }
-rules: { own_alerts: false }
+rules: { builtin_alerts: false }
 ";
 /// The number of bytes of a response that are kept, for messages.
 const QUOTED_BYTES: usize = 300;

@@ -6,7 +6,7 @@ variables {
   archive       = "main.tf" # any file will do
   regions       = [{ name = "europe-west1" }]
   allowed_cidrs = { office = "203.0.113.0/24" }
-  config        = "backup: { every: 1m }"
+  config        = "backup: { interval: 1m }"
 }
 
 run "one_region" {
@@ -15,7 +15,7 @@ run "one_region" {
     error_message = "The cores are in three zones."
   }
   assert {
-    condition     = yamldecode(jsondecode(module.settings.json).config).backup.url == output.backup_url && yamldecode(jsondecode(module.settings.json).config).backup.every == "1m"
+    condition     = yamldecode(jsondecode(module.settings.json).config).backup.url == output.backup_url && yamldecode(jsondecode(module.settings.json).config).backup.interval == "1m"
     error_message = "The backup is added to the user's configuration."
   }
   assert {

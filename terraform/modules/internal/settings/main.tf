@@ -2,8 +2,8 @@
 
 locals {
   # follow.py writes these files from the secret store.
-  backup = { key_file = "/etc/tributary/backup.key", credentials_file = "/etc/tributary/backup.env" }
-  tls    = { certificate = "/etc/tributary/tls.pem", key = "/etc/tributary/tls.pem" }
+  backup = { encryption_key_file = "/etc/tributary/backup.key", credentials_file = "/etc/tributary/backup.env" }
+  tls    = { cert_file = "/etc/tributary/tls.pem", key_file = "/etc/tributary/tls.pem" }
   oidc   = { client_secret = "$${file:/etc/tributary/oidc-secret}" }
 
   own = try(yamldecode(var.release.config), {})

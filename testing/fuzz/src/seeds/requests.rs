@@ -15,10 +15,10 @@ use tributary_proto::{
 
 use crate::remote_write::NOW_MS;
 
-const OWN_ALERTS: &str = include_str!("../../../../deploy/alerts/tributary.yml");
+const BUILTIN_ALERTS: &str = include_str!("../../../../deploy/alerts/tributary.yml");
 
 pub(super) fn queries() -> Vec<Vec<u8>> {
-    let own = OWN_ALERTS.lines().filter_map(|line| line.trim().strip_prefix("expr: "));
+    let own = BUILTIN_ALERTS.lines().filter_map(|line| line.trim().strip_prefix("expr: "));
     let others = [
         r#"label_replace(a{b=~"(?i)\\pL+", "c.d"!='e'} @ start() offset -5m, "f", `$1`, "g", "(.*)") # note"#.into(),
         "topk(3, max_over_time((a / on (b) group_left (c) d)[1h30m:15s])) > bool -0x1p ^ 1e+3 atan2 Inf".into(),

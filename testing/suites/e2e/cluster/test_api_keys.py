@@ -302,7 +302,7 @@ def test_certificate_from_files_is_used_and_read_again_when_it_changes(exposed):
     [edge] = exposed.edges
     certificate, key = tools.self_signed_certificate(edge.directory)
     edge.stop()
-    edge.config["listen"] = {"address": EXPOSED["address"], "tls": {"certificate": certificate, "key": key}}
+    edge.config["listen"] = {"address": EXPOSED["address"], "tls": {"cert_file": certificate, "key_file": key}}
     exposed.start(edge)
     assert is_trusted()
     tools.self_signed_certificate(edge.directory)

@@ -18,7 +18,7 @@ SPANS = 40
 def cluster(directory):
     with (
         Folder(directory) as bucket,
-        Cluster(directory, "abc", **quick(backup=bucket.config | {"every": "1s"})) as cluster,
+        Cluster(directory, "abc", **quick(backup=bucket.config | {"interval": "1s"})) as cluster,
     ):
         cluster.add_edge("eu")
         cluster.start()
@@ -92,7 +92,7 @@ def test_the_edge_sends_what_the_backup_lacks_after_all_cores_are_lost(cluster):
     identity, keys = core.ctl("status")["cluster"], core.ctl("key", "list")
     core.ctl("backup", "create")
     core.stop()
-    core.config["backup"] = core.config["backup"] | {"every": "1m"}
+    core.config["backup"] = core.config["backup"] | {"interval": "1m"}
     core.start()
     send(cluster, "only-at-the-edge")
     eventually(lambda: edge.counters("outbox_kept_messages"))

@@ -18,7 +18,7 @@ SPANS = 5
 def cluster(directory):
     with (
         Folder(directory) as bucket,
-        Cluster(directory, "a", **quick(backup=bucket.config | {"every": "1s"})) as cluster,
+        Cluster(directory, "a", **quick(backup=bucket.config | {"interval": "1s"})) as cluster,
     ):
         cluster.add_edge("eu")
         cluster.start()
@@ -43,7 +43,7 @@ def await_services(cluster, *services):
 
 
 def use_keys(cluster, *keys):
-    write_file(cluster.directory, "keys", "\n".join(keys)).replace(cluster.cores[0].config["backup"]["key_file"])
+    write_file(cluster.directory, "keys", "\n".join(keys)).replace(cluster.cores[0].config["backup"]["encryption_key_file"])
 
 
 def test_key_of_the_backup_is_replaced_without_a_restart(cluster):
@@ -73,7 +73,7 @@ def test_restore_without_a_key_that_it_needs_names_that_key(cluster, earlier, tm
         (OLD_KEY, ("--until", earlier), new),
         (NEW_KEY, ("--until", earlier), old),
     ):
-        config = write_file(tmp_path, "config.yaml", quick(backup={"key_file": write_file(tmp_path, "key", key)}))
+        config = write_file(tmp_path, "config.yaml", quick(backup={"encryption_key_file": write_file(tmp_path, "key", key)}))
         command = "restore", core.config["backup"]["url"], "--data", tmp_path / "data", "--config", config
         refusal = tributary(*command, *flags, fails=True).stderr
         assert "another encryption key" in refusal and missing in refusal

@@ -30,7 +30,7 @@ def has_signed_off(cluster):
 def test_edge_serves_while_it_is_no_longer_ready_and_then_delivers_all(cluster):
     [core], [edge] = cluster.cores, cluster.edges
     edge.kill()
-    usual, listen = edge.config, {"address": "0.0.0.0", "without_tls": True, "without_keys": True}
+    usual, listen = edge.config, {"address": "0.0.0.0", "tls": {"insecure": True}, "require_api_keys": "never"}
     edge.config = {"edge": usual["edge"] | {"shutdown": {"delay": "1m"}}, "listen": listen}
     edge.start()
     edge.config = usual

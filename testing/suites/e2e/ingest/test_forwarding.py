@@ -19,8 +19,8 @@ def problem(node):
 
 
 def test_each_encoding_reaches_another_node_over_grpc_in_messages_that_it_accepts(tmp_path):
-    with Server(tmp_path / "next", config=quick(receivers={"max_request": "64KiB"})) as far:
-        destination = {"endpoint": f"http://127.0.0.1:{far.port(ports.OTLP_GRPC)}", "max_message": "64KiB"}
+    with Server(tmp_path / "next", config=quick(receivers={"max_request_size": "64KiB"})) as far:
+        destination = {"endpoint": f"http://127.0.0.1:{far.port(ports.OTLP_GRPC)}", "max_request_size": "64KiB"}
         with Server(tmp_path / "first", config=quick(destinations={"next": destination})) as near:
             near.start()
             otlp.send(near, otlp.spans(1, "shop", "json"))
@@ -62,7 +62,7 @@ def test_data_waits_for_a_corrected_secret_and_then_arrives_byte_for_byte(tmp_pa
             "protocol": "http",
             "signals": ["logs"],
             "headers": {"Authorization": f"Bearer ${{file:{secret}}}", "X-Scope-OrgID": "${tenant}"},
-            "tls": {"ca_file": certificate, "certificate_file": certificate, "key_file": key},
+            "tls": {"ca_file": certificate, "cert_file": certificate, "key_file": key},
         }
         write_file(tmp_path, "config.yaml", quick(destinations={"logs": destination}))
         eventually(lambda: send() == (0, ""))
@@ -111,7 +111,7 @@ def test_the_masks_of_the_guide_apply_to_a_span_that_fits_into_a_message_only_wh
     example = re.search(r"```yaml\n(.*?)```", (ROOT / "docs/guides/masking.md").read_text(), re.S)[1]
     with Sink() as sink, Server(tmp_path, config=quick()) as node:
         node.start()
-        example = example.replace('"https://otlp.example.com"', f'"{sink.url}"\n    max_message: 64KiB')
+        example = example.replace('"https://otlp.example.com"', f'"{sink.url}"\n    max_request_size: 64KiB')
         write_file(tmp_path, "config.yaml", example)
         eventually(lambda: "the destinations have changed" in node.log.read_text())
         prompt = "Refund 4111 1111 1111 1111 and tell ann@example.com"

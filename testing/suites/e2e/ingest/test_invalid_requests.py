@@ -45,7 +45,7 @@ QUERIES = {
 
 @pytest.fixture(scope="module")
 def config():
-    return quick(receivers={"max_request": f"{MAX_REQUEST_MIB}MiB"})
+    return quick(receivers={"max_request_size": f"{MAX_REQUEST_MIB}MiB"})
 
 
 @pytest.fixture(scope="module", autouse=True)

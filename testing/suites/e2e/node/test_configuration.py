@@ -28,8 +28,8 @@ INVALID_FILES = {
     ),
     "number without a unit": ("edge: { grace: 5 }\n", ["edge.grace", '"5"', "duration"]),
     "two invalid values": (
-        "edge:\n  max_span_ahead: 9d\nreceivers:\n  max_request: 1KiB\n",
-        ["line 2", "edge.max_span_ahead", "line 4", "receivers.max_request"],
+        "edge:\n  max_span_ahead: 9d\nreceivers:\n  max_request_size: 1KiB\n",
+        ["line 2", "edge.max_span_ahead", "line 4", "receivers.max_request_size"],
     ),
     "invalid YAML": ("edge: [", ["line 1"]),
     "trace URL with a script": ("web_ui: { trace_url: \"javascript:alert('{trace}')\" }", ["web_ui.trace_url"]),
@@ -40,7 +40,7 @@ INVALID_FILES = {
 
 @pytest.fixture(scope="module")
 def config():
-    return quick(edge=EDGE, receivers={"max_request": "64KiB"})
+    return quick(edge=EDGE, receivers={"max_request_size": "64KiB"})
 
 
 @pytest.fixture(scope="module")
@@ -121,7 +121,7 @@ def test_earlier_spans_get_the_new_buckets_when_window_and_bounds_change(server,
 
 
 def test_names_of_tempo_are_those_of_its_metrics_generator_in_seconds(server):
-    restart(server, quick(names="tempo"))
+    restart(server, quick(span_metric_names="tempo"))
     otlp.send(server, otlp.spans(4, "till", "buy", duration_ns=2 * 10**9))
     server.await_total('traces_spanmetrics_calls_total{service="till",span_name="buy"}', 4)
     assert total(server.query('traces_spanmetrics_latency_sum{service="till"}')) == 8

@@ -17,7 +17,7 @@ DATABASE = {"db.system": "postgresql", "db.name": "shop"}
 
 @pytest.fixture(scope="module")
 def config():
-    return quick(names="tempo")
+    return quick(span_metric_names="tempo")
 
 
 @pytest.fixture(scope="module")

@@ -40,7 +40,7 @@ INVALID_REQUESTS = {
 
 @pytest.fixture(scope="module")
 def config():
-    return quick(names="otel", web_ui={"trace_url": TRACE_URL})
+    return quick(span_metric_names="otel", web_ui={"trace_url": TRACE_URL})
 
 
 @pytest.fixture(scope="module")

@@ -23,7 +23,7 @@ impl Reservation for BodyReservation {
         if total_bytes > self.max_bytes {
             return Err(IngestError::TooLarge(format!(
                 "the decoded request needs more than the {} bytes of memory that one request can \
-                 have: lower max_samples_per_send, or raise receivers.max_request",
+                 have: lower max_samples_per_send, or raise receivers.max_request_size",
                 self.max_bytes
             )));
         }
