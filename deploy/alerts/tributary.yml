@@ -138,7 +138,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} counts spans in overflow groups, with the reason {{ $labels.reason }}."
-          description: "There are too many label sets (groups). New ones lose their span name or dimensions. 'tributary ctl cardinality' names the service."
+          description: "There are too many label sets. New ones lose their span name or dimensions. 'tributary ctl cardinality' names the service."
           runbook: docs/guides/operations.md#tributarygroupsoverflowing
 
       - alert: TributaryCardinalityNearLimit

@@ -51,7 +51,7 @@ metrics! {
         Counter "tributary_edge_spans_shortened_total" => pub spans_shortened;
         /// Spans that were counted with a duration of zero, because they ended before they began.
         Counter "tributary_edge_spans_clamped_total" => pub spans_clamped;
-        /// Spans that a tenant's [`leave_out` filters](../guides/tenants.md#span-processing)
+        /// Spans that a tenant's [`drop` filters](../guides/tenants.md#span-processing)
         /// dropped.
         /// In the Collector: `otelcol_processor_filter_spans_filtered`.
         Counter "tributary_edge_spans_left_out_total" => pub spans_left_out;

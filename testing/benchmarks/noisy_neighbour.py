@@ -20,7 +20,7 @@ from testing.harness.cluster import EXPOSED, Cluster
 from testing.harness.ports import API
 from testing.harness.waiting import eventually
 
-LIMITS = {"spans_per_second": 20_000, "groups": 50_000, "running_queries": 1}
+LIMITS = {"spans_per_second": 20_000, "label_sets": 50_000, "concurrent_queries": 1}
 # The generator's flags, the query of the panels, the number of panels, and the seconds between refreshes.
 QUIET = "--rate 10000 --spans 100", p99(range="1m"), 1, 0.2
 NOISY = "--rate 200000 --services 100 --names 10000 --outcomes 1", p99("service_name, span_name", range="1m"), 50, 1

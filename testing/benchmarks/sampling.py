@@ -31,7 +31,7 @@ def main(options, directory, running):
     }
     ours.config |= {"destinations": {"sink": target | {"sampled": True}}}
     cluster.start()
-    cluster.apply_tenant("default", sampling={"policies": POLICIES, "wait": wait})
+    cluster.apply_tenant("default", tail_sampling={"policies": POLICIES, "wait": wait})
     cluster.await_tenant_registry()
     exporter = target | {"tls": {"insecure": True}, "sending_queue": {"storage": "file_storage"}}
     storage = {"file_storage": {"directory": directory / "queue", "create_directory": True}}

@@ -347,7 +347,7 @@ async fn status_counts_series_before_and_after_a_checkpoint() {
         let tenants = data["tributary"]["tenants"].as_object().unwrap();
         assert_eq!(tenants.keys().collect::<Vec<_>>(), ["default"]);
         let of_tenant = &tenants["default"];
-        assert_eq!((&of_tenant["groups"], &of_tenant["storedSeries"]), (&json!(0), &json!(4)));
+        assert_eq!((&of_tenant["labelSets"], &of_tenant["storedSeries"]), (&json!(0), &json!(4)));
         assert!(of_tenant["samples"].as_u64() >= Some(4), "{of_tenant}");
         assert_eq!(of_tenant["bytes"].as_u64() > Some(0), is_written, "{of_tenant}");
         let first = &data["headStats"]["minTime"];

@@ -39,19 +39,19 @@ impl Tenants {
             let limits = tenant_registry.limits(&tenant);
             let opens = |key: &&Key| matches!(&key.role, Role::Tenants { tenants, .. } if tenants.contains(&tenant));
             let by_node = usage.get(&name).map_or(&[][..], Vec::as_slice);
-            let groups = counts.get(&name).map_or(0, TenantCounts::limited);
+            let label_sets = counts.get(&name).map_or(0, TenantCounts::limited);
             TenantStatus {
                 revision: tenant_registry.tenants.get(&tenant).map_or(0, |spec| spec.revision),
                 keys: tenant_registry.keys.values().filter(opens).count() as u32,
                 total: Some(combine(by_node, |a, b| a + b)),
                 highest: Some(combine(by_node, f64::max)),
-                groups,
-                is_full: limits.groups.is_some_and(|limit| groups >= limit)
+                label_sets,
+                is_full: limits.label_sets.is_some_and(|limit| label_sets >= limit)
                     && tenant_registry.restrictions.contains_key(&tenant),
                 spans_per_second_limit: limits.spans_per_second,
                 samples_per_second_limit: limits.samples_per_second,
-                groups_limit: limits.groups,
-                running_queries_limit: limits.running_queries,
+                label_sets_limit: limits.label_sets,
+                concurrent_queries_limit: limits.concurrent_queries,
                 name,
             }
         };

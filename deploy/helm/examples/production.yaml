@@ -4,7 +4,7 @@ backup: { url: "s3://metrics/prod?region=eu-west-1", secretName: tributary-backu
 
 tenants:
   shop:
-    limits: { spans_per_second: 50000, groups: 1000000 }
+    limits: { spans_per_second: 50000, label_sets: 1000000 }
 apiKeys:
   shop-apps: { secret: tributary-keys, key: shop-apps, tenants: [shop], scopes: [write] }
   shop-grafana: { secret: tributary-keys, key: shop-grafana, tenants: [shop], scopes: [read] }

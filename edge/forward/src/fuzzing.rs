@@ -33,11 +33,11 @@ pub fn check(input: &[u8]) {
     let attributes =
         r#"{"remove": ["a*"], "hash": ["service.*"], "rename": {"b": "c"}, "add": {"d": "e"}}"#;
     let attributes: AttributeEdits = serde_json::from_str(attributes).expect("they are valid");
-    let leave_out =
+    let drop =
         r#"[{"name": "x.*", "attributes": {"b": "1"}}, {"body": "y", "severity_below": "warn"}]"#;
     let edits = Edits {
         attributes,
-        leave_out: serde_json::from_str(leave_out).expect("they are valid"),
+        drop: serde_json::from_str(drop).expect("they are valid"),
         truncate: [("*".into(), 20), ("body".into(), 5)].into(),
         ..Edits::default()
     };

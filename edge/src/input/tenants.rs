@@ -218,7 +218,7 @@ impl EdgeTenant {
 /// The cores count only now and then, so an edge also applies the limits to its own groups.
 fn group_limits(tenant_registry: &TenantRegistry) -> TenantLimits {
     let of = |limits: Limits| GroupLimits {
-        groups: limits.groups.map_or(usize::MAX, |groups| groups as usize),
+        groups: limits.label_sets.map_or(usize::MAX, |groups| groups as usize),
         label_values: limits.max_label_values(),
         restricted: BTreeMap::new(),
     };
@@ -251,10 +251,9 @@ fn service_names(registry: &TenantRegistry, tenant: &Tenant) -> BTreeMap<String,
 fn with_rules(usual: &Config, own: &MetricRules) -> Config {
     let window_ms = usual.layout.window_ms();
     let layout = own.bounds_ns.clone().and_then(|bounds| Layout::new(window_ms, bounds));
-    let built_in = usual
-        .sums
-        .iter()
-        .filter(|sum| own.tokens != Some(false) && own.sums.iter().all(|own| own.name != sum.name));
+    let built_in = usual.sums.iter().filter(|sum| {
+        own.llm_tokens != Some(false) && own.sums.iter().all(|own| own.name != sum.name)
+    });
     Config {
         layout: layout.unwrap_or_else(|| usual.layout.clone()),
         dimensions: own.dimensions.as_ref().unwrap_or(&usual.dimensions).clone(),

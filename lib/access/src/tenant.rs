@@ -17,7 +17,7 @@ pub struct TenantSpec {
     pub limits: Limits,
     pub metrics: MetricRules,
     /// The tail sampling configuration. Without it, all traces are kept.
-    pub sampling: Option<TailSampling>,
+    pub tail_sampling: Option<TailSampling>,
     pub otlp_metrics: Option<OtlpMetrics>,
     pub ha_pairs: Option<HaLabels>,
 }
@@ -41,12 +41,12 @@ pub struct Limits {
     pub spans_per_second: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub samples_per_second: Option<u64>,
-    /// The number of groups that have spans on one day, in the whole cluster.
+    /// The number of label sets that have spans on one day, in the whole cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub groups: Option<u64>,
+    pub label_sets: Option<u64>,
     /// The number of queries that run at the same time on each core.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub running_queries: Option<u64>,
+    pub concurrent_queries: Option<u64>,
     /// This and the following fields replace the [`Limit`] of their name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub active_series: Option<u64>,
@@ -79,8 +79,8 @@ impl Limits {
         let all = [
             ("spans_per_second", self.spans_per_second),
             ("samples_per_second", self.samples_per_second),
-            ("groups", self.groups),
-            ("running_queries", self.running_queries),
+            ("label_sets", self.label_sets),
+            ("concurrent_queries", self.concurrent_queries),
             (Limit::ACTIVE_SERIES.name, self.active_series),
             (Limit::LABEL_VALUES.name, self.label_values),
             (Limit::LABEL_NAME_LENGTH.name, self.label_name_length),
@@ -144,7 +144,7 @@ pub struct MetricRules {
     /// counted. All are unless this says otherwise.
     pub instances: Option<bool>,
     pub dependencies: Option<bool>,
-    pub tokens: Option<bool>,
+    pub llm_tokens: Option<bool>,
     /// The tenant's own sums. They replace built-in ones of the same name.
     pub sums: Vec<AttributeSum>,
 }

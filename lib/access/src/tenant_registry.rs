@@ -125,7 +125,7 @@ impl TenantRegistry {
     }
 
     pub fn sampling(&self, tenant: &Tenant) -> Option<&TailSampling> {
-        self.tenants.get(tenant)?.sampling.as_ref()
+        self.tenants.get(tenant)?.tail_sampling.as_ref()
     }
 
     pub fn template_mode(&self, tenant: &Tenant) -> TemplateMode {
@@ -192,7 +192,7 @@ impl TenantRegistry {
             return Err(RegistryRejection::StaleRevision { name, revision: spec.revision });
         }
         // The cores count again soon. Until then, a limit that was raised should not reject groups.
-        let counted = |limits: Limits| (limits.groups, limits.label_values);
+        let counted = |limits: Limits| (limits.label_sets, limits.label_values);
         if counted(self.limits(&name)) != counted(spec.limits) {
             let Restrictions { sampled_services, .. } =
                 self.restrictions.remove(&name).unwrap_or_default();
@@ -283,7 +283,7 @@ mod tests {
     }
 
     fn put_tenant(name: &str, revision: u64, groups: u64) -> RegistryChange {
-        let limits = Limits { groups: Some(groups), ..Limits::default() };
+        let limits = Limits { label_sets: Some(groups), ..Limits::default() };
         let spec = Box::new(TenantSpec { revision, limits, ..TenantSpec::default() });
         RegistryChange::PutTenant { name: tenant(name), spec }
     }
@@ -319,7 +319,7 @@ mod tests {
                     .contains("has changed")
             );
         }
-        assert_eq!(tenant_registry.limits(&tenant("a")).groups, Some(2));
+        assert_eq!(tenant_registry.limits(&tenant("a")).label_sets, Some(2));
     }
 
     #[test]

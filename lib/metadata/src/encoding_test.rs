@@ -286,7 +286,7 @@ fn tenant() -> TenantSpec {
         spans: SpanProcessing {
             name_by_conventions: true,
             rename: vec![Rename { from: "a".into(), to: "b".into() }],
-            leave_out: vec![filter()],
+            drop: vec![filter()],
         },
         sampling: Sampling {
             attribute: Some("rate".into()),
@@ -296,20 +296,20 @@ fn tenant() -> TenantSpec {
         templates: TemplateMode::Propose,
         instances: Some(true),
         dependencies: Some(false),
-        tokens: Some(true),
+        llm_tokens: Some(true),
         sums: vec![AttributeSum {
             name: "bytes".into(),
             attribute: "size".into(),
             labels: vec!["l".into()],
-            filter: Some(filter()),
-            leave_out: vec![filter()],
+            keep: Some(filter()),
+            drop: vec![filter()],
         }],
     };
     let limits = Limits {
         spans_per_second: Some(1),
         samples_per_second: Some(2),
-        groups: Some(3),
-        running_queries: Some(4),
+        label_sets: Some(3),
+        concurrent_queries: Some(4),
         active_series: Some(5),
         label_values: Some(10),
         label_name_length: Some(6),
@@ -329,7 +329,7 @@ fn tenant() -> TenantSpec {
         retention,
         limits,
         metrics,
-        sampling: None,
+        tail_sampling: None,
         otlp_metrics: None,
         ha_pairs: None,
     }

@@ -1,4 +1,4 @@
-//! Checks the section `sampling` of a tenant's file.
+//! Checks the section `tail_sampling` of a tenant's file.
 
 use tributary_model::{Duration, Percentage, SamplingPolicy, TailSampling};
 
@@ -21,7 +21,7 @@ pub(crate) fn check(TailSampling { policies, wait, .. }: &TailSampling, checks: 
             }
             (true, Some(keep), None) if keep <= baseline.unwrap_or(Percentage(0)) => refuse(
                 "a policy that keeps no more than is kept of all traces",
-                "a higher keep, since the highest one counts. To drop spans, use leave_out of the destination",
+                "a higher keep, since the highest one counts. To drop spans, use the destination's field drop",
             ),
             (_, Some(_), None) | (false, None, Some(_)) => {}
             (true, ..) => {
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn policies_survive_the_way_through_the_cluster() {
-        let text = "name: a\nrevision: 1\nsampling:\n  wait: 1m\n  policies: [{errors: true, slower_than: 500ms, keep: 100%}, \
+        let text = "name: a\nrevision: 1\ntail_sampling:\n  wait: 1m\n  policies: [{errors: true, slower_than: 500ms, keep: 100%}, \
                     {service: a, span_name: b, attributes: {tier: 'gold.*'}, keep: 0.5%}, {spans_per_second: 9}]";
         let file = parse(text).unwrap();
         let stored = Stored::decode(&file.clone().into_spec(1).encode()).unwrap();
@@ -84,12 +84,12 @@ mod tests {
             ("{errors: true}", "give keep"),
             ("{errors: false, keep: 5%}", "give true"),
             ("{errors: true, spans_per_second: 5}", "no spans_per_second"),
-            ("{span_name: health, keep: 0%}, {keep: 10%}", "leave_out"),
+            ("{span_name: health, keep: 0%}, {keep: 10%}", "field drop"),
             ("{keep: 10%}, {errors: true, keep: 100%}", "but the last"),
             ("{service: '(', keep: 5%}", "regular expression"),
         ] {
             let error =
-                parse(&format!("name: a\nsampling: {{policies: [{policies}]}}")).unwrap_err();
+                parse(&format!("name: a\ntail_sampling: {{policies: [{policies}]}}")).unwrap_err();
             assert!(error.contains(expected), "{policies}: {error}");
         }
     }

@@ -41,7 +41,7 @@ pub struct TenantFile {
     #[serde(skip_serializing_if = "is_default")]
     metrics: Metrics,
     #[serde(skip_serializing_if = "is_default")]
-    sampling: Option<TailSampling>,
+    tail_sampling: Option<TailSampling>,
     #[serde(skip_serializing_if = "is_default")]
     otlp_metrics: Option<OtlpMetrics>,
     #[serde(skip_serializing_if = "is_default")]
@@ -60,7 +60,7 @@ struct Metrics {
     #[serde(skip_serializing_if = "is_default")]
     rename: Vec<Rename>,
     #[serde(skip_serializing_if = "is_default")]
-    leave_out: Vec<SpanFilter>,
+    drop: Vec<SpanFilter>,
     #[serde(skip_serializing_if = "is_default")]
     templates: TemplateMode,
     #[serde(skip_serializing_if = "is_default")]
@@ -70,7 +70,7 @@ struct Metrics {
     #[serde(skip_serializing_if = "is_default")]
     dependencies: Option<bool>,
     #[serde(skip_serializing_if = "is_default")]
-    tokens: Option<bool>,
+    llm_tokens: Option<bool>,
     #[serde(skip_serializing_if = "is_default")]
     sums: Vec<AttributeSum>,
 }
@@ -101,10 +101,10 @@ impl TenantFile {
             sampling,
             instances,
             dependencies,
-            tokens,
+            llm_tokens,
             sums,
         } = spec.metrics;
-        let SpanProcessing { name_by_conventions, rename, leave_out } = spans;
+        let SpanProcessing { name_by_conventions, rename, drop } = spans;
         let histogram = bounds_ns
             .map(|bounds| Buckets { bounds: bounds.into_iter().map(Duration::ns).collect() });
         TenantFile {
@@ -112,7 +112,7 @@ impl TenantFile {
             revision: Some(spec.revision),
             retention: spec.retention.into(),
             limits: spec.limits,
-            sampling: spec.sampling,
+            tail_sampling: spec.tail_sampling,
             otlp_metrics: spec.otlp_metrics,
             ha_pairs: spec.ha_pairs,
             metrics: Metrics {
@@ -120,12 +120,12 @@ impl TenantFile {
                 histogram,
                 name_by_conventions,
                 rename,
-                leave_out,
+                drop,
                 templates,
                 sampling,
                 instances,
                 dependencies,
-                tokens,
+                llm_tokens,
                 sums,
             },
         }
@@ -142,12 +142,12 @@ impl TenantFile {
             histogram,
             name_by_conventions,
             rename,
-            leave_out,
+            drop,
             templates,
             sampling,
             instances,
             dependencies,
-            tokens,
+            llm_tokens,
             sums,
         } = self.metrics;
         let bounds_ns = histogram.map(|Buckets { bounds }| Histogram { bounds }.bounds_ns());
@@ -155,7 +155,7 @@ impl TenantFile {
             revision: self.revision.unwrap_or(current_revision),
             retention: self.retention.into(),
             limits: self.limits,
-            sampling: self.sampling,
+            tail_sampling: self.tail_sampling,
             otlp_metrics: self.otlp_metrics,
             ha_pairs: self.ha_pairs,
             metrics: MetricRules {
@@ -165,9 +165,9 @@ impl TenantFile {
                 sampling,
                 instances,
                 dependencies,
-                tokens,
+                llm_tokens,
                 sums,
-                spans: SpanProcessing { name_by_conventions, rename, leave_out },
+                spans: SpanProcessing { name_by_conventions, rename, drop },
             },
         }
     }
@@ -188,8 +188,8 @@ impl TenantFile {
             checks.within(&format!("limits.{name}"), limit, 1..=1_000_000_000);
         }
         checks.section("metrics", |checks| self.metrics.check(checks));
-        if let Some(sampling) = &self.sampling {
-            checks.section("sampling", |checks| tail_sampling::check(sampling, checks));
+        if let Some(sampling) = &self.tail_sampling {
+            checks.section("tail_sampling", |checks| tail_sampling::check(sampling, checks));
         }
         if let Some(metrics) = &self.otlp_metrics {
             checks.section("otlp_metrics", |checks| check_otlp_metrics(metrics, checks));
@@ -220,14 +220,14 @@ impl Metrics {
                 checks.invalid(&format!("rename[{at}].to"), quoted(to), "the new name");
             }
         }
-        check_filters(&self.leave_out, checks);
+        check_filters(&self.drop, checks);
         checks.section("sampling", |checks| check_sampling(&self.sampling, checks));
         check_sums(&self.sums, checks);
         let attributes: BTreeSet<_> =
-            self.leave_out.iter().flat_map(|filter| filter.attributes.keys()).collect();
+            self.drop.iter().flat_map(|filter| filter.attributes.keys()).collect();
         if attributes.len() > MAX_FILTER_ATTRIBUTES {
             let found = format!("a list with {} different attributes", attributes.len());
-            checks.invalid("leave_out", found, format!("at most {MAX_FILTER_ATTRIBUTES}"));
+            checks.invalid("drop", found, format!("at most {MAX_FILTER_ATTRIBUTES}"));
         }
     }
 }
@@ -286,8 +286,8 @@ fn check_sums(sums: &[AttributeSum], checks: &mut Checks) {
             }
             check_attribute("attribute", &sum.attribute, checks);
             check_attributes("labels", &sum.labels, checks);
-            sum.filter.iter().for_each(|filter| check_filter("filter", filter, checks));
-            check_filters(&sum.leave_out, checks);
+            sum.keep.iter().for_each(|filter| check_filter("keep", filter, checks));
+            check_filters(&sum.drop, checks);
         });
     }
     let attributes = BTreeSet::from_iter(
@@ -299,10 +299,10 @@ fn check_sums(sums: &[AttributeSum], checks: &mut Checks) {
     }
 }
 
-fn check_filters(leave_out: &[SpanFilter], checks: &mut Checks) {
-    checks.count("leave_out", leave_out.len(), 0..=MAX_RULES);
-    for (at, filter) in leave_out.iter().enumerate() {
-        check_filter(&format!("leave_out[{at}]"), filter, checks);
+fn check_filters(filters: &[SpanFilter], checks: &mut Checks) {
+    checks.count("drop", filters.len(), 0..=MAX_RULES);
+    for (at, filter) in filters.iter().enumerate() {
+        check_filter(&format!("drop[{at}]"), filter, checks);
     }
 }
 
@@ -332,23 +332,23 @@ mod tests {
         let page = include_str!("../../../docs/guides/tenants.md");
         let example = page.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next());
         let file = parse(example.expect("the page has an example")).unwrap();
-        assert!(!file.metrics.rename.is_empty() && !file.metrics.leave_out.is_empty());
+        assert!(!file.metrics.rename.is_empty() && !file.metrics.drop.is_empty());
         let printed = TenantFile::new(&file.name(), file.clone().into_spec(7)).to_yaml();
         assert_eq!(parse(&printed), Ok(TenantFile { revision: Some(7), ..file }), "{printed}");
     }
 
     #[test]
     fn all_mistakes_are_named_by_line_and_field() {
-        let text = "name: Shop\nretention: {raw: 1h}\nlimits: {groups: 0}\nmetrics:\n  histogram: {bounds: []}\n  rename:\n    - {from: '(', to: x}\n  \
-                    leave_out:\n    - {}\n";
+        let text = "name: Shop\nretention: {raw: 1h}\nlimits: {label_sets: 0}\nmetrics:\n  histogram: {bounds: []}\n  rename:\n    - {from: '(', to: x}\n  \
+                    drop:\n    - {}\n";
         let error = parse(text).unwrap_err();
         for expected in [
             "line 1: name",
             "line 2: retention.raw",
-            "line 3: limits.groups",
+            "line 3: limits.label_sets",
             "line 5: metrics.histogram",
             "line 7: metrics.rename[0].from: \"(\" is not accepted; give a regular expression (unclosed group)",
-            "line 9: metrics.leave_out[0]",
+            "line 9: metrics.drop[0]",
         ] {
             assert!(error.contains(expected), "{expected}: {error}");
         }
@@ -362,13 +362,13 @@ mod tests {
     #[test]
     fn mistakes_in_sampling_and_sums_are_named() {
         let text = "name: shop\nmetrics:\n  sampling: {services: {cart: 10}}\n  sums:\n    - {name: calls, attribute: a}\n    \
-                    - {name: bytes, attribute: '', filter: {service: '('}}\n";
+                    - {name: bytes, attribute: '', keep: {service: '('}}\n";
         let error = parse(text).unwrap_err();
         for expected in [
             "line 3: metrics.sampling.services.cart: 10 is not accepted; give a probability",
             "line 5: metrics.sums[0].name",
             "line 6: metrics.sums[1].attribute",
-            "line 6: metrics.sums[1].filter.service",
+            "line 6: metrics.sums[1].keep.service",
         ] {
             assert!(error.contains(expected), "{expected}: {error}");
         }

@@ -143,8 +143,8 @@ fn to_json(tenant: &TenantStatus) -> serde_json::Value {
         "keys": tenant.keys,
         "spans_per_second": of(|used| used.spans_per_second, tenant.spans_per_second_limit),
         "samples_per_second": of(|used| used.samples_per_second, tenant.samples_per_second_limit),
-        "running_queries": of(|used| used.running_queries as f64, tenant.running_queries_limit),
-        "groups": { "total": tenant.groups, "limit": tenant.groups_limit, "full": tenant.is_full },
+        "concurrent_queries": of(|used| used.running_queries as f64, tenant.concurrent_queries_limit),
+        "label_sets": { "total": tenant.label_sets, "limit": tenant.label_sets_limit, "full": tenant.is_full },
     })
 }
 
@@ -160,14 +160,14 @@ fn print_table(tenants: &[TenantStatus]) {
             }
             None => format!("{:.0}", field(&total)),
         };
-        let limit = tenant.groups_limit.map(|limit| format!(" of {limit}")).unwrap_or_default();
+        let limit = tenant.label_sets_limit.map(|limit| format!(" of {limit}")).unwrap_or_default();
         [
             tenant.name.clone(),
             tenant.keys.to_string(),
             of(|used| used.spans_per_second, tenant.spans_per_second_limit),
             of(|used| used.samples_per_second, tenant.samples_per_second_limit),
-            format!("{}{limit}{}", tenant.groups, if tenant.is_full { ", full" } else { "" }),
-            of(|used| used.running_queries as f64, tenant.running_queries_limit),
+            format!("{}{limit}{}", tenant.label_sets, if tenant.is_full { ", full" } else { "" }),
+            of(|used| used.running_queries as f64, tenant.concurrent_queries_limit),
         ]
     };
     print!("{}", table([header].into_iter().chain(tenants.iter().map(row)).collect()));

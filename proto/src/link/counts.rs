@@ -25,7 +25,7 @@ pub enum CountRow<'a> {
 }
 
 impl TenantCounts {
-    /// The label sets to which the limit `groups` applies.
+    /// The label sets to which the limit `label_sets` applies.
     pub fn limited(&self) -> u64 {
         self.total.as_ref().map_or(0, |total| total.limited)
     }

@@ -73,7 +73,7 @@ async fn compete(world: &World) -> Result<(), Violation> {
         world.cores.call(|core| async move { core.control.tenants.get("contested").ok() }).await;
     let revision = read.flatten().map_or(0, |(_, spec)| spec.revision);
     let write = |core: CoreHandle| async move {
-        let limits = Limits { running_queries: Some(between(1..1 << 40)), ..Limits::default() };
+        let limits = Limits { concurrent_queries: Some(between(1..1 << 40)), ..Limits::default() };
         let spec = |_| TenantSpec { revision, limits, ..TenantSpec::default() };
         core.control
             .tenants

@@ -138,7 +138,7 @@ impl World {
 /// Gives the tenant [`CROWDED`] so few groups that most of its spans count in overflow groups.
 async fn limit_groups(cores: &Cores) {
     let apply = |core: CoreHandle| async move {
-        let limits = Limits { groups: Some(8), ..Limits::default() };
+        let limits = Limits { label_sets: Some(8), ..Limits::default() };
         let spec = |revision| TenantSpec { revision, limits, ..TenantSpec::default() };
         core.control.tenants.apply(Tenant::new(CROWDED).expect("a valid name"), spec, false).await
     };

@@ -28,8 +28,8 @@ pub(super) async fn traces_stay_whole_when_an_edge_and_the_relay_lose_power(core
         ..Default::default()
     };
     let policies = vec![policy(Some(true), 1_000_000), policy(None, 250_000)];
-    let sampling = Some(TailSampling { policies, exemplars: false, ..Default::default() });
-    let spec = Box::new(TenantSpec { sampling, ..Default::default() });
+    let tail_sampling = Some(TailSampling { policies, exemplars: false, ..Default::default() });
+    let spec = Box::new(TenantSpec { tail_sampling, ..Default::default() });
     cores.all[0]
         .change(MetadataCommand::ChangeRegistry(RegistryChange::PutTenant {
             name: tenant.clone(),

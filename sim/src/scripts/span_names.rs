@@ -85,7 +85,7 @@ pub(super) async fn templates_are_learned_although_the_leader_and_an_edge_lose_p
 pub(super) async fn a_service_at_the_limit_costs_no_other_one_a_name_and_nor_does_a_restart(
     cores: &Cores,
 ) {
-    limit(cores, Limits { groups: Some(40), ..Limits::default() }).await;
+    limit(cores, Limits { label_sets: Some(40), ..Limits::default() }).await;
     let edge = &EdgeNode::start(1, "north", cores).await;
     until(|| has_registry(edge, |registry| !registry.tenants.is_empty())).await;
     let names = |count| (0..count).map(|number: u32| format!("name {number}"));

@@ -33,7 +33,7 @@ def test_no_kept_trace_lacks_a_span_and_each_exemplar_leads_to_a_trace(tmp_path)
         for name in ("eu", "us", "asia"):
             cluster.add_edge(name).config |= {"destinations": destinations}
         cluster.start()
-        cluster.apply_tenant("default", sampling={"policies": POLICIES})
+        cluster.apply_tenant("default", tail_sampling={"policies": POLICIES})
         cluster.await_tenant_registry()
         exporters = {"otlphttp": {"endpoint": theirs.url, "compression": "none"}}
         peers = [collector(tmp_path, exporters, batches=True, tail_sampling=TAIL_SAMPLING) for _ in cluster.edges]

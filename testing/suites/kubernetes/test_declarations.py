@@ -24,7 +24,7 @@ def test_declarations_apply_without_a_restart(release):
     release.set_secret("shop", key=FIRST_KEY)
     with timed("Until a new tenant's API key works"):
         release.apply(
-            tenants={"shop": {"limits": {"groups": 1000000}}},
+            tenants={"shop": {"limits": {"label_sets": 1000000}}},
             apiKeys={"shop": {"secret": "shop", "key": "key", "tenants": ["shop"], "scopes": ["write"]}},
             rules={"shop": {"one.yml": {"groups": [{"name": "one", "rules": [{"record": "one", "expr": "1"}]}]}}},
             objectives={"shop": "availability: 99.95"},

@@ -51,7 +51,7 @@ struct StoreStatus {
 #[derive(Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct TenantStatus {
-    groups: u64,
+    label_sets: u64,
     stored_series: u64,
     samples: u64,
     bytes: u64,
@@ -108,7 +108,7 @@ async fn read_status(
     for shard in &shards {
         for part in &shard.tenants {
             let status = tenants.entry(part.tenant.clone()).or_default();
-            status.groups += part.groups;
+            status.label_sets += part.groups;
             status.stored_series += part.stored_series;
             status.samples += part.samples;
             status.bytes += part.bytes;

@@ -29,7 +29,7 @@ pub(crate) struct Admission {
     /// rejected at once, since it would probably time out while it waits.
     queue: FairSlots,
     running: FairSlots,
-    /// Counts the requests of each tenant for its limit `running_queries`, which includes large
+    /// Counts the requests of each tenant for its limit `concurrent_queries`, which includes large
     /// ones.
     of_tenants: FairSlots,
     memory_bytes: usize,
@@ -109,7 +109,7 @@ impl Admission {
                 slots.acquire(tenant, share).await
             }
         };
-        let limit = self.access.tenant_registry().limits(tenant).running_queries;
+        let limit = self.access.tenant_registry().limits(tenant).concurrent_queries;
         let own = limit.map_or(Share::All, |limit| Share::AtMost(limit as usize));
         let of_tenant = acquire(&self.of_tenants, own).await;
         let share = limit.map_or_else(|| self.access.share(tenant), |_| Share::All);

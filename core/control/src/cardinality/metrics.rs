@@ -12,8 +12,8 @@ metric_specs! {
     Gauge "tributary_tenant_groups" ["tenant"] => GROUPS;
     /// The tenant's limits. Only on the leader of the cluster metadata.
     Gauge "tributary_tenant_limit" ["tenant", "limit"] => LIMIT;
-    /// The used share of the limit `label_values` or `groups`, if it is at least a half. For
-    /// `groups`, the service is the largest one. Only on the leader of the cluster metadata.
+    /// The used share of the limit `label_values` or `label_sets`, if it is at least a half. For
+    /// `label_sets`, the service is the largest one. Only on the leader of the cluster metadata.
     Gauge "tributary_tenant_cardinality_ratio" ["tenant", "limit", "service", "label"] => RATIO;
 }
 
@@ -61,10 +61,10 @@ fn ratios<'a>(
         let used = count.values(label.0) as f64 / limits.max_label_values() as f64;
         Some(Ratio { limit: Limit::LABEL_VALUES.name, service, label, used })
     };
-    let of_groups = limits.groups.and_then(|limit| {
+    let of_groups = limits.label_sets.and_then(|limit| {
         let largest = counts.by_service.iter().max_by_key(|(_, count)| count.limited)?;
         let used = counts.limited() as f64 / limit as f64;
-        Some(Ratio { limit: "groups", used, ..of_values(largest)? })
+        Some(Ratio { limit: "label_sets", used, ..of_values(largest)? })
     });
     counts.by_service.iter().filter_map(of_values).chain(of_groups).collect()
 }

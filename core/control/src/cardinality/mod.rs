@@ -69,7 +69,7 @@ impl Cardinality {
         CardinalityReport { is_exact, ..reporter.report(today, yesterday) }
     }
 
-    /// Counts the label sets of all tenants to which the limit `groups` applies. Also returns
+    /// Counts the label sets of all tenants to which the limit `label_sets` applies. Also returns
     /// whether each shard was counted once, which is not so while leaders change.
     pub(crate) async fn count_today(&self) -> (Counts, bool) {
         self.count(CountLabelSets { day_ms: self.cluster.now_ms(), tenant: None }).await

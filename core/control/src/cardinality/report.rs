@@ -57,7 +57,7 @@ impl Reporter<'_> {
         let limits = self.registry.limits(self.tenant);
         let active_series = limits.of_series(self.tenant).active_series;
         let limits = [
-            limits.groups.map(|limit| limit_use("groups", count.limited, limit)),
+            limits.label_sets.map(|limit| limit_use("label_sets", count.limited, limit)),
             active_series
                 .map(|limit| limit_use(limit.name, count.stored_series, limit.allowed as u64)),
         ];
@@ -98,7 +98,7 @@ impl Reporter<'_> {
             Some(Family::Spans) => largest_label(count).map(setting_for).unwrap_or_default(),
             Some(Family::Instances) => setting_for(LimitedLabel(INSTANCE)),
             Some(Family::Dependencies | Family::Inbound) => setting_for(LimitedLabel(PEER)),
-            Some(Family::Sum(_)) => "metrics.sums, or metrics.tokens: false".into(),
+            Some(Family::Sum(_)) => "metrics.sums, or metrics.llm_tokens: false".into(),
             _ if row.name.contains(':') => "the recording rule or the SLOs that write it".into(),
             _ => FOR_SAMPLES.into(),
         };

@@ -21,7 +21,7 @@ pub(super) fn restrictions(
     let limits = registry.limits(tenant);
     let mut services = Vec::from_iter(&counts.by_service);
     services.sort_by_key(|(_, count)| Reverse(count.limited));
-    let reached = limits.groups.filter(|limit| counts.limited() >= *limit);
+    let reached = limits.label_sets.filter(|limit| counts.limited() >= *limit);
     let share = reached.map_or(u64::MAX, |limit| fair_share(&services, limit));
     let beyond_share = services.iter().filter(|(_, count)| count.limited >= share).count();
     // With so many services, none of them is to blame.
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     /// Each service has the given numbers of names and versions, and as many label sets as values.
-    fn restricted(groups: Option<u64>, services: &[(u32, u32)]) -> Restrictions {
+    fn restricted(label_sets: Option<u64>, services: &[(u32, u32)]) -> Restrictions {
         let one = LabelSetCount { limited: 1, ..LabelSetCount::default() };
         let mut counts = TenantCounts::default();
         for (service, (names, versions)) in services.iter().enumerate() {
@@ -103,8 +103,10 @@ mod tests {
                 counts.add_one(CountRow::Total, &one, &[]);
             }
         }
-        let spec =
-            TenantSpec { limits: Limits { groups, ..Limits::default() }, ..TenantSpec::default() };
+        let spec = TenantSpec {
+            limits: Limits { label_sets, ..Limits::default() },
+            ..TenantSpec::default()
+        };
         let tenants = [(Tenant::default(), spec)].into();
         restrictions(&Tenant::default(), &counts, &TenantRegistry { tenants, ..Default::default() })
     }

@@ -17,7 +17,7 @@ use crate::source::SourceError;
 const JOB: &str = "job";
 
 impl SpanSeries {
-    /// Adds the groups to which the limit `groups` applies to `counts`, only by service.
+    /// Adds the groups to which the limit `label_sets` applies to `counts`, only by service.
     pub async fn count_limited(
         view: &View,
         tenant: &Tenant,

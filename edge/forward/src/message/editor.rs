@@ -113,12 +113,12 @@ impl<'a> Editor<'a> {
         };
         put_level(out, request, 1, others(&[]), |out, block| {
             let resource = value(block, 1);
-            let [only, leave_out] = [&edits.only, &edits.leave_out].map(|filters| {
+            let [keep, drop] = [&edits.keep, &edits.drop].map(|filters| {
                 Vec::from_iter(filters.iter().map(|filter| filter.for_resource(resource)))
             });
             let is_kept = |item: &[u8]| {
                 let matches = |filter: &ResourceFilter| filter.matches(signal, item);
-                (only.is_empty() || only.iter().any(matches)) && !leave_out.iter().any(matches)
+                (keep.is_empty() || keep.iter().any(matches)) && !drop.iter().any(matches)
             };
             let put_item = |out: &mut Vec<u8>, message: &[u8]| {
                 if !is_kept(message) {

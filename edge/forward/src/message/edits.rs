@@ -16,9 +16,9 @@ use super::mask::Masks;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Edits {
     /// Unless it is empty, an item has to match one of these.
-    pub only: Vec<Filter>,
+    pub keep: Vec<Filter>,
     /// An item must match none of these.
-    pub leave_out: Vec<Filter>,
+    pub drop: Vec<Filter>,
     pub attributes: AttributeEdits,
     pub masks: Masks,
     /// The most bytes of each text in a value, by the key of its attribute. Of the names that

@@ -35,11 +35,11 @@ fn edit(signal: Signal, settings: Value, request: &Value) -> Vec<u8> {
     let field = |name, missing| {
         Some(&settings[name]).filter(|value| !value.is_null()).cloned().unwrap_or(missing)
     };
-    let [only, leave_out] =
-        ["only", "leave_out"].map(|name| serde_json::from_value(field(name, json!([]))).unwrap());
+    let [keep, drop] =
+        ["keep", "drop"].map(|name| serde_json::from_value(field(name, json!([]))).unwrap());
     let edits = Edits {
-        only,
-        leave_out,
+        keep,
+        drop,
         attributes: serde_json::from_value(field("attributes", json!({}))).unwrap(),
         ..Edits::default()
     };
@@ -178,7 +178,7 @@ fn a_renamed_attribute_replaces_another_and_is_removed_under_either_key() {
 
 #[test]
 fn filters_read_the_item_before_its_resource_and_leave_no_empty_block() {
-    let settings = json!({"only": [{"attributes": {"team": "shop|pay"}}], "leave_out": [{"name": "GET /health.*"}]});
+    let settings = json!({"keep": [{"attributes": {"team": "shop|pay"}}], "drop": [{"name": "GET /health.*"}]});
     let cart = json!({"name": "GET /cart"});
     let of_other = json!({"name": "a", "attributes": [text("team", "ads")]});
     let shop = [text("team", "shop")];
@@ -216,7 +216,7 @@ fn filters_see_each_exception_and_the_last_one_of_a_failed_span_as_its_error_typ
         (json!({"error.type": "Refused"}), "failed"),
         (json!({"error.type": "Timeout|503"}), "typed"),
     ] {
-        let edited = edit(Signal::Traces, json!({"only": [{"attributes": attributes}]}), &sent);
+        let edited = edit(Signal::Traces, json!({"keep": [{"attributes": attributes}]}), &sent);
         let request = ExportTraceServiceRequest::decode(&*edited).unwrap();
         let spans = &request.resource_spans[0].scope_spans[0].spans;
         assert_eq!(Vec::from_iter(spans.iter().map(|span| &*span.name)).join(" "), expected);
@@ -229,7 +229,7 @@ fn a_log_record_without_a_severity_is_not_below_any() {
     let sent = logs(vec![record(5, "a"), record(0, "b"), record(9, "c"), record(17, "ping\npong")]);
     let edited = edit(
         Signal::Logs,
-        json!({"leave_out": [{"severity_below": "info"}, {"body": "ping.*"}]}),
+        json!({"drop": [{"severity_below": "info"}, {"body": "ping.*"}]}),
         &sent,
     );
     assert_decodes_as::<ExportLogsServiceRequest>(

@@ -37,7 +37,7 @@ const CATCH_UP: Duration = Duration::from_secs(60);
 /// round.
 const EVICT_ABOVE: f64 = 0.875;
 
-pub(super) const EVICTING: &str = "tail sampling ends the wait of spans early, so long traces may be incomplete: raise forwarding.tail_sampling_max_size or memory, or lower the tenant's sampling.wait";
+pub(super) const EVICTING: &str = "tail sampling ends the wait of spans early, so long traces may be incomplete: raise forwarding.tail_sampling_max_size or memory, or lower the tenant's tail_sampling.wait";
 
 /// Never returns.
 pub(super) async fn run(sampler: &TenantSampler) {

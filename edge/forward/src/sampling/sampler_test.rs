@@ -53,7 +53,7 @@ impl World {
     /// The tenants `a` and `b` have these policies.
     fn new(policies: Value) -> Arc<Self> {
         let spec = TenantSpec {
-            sampling: serde_json::from_value(json!({"policies": policies})).unwrap(),
+            tail_sampling: serde_json::from_value(json!({"policies": policies})).unwrap(),
             ..TenantSpec::default()
         };
         let tenants = ["a", "b"].map(|name| (Tenant::new(name).unwrap(), spec.clone())).into();

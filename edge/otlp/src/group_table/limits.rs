@@ -38,7 +38,7 @@ impl Default for GroupLimits {
 
 #[cfg(test)]
 impl TenantLimits {
-    /// Gives each tenant this limit `groups`.
+    /// Gives each tenant this limit `label_sets`.
     pub(crate) fn of_groups(groups: usize) -> Self {
         let usual = GroupLimits { groups, ..GroupLimits::default() };
         TenantLimits { usual, ..TenantLimits::default() }

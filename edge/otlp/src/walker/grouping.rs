@@ -70,8 +70,8 @@ struct Sum {
     family: Family,
     value: Attribute,
     labels: Vec<String>,
-    filter: Option<CompiledFilter>,
-    leave_out: Vec<CompiledFilter>,
+    keep: Option<CompiledFilter>,
+    drop: Vec<CompiledFilter>,
 }
 
 /// The groups in which a span counts.
@@ -123,8 +123,8 @@ impl Grouping {
                 family: Family::sum(&sum.name)?,
                 value: keys.attribute(&sum.attribute),
                 labels: sum.labels.clone(),
-                filter: sum.filter.as_ref().map(CompiledFilter::new),
-                leave_out: sum.leave_out.iter().map(CompiledFilter::new).collect(),
+                keep: sum.keep.as_ref().map(CompiledFilter::new),
+                drop: sum.drop.iter().map(CompiledFilter::new).collect(),
             })
         };
         let sums = config.sums.iter().filter_map(sum).collect();
@@ -373,8 +373,8 @@ impl Sum {
     /// `of_span` has all attributes on which groups depend as its dimensions.
     fn group(&self, of_span: &Group, values: &[Option<AnyValue>]) -> Option<(Group, Contribution)> {
         let (key, _) = self.value.find(values)?;
-        let is_counted = self.filter.iter().all(|filter| filter.matches(of_span))
-            && !self.leave_out.iter().any(|filter| filter.matches(of_span));
+        let is_counted = self.keep.iter().all(|filter| filter.matches(of_span))
+            && !self.drop.iter().any(|filter| filter.matches(of_span));
         let labels = of_span
             .dimensions
             .iter()

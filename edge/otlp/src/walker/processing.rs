@@ -19,7 +19,7 @@ const CONVENTIONS: [&str; 8] = [
 pub(crate) struct CompiledProcessing {
     name_by_conventions: bool,
     rename: Vec<(Regex, String)>,
-    leave_out: Vec<CompiledFilter>,
+    drop: Vec<CompiledFilter>,
 }
 
 #[derive(Debug)]
@@ -43,7 +43,7 @@ impl CompiledProcessing {
                 .iter()
                 .map(|rule| (compile(&rule.from), rule.to.clone()))
                 .collect(),
-            leave_out: rules.leave_out.iter().map(CompiledFilter::new).collect(),
+            drop: rules.drop.iter().map(CompiledFilter::new).collect(),
         }
     }
 
@@ -62,7 +62,7 @@ impl CompiledProcessing {
     }
 
     pub(crate) fn leaves_out(&self, group: &Group) -> bool {
-        self.leave_out.iter().any(|filter| filter.matches(group))
+        self.drop.iter().any(|filter| filter.matches(group))
     }
 }
 
@@ -123,7 +123,7 @@ fn conventional_name(group: &Group) -> Option<String> {
 
 /// The attributes that span processing reads. They may repeat.
 pub(crate) fn attributes(rules: &SpanProcessing) -> impl Iterator<Item = &str> {
-    let of_filters = rules.leave_out.iter().flat_map(|filter| filter.attributes.keys());
+    let of_filters = rules.drop.iter().flat_map(|filter| filter.attributes.keys());
     let of_conventions: &[&str] = if rules.name_by_conventions { &CONVENTIONS } else { &[] };
     of_conventions.iter().copied().chain(of_filters.map(String::as_str))
 }

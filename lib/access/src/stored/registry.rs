@@ -31,7 +31,7 @@ stored_struct!(TenantSpec {
     retention,
     limits,
     metrics,
-    sampling,
+    tail_sampling,
     otlp_metrics,
     ha_pairs
 });
@@ -51,8 +51,8 @@ stored_struct!(Retention { raw_ms, minutes_ms, hours_ms, exemplars_ms, samples_m
 stored_struct!(Limits {
     spans_per_second,
     samples_per_second,
-    groups,
-    running_queries,
+    label_sets,
+    concurrent_queries,
     active_series,
     label_values,
     label_name_length,
@@ -68,14 +68,14 @@ stored_struct!(MetricRules {
     sampling,
     instances,
     dependencies,
-    tokens,
+    llm_tokens,
     sums
 });
-stored_struct!(SpanProcessing { name_by_conventions, rename, leave_out });
+stored_struct!(SpanProcessing { name_by_conventions, rename, drop });
 stored_struct!(Rename { from, to });
 stored_struct!(SpanFilter { service, span_name, attributes });
 stored_struct!(Sampling { attribute, services, min_probability });
-stored_struct!(AttributeSum { name, attribute, labels, filter, leave_out });
+stored_struct!(AttributeSum { name, attribute, labels, keep, drop });
 stored_struct!(Key { name, role, created_ms, expires_ms });
 stored_enum!(Role in role {
     Tenants { tenants, scopes },

@@ -126,7 +126,7 @@ impl ClusterMetadata {
                     ("retention", known.retention != spec.retention),
                     ("limits", known.limits != spec.limits),
                     ("metrics", known.metrics != spec.metrics),
-                    ("sampling", known.sampling != spec.sampling),
+                    ("tail_sampling", known.tail_sampling != spec.tail_sampling),
                     ("otlp_metrics", known.otlp_metrics != spec.otlp_metrics),
                     ("ha_pairs", known.ha_pairs != spec.ha_pairs),
                 ];

@@ -16,10 +16,10 @@ pub struct AttributeSum {
     pub labels: Vec<String>,
     /// Only spans that match this filter count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub filter: Option<SpanFilter>,
+    pub keep: Option<SpanFilter>,
     /// Spans that match any of these filters do not count.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub leave_out: Vec<SpanFilter>,
+    pub drop: Vec<SpanFilter>,
 }
 
 const OPERATION: &str = "gen_ai.operation.name";
@@ -60,15 +60,15 @@ impl AttributeSum {
             name: name.into(),
             attribute: attribute.into(),
             labels: labels.map(Into::into).into(),
-            filter: None,
-            leave_out: repeating.to_vec(),
+            keep: None,
+            drop: repeating.to_vec(),
         })
     }
 
     /// The attributes on which the group of a span depends. They may repeat.
     pub fn grouping_attributes(&self) -> impl Iterator<Item = &str> {
         let of_filters =
-            self.filter.iter().chain(&self.leave_out).flat_map(|filter| filter.attributes.keys());
+            self.keep.iter().chain(&self.drop).flat_map(|filter| filter.attributes.keys());
         self.labels.iter().chain(of_filters).map(String::as_str)
     }
 }

@@ -20,7 +20,7 @@ pub struct SpanProcessing {
     /// conventions give them.
     pub name_by_conventions: bool,
     pub rename: Vec<Rename>,
-    pub leave_out: Vec<SpanFilter>,
+    pub drop: Vec<SpanFilter>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,4 +1,4 @@
-//! The section `sampling` of a tenant's file: which traces reach the destinations that are
+//! The section `tail_sampling` of a tenant's file: which traces reach the destinations that are
 //! `sampled`.
 
 use std::collections::BTreeMap;

@@ -49,8 +49,8 @@ server_section! {
         pub compression: Compression = Compression::default(),
         max_request_size: Option<Size> = None,
         pub concurrency: u64 = 8,
-        pub only: Option<Vec<Filter>> = None,
-        pub leave_out: Vec<Filter> = Vec::new(),
+        pub keep: Option<Vec<Filter>> = None,
+        pub drop: Vec<Filter> = Vec::new(),
         pub attributes: AttributeEdits = AttributeEdits::default(),
         pub mask: Masks = Masks::default(),
         pub truncate: BTreeMap<String, Size> = BTreeMap::new(),
@@ -93,8 +93,8 @@ impl Destination {
 
     pub fn edits(&self) -> Edits {
         Edits {
-            only: self.only.clone().unwrap_or_default(),
-            leave_out: self.leave_out.clone(),
+            keep: self.keep.clone().unwrap_or_default(),
+            drop: self.drop.clone(),
             attributes: self.attributes.clone(),
             masks: self.mask.clone(),
             truncate: self
@@ -158,7 +158,7 @@ impl Destination {
     fn check_selection(&self, checks: &mut Checks) {
         for (field, length) in [
             ("tenants", self.tenants.as_ref().map(Vec::len)),
-            ("only", self.only.as_ref().map(Vec::len)),
+            ("keep", self.keep.as_ref().map(Vec::len)),
         ] {
             if length == Some(0) {
                 checks.invalid(
@@ -176,7 +176,7 @@ impl Destination {
             );
         }
         let edits = self.edits();
-        for (field, filters) in [("only", &edits.only), ("leave_out", &edits.leave_out)] {
+        for (field, filters) in [("keep", &edits.keep), ("drop", &edits.drop)] {
             if filters.iter().any(|filter| {
                 filter.is_empty() || !self.signals.iter().any(|signal| filter.applies_to(*signal))
             }) {
@@ -205,7 +205,7 @@ impl Destination {
             checks.invalid(
                 "signals",
                 "profiles",
-                "no profiles with only, leave_out, attributes, mask or truncate, since they cannot be edited",
+                "no profiles with keep, drop, attributes, mask or truncate, since they cannot be edited",
             );
         }
     }
@@ -222,15 +222,15 @@ mod tests {
             Config::parse("test.yaml".as_ref(), &text)
         };
         let valid =
-            parse("only: [{name: a}], attributes: {remove: ['http.*']}, headers: {a: '${tenant}'}")
+            parse("keep: [{name: a}], attributes: {remove: ['http.*']}, headers: {a: '${tenant}'}")
                 .unwrap();
         assert_eq!(Config::parse("printed.yaml".as_ref(), &valid.to_yaml()).unwrap(), valid);
         for fields in [
             "attributes: {remove: ['*.password']}",
             "tenants: []",
-            "only: []",
-            "only: [{severity_below: info}]",
-            "leave_out: [{}]",
+            "keep: []",
+            "keep: [{severity_below: info}]",
+            "drop: [{}]",
             "tls: {ca_file: ca.pem}",
         ] {
             assert!(parse(fields).is_err(), "{fields}");

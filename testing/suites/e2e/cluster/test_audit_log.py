@@ -58,7 +58,7 @@ def secrets(cluster, issuer):
     core, tls = cluster.cores[0], cluster.tls()
     session, token = issuer.sign_in(core.with_headers({}, tls), "platform"), issuer.token("platform")
     cluster.apply_tenant("shop")
-    cluster.apply_tenant("shop", limits={"groups": 10})
+    cluster.apply_tenant("shop", limits={"label_sets": 10})
     key = cluster.create_key("eraser", "--tenant=shop", "--scope=delete")
     for credential in (key, session):
         assert core.with_key(credential, tls).post_form(*DELETE).status == 204

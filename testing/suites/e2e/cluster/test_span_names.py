@@ -38,7 +38,7 @@ def test_templates_are_proposed_applied_and_corrected(exposed):
     exposed.await_tenant_registry()
     send(names[:2], version="applied")
     ctl("template", "correct", "--service", "web", TEMPLATE, "GET /orders/*/items")
-    exposed.apply_tenant("ids", limits={"running_queries": 4})
+    exposed.apply_tenant("ids", limits={"concurrent_queries": 4})
     exposed.await_tenant_registry()
     send(names, version="corrected")
     core.await_total(f"sum(increase({CALLS}[2h]))", sender.sent)

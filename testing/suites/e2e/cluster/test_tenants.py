@@ -57,7 +57,7 @@ def test_span_processing_renames_and_drops_spans_without_a_restart(exposed):
 
     core, edge = exposed.tenant_clients("processed")
     send()
-    processing = {"rename": [{"from": r"order \d+", "to": "order"}], "leave_out": [{"span_name": "GET /healthz"}]}
+    processing = {"rename": [{"from": r"order \d+", "to": "order"}], "drop": [{"span_name": "GET /healthz"}]}
     exposed.apply_tenant("processed", metrics=processing)
     exposed.await_tenant_registry()
     send()
@@ -70,7 +70,7 @@ def test_span_processing_renames_and_drops_spans_without_a_restart(exposed):
 
 
 def test_errors_of_a_service_stay_exact_beyond_the_limit_of_label_sets(exposed):
-    core, edge = exposed.tenant_clients("wide", limits={"groups": 10})
+    core, edge = exposed.tenant_clients("wide", limits={"label_sets": 10})
     otlp.send(edge, [span for n in range(30) for span in otlp.spans(1, "web", f"op-{n}", status=2 * (n % 2))])
     core.await_total(CALLS, 30)
     assert total(core.query(CALLS + '{otel_metric_overflow="true"}')) == 20
@@ -88,6 +88,6 @@ def test_sums_count_towards_the_limit_of_label_sets_but_instances_and_aggregates
         sender.flush()
         metrics = core.api("status/cardinality", limit=100)["data"]["metrics"]
         assert sum(row["label_sets"] for row in metrics if "span_metrics" in row["name"]) == 3, metrics
-        return {one["name"]: one["groups"]["total"] for one in exposed.cores[0].ctl("tenant", "list")}["counted"]
+        return {one["name"]: one["label_sets"]["total"] for one in exposed.cores[0].ctl("tenant", "list")}["counted"]
 
     assert eventually(label_sets, every=1) == 2

@@ -90,7 +90,7 @@ def test_an_error_or_an_exemplar_on_a_core_releases_the_spans_that_wait_on_an_ed
             [core], edge = cluster.cores, cluster.add_edge("eu")
             edge.config |= {"destinations": destinations}
             cluster.start()
-            cluster.apply_tenant("default", sampling={"policies": [{"errors": True, "keep": "100%"}]})
+            cluster.apply_tenant("default", tail_sampling={"policies": [{"errors": True, "keep": "100%"}]})
             cluster.await_tenant_registry()
             # A span without a duration is never an exemplar.
             for node, trace, duration_ns, status in [

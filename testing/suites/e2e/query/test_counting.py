@@ -62,7 +62,7 @@ def test_new_bounds_and_dimensions_move_no_quantile(server):
 
 
 def test_a_tenant_defines_sums_and_sampling_rates(server):
-    uploads = {"name": "upload_bytes", "attribute": "size", "labels": ["bucket"], "filter": {"span_name": "PUT"}}
+    uploads = {"name": "upload_bytes", "attribute": "size", "labels": ["bucket"], "keep": {"span_name": "PUT"}}
     configure(server, sums=[uploads], sampling={"services": {"files": 0.25}})
     end_ns, own = time.time_ns() - 60 * 10**9, '{service_name="files"}'
     for name in "PUT", "GET":

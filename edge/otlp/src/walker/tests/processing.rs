@@ -88,7 +88,7 @@ fn the_first_expression_that_matches_the_whole_name_renames_a_span() {
 
 #[test]
 fn a_span_is_left_out_if_all_conditions_of_a_filter_match() {
-    let leave_out = vec![
+    let drop = vec![
         SpanFilter { span_name: Some("GET /health.*".into()), ..SpanFilter::default() },
         SpanFilter {
             service: Some("shop".into()),
@@ -108,11 +108,7 @@ fn a_span_is_left_out_if_all_conditions_of_a_filter_match() {
         with("GET /", &[("user_agent.original", "curl")]),
         with("GET /", &[]),
     ];
-    assert_groups(
-        SpanProcessing { leave_out, ..SpanProcessing::default() },
-        spans,
-        &[("GET /", 2)],
-    );
+    assert_groups(SpanProcessing { drop, ..SpanProcessing::default() }, spans, &[("GET /", 2)]);
 }
 
 #[test]
@@ -124,7 +120,7 @@ fn filters_come_first_then_kept_names_then_routes_then_templates() {
     names.is_sampled = true;
     let filter = SpanFilter { span_name: Some("GET /users/probe".into()), ..SpanFilter::default() };
     let config = Config {
-        rules: SpanProcessing { leave_out: vec![filter], ..SpanProcessing::default() },
+        rules: SpanProcessing { drop: vec![filter], ..SpanProcessing::default() },
         names: Arc::new([("shop".into(), names)].into()),
         ..Config::default()
     };
