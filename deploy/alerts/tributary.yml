@@ -21,7 +21,7 @@ groups:
     interval: 15s
     rules:
       # The lowest value counts, since a core that is catching up sees all edges as lagging.
-      - alert: TributaryEdgeBehind
+      - alert: TributaryEdgeLagging
         expr: min by (edge, region) (last_over_time(tributary_cluster_edge_lag_seconds[1m])) > 120
         for: 1m
         labels:
@@ -29,9 +29,9 @@ groups:
         annotations:
           summary: "The edge {{ $labels.edge }} is lagging by more than two minutes."
           description: "The edge is down, is unreachable, or is sending a backlog. Queries lack its latest counts."
-          runbook: docs/guides/operations.md#tributaryedgebehind
+          runbook: docs/guides/operations.md#tributaryedgelagging
 
-      - alert: TributaryRegionBehind
+      - alert: TributaryRegionLagging
         expr: min by (region) (last_over_time(tributary_cluster_edge_lag_seconds{region!=""}[1m])) > 120
         for: 3m
         labels:
@@ -39,7 +39,7 @@ groups:
         annotations:
           summary: "All edges of the region {{ $labels.region }} are lagging."
           description: "Queries and rules lack the latest counts of the whole region."
-          runbook: docs/guides/operations.md#tributaryregionbehind
+          runbook: docs/guides/operations.md#tributaryregionlagging
 
       - alert: TributaryRequestsRefused
         expr: |
@@ -57,7 +57,7 @@ groups:
       - alert: TributaryRequestsInvalid
         expr: |
           sum by (reason) (
-            increase(tributary_edge_requests_refused_total{reason=~"bad_data|too_large|content_type|encoding|key"}[5m])
+            increase(tributary_edge_requests_refused_total{reason=~"bad_data|too_large|content_type|encoding|api_key"}[5m])
           ) > 0
         for: 15m
         labels:
@@ -67,21 +67,21 @@ groups:
           description: "Exporters do not retry these requests, so their spans are lost."
           runbook: docs/guides/operations.md#tributaryrequestsinvalid
 
-      - alert: TributaryDestinationBehind
-        expr: max by (instance, destination) (last_over_time(tributary_forward_backlog_seconds[1m])) > 120
+      - alert: TributaryDestinationLagging
+        expr: max by (instance, destination) (last_over_time(tributary_forward_lag_seconds[1m])) > 120
         for: 1m
         labels:
           severity: warning
         annotations:
           summary: "Data on {{ $labels.instance }} has waited for the destination {{ $labels.destination }} for minutes."
           description: "The destination is down or slow, or its address or credential is wrong. The node's /health/status says which."
-          runbook: docs/guides/operations.md#tributarydestinationbehind
+          runbook: docs/guides/operations.md#tributarydestinationlagging
 
       - alert: TributaryTracesIncomplete
         expr: >-
-          max by (instance) (last_over_time(tributary_sampling_alone[1m])) > 0
-          or sum by (instance) (increase(tributary_sampling_evicted_spans_total[5m])) > 0
-          or sum by (instance) (increase(tributary_sampling_unpublished_decisions_total[5m])) > 0
+          max by (instance) (last_over_time(tributary_tail_sampling_disconnected[1m])) > 0
+          or sum by (instance) (increase(tributary_tail_sampling_evicted_spans_total[5m])) > 0
+          or sum by (instance) (increase(tributary_tail_sampling_unpublished_decisions_total[5m])) > 0
         for: 2m
         labels:
           severity: warning
@@ -103,12 +103,12 @@ groups:
           runbook: docs/guides/operations.md#tributarysourcefailing
 
       - alert: TributaryDestinationMisconfigured
-        expr: sum by (destination, cause) (increase(tributary_forward_failures_total{cause=~"credential|address"}[1m])) > 0
+        expr: sum by (destination, reason) (increase(tributary_forward_failures_total{reason=~"credential|address"}[1m])) > 0
         for: 1m
         labels:
           severity: warning
         annotations:
-          summary: "The {{ $labels.cause }} of the destination {{ $labels.destination }} is wrong."
+          summary: "The {{ $labels.reason }} of the destination {{ $labels.destination }} is wrong."
           description: "Its data waits in the queue. Correct its headers and tls for a credential, and its endpoint, protocol and signals for an address."
           runbook: docs/guides/operations.md#tributarydestinationmisconfigured
 
@@ -131,7 +131,7 @@ groups:
           description: "The spans cannot be read, or end too far in the past or in the future. In the second case, the clock of a client or of the node is probably wrong."
           runbook: docs/guides/operations.md#tributaryspansdropped
 
-      - alert: TributaryGroupsOverflowing
+      - alert: TributaryLabelSetsOverflowing
         expr: sum by (instance, reason) (increase(tributary_edge_spans_overflowed_total[2m])) > 0
         for: 5m
         labels:
@@ -139,7 +139,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} counts spans in overflow groups, with the reason {{ $labels.reason }}."
           description: "There are too many label sets. New ones lose their span name or dimensions. 'tributary ctl cardinality' names the service."
-          runbook: docs/guides/operations.md#tributarygroupsoverflowing
+          runbook: docs/guides/operations.md#tributarylabelsetsoverflowing
 
       - alert: TributaryCardinalityNearLimit
         expr: max by (tenant, limit, service, label) (last_over_time(tributary_tenant_cardinality_ratio[3m])) >= 0.8
@@ -288,7 +288,7 @@ groups:
       - alert: TributaryShardsUnderReplicated
         expr: |
           sum(last_over_time(tributary_raft_shards_under_replicated[1m])) > 0
-            unless on () max_over_time(tributary_rollout_has_lock{node=~"core/.*"}[2m]) == 1
+            unless on () max_over_time(tributary_upgrade_lock_held{node=~"core/.*"}[2m]) == 1
         for: 5m
         labels:
           severity: warning
@@ -310,7 +310,7 @@ groups:
       - alert: TributaryLeadersUnstable
         expr: |
           min(increase(tributary_raft_leader_changes_total[5m])) > 10
-            unless on () max_over_time(tributary_rollout_has_lock{node=~"core/.*"}[2m]) == 1
+            unless on () max_over_time(tributary_upgrade_lock_held{node=~"core/.*"}[2m]) == 1
         for: 20m
         labels:
           severity: warning
@@ -360,7 +360,7 @@ groups:
           description: "The node will soon be unable to store counts."
           runbook: docs/guides/operations.md#tributarydisknearlyfull
 
-      - alert: TributaryOwnMetricsMissing
+      - alert: TributarySelfMetricsMissing
         expr: count(last_over_time(tributary_store_log_bytes[6h])) unless count(last_over_time(tributary_store_log_bytes[2m]))
         for: 3m
         labels:
@@ -368,13 +368,13 @@ groups:
         annotations:
           summary: "The cluster no longer stores its own metrics."
           description: "Its disks may be full. Most other alerts cannot fire without these metrics."
-          runbook: docs/guides/operations.md#tributaryownmetricsmissing
+          runbook: docs/guides/operations.md#tributaryselfmetricsmissing
 
       - alert: TributaryDiskSlow
         expr: |
           max by (instance) (
-            rate(tributary_store_log_seconds_sum[2m]) / rate(tributary_store_log_seconds_count[2m]) > 0.5
-              or rate(tributary_edge_journal_seconds_sum[2m]) / rate(tributary_edge_journal_seconds_count[2m]) > 0.5
+            rate(tributary_store_log_sync_duration_seconds_sum[2m]) / rate(tributary_store_log_sync_duration_seconds_count[2m]) > 0.5
+              or rate(tributary_edge_journal_sync_duration_seconds_sum[2m]) / rate(tributary_edge_journal_sync_duration_seconds_count[2m]) > 0.5
           )
         for: 5m
         labels:
@@ -389,7 +389,7 @@ groups:
           sum by (instance) (
             increase(tributary_edge_journal_failures_total[5m]) > 0
               or last_over_time(tributary_edge_disk_full[1m]) > 0
-              or increase(tributary_store_checkpoints_failed_total[5m]) > 0
+              or increase(tributary_store_checkpoint_failures_total[5m]) > 0
               or increase(tributary_store_reopened_total[5m]) > 0
           )
         labels:
@@ -402,7 +402,7 @@ groups:
       - alert: TributaryDataDamaged
         expr: |
           sum by (instance) (
-            last_over_time(tributary_edge_journal_bytes_damaged[1m]) > 0
+            last_over_time(tributary_edge_journal_damaged_bytes[1m]) > 0
               or increase(tributary_store_log_records_lost_total[1h]) > 0
           )
         labels:
@@ -471,7 +471,7 @@ groups:
     interval: 15s
     rules:
       - alert: TributaryReleaseFailed
-        expr: min by (node) (last_over_time(tributary_rollout_failed_releases[1m])) > 0
+        expr: min by (node) (last_over_time(tributary_upgrade_failed_releases[1m])) > 0
         for: 1m
         labels:
           severity: warning
@@ -480,20 +480,20 @@ groups:
           description: "The release is not tried again, so the rollout has stopped."
           runbook: docs/guides/operations.md#tributaryreleasefailed
 
-      - alert: TributaryRolloutStuck
-        expr: min by (node) (last_over_time(tributary_rollout_has_lock[1m])) == 1
+      - alert: TributaryUpgradeStuck
+        expr: min by (node) (last_over_time(tributary_upgrade_lock_held[1m])) == 1
         for: 10m
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.node }} has held the upgrade lock for ten minutes."
           description: "The node has reported neither success nor failure, and other nodes wait for it."
-          runbook: docs/guides/operations.md#tributaryrolloutstuck
+          runbook: docs/guides/operations.md#tributaryupgradestuck
 
       - alert: TributaryVersionsDiffer
         expr: |
           count(count by (version) (last_over_time(tributary_build_info[1m]))) > 1
-            unless on () max_over_time(tributary_rollout_has_lock[10m]) == 1
+            unless on () max_over_time(tributary_upgrade_lock_held[10m]) == 1
         for: 2h
         labels:
           severity: warning
@@ -506,12 +506,12 @@ groups:
     interval: 15s
     rules:
       - alert: TributaryRulesFailing
-        expr: max by (tenant, file, group) (last_over_time(tributary_rules_failing[1m])) > 0
+        expr: max by (tenant, file, rule_group) (last_over_time(tributary_rules_failing[1m])) > 0
         for: 2m
         labels:
           severity: warning
         annotations:
-          summary: "Rules of the rule group {{ $labels.group }} of the tenant {{ $labels.tenant }} fail."
+          summary: "Rules of the rule group {{ $labels.rule_group }} of the tenant {{ $labels.tenant }} fail."
           description: "These rules in {{ $labels.file }} record nothing, and their alerts do not change."
           runbook: docs/guides/operations.md#tributaryrulesfailing
 
@@ -525,15 +525,15 @@ groups:
           runbook: docs/guides/operations.md#tributaryrulesunreadable
 
       # Evaluations wait for about a minute while an edge is late.
-      - alert: TributaryRuleGroupBehind
-        expr: max by (tenant, file, group) (last_over_time(tributary_rule_group_behind_seconds[1m])) > 180
+      - alert: TributaryRuleGroupLagging
+        expr: max by (tenant, file, rule_group) (last_over_time(tributary_rule_group_lag_seconds[1m])) > 180
         for: 2m
         labels:
           severity: warning
         annotations:
-          summary: "The rule group {{ $labels.group }} of the tenant {{ $labels.tenant }} is lagging by more than three minutes."
+          summary: "The rule group {{ $labels.rule_group }} of the tenant {{ $labels.tenant }} is lagging by more than three minutes."
           description: "The alerts and recorded series of this rule group in {{ $labels.file }} come late."
-          runbook: docs/guides/operations.md#tributaryrulegroupbehind
+          runbook: docs/guides/operations.md#tributaryrulegrouplagging
 
       - alert: TributaryRuleEvaluationsMissed
         expr: sum(increase(tributary_rule_group_iterations_missed_total[5m])) > 0
@@ -548,15 +548,15 @@ groups:
   - name: tributary-remote-write
     interval: 15s
     rules:
-      - alert: TributaryRemoteWriteBehind
-        expr: max by (target) (last_over_time(tributary_remote_write_out_behind_seconds[1m])) > 900
+      - alert: TributaryRemoteWriteLagging
+        expr: max by (target) (last_over_time(tributary_remote_write_out_lag_seconds[1m])) > 900
         for: 1m
         labels:
           severity: warning
         annotations:
           summary: "The remote write target {{ $labels.target }} is lagging by more than 15 minutes."
           description: "The target is down or slow, or its URL or credential is wrong. Its samples wait in the shards."
-          runbook: docs/guides/operations.md#tributaryremotewritebehind
+          runbook: docs/guides/operations.md#tributaryremotewritelagging
 
       - alert: TributaryRemoteWriteRejected
         expr: |

@@ -16,18 +16,18 @@ tests:
       - series: 'tributary_cluster_edge_lag_seconds{instance="core-2:8888", edge="edge-2", region="eu"}'
         values: 15+15x60
     promql_expr_test:
-      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryEdgeBehind", alertstate="firing"})
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryEdgeLagging", alertstate="firing"})
         eval_time: 2m
         exp_samples: []
       # Only core-2 sees edge-2 as lagging.
-      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryEdgeBehind", alertstate="firing"})
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryEdgeLagging", alertstate="firing"})
         eval_time: 6m
         exp_samples:
           - { labels: '{edge="edge-1", region="eu", severity="warning"}', value: 1 }
-      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryRegionBehind", alertstate="firing"})
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryRegionLagging", alertstate="firing"})
         eval_time: 6m
         exp_samples: []
-      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryRegionBehind", alertstate="firing"})
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryRegionLagging", alertstate="firing"})
         eval_time: 12m
         exp_samples:
           - { labels: '{region="eu", severity="critical"}', value: 1 }
@@ -120,7 +120,7 @@ tests:
         values: 30x80
       - series: 'tributary_raft_shards_under_replicated{instance="core-2:8888"}'
         values: 34x80
-      - series: 'tributary_rollout_has_lock{instance="core-1:8888", node="core/core-3"}'
+      - series: 'tributary_upgrade_lock_held{instance="core-1:8888", node="core/core-3"}'
         values: 1x32 0x47
     promql_expr_test:
       - expr: sum without (alertname, alertstate) (ALERTS{alertname="TributaryShardsUnderReplicated", alertstate="firing"})
@@ -271,17 +271,17 @@ tests:
   - name: a destination's backlog and its losses fire alerts, and its filters do not
     interval: 15s
     input_series:
-      - series: 'tributary_forward_backlog_seconds{instance="edge-1:8888", destination="jaeger"}'
+      - series: 'tributary_forward_lag_seconds{instance="edge-1:8888", destination="jaeger"}'
         values: 0+15x40
       - series: 'tributary_forward_dropped_items_total{instance="edge-1:8888", destination="jaeger", reason="filtered"}'
         values: 0+15x40
       - series: 'tributary_forward_dropped_items_total{instance="edge-1:8888", destination="jaeger", reason="queue_full"}'
         values: 0x20 5+5x20
-      - series: 'tributary_forward_failures_total{instance="edge-1:8888", destination="loki", cause="credential"}'
+      - series: 'tributary_forward_failures_total{instance="edge-1:8888", destination="loki", reason="credential"}'
         values: 0+2x40
-      - series: 'tributary_sampling_alone{instance="edge-1:8888", tenant="shop"}'
+      - series: 'tributary_tail_sampling_disconnected{instance="edge-1:8888", tenant="shop"}'
         values: 0x40
-      - series: 'tributary_sampling_evicted_spans_total{instance="edge-2:8888", tenant="shop"}'
+      - series: 'tributary_tail_sampling_evicted_spans_total{instance="edge-2:8888", tenant="shop"}'
         values: 0+9x40
       - series: 'tributary_source_up{instance="edge-2:8888", source="bus"}'
         values: 0x40
@@ -294,14 +294,14 @@ tests:
         eval_time: 4m
         exp_samples:
           - { labels: '{instance="edge-2:8888"}', value: 1 }
-      - expr: sum by (cause) (ALERTS{alertname="TributaryDestinationMisconfigured", alertstate="firing"})
+      - expr: sum by (reason) (ALERTS{alertname="TributaryDestinationMisconfigured", alertstate="firing"})
         eval_time: 4m
         exp_samples:
-          - { labels: '{cause="credential"}', value: 1 }
+          - { labels: '{reason="credential"}', value: 1 }
       - expr: sum by (alertname) (ALERTS{destination="jaeger", alertstate="firing"})
         eval_time: 4m
         exp_samples:
-          - { labels: '{alertname="TributaryDestinationBehind"}', value: 1 }
+          - { labels: '{alertname="TributaryDestinationLagging"}', value: 1 }
       - expr: sum by (reason) (ALERTS{alertname="TributaryForwardedDataDropped", alertstate="firing"})
         eval_time: 8m
         exp_samples:
@@ -310,11 +310,11 @@ tests:
   - name: a target of remote write that lags or rejects samples fires alerts, and repeated samples do not
     interval: 15s
     input_series:
-      - series: 'tributary_remote_write_out_behind_seconds{instance="core-1:8888", target="mimir"}'
+      - series: 'tributary_remote_write_out_lag_seconds{instance="core-1:8888", target="mimir"}'
         values: 30+15x80
-      - series: 'tributary_remote_write_out_behind_seconds{instance="core-1:8888", target="victoria"}'
+      - series: 'tributary_remote_write_out_lag_seconds{instance="core-1:8888", target="victoria"}'
         values: 30x80
-      - series: 'tributary_remote_write_out_repeated_samples_total{instance="core-1:8888", target="mimir"}'
+      - series: 'tributary_remote_write_out_duplicate_samples_total{instance="core-1:8888", target="mimir"}'
         values: 0+100x80
       - series: 'tributary_remote_write_out_rejected_samples_total{instance="core-1:8888", target="mimir"}'
         values: 0x80
@@ -329,7 +329,7 @@ tests:
       - expr: sum by (alertname, target) (ALERTS{target!="", alertstate="firing"})
         eval_time: 17m
         exp_samples:
-          - { labels: '{alertname="TributaryRemoteWriteBehind", target="mimir"}', value: 1 }
+          - { labels: '{alertname="TributaryRemoteWriteLagging", target="mimir"}', value: 1 }
           - { labels: '{alertname="TributaryRemoteWriteRejected", target="victoria"}', value: 1 }
           - { labels: '{alertname="TributaryRemoteWriteRejected", target="amazon"}', value: 1 }
 
@@ -341,10 +341,10 @@ tests:
       - series: 'tributary_store_log_bytes{instance="core-2:8888"}'
         values: 1x40
     promql_expr_test:
-      - expr: count(ALERTS{alertname="TributaryOwnMetricsMissing", alertstate="firing"})
+      - expr: count(ALERTS{alertname="TributarySelfMetricsMissing", alertstate="firing"})
         eval_time: 14m
         exp_samples: []
-      - expr: count(ALERTS{alertname="TributaryOwnMetricsMissing", alertstate="firing"})
+      - expr: count(ALERTS{alertname="TributarySelfMetricsMissing", alertstate="firing"})
         eval_time: 17m
         exp_samples:
           - { labels: "{}", value: 1 }

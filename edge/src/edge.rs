@@ -220,7 +220,7 @@ impl Edge {
             let (fingerprints, loaded) = FingerprintLog::open(files.clone(), &dir, &dedup)
                 .await
                 .map_err(|error| EdgeError::Fingerprints(error.to_string()))?;
-            metrics.fingerprint_records_damaged.set(loaded.damaged_records);
+            metrics.dedup_damaged_records.set(loaded.damaged_records);
             let fingerprints_until = dedup.end();
             let log_options = log::Options { segment_bytes: options.segment_bytes };
             let dir = format!("{}/journal", options.dir);
@@ -247,7 +247,7 @@ impl Edge {
                 journal_state.dropped_deltas(),
             );
             let damaged = journal_state.damaged_producers();
-            let is_damaged = metrics.journal_records_damaged.get() > 0;
+            let is_damaged = metrics.journal_damaged_records.get() > 0;
             let edge = match current {
                 Some(producer) => producer.edge,
                 None => {

@@ -48,20 +48,17 @@ metrics! {
             pub spans_invalid = "invalid",
         };
         /// Spans whose service name, span name or dimension was truncated to 1 KiB.
-        Counter "tributary_edge_spans_shortened_total" => pub spans_shortened;
+        Counter "tributary_edge_spans_truncated_total" => pub spans_truncated;
         /// Spans that were counted with a duration of zero, because they ended before they began.
         Counter "tributary_edge_spans_clamped_total" => pub spans_clamped;
         /// Spans that a tenant's [`drop` filters](../guides/tenants.md#span-processing)
         /// dropped.
         /// In the Collector: `otelcol_processor_filter_spans_filtered`.
-        Counter "tributary_edge_spans_left_out_total" => pub spans_left_out;
+        Counter "tributary_edge_spans_filtered_total" => pub spans_filtered;
         /// [Sampling thresholds and rates](../guides/sampling.md), and values of
         /// [sums](../guides/tenants.md#sums), that were ignored because they are malformed or out
         /// of range.
         Counter "tributary_edge_invalid_numbers_total" => pub invalid_numbers;
-        /// Spans in an unusual protobuf encoding, which takes several times as long to decode. The
-        /// OpenTelemetry SDKs and the Collector do not produce it.
-        Counter "tributary_edge_spans_slow_total" => pub spans_slow;
         /// Spans that were counted in an overflow label set, because of a limit of their tenant or
         /// of `edge.label_sets.limit` (`limit`), or for lack of `memory` (`memory`).
         /// In the Collector: the span metrics connector's series with `otel.metric.overflow`.
@@ -69,28 +66,26 @@ metrics! {
             pub spans_overflowed_limit = "limit",
             pub spans_overflowed_memory = "memory",
         };
-        /// Requests whose hashes the edge remembers, in order to recognise retries.
-        Gauge "tributary_edge_dedup_requests" => pub dedup_entries;
         /// Memory used for the hashes of earlier requests. The limit is a
         /// [share of `memory`](../guides/memory.md#budgets).
         Gauge "tributary_edge_dedup_bytes" => pub dedup_bytes;
         /// Hashes of requests that were forgotten before `edge.dedup.window` had passed, for lack
         /// of memory.
-        Gauge "tributary_edge_dedup_evicted_early" => pub dedup_evicted;
+        Counter "tributary_edge_dedup_early_evictions_total" => pub dedup_evicted;
         /// Damaged records of the hashes of earlier requests, found at startup. Each covers up to
         /// 1,024 requests, whose retries would be counted again.
-        Gauge "tributary_edge_fingerprint_records_damaged" => pub fingerprint_records_damaged;
+        Gauge "tributary_edge_dedup_damaged_records" => pub dedup_damaged_records;
         /// Label sets in the edge's memory.
-        Gauge "tributary_edge_groups" => pub groups;
+        Gauge "tributary_edge_label_sets" => pub groups;
         /// Memory used for the table of label sets.
         Gauge "tributary_edge_groups_bytes" => pub groups_bytes;
         /// Label sets that were removed from memory after `edge.label_sets.idle` without spans.
-        Counter "tributary_edge_groups_retired_total" => pub groups_retired;
+        Counter "tributary_edge_label_sets_expired_total" => pub groups_retired;
         /// Memory used to remember the stored series whose labels the shards have, so that their
         /// samples travel without labels.
         Gauge "tributary_edge_known_series_bytes" => pub known_series_bytes;
         /// Exemplars that were dropped because 50,000 were already in memory.
-        Counter "tributary_edge_exemplars_left_out_total" => pub exemplars_left_out;
+        Counter "tributary_edge_exemplars_dropped_total" => pub exemplars_dropped;
         /// Deltas in windows that are still open: one for each label set and window.
         Gauge "tributary_edge_open_deltas" => pub open_deltas;
         /// Memory used for the windows that are still open.
@@ -110,7 +105,7 @@ metrics! {
         /// Syncs of the journal. One sync covers all waiting records.
         Counter "tributary_edge_journal_syncs_total" => pub journal_syncs;
         /// Time to write and sync the waiting records.
-        Histogram "tributary_edge_journal_seconds" => pub journal_seconds;
+        Histogram "tributary_edge_journal_sync_duration_seconds" => pub journal_seconds;
         /// Failed writes or syncs of the journal.
         /// In the Collector: `otelcol_exporter_enqueue_failed_spans`.
         Counter "tributary_edge_journal_failures_total" => pub journal_failures;
@@ -119,9 +114,9 @@ metrics! {
         Gauge "tributary_edge_disk_full" => pub disk_full;
         /// Journal records that were lost to damage, including those that depend on a damaged
         /// record. They are reported at every startup until that part of the journal is deleted.
-        Gauge "tributary_edge_journal_records_damaged" => pub journal_records_damaged;
+        Gauge "tributary_edge_journal_damaged_records" => pub journal_damaged_records;
         /// Damaged bytes of the journal, found at startup.
-        Gauge "tributary_edge_journal_bytes_damaged" => pub journal_bytes_damaged;
+        Gauge "tributary_edge_journal_damaged_bytes" => pub journal_damaged_bytes;
         /// Deltas that were dropped at startup to avoid counting them twice, because the record
         /// that says whether they were sent is damaged.
         Gauge "tributary_edge_journal_deltas_dropped" => pub journal_deltas_dropped;
@@ -169,7 +164,7 @@ metrics! {
 metric_specs! {
     /// Time until a shard acknowledged a message, including retries. Every pause of writes shows
     /// here.
-    Histogram "tributary_edge_ack_seconds" ["edge"] => ACK_SECONDS;
+    Histogram "tributary_edge_ack_duration_seconds" ["edge"] => ACK_SECONDS;
 }
 
 /// What a request adds to the edge's metrics, once its record is on disk.
@@ -187,27 +182,15 @@ pub(crate) struct RequestCounts {
     pub(crate) invalid_numbers: u64,
     /// Spans that could not be read.
     pub(crate) invalid: u64,
-    /// Spans in an unusual protobuf encoding.
-    pub(crate) slow: u64,
     pub(crate) answer: TraceResponse,
 }
 
 impl RequestCounts {
     pub(crate) fn of(walked: &Walked) -> Self {
-        let Walked {
-            shortened, clamped, overflowed, left_out, invalid_numbers, invalid, slow, ..
-        } = *walked;
+        let Walked { shortened, clamped, overflowed, left_out, invalid_numbers, invalid, .. } =
+            *walked;
         let answer = TraceResponse::of(walked);
-        RequestCounts {
-            shortened,
-            clamped,
-            overflowed,
-            left_out,
-            invalid_numbers,
-            invalid,
-            slow,
-            answer,
-        }
+        RequestCounts { shortened, clamped, overflowed, left_out, invalid_numbers, invalid, answer }
     }
 }
 
@@ -281,8 +264,8 @@ impl EdgeMetrics {
     /// one.
     pub(crate) fn observe_damage(&self, damaged: &[Damage], unreadable: u64, dropped_deltas: u64) {
         let records: u64 = damaged.iter().map(|damage| damage.to.0 - damage.from.0).sum();
-        self.journal_records_damaged.set(records + unreadable);
-        self.journal_bytes_damaged.set(damaged.iter().map(|damage| damage.bytes).sum());
+        self.journal_damaged_records.set(records + unreadable);
+        self.journal_damaged_bytes.set(damaged.iter().map(|damage| damage.bytes).sum());
         self.journal_deltas_dropped.set(dropped_deltas);
     }
 
@@ -292,11 +275,10 @@ impl EdgeMetrics {
         self.spans_late.add(counts.answer.late);
         self.spans_future.add(counts.answer.future);
         self.spans_invalid.add(counts.invalid);
-        self.spans_shortened.add(counts.shortened);
+        self.spans_truncated.add(counts.shortened);
         self.spans_clamped.add(counts.clamped);
-        self.spans_left_out.add(counts.left_out);
+        self.spans_filtered.add(counts.left_out);
         self.invalid_numbers.add(counts.invalid_numbers);
-        self.spans_slow.add(counts.slow);
         if is_group_memory_full {
             self.spans_overflowed_memory.add(counts.overflowed);
         } else {

@@ -46,7 +46,7 @@ def written_mib(core):
 
 def ack_buckets(edge):
     """The histogram of the times until a shard has stored a batch of this edge."""
-    return edge.counters_by("tributary_edge_ack_seconds_bucket", "le")
+    return edge.counters_by("tributary_edge_ack_duration_seconds_bucket", "le")
 
 
 def ack_ms(edge, before, quantile):

@@ -1,7 +1,7 @@
 """The pause of writes after the crash of a core, and during planned changes of a cluster.
 
 An edge with windows of one second writes to all shards of three cores. The pause is the longest time that it waits for
-an acknowledgement, rounded up to a bucket of `tributary_edge_ack_seconds`.
+an acknowledgement, rounded up to a bucket of `tributary_edge_ack_duration_seconds`.
 """
 
 import contextlib
@@ -38,10 +38,10 @@ def main(options, directory, running):
 
     @contextlib.contextmanager
     def measured(event):
-        before = edge.counters_by("tributary_edge_ack_seconds_bucket", "le")
+        before = edge.counters_by("tributary_edge_ack_duration_seconds_bucket", "le")
         yield
         time.sleep(CALM_SECONDS)
-        after = edge.counters_by("tributary_edge_ack_seconds_bucket", "le")
+        after = edge.counters_by("tributary_edge_ack_duration_seconds_bucket", "le")
         added = {float(bound): count - before[bound] for bound, count in after.items()}
         print_row(event, min(bound for bound, count in added.items() if count == max(added.values())))
 

@@ -52,5 +52,5 @@ def main(options, directory, running):
     print_comparison("the same, mean", *map(statistics.mean, rounds))
     print_comparison("spans/s", *(float(one.result()["spans_per_second"]) for one in loads))
     print_comparison("peak memory, MiB", *(processes.memory_mib(side.process.pid, "VmHWM") for side in sides))
-    kept, received = (ours.counters(f"^tributary_sampling_{name}_spans_total$") for name in ("kept", "received"))
+    kept, received = (ours.counters(f"^tributary_tail_sampling_{name}_spans_total$") for name in ("kept", "received"))
     print(f"\nThe edge has kept {kept / received:.1%} of the spans, including the traces of exemplars.")

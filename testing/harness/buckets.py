@@ -26,7 +26,11 @@ class Bucket(contextlib.ExitStack):
     def configure(self, url, **credentials):
         lines = "".join(f"{name}={value}\n" for name, value in credentials.items())
         self.url, key_file = url, write_file(self.directory, "backup.key", KEY)
-        self.config = {"url": url, "encryption_key_file": key_file, "credentials_file": write_file(self.directory, "env", lines)}
+        self.config = {
+            "url": url,
+            "encryption_key_file": key_file,
+            "credentials_file": write_file(self.directory, "env", lines),
+        }
 
     def serve(self, *command, **options):
         """Starts a server, and waits until it listens."""

@@ -48,11 +48,11 @@ metric_specs! {
     Counter "tributary_forward_dropped_items_total" ["destination"]
         by "reason" in REASONS => DROPPED;
     /// Requests to a destination that failed, and are repeated.
-    Counter "tributary_forward_failures_total" ["destination"] by "cause" in CAUSES => FAILURES;
+    Counter "tributary_forward_failures_total" ["destination"] by "reason" in CAUSES => FAILURES;
     /// 0 while a request of any tenant to a destination is being repeated, and otherwise 1.
     Gauge "tributary_forward_up" ["destination"] => UP;
     /// The age of the oldest request that waits for a destination.
-    Gauge "tributary_forward_backlog_seconds" ["destination"] => BACKLOG_SECONDS;
+    Gauge "tributary_forward_lag_seconds" ["destination"] => LAG_SECONDS;
     /// Bytes of the queues from a destination's positions on, including the requests for other
     /// destinations.
     /// In the Collector: `otelcol_exporter_queue_size`.
@@ -141,7 +141,7 @@ impl DestinationMetrics {
             let age_s = backlog.since_ms.map_or(0, |since_ms| (now_ms - since_ms).max(0) / 1000);
             metrics.extend([
                 UP.of(labels, backlog.problem.is_none().into()),
-                BACKLOG_SECONDS.of(labels, age_s as f64),
+                LAG_SECONDS.of(labels, age_s as f64),
                 BACKLOG_BYTES.of(labels, backlog.bytes as f64),
             ]);
         }

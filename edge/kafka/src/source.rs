@@ -186,7 +186,7 @@ impl SourceReader {
         while let Some(known) =
             messages.front().filter(|first| self.sink.counted.has_counted(first.offset))
         {
-            status.metrics.repeated.add(1);
+            status.metrics.duplicate.add(1);
             self.fetcher.commit(partition, known.offset);
             messages.pop_front();
         }

@@ -9,7 +9,7 @@ metrics! {
         /// malformed or too large.
         Counter "tributary_source_messages_total" by "outcome" {
             pub(crate) accepted = "accepted",
-            pub(crate) repeated = "repeated",
+            pub(crate) duplicate = "duplicate",
             pub(crate) rejected = "rejected",
         };
         /// Times that Kafka no longer had the next offset of a partition, usually because retention

@@ -124,7 +124,7 @@ async fn after_a_crash_messages_in_the_journal_are_committed_and_not_counted_aga
     kafka.produce(0, request("d"));
     let node = Node::start(&kafka, &disk).await;
     assert_eq!(node.counted(), ["d"]);
-    assert_eq!(node.status.metrics.repeated.get(), 3);
+    assert_eq!(node.status.metrics.duplicate.get(), 3);
     assert_eq!(kafka.0.lock().committed, [3, 1]);
 }
 
@@ -204,7 +204,7 @@ async fn backlog_is_counted_by_an_edge_that_has_memory_only_while_the_client_is_
     settle().await;
     assert_eq!(node.counted(), ["a", "b", "c"]);
     assert_eq!(kafka.0.lock().committed, [2, 1]);
-    assert_eq!(node.status.metrics.repeated.get(), 0);
+    assert_eq!(node.status.metrics.duplicate.get(), 0);
     assert_eq!(node.status.problem(), None);
 }
 
@@ -249,7 +249,7 @@ async fn messages_that_a_rebalance_delivers_again_count_once() {
     kafka.produce(0, request("c"));
     settle().await;
     assert_eq!(node.counted(), ["a", "b", "c"]);
-    assert_eq!(node.status.metrics.repeated.get(), 2);
+    assert_eq!(node.status.metrics.duplicate.get(), 2);
     assert_eq!(kafka.0.lock().committed, [3, 0]);
 }
 

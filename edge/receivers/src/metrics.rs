@@ -1,6 +1,6 @@
 //! The metrics of the receivers: rejected requests, connections and buffers.
 
-use tributary_proto::metrics;
+use tributary_proto::{Gauge, metrics};
 
 use crate::ingest_error::IngestError;
 
@@ -16,7 +16,7 @@ metrics! {
             pub refused_encoding = "encoding",
             pub refused_method = "method",
             pub refused_unknown_path = "unknown_path",
-            pub refused_slow = "slow",
+            pub refused_slow = "read_timeout",
             pub refused_overload = "overload",
             pub refused_journal = "journal",
             pub refused_queue = "forwarding_queue",
@@ -25,29 +25,30 @@ metrics! {
             pub refused_panic = "panic",
             // The client reset the call or hung up before the request was complete.
             pub refused_cancelled = "cancelled",
-            pub refused_key = "key",
+            pub refused_key = "api_key",
             pub refused_tenant_limit = "tenant_limit",
         };
         /// Open connections to the OTLP ports.
         Gauge "tributary_edge_connections" => pub connections;
         /// Connections that were closed to make room for new ones, beginning with the one that was
         /// idle longest.
-        Counter "tributary_edge_connections_displaced_total" => pub connections_displaced;
+        Counter "tributary_edge_connections_evicted_total" => pub connections_evicted;
         /// Connections that were closed because of a client error: a header timeout, a failed TLS
         /// handshake, malformed HTTP, another protocol, or a flood of frames or cancelled calls.
-        Counter "tributary_edge_connections_ended_total" by "reason" {
+        Counter "tributary_edge_connection_errors_total" by "reason" {
             pub connections_ended_header_timeout = "header_timeout",
             pub connections_ended_tls = "tls",
             pub connections_ended_malformed = "malformed",
             pub connections_ended_not_http = "not_http",
             pub connections_ended_flood = "flood",
         };
-        /// Bytes that clients may send without waiting (HTTP/2 windows and read buffers). The limit
-        /// is 64 KiB for each of `receivers.max_connections`, but at least 64 MiB.
-        Gauge "tributary_edge_flow_control_bytes" => pub flow_control_bytes;
         /// Memory used for request bodies. The limit is a
         /// [share of `memory`](../guides/memory.md#budgets).
         Gauge "tributary_edge_buffered_bytes" => pub buffered_bytes;
+    } and {
+        /// Bytes that clients may send without waiting (HTTP/2 windows and read buffers). It is not
+        /// exported.
+        pub flow_control_bytes: Gauge,
     }
 }
 

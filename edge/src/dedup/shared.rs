@@ -123,6 +123,7 @@ impl Dedup {
         self.shared.lock().table.occupancy(now)
     }
 
+    #[cfg(test)]
     pub(crate) fn len(&self) -> u64 {
         self.shared.lock().table.len()
     }

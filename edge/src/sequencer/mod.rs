@@ -376,7 +376,7 @@ impl Sequencer {
                     off_runtime_if_large(deltas.bytes(), merge);
                     self.journal_state.offsets.extend(offset);
                     let left_out = self.exemplars.add(&deltas, &exemplars, &self.groups);
-                    self.metrics.exemplars_left_out.add(left_out);
+                    self.metrics.exemplars_dropped.add(left_out);
                     self.metrics.count(&counts, self.is_group_memory_full);
                     if !deltas.cells.is_empty() {
                         self.metrics.sampled_requests.add(&tenant, registered.fingerprint());
@@ -470,9 +470,9 @@ impl Sequencer {
         self.metrics.groups.set(self.groups.len() as u64);
         self.metrics.groups_bytes.set(self.groups.bytes() as u64);
         self.metrics.known_series_bytes.set(self.known_series.bytes() as u64);
-        self.metrics.dedup_entries.set(self.dedup.len());
         self.metrics.dedup_bytes.set(self.dedup.bytes() as u64);
-        self.metrics.dedup_evicted.set(self.dedup.evicted());
+        let evicted = &self.metrics.dedup_evicted;
+        evicted.add(self.dedup.evicted().saturating_sub(evicted.get()));
     }
 
     /// Applies a record that is on disk and contains no request.

@@ -211,9 +211,6 @@ pub fn release_thread_pages() {
 }
 
 metric_specs! {
-    /// Memory that the process has allocated, without that of RocksDB.
-    /// In the Collector: `otelcol_process_runtime_heap_alloc_bytes`.
-    Gauge "tributary_memory_allocated_bytes" => ALLOCATED_BYTES;
     /// The figure that is compared with the soft and the hard limit, after that of queries is
     /// subtracted: allocated memory, plus other resident memory as last measured.
     Gauge "tributary_memory_used_bytes" => USED_BYTES;
@@ -225,11 +222,7 @@ metric_specs! {
 pub const METRICS: &[&[MetricSpec]] = &[SPECS];
 
 pub fn metrics() -> Vec<Metric> {
-    vec![
-        ALLOCATED_BYTES.of(&[], allocated_bytes() as f64),
-        USED_BYTES.of(&[], used_bytes() as f64),
-        QUERIES_BYTES.of(&[], queries_bytes() as f64),
-    ]
+    vec![USED_BYTES.of(&[], used_bytes() as f64), QUERIES_BYTES.of(&[], queries_bytes() as f64)]
 }
 
 fn count(bytes: i64) {

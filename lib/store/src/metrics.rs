@@ -2,7 +2,9 @@
 
 use tributary_journal::log::streams::Usage;
 use tributary_model::Tenant;
-use tributary_proto::{Ack, Gauge, Histogram, Metric, ProposeError, metric_specs, metrics};
+use tributary_proto::{
+    Ack, Counter, Gauge, Histogram, Metric, ProposeError, metric_specs, metrics,
+};
 
 use crate::run::{Content, Run, SeriesKind, Stream};
 
@@ -10,7 +12,7 @@ metrics! {
     #[derive(Debug, Default)]
     pub struct StoreMetrics {
         /// Messages from edges to shards, by the shard's response.
-        Counter "tributary_store_entries_total" by "answer" {
+        Counter "tributary_store_entries_total" by "outcome" {
             pub applied = "applied",
             pub duplicates = "duplicate",
             pub resends = "out_of_sequence",
@@ -19,12 +21,10 @@ metrics! {
             pub malformed = "malformed",
             pub unavailable = "unavailable",
         };
-        /// Times that a shard applied one or more Raft log entries together.
-        Counter "tributary_store_commits_total" => pub commits;
         /// Checkpoints, in which a shard writes its data from memory to RocksDB.
         Counter "tributary_store_checkpoints_total" => pub checkpoints;
         /// Failed checkpoints. The data stays in the Raft log, and the shard tries again.
-        Counter "tributary_store_checkpoints_failed_total" => pub checkpoints_failed;
+        Counter "tributary_store_checkpoint_failures_total" => pub checkpoint_failures;
         /// Data in memory that no checkpoint has written yet.
         Gauge "tributary_store_head_bytes" => pub head_bytes;
         /// Memory used to remember which label sets and series are in the index of each day.
@@ -43,7 +43,7 @@ metrics! {
         Counter "tributary_store_written_bytes_total" => pub written_bytes;
         /// Size of the stored data, before RocksDB compresses it. `sums` are by five minutes, hours,
         /// days and months, and `rollups` take the place of expired `windows`.
-        Gauge "tributary_store_run_bytes" by "content" {
+        Gauge "tributary_store_data_bytes" by "content" {
             pub label_set_windows = "label_set_windows",
             pub label_set_sums = "label_set_sums",
             pub label_set_rollups = "label_set_rollups",
@@ -59,13 +59,13 @@ metrics! {
         /// Log entries whose data was discarded by [`tributary ctl shard
         /// skip`](../guides/backup.md#when-a-shard-cannot-apply-an-entry).
         Counter "tributary_store_entries_skipped_total" => pub entries_skipped;
-        /// Samples that a shard dropped: older than the retention (`gone`), more than 10 minutes in
-        /// the future (`ahead`), above the [limit `series_bytes`](limits.md#shards-and-edges)
+        /// Samples that a shard dropped: older than the retention (`late`), more than 10 minutes in
+        /// the future (`future`), above the [limit `series_bytes`](limits.md#shards-and-edges)
         /// (`too_large`), or with a different value than an earlier sample of the same time
         /// (`conflict`).
         Counter "tributary_store_samples_refused_total" by "reason" {
-            pub samples_expired = "gone",
-            pub samples_ahead = "ahead",
+            pub samples_expired = "late",
+            pub samples_ahead = "future",
             pub samples_too_large = "too_large",
             pub samples_in_conflict = "conflict",
         };
@@ -73,6 +73,9 @@ metrics! {
         Counter "tributary_store_scrubbed_rows_total" => pub scrubbed_rows;
         /// When the last check of all rows finished. It is 0 if none has finished since startup.
         Gauge "tributary_store_scrubbed_timestamp_seconds" => pub scrubbed_seconds;
+    } and {
+        /// Times that a shard applied one or more Raft log entries together. It is not exported.
+        pub commits: Counter,
     }
 }
 
@@ -84,10 +87,8 @@ metric_specs! {
     Gauge "tributary_store_log_bytes" => LOG_BYTES;
     /// The part of the Raft log that is still needed.
     Gauge "tributary_store_log_live_bytes" => LOG_LIVE_BYTES;
-    /// Syncs of the log. One sync serves all waiting shards.
-    Counter "tributary_store_log_syncs_total" => LOG_SYNCS;
     /// Time to write and sync the waiting log entries. A slow disk also delays Raft heartbeats.
-    Histogram "tributary_store_log_seconds" => LOG_SECONDS;
+    Histogram "tributary_store_log_sync_duration_seconds" => LOG_SECONDS;
     /// Log records that could not be read when they were copied to a newer log segment.
     Counter "tributary_store_log_records_lost_total" => LOG_RECORDS_LOST;
 }
@@ -151,7 +152,6 @@ impl StoreMetrics {
             FAILED_SHARDS.of(&[], failed_shards as f64),
             LOG_BYTES.of(&[], log.bytes as f64),
             LOG_LIVE_BYTES.of(&[], log.live_bytes as f64),
-            LOG_SYNCS.of(&[], log.syncs as f64),
             LOG_SECONDS.read(&[], log_seconds),
             LOG_RECORDS_LOST.of(&[], log.lost_records as f64),
         ]);

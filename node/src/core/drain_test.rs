@@ -16,7 +16,7 @@ async fn metrics_include_drained_edges() {
     core.start_local_edges(Listeners { grpc: Vec::new(), http: Vec::new() }).await.expect("starts");
     let metrics = core.process.registry().collect();
     let damaged = metrics.iter().find(|metric| {
-        metric.name == "tributary_edge_journal_records_damaged"
+        metric.name == "tributary_edge_journal_damaged_records"
             && metric.labels == [("edge", "demo-east".to_owned())]
     });
     assert!(damaged.is_some(), "the drained edge has metrics");

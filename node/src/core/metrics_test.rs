@@ -22,7 +22,7 @@ const TABLE_HEADER: &str = "
 /// once it evaluates rules, rejects data or fills its disk.
 const OF_CLUSTERS: [&str; 27] = [
     "tributary_incidents_ongoing",
-    "tributary_incident_search_behind_seconds",
+    "tributary_incident_search_lag_seconds",
     "tributary_incident_search_bytes",
     "tributary_tenant_active_series_bytes",
     "tributary_store_disk_remaining_seconds",
@@ -30,13 +30,13 @@ const OF_CLUSTERS: [&str; 27] = [
     "tributary_tenant_active_series",
     "tributary_tenant_rejected_total",
     "tributary_rules_failing",
-    "tributary_rule_group_behind_seconds",
+    "tributary_rule_group_lag_seconds",
     "tributary_rule_group_last_duration_seconds",
     "tributary_notifications_sent_total",
     "tributary_notifications_errors_total",
     "tributary_notifications_dropped_total",
     "tributary_tenant_limit",
-    "tributary_tenant_groups",
+    "tributary_tenant_label_sets",
     "tributary_tenant_cardinality_ratio",
     "tributary_tenant_templates",
     "tributary_link_certificate_remaining_seconds",
@@ -45,8 +45,8 @@ const OF_CLUSTERS: [&str; 27] = [
     "tributary_core_up",
     "tributary_core_clock_offset_seconds",
     "tributary_cluster_edge_lag_seconds",
-    "tributary_rollout_has_lock",
-    "tributary_rollout_failed_releases",
+    "tributary_upgrade_lock_held",
+    "tributary_upgrade_failed_releases",
     "tributary_link_protocol_errors_total",
 ];
 
@@ -54,7 +54,7 @@ const OF_CLUSTERS: [&str; 27] = [
 const OF_FEATURES: [&str; 4] = [
     "tributary_forward_",
     "tributary_remote_write_out_",
-    "tributary_sampling_",
+    "tributary_tail_sampling_",
     "tributary_source_",
 ];
 
@@ -105,8 +105,10 @@ async fn declared_metrics_are_those_of_a_running_node() {
         assert_eq!(metric.value.kind(), kind(spec), "the type of {name}");
     }
     for (name, spec) in specs {
+        // Every core has the relay for tail sampling.
         let is_absent = OF_CLUSTERS.contains(&name)
-            || OF_FEATURES.iter().any(|prefix| name.starts_with(prefix));
+            || (OF_FEATURES.iter().any(|prefix| name.starts_with(prefix))
+                && !name.contains("_relay_"));
         let series = exported.iter().filter(|metric| metric.name == name).count();
         assert_eq!(series == 0, is_absent, "{name} has {series} series");
         if let Some(by) = spec.breakdown {

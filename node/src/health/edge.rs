@@ -58,8 +58,8 @@ fn core_behind(metrics: &EdgeMetrics) -> Option<String> {
 
 /// Reported until the next start, so that operators see it later too.
 fn journal_damaged(metrics: &EdgeMetrics) -> Option<String> {
-    let records = metrics.journal_records_damaged.get();
-    let bytes = metrics.journal_bytes_damaged.get();
+    let records = metrics.journal_damaged_records.get();
+    let bytes = metrics.journal_damaged_bytes.get();
     (records > 0 || bytes > 0).then(|| {
         format!(
             "at the last start {bytes} bytes of the journal were damaged and {records} records lost: spans in them that \
@@ -69,7 +69,7 @@ fn journal_damaged(metrics: &EdgeMetrics) -> Option<String> {
 }
 
 fn fingerprints_damaged(metrics: &EdgeMetrics) -> Option<String> {
-    let records = metrics.fingerprint_records_damaged.get();
+    let records = metrics.dedup_damaged_records.get();
     (records > 0).then(|| {
         format!(
             "at the last start {records} records of the duplicate detection were damaged, with up to 1024 requests \
@@ -127,8 +127,8 @@ mod tests {
     #[test]
     fn edge_is_degraded_after_a_start_with_damaged_files() {
         let metrics = EdgeMetrics::default();
-        metrics.journal_records_damaged.set(3);
-        metrics.journal_bytes_damaged.set(700);
+        metrics.journal_damaged_records.set(3);
+        metrics.journal_damaged_bytes.set(700);
         let ComponentHealth::Degraded { reason } = edge(&metrics, 10) else {
             panic!("not degraded")
         };
@@ -140,7 +140,7 @@ mod tests {
             reason.contains("check the disk") && !reason.contains("; at the last start"),
             "{reason}"
         );
-        metrics.fingerprint_records_damaged.set(2);
+        metrics.dedup_damaged_records.set(2);
         let ComponentHealth::Degraded { reason } = edge(&metrics, 10) else {
             panic!("not degraded")
         };

@@ -120,8 +120,6 @@ impl Prober {
         let probes = self.targets.iter().map(|target| probe(target, at_ms, limit));
         let states: Arc<[TargetState]> = join_all(probes).await.into();
         self.metrics.rounds.add(1);
-        let down = states.iter().filter(|state| state.health == TargetHealth::Down).count();
-        self.metrics.failures.add(down as u64);
         log_changes(&self.states.borrow(), &states);
         self.states.send_replace(states.clone());
         let mut samples = samples(&states, &self.registry, at_ms);
@@ -151,7 +149,6 @@ impl Prober {
         let is_stored = outcome.is_ok();
         match outcome {
             Ok(()) => {
-                self.metrics.samples_stored.add(count);
                 if failed_before {
                     info!("the node's own metrics are stored again");
                 }

@@ -5,11 +5,9 @@ use tributary_proto::metrics;
 metrics! {
     #[derive(Debug, Default)]
     pub struct ScrapeMetrics {
-        /// Scrapes of the span metrics on port 8889.
-        Counter "tributary_scrape_requests_total" => pub(super) requests;
         /// Scrapes that were rejected because 16 were already in progress.
         Counter "tributary_scrape_requests_refused_total" => pub(super) rejected;
         /// Duration of a scrape, which depends on how fast the client reads.
-        Histogram "tributary_scrape_seconds" => pub(super) seconds;
+        Histogram "tributary_scrape_duration_seconds" => pub(super) seconds;
     }
 }

@@ -69,7 +69,6 @@ async fn metrics(
     Extension(caller): Extension<Caller>,
     headers: HeaderMap,
 ) -> Response {
-    scrape.metrics.requests.add(1);
     let share = if caller.is_operator { Share::All } else { Share::Fair };
     let Some(slot) = scrape.slots.try_acquire(&caller.tenant, share) else {
         scrape.metrics.rejected.add(1);
@@ -149,6 +148,6 @@ mod tests {
         assert_eq!(second.headers()[header::RETRY_AFTER], "1");
         drop(first);
         assert_eq!(request().await.status(), StatusCode::OK);
-        assert_eq!((scrape.metrics.requests.get(), scrape.metrics.rejected.get()), (3, 1));
+        assert_eq!(scrape.metrics.rejected.get(), 1);
     }
 }

@@ -24,7 +24,13 @@ const oidc = {
     platform: { operator: "full", tenants: ["warehouse"] },
   },
 };
-const config = { oidc, web_ui: { external_url: new URL(balancer.url).origin }, listen: { require_api_keys: "always" }, store: { shards: 2 }, edge: { window: "1s", grace: "0s" } };
+const config = {
+  oidc,
+  web_ui: { external_url: new URL(balancer.url).origin },
+  listen: { require_api_keys: "always" },
+  store: { shards: 2 },
+  edge: { window: "1s", grace: "0s" },
+};
 const cores = await startCores(config, { CLIENT_SECRET });
 const [first, second, third] = cores;
 balancer.target = third;

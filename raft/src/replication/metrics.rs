@@ -45,7 +45,7 @@ metric_specs! {
     /// leads.
     Gauge "tributary_raft_lag_entries" => LAG;
     /// Bytes that remain of the copies in progress, or 0.
-    Gauge "tributary_raft_bytes_to_copy" => BYTES_TO_COPY;
+    Gauge "tributary_raft_copy_remaining_bytes" => BYTES_TO_COPY;
     /// Requests that this core received from edges and other cores.
     Counter "tributary_link_requests_total" ["kind"] => REQUESTS;
     /// Bytes of batches, log entries and queries in those requests.

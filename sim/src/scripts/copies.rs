@@ -87,7 +87,7 @@ pub(super) async fn a_busy_shard_is_copied_without_beginning_again(cores: &Cores
     // The copies hang for longer than the request for an export alone holds the log.
     cores.lose(|_, request| matches!(request, RequestKind::ReadFile(_)));
     second.start().await;
-    until(|| second.metric("tributary_raft_bytes_to_copy") > 0.0).await;
+    until(|| second.metric("tributary_raft_copy_remaining_bytes") > 0.0).await;
     for seq in 21..=60 {
         if seq == 50 {
             cores.lose(|_, _| false);

@@ -188,12 +188,12 @@ class Core(Server):
         """Waits for the end of the minutes in which a core examines newly loaded history without a pause."""
 
         def is_steady():
-            searched = "^tributary_incident_search_milliseconds_total"
-            examination, before_ms = self.api("incidents")["data"]["examination"], self.counters(searched)
+            searched = "^tributary_incident_search_seconds_total"
+            examination, before = self.api("incidents")["data"]["examination"], self.counters(searched)
             time.sleep(2 * WINDOW)
             is_checked = (examination["checkedAt"] or 0) / 1000 > self.started_at
             has_urgent_work = any(end_ms / 1000 > self.now() - HOUR for _, end_ms in examination["pending"])
-            return is_checked and not has_urgent_work and self.counters(searched) - before_ms < 1000 * WINDOW / 2
+            return is_checked and not has_urgent_work and self.counters(searched) - before < WINDOW / 2
 
         announce("Waiting until the last hours have been examined for incidents")
         eventually(is_steady, PATIENCE_SECONDS)

@@ -68,7 +68,7 @@ def send(core):
         core.await_total(f"sum(increase({CALLS}[{WINDOW}s]))", WINDOW * core.data_set.spans_per_second, later)
         written += restart_cleanly(core)
     figures[DISK] = disk_mib(core.data / "shards")
-    run_bytes = core.counters_by("tributary_store_run_bytes", "content")
+    run_bytes = core.counters_by("tributary_store_data_bytes", "content")
     # An edge sends a limited number of exemplars with each window, so a slower run keeps more of them.
     figures["exemplars before compression, MiB"] = run_bytes.get("exemplars", 0) / 2**20
     return figures | {"bytes written for each byte stored": (written + written_mib(core)) / figures[DISK]}

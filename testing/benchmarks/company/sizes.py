@@ -54,7 +54,7 @@ def measure(run):
     on_disk = {folder: disk_mib(core.data / folder) for folder in ("shards", "log", "edge")}
     for folder, mib in on_disk.items():
         print_row(f"`{folder}` on disk, MiB", mib)
-    for labels, size in re.findall(r"^tributary_store_run_bytes\{(.*)\} (\S+)$", core.self_metrics(), re.M):
+    for labels, size in re.findall(r"^tributary_store_data_bytes\{(.*)\} (\S+)$", core.self_metrics(), re.M):
         print_row(f"runs with `{labels}`, MiB", float(size) / MIB)
     if "load_seconds" in facts:
         print_row("loading the history, minutes", facts["load_seconds"] / 60)

@@ -64,10 +64,10 @@ def test_table_is_exact_after_late_spans_a_failing_folder_and_a_delete(tmp_path,
         (folder / "_staging").rmdir()
         (folder / "_staging").touch()
         send(server, [calls[number] for number in late])
-        eventually(lambda: server.counters("tributary_table_failing_shards") > 0)
+        eventually(lambda: server.counters("tributary_parquet_export_failing_shards") > 0)
         (folder / "_staging").unlink()
         check(server, python, folder, calls)
-        eventually(lambda: server.counters("tributary_table_failing_shards") == 0)
+        eventually(lambda: server.counters("tributary_parquet_export_failing_shards") == 0)
         rewritten = [path for path, at in modified(folder).items() if before.get(path) != at]
         assert {path.parent.name for path in rewritten} == {f"day={calls[number].date()}" for number in late}
         size = sum(path.stat().st_size for path in modified(folder))
@@ -86,7 +86,7 @@ def test_new_leaders_continue_where_a_killed_core_stopped(tmp_path, python, seed
         send(cluster.cores[0], calls[300:])
         eventually(lambda: compare_counts(python, folder, calls[300:]), every=3)
         before = modified(folder)
-        max(cluster.cores, key=lambda core: core.counters("tributary_table_files_written_total")).kill()
+        max(cluster.cores, key=lambda core: core.counters("tributary_parquet_export_files_written_total")).kill()
         send(cluster.running()[0], calls[:300])
         eventually(lambda: compare_counts(python, folder, calls), every=3)
         rewritten = {path.parent.name for path, at in modified(folder).items() if before.get(path) != at}

@@ -72,7 +72,7 @@ def test_the_spans_of_a_collector_count_once_while_edges_join_crash_and_stop(tmp
         def start(edge):
             cluster.start(edge)
             eventually(lambda: edge.counters_by(MESSAGES, "outcome")["accepted"] > 10)
-            return edge.counters_by(MESSAGES, "outcome")["repeated"]
+            return edge.counters_by(MESSAGES, "outcome")["duplicate"]
 
         cluster.start(*cluster.cores)
         with concurrent.futures.ThreadPoolExecutor() as threads:

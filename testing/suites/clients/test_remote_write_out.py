@@ -103,7 +103,7 @@ def test_receivers_have_every_sample_although_they_and_the_evaluator_are_killed(
                     cluster.start(killed)
             end = int(time.time()) // WINDOW_SECONDS * WINDOW_SECONDS
         core = evaluator(cluster)
-        eventually(lambda: max(counters(core, "behind_seconds").values()) < time.time() - end - WINDOW_SECONDS)
+        eventually(lambda: max(counters(core, "lag_seconds").values()) < time.time() - end - WINDOW_SECONDS)
 
         steps = {at for _, at in answers.raw(core, "shop:calls:rate1m", start + 15, end)}
         assert len(steps) >= (end - start - 15) // WINDOW_SECONDS, "the rule has skipped an evaluation"

@@ -164,7 +164,7 @@ def test_counts_are_exact_when_one_of_three_regions_is_switched_off(site, archiv
 
     writes, queries = Probe(send, 0.1), Probe(query, 0.1)
     await_progress()
-    before = eventually(lambda: metrics.counters_by("tributary_edge_ack_seconds_bucket", "le"))
+    before = eventually(lambda: metrics.counters_by("tributary_edge_ack_duration_seconds_bucket", "le"))
     began = time.monotonic()
     ip(f"-n {lost.id} link set eth0 down", f"-n {lost.id} link set far down")
     lost.power_off()
@@ -173,7 +173,7 @@ def test_counts_are_exact_when_one_of_three_regions_is_switched_off(site, archiv
     writes.stop()
     core.await_total(total, 100 * len(writes.successes))
     queries.stop()
-    after = metrics.counters_by("tributary_edge_ack_seconds_bucket", "le")
+    after = metrics.counters_by("tributary_edge_ack_duration_seconds_bucket", "le")
     added = {float(bound): count - before[bound] for bound, count in after.items()}
     pause = min(bound for bound, count in added.items() if count == max(added.values()))
     print(f"Without {lost.name}, the edge waited at most {pause} s. Clients' writes: {writes}. Queries: {queries}")

@@ -55,7 +55,7 @@ impl ApiErrorKind {
         match self {
             ApiErrorKind::BadData => "bad_data",
             ApiErrorKind::TooLarge => "too_large",
-            ApiErrorKind::SlowForm => "slow_form",
+            ApiErrorKind::SlowForm => "read_timeout",
             ApiErrorKind::NotFound => "not_found",
             ApiErrorKind::Method => "method",
             ApiErrorKind::Origin => "origin",

@@ -9,7 +9,7 @@ use super::Counts;
 
 metric_specs! {
     /// Label sets that have had spans today. Only on the leader of the cluster metadata.
-    Gauge "tributary_tenant_groups" ["tenant"] => GROUPS;
+    Gauge "tributary_tenant_label_sets" ["tenant"] => GROUPS;
     /// The tenant's limits. Only on the leader of the cluster metadata.
     Gauge "tributary_tenant_limit" ["tenant", "limit"] => LIMIT;
     /// The used share of the limit `label_values` or `label_sets`, if it is at least a half. For

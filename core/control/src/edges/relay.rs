@@ -20,7 +20,7 @@ use tributary_raft::{Cluster, ReplicationError};
 metric_specs! {
     /// Ids of kept traces that a core has dropped early, because its memory for them was full.
     /// Edges that were down miss them.
-    Counter "tributary_relay_evicted_bytes_total" => EVICTED_BYTES;
+    Counter "tributary_tail_sampling_relay_evicted_bytes_total" => EVICTED_BYTES;
 }
 
 /// Memory for decisions. Beyond it, the tenant that has most loses its oldest.

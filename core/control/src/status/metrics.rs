@@ -18,9 +18,9 @@ metric_specs! {
     Gauge "tributary_core_clock_offset_seconds" ["core"] => CLOCK_OFFSET;
     /// 1 if the node holds the [upgrade lock](../guides/upgrade.md#upgrade-with-installsh). Every
     /// core reports it for all nodes that were installed with `install.sh`.
-    Gauge "tributary_rollout_has_lock" ["node"] => HAS_LOCK;
+    Gauge "tributary_upgrade_lock_held" ["node"] => HAS_LOCK;
     /// Releases that have failed on the node. `tributary ctl upgrade retry` resets it.
-    Gauge "tributary_rollout_failed_releases" ["node"] => FAILED_RELEASES;
+    Gauge "tributary_upgrade_failed_releases" ["node"] => FAILED_RELEASES;
     /// [Losses of data](../guides/operations.md#tributarydatalost) that no operator has
     /// acknowledged yet.
     Gauge "tributary_cluster_unacknowledged_losses" => LOSSES;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tributary_model::Tenant;
-use tributary_proto::{Metric, metric_specs, metrics};
+use tributary_proto::{Counter, Metric, metric_specs, metrics};
 
 use super::remote_write::TargetMetrics;
 use crate::cluster::catalogue::ScheduledGroup;
@@ -22,9 +22,8 @@ metrics! {
         Counter "tributary_rule_evaluation_failures_total" => pub(super) failures;
         /// Timestamps that rule groups skipped, because they took longer than their interval.
         Counter "tributary_rule_group_iterations_missed_total" => pub(super) missed;
-        /// The time for which the evaluator has searched incidents, in milliseconds.
-        Counter "tributary_incident_search_milliseconds_total" => pub(super) examination_time;
     } and {
+        pub(super) examination_ms: Counter,
         pub(super) groups: Mutex<BTreeMap<Key, GroupMetrics>>,
         pub(super) targets: Mutex<BTreeMap<String, Arc<TargetMetrics>>>,
         pub(super) examinations: Mutex<BTreeMap<Tenant, ExaminationMetrics>>,
@@ -42,16 +41,19 @@ metric_specs! {
     /// minutes. Only on the evaluator.
     Gauge "tributary_rules_unreadable" ["tenant"] => UNREADABLE;
     /// Rules in the rule group whose last evaluation failed. Only on the evaluator.
-    Gauge "tributary_rules_failing" ["tenant", "file", "group"] => FAILING;
+    Gauge "tributary_rules_failing" ["tenant", "file", "rule_group"] => FAILING;
     /// How long the rule group's next evaluation is overdue. Only on the evaluator.
-    Gauge "tributary_rule_group_behind_seconds" ["tenant", "file", "group"] => BEHIND;
+    Gauge "tributary_rule_group_lag_seconds" ["tenant", "file", "rule_group"] => LAG;
     /// How long the rule group's last evaluation took. Only on the evaluator.
-    Gauge "tributary_rule_group_last_duration_seconds" ["tenant", "file", "group"] => LAST_DURATION;
+    Gauge "tributary_rule_group_last_duration_seconds" ["tenant", "file", "rule_group"]
+        => LAST_DURATION;
+    /// The time for which the evaluator has searched incidents.
+    Counter "tributary_incident_search_seconds_total" => SEARCH_SECONDS;
     /// Incidents that go on. Only on the evaluator.
     Gauge "tributary_incidents_ongoing" ["tenant"] => ONGOING;
     /// The age of the latest data that was searched for incidents. Up to a minute is usual. Only on
     /// the evaluator.
-    Gauge "tributary_incident_search_behind_seconds" ["tenant"] => SEARCH_BEHIND;
+    Gauge "tributary_incident_search_lag_seconds" ["tenant"] => SEARCH_LAG;
     /// The memory in which the search for incidents keeps the latest steps. Only on the evaluator.
     Gauge "tributary_incident_search_bytes" ["tenant"] => SEARCH_BYTES;
 }
@@ -77,6 +79,7 @@ pub(super) struct ExaminationMetrics {
 impl RuleMetrics {
     pub fn collect(&self, now_ms: i64) -> Vec<Metric> {
         let mut all = self.read(&[]);
+        all.push(SEARCH_SECONDS.of(&[], self.examination_ms.get() as f64 / 1000.0));
         all.extend(
             self.targets.lock().iter().flat_map(|(name, target)| target.collect(name, now_ms)),
         );
@@ -99,7 +102,7 @@ impl RuleMetrics {
             let behind = (now_ms - due_ms).max(0) as f64 / 1000.0;
             all.extend([
                 FAILING.of(labels, *failing as f64),
-                BEHIND.of(labels, behind),
+                LAG.of(labels, behind),
                 LAST_DURATION.of(labels, f64::from(*seconds)),
             ]);
         }
@@ -112,7 +115,7 @@ impl RuleMetrics {
                 ONGOING.of(labels, *ongoing as f64),
                 SEARCH_BYTES.of(labels, *bytes as f64),
             ]);
-            all.extend((*examined_ms > 0).then(|| SEARCH_BEHIND.of(labels, behind)));
+            all.extend((*examined_ms > 0).then(|| SEARCH_LAG.of(labels, behind)));
         }
         all
     }

@@ -27,10 +27,8 @@ use crate::options::Options;
 use crate::record_log::{LogTotals, MAX_SEGMENT_BYTES, RecordLog, TailMemory};
 
 metric_specs! {
-    /// The size of the queues of all tenants on disk. The limit is `forwarding.max_size`.
-    Gauge "tributary_forward_queue_bytes" => QUEUE_BYTES;
-    /// The part of it that a tenant has.
-    Gauge "tributary_forward_tenant_queue_bytes" ["tenant"] => TENANT_QUEUE_BYTES;
+    /// The size of a tenant's queues on disk. The limit for all tenants is `forwarding.max_size`.
+    Gauge "tributary_forward_queue_bytes" ["tenant"] => QUEUE_BYTES;
     /// Requests in the queues that were lost, because they could not be read.
     Counter "tributary_forward_damaged_requests_total" => DAMAGED_REQUESTS;
 }
@@ -156,12 +154,9 @@ impl QueueSet {
     }
 
     pub(crate) fn collect(&self) -> Vec<Metric> {
-        let mut metrics = vec![
-            QUEUE_BYTES.read(&[], &self.totals.disk_bytes),
-            DAMAGED_REQUESTS.read(&[], &self.totals.damaged),
-        ];
+        let mut metrics = vec![DAMAGED_REQUESTS.read(&[], &self.totals.damaged)];
         for (tenant, bytes) in self.bytes_by_tenant() {
-            metrics.push(TENANT_QUEUE_BYTES.of(&[tenant.as_str()], bytes as f64));
+            metrics.push(QUEUE_BYTES.of(&[tenant.as_str()], bytes as f64));
         }
         metrics
     }

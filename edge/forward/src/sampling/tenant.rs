@@ -25,17 +25,17 @@ use crate::record_log::{APPEND_BYTES, MAX_SEGMENT_BYTES, RecordLog, RecordReader
 
 metric_specs! {
     /// 1 if the node has not exchanged ids with the cores for ten seconds.
-    Gauge "tributary_sampling_alone" ["tenant"] => ALONE;
+    Gauge "tributary_tail_sampling_disconnected" ["tenant"] => DISCONNECTED;
     /// The share that is kept of the traces that match no condition.
-    Gauge "tributary_sampling_probability" ["tenant"] => PROBABILITY;
+    Gauge "tributary_tail_sampling_probability" ["tenant"] => PROBABILITY;
     /// Spans and decisions that wait on disk. The limit for all tenants is
     /// `forwarding.tail_sampling_max_size`.
-    Gauge "tributary_sampling_waiting_bytes" ["tenant"] => WAITING_BYTES;
+    Gauge "tributary_tail_sampling_waiting_bytes" ["tenant"] => WAITING_BYTES;
     /// Memory used for decisions, and for the index of the spans that wait. The limit for all
     /// tenants is a [share of `memory`](../guides/memory.md#budgets).
-    Gauge "tributary_sampling_memory_bytes" ["tenant"] => MEMORY_BYTES;
+    Gauge "tributary_tail_sampling_memory_bytes" ["tenant"] => MEMORY_BYTES;
     /// Requests and lists of ids that were lost, because they could not be read.
-    Counter "tributary_sampling_damaged_records_total" ["tenant"] => DAMAGED_RECORDS;
+    Counter "tributary_tail_sampling_damaged_records_total" ["tenant"] => DAMAGED_RECORDS;
 }
 
 /// An edge counts as cut off when the relay has not answered for this long. An election takes less.
@@ -217,7 +217,7 @@ impl TenantSampler {
         let State { waiting, rate, .. } = &*self.state();
         let mut metrics = self.metrics.read(labels);
         metrics.extend([
-            ALONE.of(labels, is_alone.into()),
+            DISCONNECTED.of(labels, is_alone.into()),
             PROBABILITY.of(labels, policies.threshold_at(rate.total()).probability()),
             WAITING_BYTES.of(labels, waiting.disk_bytes as f64),
             MEMORY_BYTES.of(labels, waiting.memory_bytes as f64),

@@ -56,8 +56,6 @@ pub struct Walked {
     /// Thresholds, sampling rates and values of sums that were ignored, because they are no valid
     /// numbers.
     pub invalid_numbers: u64,
-    /// Spans in an unusual protobuf encoding, which took the slow path.
-    pub slow: u64,
     /// The slowest span of each cell, or empty if exemplars are switched off. A duration of zero
     /// means that the cell has none.
     pub exemplars: Vec<Exemplar>,

@@ -157,7 +157,7 @@ async fn idle_connections_are_evicted_for_new_ones_and_busy_ones_are_not() {
     // The connection may end with or without an error.
     let _ = soon(silent.ended()).await;
     let _ = soon(slow.ended()).await;
-    assert_eq!(rig.metrics().connections_displaced.get(), 2);
+    assert_eq!(rig.metrics().connections_evicted.get(), 2);
     assert_eq!(soon(busy.export(TRACES, &one_span())).await.code, Some(0));
     drop(newcomers);
     busy.hang_up();

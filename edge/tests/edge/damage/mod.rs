@@ -94,7 +94,7 @@ impl Case {
                 );
             }
             Outcome {
-                records_damaged: first.journal_records_damaged.get(),
+                records_damaged: first.journal_damaged_records.get(),
                 deltas_dropped: first.journal_deltas_dropped.get(),
                 batches_dropped: first.batches_dropped.get().max(metrics.batches_dropped.get()),
                 acked: scenario.acked.clone(),

@@ -94,20 +94,20 @@ async fn metrics_follow_a_request_from_the_queue_to_its_shard() {
         (waiting["requests_received_total"], waiting["requests_accepted_total"]),
         (1.0, 0.0)
     );
-    assert_eq!(waiting["journal_seconds_count"], 0.0);
+    assert_eq!(waiting["journal_sync_duration_seconds_count"], 0.0);
 
     let edge = Task::spawn(|stopped| edge.run(stopped));
     ingest.await.expect("runs").expect("is acked");
     let open = values(&handle);
     assert_eq!((open["queue_bytes"], open["requests_accepted_total"]), (0.0, 1.0));
-    assert_eq!((open["open_deltas"], open["journal_seconds_count"]), (1.0, 1.0));
+    assert_eq!((open["open_deltas"], open["journal_sync_duration_seconds_count"]), (1.0, 1.0));
     assert!(open["open_bytes"] > 0.0 && open["unacked_age_seconds"] < 20.0);
 
     // By then its window is flushed, and the core does not answer.
     sleep(Duration::from_secs(60)).await;
     let silent = values(&handle);
     assert_eq!((silent["open_deltas"], silent["open_bytes"]), (0.0, 0.0));
-    assert_eq!((silent["outbox_messages"], silent["groups"]), (1.0, 1.0));
+    assert_eq!((silent["outbox_messages"], silent["label_sets"]), (1.0, 1.0));
     assert_eq!(silent["totals_bytes"], 0.0, "nothing has scraped the edge");
     assert!(silent["groups_bytes"] > 0.0);
     let age = silent["unacked_age_seconds"];

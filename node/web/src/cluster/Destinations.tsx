@@ -9,12 +9,13 @@ const QUERIES = {
   up: "min by (destination) (last_over_time(tributary_forward_up[1m]))",
   rate: "sum by (destination) (rate(tributary_forward_sent_items_total[1m]))",
   bytes: "sum by (destination) (last_over_time(tributary_forward_backlog_bytes[1m]))",
-  age: "max by (destination) (last_over_time(tributary_forward_backlog_seconds[1m]))",
+  age: "max by (destination) (last_over_time(tributary_forward_lag_seconds[1m]))",
   lost: 'sum by (destination) (increase(tributary_forward_dropped_items_total{reason!="filtered"}[1h]))',
-  causes: "topk by (destination) (1, sum by (destination, cause) (increase(tributary_forward_failures_total[1m])) > 0)",
+  reasons:
+    "topk by (destination) (1, sum by (destination, reason) (increase(tributary_forward_failures_total[1m])) > 0)",
 };
 
-/** By the label `cause` of docs/reference/metrics.md. */
+/** By the label `reason` of docs/reference/metrics.md. */
 const PROBLEMS: Record<string, string> = {
   connection: "unreachable: check its endpoint",
   busy: "busy",
@@ -26,14 +27,14 @@ async function load(signal: AbortSignal) {
   const ask = (name: keyof typeof QUERIES) => instant(QUERIES[name], period.value.end * 1000, { signal });
   const up = await ask("up");
   if (up.length === 0) return [];
-  const answers = await Promise.all([ask("rate"), ask("bytes"), ask("age"), ask("lost"), ask("causes")]);
+  const answers = await Promise.all([ask("rate"), ask("bytes"), ask("age"), ask("lost"), ask("reasons")]);
   return up.map(({ labels: { destination: name = "" }, value }) => {
-    const [rate, waiting, age, lost, cause] = answers.map((rows) =>
+    const [rate, waiting, age, lost, reason] = answers.map((rows) =>
       rows.find((row) => row.labels.destination === name),
     );
     return {
       name,
-      problem: value === 1 ? undefined : (PROBLEMS[cause?.labels.cause ?? ""] ?? "failing"),
+      problem: value === 1 ? undefined : (PROBLEMS[reason?.labels.reason ?? ""] ?? "failing"),
       rate: rate?.value ?? 0,
       backlog: age?.value ? `${bytes(waiting?.value ?? 0)}, ${duration(age.value * 1000)}` : "none",
       lost: lost?.value ?? 0,

@@ -43,7 +43,9 @@ def await_services(cluster, *services):
 
 
 def use_keys(cluster, *keys):
-    write_file(cluster.directory, "keys", "\n".join(keys)).replace(cluster.cores[0].config["backup"]["encryption_key_file"])
+    write_file(cluster.directory, "keys", "\n".join(keys)).replace(
+        cluster.cores[0].config["backup"]["encryption_key_file"]
+    )
 
 
 def test_key_of_the_backup_is_replaced_without_a_restart(cluster):
@@ -73,7 +75,9 @@ def test_restore_without_a_key_that_it_needs_names_that_key(cluster, earlier, tm
         (OLD_KEY, ("--until", earlier), new),
         (NEW_KEY, ("--until", earlier), old),
     ):
-        config = write_file(tmp_path, "config.yaml", quick(backup={"encryption_key_file": write_file(tmp_path, "key", key)}))
+        config = write_file(
+            tmp_path, "config.yaml", quick(backup={"encryption_key_file": write_file(tmp_path, "key", key)})
+        )
         command = "restore", core.config["backup"]["url"], "--data", tmp_path / "data", "--config", config
         refusal = tributary(*command, *flags, fails=True).stderr
         assert "another encryption key" in refusal and missing in refusal

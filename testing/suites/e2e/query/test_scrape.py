@@ -129,7 +129,7 @@ def test_openmetrics_has_the_same_series(server, scraper):
 
 
 def test_scrapes_are_counted(server):
-    with server.counters_rise("^tributary_scrape_requests_total$"):
+    with server.counters_rise("^tributary_scrape_duration_seconds_count$"):
         scrape(server)
     assert server.counters("^tributary_scrape_requests_refused_total$") == 0
 

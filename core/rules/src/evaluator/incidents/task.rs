@@ -207,7 +207,7 @@ impl IncidentTask {
         self.error = error;
         debug!(tenant = %self.tenant, ?work, ?duration, "incidents were searched");
         self.pause_after(work, duration);
-        self.context.metrics.examination_time.add(duration.as_millis() as u64);
+        self.context.metrics.examination_ms.add(duration.as_millis() as u64);
         self.save().await?;
         if self.error.is_some() {
             sleep(RETRY_BACKOFF).await;

@@ -16,7 +16,7 @@ metrics! {
         Counter "tributary_remote_write_out_unconfirmed_samples_total" => pub(super) unconfirmed;
         /// Samples that the target has rejected when they were sent again after a failure, usually
         /// because it already has them.
-        Counter "tributary_remote_write_out_repeated_samples_total" => pub(super) repeated;
+        Counter "tributary_remote_write_out_duplicate_samples_total" => pub(super) repeated;
         /// Reads from the shards and requests to the target that failed, and are repeated.
         Counter "tributary_remote_write_out_failures_total" => pub(super) failures;
     } and {
@@ -28,14 +28,14 @@ metrics! {
 metric_specs! {
     /// How long ago the time is up to which all samples were sent. It is at least the target's
     /// `delay`.
-    Gauge "tributary_remote_write_out_behind_seconds" ["target"] => BEHIND;
+    Gauge "tributary_remote_write_out_lag_seconds" ["target"] => LAG;
 }
 
 impl TargetMetrics {
     pub(crate) fn collect(&self, target: &str, now_ms: i64) -> Vec<Metric> {
         let behind_ms = (now_ms - self.sent_until_ms.get() as i64).max(0);
         let mut metrics = self.read(&[target]);
-        metrics.push(BEHIND.of(&[target], behind_ms as f64 / 1000.0));
+        metrics.push(LAG.of(&[target], behind_ms as f64 / 1000.0));
         metrics
     }
 }

@@ -105,7 +105,6 @@ impl<'a> Walk<'a> {
                 overflowed: 0,
                 left_out: 0,
                 invalid_numbers: 0,
-                slow: 0,
                 exemplars: Vec::new(),
                 original_names: Vec::new(),
             },

@@ -18,7 +18,6 @@ impl Walk<'_> {
     #[cold]
     #[inline(never)]
     pub(super) fn slow_span(&mut self, bytes: &[u8], resource: u32) -> Result<(), Broken> {
-        self.walked.slow += 1;
         let span = match slow_path::read_span(bytes) {
             Ok(span) => span,
             Err(problem) => {

@@ -77,7 +77,7 @@ impl ConnectionLimiter {
                 admitted = &mut admitting => break admitted,
                 () = sleep(eviction_delay) => {
                     if self.slots.evict(Evictable::Unprotected) {
-                        self.metrics.connections_displaced.add(1);
+                        self.metrics.connections_evicted.add(1);
                     }
                     eviction_delay = EVICTION_INTERVAL;
                 }

@@ -212,7 +212,7 @@ impl ShardService {
     fn checkpoint_failed(&mut self, error: &ShardError) {
         let shard = self.options.shard.0;
         warn!(shard, %error, "a checkpoint failed and is tried again; the log still has its data");
-        self.metrics.checkpoints_failed.add(1);
+        self.metrics.checkpoint_failures.add(1);
         let is_closed = matches!(&self.writer, WriterSlot::Idle(idle) if idle.database.is_closed());
         let backoff = if is_closed { &mut self.reopen_backoff } else { &mut self.backoff };
         self.retry = Some(Instant::now() + backoff.next_delay());
