@@ -71,7 +71,7 @@ def provide_backup_key(store, cluster, is_first):
             raise Failure(f"the secret store has no key for the backup yet, which {cluster['first']} puts there")
         key = read_for_node("backup.key") or (store.read_text(restore["key"]) if restore else secrets.token_hex(32))
         if not key:
-            raise Failure(f"the backup in restore_from cannot be read, because its key {restore['key']} is missing")
+            raise Failure(f"the backup in restore_url cannot be read, because its key {restore['key']} is missing")
         store.write_text(secret, key)
     write_for_node("backup.key", key)
 

@@ -33,13 +33,13 @@ kubernetesAttributes: true
 # The fields of a tenant file by the tenant's name, such as { shop: { limits: { spans_per_second: 50000 } } }.
 tenants: {}
 # API keys from Secrets in this namespace, such as
-#   shop-apps: { secret: shop-keys, key: apps, tenants: [shop], scopes: [write] }
-#   admin: { secret: operator-keys, key: admin, operator: true, read_only: false }
+#   shop-apps: { secretName: shop-keys, key: apps, tenants: [shop], scopes: [write] }
+#   admin: { secretName: operator-keys, key: admin, operator: true, readOnly: false }
 apiKeys: {}
 # Prometheus rule files by tenant and file name, as text or as YAML, such as { shop: { alerts: { groups: [] } } }.
 rules: {}
 # The file of `tributary ctl slo apply` by tenant, as text or as YAML, such as { shop: { availability: 99.9 } }.
-objectives: {}
+slos: {}
 
 backup:
   # Such as s3://metrics/prod?region=eu-west-1. If empty, there is no backup.

@@ -6,10 +6,10 @@ tenants:
   shop:
     limits: { spans_per_second: 50000, label_sets: 1000000 }
 apiKeys:
-  shop-apps: { secret: tributary-keys, key: shop-apps, tenants: [shop], scopes: [write] }
-  shop-grafana: { secret: tributary-keys, key: shop-grafana, tenants: [shop], scopes: [read] }
-  admin: { secret: tributary-keys, key: admin, operator: true }
-  prometheus: { secret: tributary-keys, key: prometheus, operator: true, read_only: true }
+  shop-apps: { secretName: tributary-keys, key: shop-apps, tenants: [shop], scopes: [write] }
+  shop-grafana: { secretName: tributary-keys, key: shop-grafana, tenants: [shop], scopes: [read] }
+  admin: { secretName: tributary-keys, key: admin, operator: true }
+  prometheus: { secretName: tributary-keys, key: prometheus, operator: true, readOnly: true }
 rules:
   shop:
     rates.yml:
@@ -18,7 +18,7 @@ rules:
           rules:
             - record: service:calls:rate5m
               expr: sum by (service_name) (rate(llm_traces_span_metrics_calls_total[5m]))
-objectives:
+slos:
   shop: { availability: 99.9, latency: 99, within: 400ms }
 
 core:

@@ -6,7 +6,7 @@
 - { apiGroups: [""], resources: [configmaps], verbs: [update], resourceNames: [{{ $name }}-ca] }
 {{- $secrets := list }}
 {{- range .Values.apiKeys }}
-{{- $secrets = append $secrets .secret }}
+{{- $secrets = append $secrets .secretName }}
 {{- end }}
 {{- with $secrets }}
 - { apiGroups: [""], resources: [secrets], verbs: [get], resourceNames: {{ uniq . | toJson }} }

@@ -14,8 +14,8 @@ data:
         {{ quote $name }}: {{ include "tributary.text" $file }}
         {{- end }}
       {{- end }}
-    objectives: {{- if not .Values.objectives }} {} {{- end }}
-      {{- range $tenant, $file := .Values.objectives }}
+    slos: {{- if not .Values.slos }} {} {{- end }}
+      {{- range $tenant, $file := .Values.slos }}
       {{ quote $tenant }}: {{ include "tributary.text" $file }}
       {{- end }}
 {{- end }}

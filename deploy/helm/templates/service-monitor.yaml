@@ -13,7 +13,7 @@ spec:
       {{- if .Values.requireApiKeys }}
       {{- $key := get .Values.apiKeys $monitor.apiKey | required "serviceMonitor.apiKey must name a read-only operator key in apiKeys." }}
       authorization:
-        credentials: { name: {{ quote $key.secret }}, key: {{ quote $key.key }} }
+        credentials: { name: {{ quote $key.secretName }}, key: {{ quote $key.key }} }
       {{- end }}
       {{- if .Values.tls.enabled }}
       scheme: https

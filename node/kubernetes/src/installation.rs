@@ -4,7 +4,7 @@
 //! |---|---|
 //! | the service accounts `NAME-core` and `NAME-edge` | their pods may join in that role |
 //! | the ConfigMap `NAME-ca` | the cores create it. It has the CA's certificate, and shows that the cluster was bootstrapped |
-//! | the ConfigMap `NAME-declarations` | tenants, API keys, rule files and objectives |
+//! | the ConfigMap `NAME-declarations` | tenants, API keys, rule files and SLOs |
 
 use futures::future::BoxFuture;
 use k8s_openapi::api::authentication::v1::{TokenReview, TokenReviewSpec, TokenReviewStatus};

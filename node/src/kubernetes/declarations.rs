@@ -1,4 +1,4 @@
-//! Applies the tenants, API keys, rule files and objectives that a ConfigMap declares.
+//! Applies the tenants, API keys, rule files and SLOs that a ConfigMap declares.
 //!
 //! The core that leads the cluster metadata reads the ConfigMap and its Secrets every few seconds,
 //! and applies them when they have changed. Declared API keys and rule files are deleted when they
@@ -38,13 +38,13 @@ struct Declarations {
     api_keys: BTreeMap<String, DeclaredKey>,
     /// The texts of files, by tenant and name.
     rules: BTreeMap<String, BTreeMap<String, String>>,
-    objectives: BTreeMap<String, String>,
+    slos: BTreeMap<String, String>,
 }
 
 #[derive(Default, PartialEq, Deserialize)]
-#[serde(default, deny_unknown_fields)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 struct DeclaredKey {
-    secret: String,
+    secret_name: String,
     key: String,
     tenants: Vec<String>,
     scopes: Vec<String>,
@@ -99,10 +99,13 @@ impl Declarer {
         Ok(Some(declared))
     }
 
-    async fn read_key(&self, DeclaredKey { secret, key, .. }: &DeclaredKey) -> Result<Fingerprint> {
-        let value = self.installation.secret(secret, key).await?;
-        let value =
-            value.with_context(|| format!("there is no Secret {secret} with the key {key}"))?;
+    async fn read_key(
+        &self,
+        DeclaredKey { secret_name, key, .. }: &DeclaredKey,
+    ) -> Result<Fingerprint> {
+        let value = self.installation.secret(secret_name, key).await?;
+        let value = value
+            .with_context(|| format!("there is no Secret {secret_name} with the key {key}"))?;
         let value = String::from_utf8_lossy(value.trim_ascii());
         check_key(&value)?;
         Ok(Fingerprint::of(&*value))
@@ -131,10 +134,10 @@ impl Declarer {
             note(format!("api_keys.{name}"), self.apply_key(name, key).await);
         }
         note("rules".into(), self.apply_rules(declared).await);
-        for (name, text) in &declared.objectives {
+        for (name, text) in &declared.slos {
             let applied =
                 async { Ok(rules.apply_objectives(&Tenant::new(name)?, text.clone()).await?) };
-            note(format!("objectives.{name}"), applied.await);
+            note(format!("slos.{name}"), applied.await);
         }
         problems
     }

@@ -12,7 +12,7 @@ module "cores" {
   query_public        = true
   query_cidrs         = var.allowed_cidrs
   deletion_protection = var.deletion_protection
-  restore_from        = var.restore_from
+  restore_url         = var.restore_url
 }
 
 module "edges" {

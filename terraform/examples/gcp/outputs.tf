@@ -19,7 +19,7 @@ output "query_url" {
 }
 
 output "backup_url" {
-  description = "The URL of the backup, for restore_from."
+  description = "The URL of the backup, for restore_url."
   value       = module.cores.backup_url
 }
 

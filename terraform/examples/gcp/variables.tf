@@ -25,7 +25,7 @@ variable "deletion_protection" {
   default     = true
 }
 
-variable "restore_from" {
+variable "restore_url" {
   description = "The output backup_url of an earlier cluster."
   type        = string
   default     = null

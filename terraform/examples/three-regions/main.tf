@@ -21,7 +21,7 @@ variable "deletion_protection" {
   default     = true
 }
 
-variable "restore_from" {
+variable "restore_url" {
   description = "The output backup_url of an earlier cluster."
   type        = string
   default     = null
@@ -40,7 +40,7 @@ module "cores" {
   archive             = var.archive
   regions             = [for name in ["eu-west-1", "us-east-1"] : { name = name, machines = { count = 1 } }]
   gcp_cores           = module.gcp_cores.cores
-  restore_from        = var.restore_from
+  restore_url         = var.restore_url
   edge_accounts       = [var.project]
   allowed_cidrs       = var.allowed_cidrs
   query_public        = true
@@ -80,7 +80,7 @@ output "query_url" {
 }
 
 output "backup_url" {
-  description = "The URL of the backup, for restore_from."
+  description = "The URL of the backup, for restore_url."
   value       = module.cores.backup_url
 }
 

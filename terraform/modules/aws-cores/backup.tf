@@ -13,9 +13,9 @@ locals {
     url = "s3://${stack.name}?region=${stack.region}"
     key = "arn:aws:secretsmanager:${stack.region}:${local.account}:secret:${stack.name}"
   }])
-  restored = [for url in var.restore_from[*] : regex("^s3://(?P<name>.*)\\?region=(?P<region>.*)$", url)]
+  restored = [for url in var.restore_url[*] : regex("^s3://(?P<name>.*)\\?region=(?P<region>.*)$", url)]
   restore = one([for old in local.restored : {
-    url         = var.restore_from
+    url         = var.restore_url
     key         = "arn:aws:secretsmanager:${old.region}:${local.account}:secret:${old.name}"
     until       = var.restore_until
     accept_loss = var.restore_accept_loss

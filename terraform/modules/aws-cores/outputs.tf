@@ -29,7 +29,7 @@ output "load_balancers" {
 }
 
 output "backup_url" {
-  description = "The URL of the backup. Keep a copy outside the state, for `restore_from`."
+  description = "The URL of the backup. Keep a copy outside the state, for `restore_url`."
   value       = one(local.cluster.backup[*].url)
 }
 

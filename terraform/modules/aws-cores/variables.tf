@@ -109,25 +109,25 @@ variable "backup" {
   nullable    = false
 }
 
-variable "restore_from" {
+variable "restore_url" {
   description = "The output `backup_url` of an earlier cluster in this account. A new cluster then starts from that backup."
   type        = string
   default     = null
 
   validation {
-    condition     = var.restore_from == null || can(regex("^s3://[a-z0-9-]+\\?region=[a-z0-9-]+$", var.restore_from))
-    error_message = "restore_from must be the output backup_url of the earlier cluster, such as s3://tributary-backup-1a2b3c4d?region=eu-central-1."
+    condition     = var.restore_url == null || can(regex("^s3://[a-z0-9-]+\\?region=[a-z0-9-]+$", var.restore_url))
+    error_message = "restore_url must be the output backup_url of the earlier cluster, such as s3://tributary-backup-1a2b3c4d?region=eu-central-1."
   }
 }
 
 variable "restore_until" {
-  description = "The time to which `restore_from` goes back, such as 2026-03-01T14:05:00Z. The default is the end of the backup."
+  description = "The time to which `restore_url` goes back, such as 2026-03-01T14:05:00Z. The default is the end of the backup."
   type        = string
   default     = null
 }
 
 variable "restore_accept_loss" {
-  description = "Whether `restore_from` is restored although the backup has a gap. The log of the first core names the gap."
+  description = "Whether `restore_url` is restored although the backup has a gap. The log of the first core names the gap."
   type        = bool
   default     = false
   nullable    = false

@@ -8,7 +8,7 @@ locals {
   backup_region = try(coalesce(var.backup.region), [for region in local.backup_regions[split("-", local.first)[0]] : region if region != local.first][0], null)
   backup_name   = one([for suffix in terraform_data.backup : "${var.name}-backup-${substr(suffix.id, 0, 8)}"])
   backup        = one([for bucket in google_storage_bucket.backup : { url = "gs://${bucket.name}", key = local.secrets["backup"] }])
-  restore = one([for url in var.restore_from[*] : {
+  restore = one([for url in var.restore_url[*] : {
     url         = url
     key         = "projects/${module.region[local.first].project}/secrets/${basename(url)}"
     until       = var.restore_until
@@ -69,7 +69,7 @@ resource "google_storage_bucket" "backup" {
 }
 
 resource "google_storage_bucket_iam_member" "backup" {
-  for_each = merge({ for bucket in google_storage_bucket.backup : "objectUser" => bucket.name }, { for url in var.restore_from[*] : "objectViewer" => basename(url) })
+  for_each = merge({ for bucket in google_storage_bucket.backup : "objectUser" => bucket.name }, { for url in var.restore_url[*] : "objectViewer" => basename(url) })
   bucket   = each.value
   role     = "roles/storage.${each.key}"
   member   = "serviceAccount:${module.release.service_account.email}"
@@ -77,7 +77,7 @@ resource "google_storage_bucket_iam_member" "backup" {
 
 # A restore records itself in its source, so that a second one gets another generation.
 resource "google_storage_bucket_iam_member" "restore_record" {
-  for_each = toset([for url in var.restore_from[*] : basename(url)])
+  for_each = toset([for url in var.restore_url[*] : basename(url)])
   bucket   = each.key
   role     = "roles/storage.objectCreator"
   member   = "serviceAccount:${module.release.service_account.email}"

@@ -13,7 +13,7 @@ locals {
   grants = merge(
     { for name in keys(local.places) : "read ${name}" => { id = local.secrets[name], role = "secretAccessor" } },
     { for name in keys(local.places) : "write ${name}" => { id = local.secrets[name], role = name == "backup" ? "secretVersionAdder" : "secretVersionManager" } },
-    { for _ in var.restore_from[*] : "restore" => { id = local.restore.key, role = "secretAccessor" } },
+    { for _ in var.restore_url[*] : "restore" => { id = local.restore.key, role = "secretAccessor" } },
   )
   aws_accounts = toset(local.is_first ? var.edge_accounts : [])
 }

@@ -40,8 +40,8 @@ def values(image):
     return {
         "image": image,
         "apiKeys": {
-            "operator": {"secret": "keys", "key": "operator", "operator": True},
-            "tenant": {"secret": "keys", "key": "tenant", "tenants": ["default"], "scopes": ["write", "read"]},
+            "operator": {"secretName": "keys", "key": "operator", "operator": True},
+            "tenant": {"secretName": "keys", "key": "tenant", "tenants": ["default"], "scopes": ["write", "read"]},
         },
         "core": {"config": {"store": {"shards": 8}}, "resources": {"requests": {"memory": "1Gi"}}},
         # All clients of a test have the same address, so they would all reach the same edge.

@@ -28,7 +28,7 @@ def test_scaling_and_declarations_leave_the_pod_templates_unchanged():
         rendered = template("--show-only", "templates/statefulsets.yaml", *flags).stdout
         return [line for line in rendered.splitlines() if not line.startswith("  replicas:")]
 
-    changes = {"core": {"replicas": 5}, "edge": {"replicas": 6}, "tenants": {"shop": {}}, "objectives": {"shop": ""}}
+    changes = {"core": {"replicas": 5}, "edge": {"replicas": 6}, "tenants": {"shop": {}}, "slos": {"shop": ""}}
     assert pod_templates() == pod_templates(*(f"--set-json={name}={json.dumps(new)}" for name, new in changes.items()))
 
 

@@ -1,4 +1,4 @@
-"""Tenants, API keys, rules and objectives from the values, and the attributes of pods."""
+"""Tenants, API keys, rules and SLOs from the values, and the attributes of pods."""
 
 from testing.harness import otlp
 from testing.harness.client import CALLS
@@ -25,9 +25,9 @@ def test_declarations_apply_without_a_restart(release):
     with timed("Until a new tenant's API key works"):
         release.apply(
             tenants={"shop": {"limits": {"label_sets": 1000000}}},
-            apiKeys={"shop": {"secret": "shop", "key": "key", "tenants": ["shop"], "scopes": ["write"]}},
+            apiKeys={"shop": {"secretName": "shop", "key": "key", "tenants": ["shop"], "scopes": ["write"]}},
             rules={"shop": {"one.yml": {"groups": [{"name": "one", "rules": [{"record": "one", "expr": "1"}]}]}}},
-            objectives={"shop": "availability: 99.95"},
+            slos={"shop": "availability: 99.95"},
         )
         eventually(lambda: status_of(FIRST_KEY) == 200)
     eventually(lambda: "kubernetes/one.yml" in rule_files())

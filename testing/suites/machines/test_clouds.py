@@ -200,7 +200,7 @@ def test_protected_cluster_stays_and_a_destroyed_one_is_restored(site, archives,
     for secret in [id for id in deployment.apis.google.versions if "backup" not in id]:
         del deployment.apis.google.versions[secret]
 
-    deployment.apply(example, restore_from=backup)
+    deployment.apply(example, restore_url=backup)
     deployment.connect(example)
     assert example.outputs()["backup_url"] != backup
     for edge in old_edges:

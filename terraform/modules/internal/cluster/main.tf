@@ -38,7 +38,7 @@ output "for_cores" {
   }
   precondition {
     condition     = var.restore == null || var.backup != null
-    error_message = "restore_from needs a backup for the new cluster: leave backup.enabled on."
+    error_message = "restore_url needs a backup for the new cluster: leave backup.enabled on."
   }
   precondition {
     condition     = contains(range(1, 1000), coalesce(var.max_round_trip_ms, 1))
