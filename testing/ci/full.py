@@ -8,6 +8,7 @@ and result: commit it.
 import argparse
 import itertools
 import json
+import os
 import re
 import sys
 import tempfile
@@ -20,7 +21,7 @@ from testing import builds
 from testing.ci import rust
 from testing.ci.record import Entry, Record
 from testing.ci.run import CHECKOUT, PYTEST, Result, Run, Skipped, command, setup
-from testing.harness import ROOT, processes
+from testing.harness import ROOT, processes, write_file
 
 # The gate runs these suites whenever their inputs change.
 IN_THE_GATE = "web", "terraform", "ci"
@@ -31,6 +32,8 @@ BY_FILE = "clients", "machines"
 # How long a step of a suite takes, until the record says it.
 MINUTES = {"chaos": 15, "kubernetes": 20, "backup": 8, "causes": 8, "fuzz": 5}
 USUAL_MINUTES = 4
+# The folder in which cargo-deny looks for RustSec's database. It derives the name from the database's URL.
+RUSTSEC_FOLDER = "advisory-db-3157b0e258782691"
 
 
 @dataclass(frozen=True)
@@ -126,9 +129,21 @@ def rust_steps(options):
 
 
 def advisories():
-    if not command("cargo", "deny", "fetch", "--config", ".ci/deny.toml", "db"):
-        raise Skipped("their database cannot be fetched")
-    return command("cargo", "deny", "--locked", "check", "--config", ".ci/deny.toml", "--disable-fetch", "advisories")
+    config = ROOT / ".ci/deny.toml"
+    with tempfile.TemporaryDirectory() as folder:
+        if copy := os.environ.get("RUSTSEC_DB"):
+            clone_advisories(CHECKOUT / copy, Path(folder, RUSTSEC_FOLDER))
+            text = config.read_text().replace("[advisories]", f"[advisories]\ndb-path = '{folder}'")
+            config = write_file(folder, "deny.toml", text)
+        elif not command("cargo", "deny", "fetch", "--config", config, "db"):
+            raise Skipped("their database cannot be fetched, and RUSTSEC_DB names no copy")
+        return command("cargo", "deny", "--locked", "check", "--config", config, "--disable-fetch", "advisories")
+
+
+def clone_advisories(copy, clone):
+    processes.run(["git", "clone", copy, clone])
+    assert any(clone.glob("crates/*/RUSTSEC-*.md")), f"RUSTSEC_DB names {copy}, which has no advisories"
+    print(processes.run(["git", "log", "-1", "--format=The database is commit %h of %cs."], cwd=clone).stdout)
 
 
 def suite_steps(options):
