@@ -59,12 +59,12 @@ install: build ## install the release binary: BIN=/usr/local/bin
 	    if [ -n "$${ROCKSDB_LIB_DIR:-}" ]; then \
 	        install -D -m 644 "$$ROCKSDB_LIB_DIR/librocksdb.so" "$(BIN)/../lib/tributary/librocksdb.so"; fi
 
-dist: ## build the archives, symbols and container images of a release: ARCH="x86_64 aarch64" DIST=./dist
-	@ROCKSDB=source .ci/setup; .ci/setup python
+dist: ## build the archives, packages, symbols and container images of a release: ARCH="x86_64 aarch64" DIST=./dist
+	@ROCKSDB=source .ci/setup; .ci/setup python; .ci/setup nfpm >/dev/null
 	@command -v llvm-objcopy >/dev/null || .ci/setup packages llvm
 	@ls /usr/{x86_64,aarch64}-linux-gnu/lib/libc.so.6 >/dev/null 2>&1 || .ci/setup packages libc6-amd64-cross libc6-arm64-cross
 	@binaries=(); for architecture in $(ARCH); do binary=$$(deploy/dist/compile "$$architecture"); binaries+=("$$binary"); done; \
-	    deploy/dist/pack "$${binaries[@]}" "$(DIST)"
+	    $(WITH_ENV); deploy/dist/pack --packages "$${binaries[@]}" "$(DIST)"
 
 test: ## run the Rust tests, with cargo-nextest if it is installed: ARGS=part_of_a_name
 	@.ci/setup; $(WITH_ENV); if cargo nextest --version >/dev/null 2>&1; \
@@ -74,7 +74,7 @@ test: ## run the Rust tests, with cargo-nextest if it is installed: ARGS=part_of
 lint: ## check formatting, dependencies, Python and shell scripts, and the product with clippy
 	@.ci/setup; .ci/setup lint; $(WITH_ENV); cargo fmt --all -- --check
 	@$(WITH_ENV); "$$TRIBUTARY_PYTHON" -m ruff check --no-cache; "$$TRIBUTARY_PYTHON" -m ruff format --no-cache --check
-	@shellcheck -x .ci/run .ci/full .ci/setup .ci/in-copy .ci/rustc deploy/install.sh deploy/dist/compile
+	@shellcheck -x .ci/run .ci/full .ci/setup .ci/in-copy .ci/rustc deploy/install.sh deploy/dist/compile deploy/dist/package/*.sh
 	@$(WITH_ENV); cargo deny $(CARGO_FLAGS) check --config .ci/deny.toml bans licenses sources; cargo machete
 	@$(WITH_ENV); "$$TRIBUTARY_PYTHON" -m testing.ci.features $(OPTIMISED)
 	@$(WITH_ENV); cargo clippy $(CARGO_FLAGS) -p tributary-node -- -D warnings

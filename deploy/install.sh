@@ -7,6 +7,7 @@
 #   /etc/tributary                   config.yaml, which the operator edits, and service.env with the node's arguments
 #   /etc/tributary/running           the checked copies of both that the service reads; last-good has the last healthy ones
 #   /var/lib/tributary               the node's data folder
+#   /usr/lib/tributary               the archive of the Debian or RPM package, and this script. The service uses neither
 set -eu
 umask 022
 PATH=$PATH:/usr/sbin:/sbin
@@ -20,6 +21,8 @@ Usage: install.sh core --init --host HOST [--zone ZONE]      bootstrap a cluster
                                                              join one: 'tributary ctl core token' and 'edge token' print this
        install.sh                                            upgrade, or apply a changed /etc/tributary/config.yaml
        install.sh uninstall [--with-data]
+
+The Debian and RPM packages have this script as the command tributary-install, which installs the package's release.
 
   --archive FILE   the release. The default is the archive from which this script was unpacked. Run from /opt/tributary,
                    the script gives an edge the release of its cores, and leaves a core its own
@@ -189,13 +192,17 @@ check_cores() {
 
 # Sets `archive` to a file whose hash is `sha256`.
 find_archive() {
-    here=$(cd "$(dirname "$0")" && pwd -P)
+    here=$(dirname "$(readlink -f "$0")")
     if [ -n "$archive" ]; then
         [ -r "$archive" ] || die "cannot read the archive $archive"
     elif [ -n "$sha256" ]; then
         [ -n "$join" ] || die "--sha256 needs --archive, or --join with the cores that serve the archive"
         # shellcheck disable=SC2046 # one URL for each core
         download $(say "$join" | tr , '\n' | sed 's|.*|https://&/tributary.tar.gz|')
+    elif [ "$here" = /usr/lib/tributary ]; then
+        # The package manager may replace its file while this run waits for the upgrade lock.
+        archive=$work/tributary.tar.gz
+        cp "$here/tributary.tar.gz" "$archive"
     elif [ "${here#"$opt"/}" = "$here" ]; then
         archive=$here.tar.gz
         [ -r "$archive" ] || die "there is no $archive: name the archive with --archive"

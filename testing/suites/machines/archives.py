@@ -4,6 +4,8 @@ import tarfile
 
 from testing.harness import ROOT, processes
 
+FAILING = b'#!/bin/sh\ncase "$*" in *--print-config) ;; *) echo "tributary: injected bug" >&2; exit 1 ;; esac\n'
+
 
 class Archives:
     def __init__(self, dist, folder):
@@ -22,15 +24,19 @@ class Archives:
 
     def failing(self):
         """Its binary passes that check, and exits when it should run."""
-        script = b'#!/bin/sh\ncase "$*" in *--print-config) ;; *) echo "tributary: injected bug" >&2; exit 1 ;; esac\n'
-        return self._with_binary("failing", script)
+        return self._with_binary("failing", FAILING)
 
-    def _with_binary(self, name, content):
+    def failing_with_packages(self):
+        return self._with_binary("failing-packages", FAILING, "--packages")
+
+    def _with_binary(self, name, content, *flags):
         binary, folder = self.folder / f"{name}.binary", self.folder / name
         if not folder.exists():
             binary.write_bytes(content)
             library = self.release / "lib/tributary/librocksdb.so"
-            options = ["--without-image", "--keep-symbols", *(["--rocksdb", library] if library.exists() else [])]
+            options = ["--without-image", "--keep-symbols", *flags]
+            if library.exists() and content != FAILING:
+                options += ["--rocksdb", library]
             processes.run([ROOT / "deploy/dist/pack", *options, binary, folder], timeout=None)
         [archive] = folder.glob("*.tar.gz")
         return archive

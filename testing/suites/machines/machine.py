@@ -14,7 +14,7 @@ from testing.harness.waiting import eventually
 # The release of Debian and the packages of each kind of machine. On-premises machines have no Python.
 IMAGES = {
     "cloud": ("trixie", "curl,ca-certificates,python3,e2fsprogs"),
-    "on-premises": ("bookworm", "curl,sudo"),
+    "on-premises": ("bookworm", "curl,sudo,rpm"),
     "ssh": ("bookworm", "curl,sudo,python3,openssh-server"),
     "old": ("bullseye", "wget,sudo"),
 }
