@@ -33,7 +33,12 @@ jobs:
           grep -qxF "version = \"$version\"" Cargo.toml || fail "Cargo.toml does not have the version $version."
           awk -v version="$version" '/^## / { found = $2 == version && !/unreleased/; next } found' CHANGELOG.md >"$RUNNER_TEMP/notes.md"
           [ -s "$RUNNER_TEMP/notes.md" ] || fail "CHANGELOG.md has no dated section for $version."
-      - name: Build the archives and images
+      - name: Check the dependencies against RustSec's advisories
+        run: |
+          .ci/setup lint
+          . .ci/env
+          cargo deny --locked check --config .ci/deny.toml advisories licenses
+      - name: Build the archives, packages and images
         run: make dist ARCH="x86_64 aarch64"
       - name: Test both binaries
         run: |
@@ -41,6 +46,8 @@ jobs:
           export TRIBUTARY_BIN="$RUNNER_TEMP/tributary-$VERSION-x86_64/bin/tributary" TRIBUTARY_DIST="$PWD/dist"
           make check SUITE=e2e
           make check SUITE=machines ARGS="-k arm64"
+      - name: Test the Debian and RPM packages
+        run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" TRIBUTARY_DIST="$PWD/dist" make check SUITE=machines ARGS="-k test_packages"
       - name: Package the chart
         run: |
           sed -i -E "s|^(  repository:) \"?tributary\"?\$|\1 $REGISTRY/tributary|" deploy/helm/values.yaml
