@@ -3,20 +3,20 @@
 locals {
   backup_regions = {
     eu = ["eu-central-1", "eu-west-1"], us = ["us-east-2", "us-west-2"]
-    ap = ["ap-southeast-1", "ap-northeast-1"]
+    ap = ["ap-southeast-1", "ap-northeast-1"], us-gov = ["us-gov-east-1", "us-gov-west-1"]
   }
-  backup_region = try(coalesce(var.backup.region), [for region in local.backup_regions[split("-", local.first)[0]] : region if region != local.first][0], null)
+  backup_region = try(coalesce(var.backup.region), [for region in local.backup_regions[regex("^us-gov|^[a-z]+", local.first)] : region if region != local.first][0], null)
   backup_name   = one([for suffix in terraform_data.backup : "${var.name}-backup-${substr(suffix.id, 0, 8)}"])
 
   # An ARN without the six random characters at its end names a secret too.
   backup = one([for stack in aws_cloudformation_stack.backup : {
     url = "s3://${stack.name}?region=${stack.region}"
-    key = "arn:aws:secretsmanager:${stack.region}:${local.account}:secret:${stack.name}"
+    key = "arn:${local.partition}:secretsmanager:${stack.region}:${local.account}:secret:${stack.name}"
   }])
   restored = [for url in var.restore_url[*] : regex("^s3://(?P<name>.*)\\?region=(?P<region>.*)$", url)]
   restore = one([for old in local.restored : {
     url         = var.restore_url
-    key         = "arn:aws:secretsmanager:${old.region}:${local.account}:secret:${old.name}"
+    key         = "arn:${local.partition}:secretsmanager:${old.region}:${local.account}:secret:${old.name}"
     until       = var.restore_until
     accept_loss = var.restore_accept_loss
   }])
@@ -26,21 +26,21 @@ locals {
     [for stack in aws_cloudformation_stack.backup : {
       Effect   = "Allow"
       Action   = ["s3:ListBucket", "s3:GetObject", "s3:PutObject", "s3:DeleteObject", "s3:AbortMultipartUpload", "secretsmanager:GetSecretValue", "secretsmanager:PutSecretValue"]
-      Resource = ["arn:aws:s3:::${stack.name}", "arn:aws:s3:::${stack.name}/*", "${local.backup.key}*"]
+      Resource = ["arn:${local.partition}:s3:::${stack.name}", "arn:${local.partition}:s3:::${stack.name}/*", "${local.backup.key}*"]
     }],
     [for old in local.restored : {
       Effect   = "Allow"
       Action   = ["s3:ListBucket", "s3:GetObject", "secretsmanager:GetSecretValue"]
-      Resource = ["arn:aws:s3:::${old.name}", "arn:aws:s3:::${old.name}/*", "${local.restore.key}*"]
+      Resource = ["arn:${local.partition}:s3:::${old.name}", "arn:${local.partition}:s3:::${old.name}/*", "${local.restore.key}*"]
     }],
     # A restore records itself in its source, so that a second one gets another generation.
     [for old in local.restored : {
       Effect   = "Allow"
       Action   = ["s3:PutObject"]
-      Resource = ["arn:aws:s3:::${old.name}/restores/*"]
+      Resource = ["arn:${local.partition}:s3:::${old.name}/restores/*"]
     }],
     [for old in local.restored : {
-      Effect    = "Allow", Action = ["kms:Decrypt", "kms:GenerateDataKey"], Resource = ["arn:aws:kms:${old.region}:*:key/*"]
+      Effect    = "Allow", Action = ["kms:Decrypt", "kms:GenerateDataKey"], Resource = ["arn:${local.partition}:kms:${old.region}:*:key/*"]
       Condition = { StringEquals = { "kms:ViaService" = [for service in ["s3", "secretsmanager"] : "${service}.${old.region}.amazonaws.com"] } }
     }],
   )

@@ -58,9 +58,10 @@ module "settings" {
 }
 
 module "release" {
-  source   = "../internal/aws-release"
-  release  = module.inputs.release
-  settings = module.settings.json
+  source               = "../internal/aws-release"
+  release              = module.inputs.release
+  settings             = module.settings.json
+  permissions_boundary = var.permissions_boundary
 }
 
 resource "aws_vpc_security_group_ingress_rule" "nodes" {

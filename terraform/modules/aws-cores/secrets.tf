@@ -1,10 +1,11 @@
 # The secrets are created empty and the cores fill them, so no value passes through Terraform.
 
 locals {
-  prefix  = "${var.name}-core-${local.first}"
-  account = data.aws_caller_identity.this.account_id
-  secrets = { for name, secret in aws_secretsmanager_secret.this : name => secret.arn }
-  kms_key = var.regions[0].machines.kms_key
+  prefix    = "${var.name}-core-${local.first}"
+  partition = data.aws_partition.this.partition
+  account   = data.aws_caller_identity.this.account_id
+  secrets   = { for name, secret in aws_secretsmanager_secret.this : name => secret.arn }
+  kms_key   = var.regions[0].machines.kms_key
 
   edge_accounts = distinct(concat([local.account], var.edge_accounts))
   aws_accounts  = [for id in local.edge_accounts : id if can(regex("^[0-9]+$", id))]
@@ -21,6 +22,8 @@ locals {
 }
 
 data "aws_caller_identity" "this" {}
+
+data "aws_partition" "this" {}
 
 resource "aws_secretsmanager_secret" "this" {
   for_each                = toset(["operator-key", "core-tokens", "edge-token"])
@@ -39,16 +42,17 @@ resource "aws_iam_role_policy" "cores" {
 
 # Edges assume this role in order to read their join token. It trusts the names that the modules for edges give their identities.
 resource "aws_iam_role" "edges" {
-  name = "${local.prefix}-edges"
-  tags = var.tags
+  name                 = "${local.prefix}-edges"
+  tags                 = var.tags
+  permissions_boundary = var.permissions_boundary
   assume_role_policy = jsonencode({
     Version = "2012-10-17"
     Statement = concat(
       [{
         Effect    = "Allow"
         Action    = "sts:AssumeRole"
-        Principal = { AWS = [for id in local.aws_accounts : "arn:aws:iam::${id}:root"] }
-        Condition = { ArnLike = { "aws:PrincipalArn" = "arn:aws:iam::*:role/${var.name}-edge-*" } }
+        Principal = { AWS = [for id in local.aws_accounts : "arn:${local.partition}:iam::${id}:root"] }
+        Condition = { ArnLike = { "aws:PrincipalArn" = "arn:${local.partition}:iam::*:role/${var.name}-edge-*" } }
       }],
       [for project in local.gcp_projects : {
         Effect    = "Allow"
@@ -79,9 +83,10 @@ resource "aws_iam_role_policy" "edges" {
 }
 
 resource "aws_iam_role" "gcp_cores" {
-  count = var.gcp_cores == null ? 0 : 1
-  name  = "${local.prefix}-gcp"
-  tags  = var.tags
+  count                = var.gcp_cores == null ? 0 : 1
+  name                 = "${local.prefix}-gcp"
+  tags                 = var.tags
+  permissions_boundary = var.permissions_boundary
   assume_role_policy = jsonencode({
     Version = "2012-10-17"
     Statement = [{

@@ -172,6 +172,12 @@ variable "ssh_cidrs" {
   nullable    = false
 }
 
+variable "permissions_boundary" {
+  description = "The ARN of an IAM policy, which becomes the permissions boundary of every role that the module creates."
+  type        = string
+  default     = null
+}
+
 variable "tags" {
   description = "Tags for the resources."
   type        = map(string)

@@ -32,9 +32,10 @@ module "settings" {
 }
 
 module "release" {
-  source   = "../internal/aws-release"
-  release  = module.inputs.release
-  settings = module.settings.json
+  source               = "../internal/aws-release"
+  release              = module.inputs.release
+  settings             = module.settings.json
+  permissions_boundary = var.permissions_boundary
 }
 
 module "instances" {

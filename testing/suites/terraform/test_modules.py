@@ -46,6 +46,13 @@ def test_no_resource_puts_a_secret_into_the_state():
         assert not re.search(r"_secret_version|google_client_config|google_service_account_key", path.read_text()), path
 
 
+def test_aws_modules_fix_no_partition_and_give_every_role_the_boundary():
+    text = "".join(path.read_text() for path in SOURCES.glob("modules/**/aws-*/*.tf"))
+    assert "arn:aws:" not in text
+    roles = re.findall(r'^resource "aws_iam_role" .*?^}', text, re.M | re.S)
+    assert roles and all("= var.permissions_boundary" in role for role in roles)
+
+
 @pytest.mark.parametrize("name", MODULES)
 def test_module_is_valid_and_passes_its_tests(tree, name):
     module = Module(tree / name)

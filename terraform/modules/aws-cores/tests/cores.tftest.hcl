@@ -73,3 +73,30 @@ run "refuses_a_continent_without_a_default_for_the_backup" {
 
   expect_failures = [terraform_data.backup]
 }
+
+run "govcloud_with_a_permissions_boundary" {
+  state_key = "govcloud"
+  variables {
+    regions              = [{ name = "us-gov-west-1", machines = { image = "ami-1", kms_key = "arn:aws-us-gov:kms:us-gov-west-1:123456789012:key/1" } }]
+    tls_secret           = "arn:aws-us-gov:secretsmanager:us-gov-west-1:123456789012:secret:tls-a1b2c3"
+    restore_url          = "s3://tributary-backup-0123abcd?region=us-gov-east-1"
+    permissions_boundary = "arn:aws-us-gov:iam::123456789012:policy/boundary"
+  }
+  override_data {
+    target = data.aws_partition.this
+    values = { partition = "aws-us-gov" }
+  }
+
+  assert {
+    condition     = toset(regexall("arn:[^:]*", "${aws_iam_role_policy.cores.policy} ${aws_iam_role.edges.assume_role_policy}")) == toset(["arn:aws-us-gov"])
+    error_message = "All ARNs have the partition of the provider."
+  }
+  assert {
+    condition     = local.backup_region == "us-gov-east-1"
+    error_message = "The backup stays in the partition."
+  }
+  assert {
+    condition     = alltrue([for role in [module.release.role, aws_iam_role.edges] : role.permissions_boundary == var.permissions_boundary])
+    error_message = "The roles have the permissions boundary."
+  }
+}

@@ -13,6 +13,14 @@ variables {
 }
 
 run "edges" {
+  variables {
+    permissions_boundary = "arn:aws:iam::123456789012:policy/boundary"
+  }
+
+  assert {
+    condition     = module.release.role.permissions_boundary == var.permissions_boundary
+    error_message = "The role has the permissions boundary."
+  }
   assert {
     condition     = length(distinct(values(jsondecode(module.settings.json).machines)[*].zone)) == 2
     error_message = "The edges are in different zones."

@@ -7,6 +7,8 @@ locals {
   secrets = concat(var.release.tls_secret[*], var.release.oidc_secret[*])
 }
 
+data "aws_partition" "this" {}
+
 resource "aws_s3_bucket" "this" {
   region        = local.region
   bucket_prefix = "${var.release.name}-"
@@ -46,8 +48,9 @@ resource "aws_s3_object" "settings" {
 }
 
 resource "aws_iam_role" "this" {
-  name = local.name
-  tags = var.release.tags
+  name                 = local.name
+  tags                 = var.release.tags
+  permissions_boundary = var.permissions_boundary
   assume_role_policy = jsonencode({
     Version   = "2012-10-17"
     Statement = [{ Effect = "Allow", Action = "sts:AssumeRole", Principal = { Service = "ec2.amazonaws.com" } }]
@@ -63,7 +66,7 @@ resource "aws_iam_role_policy" "read" {
       [{ Effect = "Allow", Action = "s3:GetObject", Resource = "${aws_s3_bucket.this.arn}/*" }],
       [for secret in local.secrets : { Effect = "Allow", Action = "secretsmanager:GetSecretValue", Resource = secret }],
       [for secret in local.secrets : {
-        Effect    = "Allow", Action = "kms:Decrypt", Resource = "arn:aws:kms:*:*:key/*"
+        Effect    = "Allow", Action = "kms:Decrypt", Resource = "arn:${data.aws_partition.this.partition}:kms:*:*:key/*"
         Condition = { StringEquals = { "kms:EncryptionContext:SecretARN" = secret } }
       }],
       [for key in var.release.kms_key[*] : { Effect = "Allow", Action = "kms:Decrypt", Resource = key }],
@@ -78,7 +81,7 @@ resource "aws_iam_instance_profile" "this" {
 }
 
 output "role" {
-  value = { name = aws_iam_role.this.name, arn = aws_iam_role.this.arn }
+  value = { name = aws_iam_role.this.name, arn = aws_iam_role.this.arn, permissions_boundary = aws_iam_role.this.permissions_boundary }
 }
 
 output "machines" {

@@ -7,3 +7,8 @@ variable "settings" {
   description = "The content of settings.json."
   type        = string
 }
+
+variable "permissions_boundary" {
+  description = "The ARN of the role's permissions boundary, or null."
+  type        = string
+}

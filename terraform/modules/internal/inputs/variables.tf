@@ -59,9 +59,17 @@ variable "regions" {
 
   validation {
     condition = alltrue([
-      for region in var.regions : can(regex(var.cloud == "aws" ? "^[a-z]{2}-[a-z]+-[0-9]$" : "^[a-z]+-[a-z]+[0-9]{1,2}$", region.name))
+      for region in var.regions : can(regex(var.cloud == "aws" ? "^[a-z]{2}(-gov)?-[a-z]+-[0-9]$" : "^[a-z]+-[a-z]+[0-9]{1,2}$", region.name))
     ])
     error_message = "A region must be named like ${var.cloud == "aws" ? "eu-west-1 on AWS" : "europe-west1 on Google Cloud"}. These were given: ${join(", ", var.regions[*].name)}."
+  }
+  validation {
+    condition     = !anytrue([for region in var.regions : can(regex("^cn-|-iso", region.name))])
+    error_message = "The machines use endpoints in amazonaws.com, which the regions in China and the isolated regions do not have. Choose a commercial region or GovCloud."
+  }
+  validation {
+    condition     = alltrue([for region in var.regions : region.machines.image != null if startswith(region.name, "us-gov-")])
+    error_message = "There is no default image in GovCloud. Give the id of an AMI in machines.image."
   }
   validation {
     condition     = length(var.regions) > 0 && length(distinct(var.regions[*].name)) == length(var.regions)
@@ -93,7 +101,7 @@ variable "regions" {
   }
   validation {
     condition = alltrue([for region in var.regions : alltrue([
-      for key in region.machines.kms_key[*] : can(regex(var.cloud == "aws" ? "^arn:aws:kms:${region.name}:[0-9]+:key/" : "^projects/[^/]+/locations/${region.name}/keyRings/", key))
+      for key in region.machines.kms_key[*] : can(regex(var.cloud == "aws" ? "^arn:aws[a-z-]*:kms:${region.name}:[0-9]+:key/" : "^projects/[^/]+/locations/${region.name}/keyRings/", key))
     ])])
     error_message = "A kms_key must be the ${var.cloud == "aws" ? "ARN" : "id"} of a key in the region of its machines, and not an alias."
   }
@@ -148,7 +156,7 @@ variable "tls_secret" {
   default = null
 
   validation {
-    condition     = var.tls_secret == null || can(regex(var.cloud == "aws" ? "^arn:aws:secretsmanager:" : "^projects/[^/]+/secrets/[^/]+$", var.tls_secret))
+    condition     = var.tls_secret == null || can(regex(var.cloud == "aws" ? "^arn:aws[a-z-]*:secretsmanager:" : "^projects/[^/]+/secrets/[^/]+$", var.tls_secret))
     error_message = "The tls_secret must be ${var.cloud == "aws" ? "the ARN of a secret in Secrets Manager" : "the id of a secret, as in projects/PROJECT/secrets/NAME"}."
   }
 }
@@ -158,7 +166,7 @@ variable "oidc_secret" {
   default = null
 
   validation {
-    condition     = var.oidc_secret == null || can(regex(var.cloud == "aws" ? "^arn:aws:secretsmanager:" : "^projects/[^/]+/secrets/[^/]+$", var.oidc_secret))
+    condition     = var.oidc_secret == null || can(regex(var.cloud == "aws" ? "^arn:aws[a-z-]*:secretsmanager:" : "^projects/[^/]+/secrets/[^/]+$", var.oidc_secret))
     error_message = "The oidc_secret must be ${var.cloud == "aws" ? "the ARN of a secret in Secrets Manager" : "the id of a secret, as in projects/PROJECT/secrets/NAME"}."
   }
 }

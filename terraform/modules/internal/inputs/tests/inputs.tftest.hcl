@@ -3,7 +3,7 @@ variables {
   role     = "edge"
   name     = "shop"
   archive  = "main.tf" # any file will do
-  machines = { count = 2, size = "small", instance_type = null, disk_gb = null, kms_key = null }
+  machines = { count = 2, size = "small", instance_type = null, disk_gb = null, kms_key = null, image = null }
   network  = { cidr = null, id = null, subnets = [], private = false }
 }
 
@@ -143,4 +143,22 @@ run "refuses_the_client_secret_itself" {
   }
 
   expect_failures = [var.oidc_secret]
+}
+
+run "refuses_a_region_in_china" {
+  command = plan
+  variables {
+    regions = [{ name = "cn-north-1", machines = var.machines, network = var.network }]
+  }
+
+  expect_failures = [var.regions]
+}
+
+run "refuses_govcloud_without_an_image" {
+  command = plan
+  variables {
+    regions = [{ name = "us-gov-west-1", machines = var.machines, network = var.network }]
+  }
+
+  expect_failures = [var.regions]
 }

@@ -27,3 +27,7 @@ mock_resource "aws_lb_target_group" {
 mock_data "aws_caller_identity" {
   defaults = { account_id = "123456789012" }
 }
+
+mock_data "aws_partition" {
+  defaults = { partition = "aws" }
+}
