@@ -287,6 +287,7 @@ def test_counts_are_exact_while_machines_are_upgraded_and_replaced(site, archive
 
     first, second = (machine.address for machine in deployment.machines("edge"))
     config = re.sub(".*edge-3.*", "", (ROOT / "deploy/balancers/haproxy.cfg").read_text())
+    config = config.replace("on-marked-down shutdown-sessions", "")  # The modules' balancers keep connections too.
     config = write_file(site.folder, "haproxy.cfg", config.replace("10.0.0.11", first).replace("10.0.0.12", second))
     site.enter_context(processes.background([haproxy, "-f", config], site.folder / "haproxy.log"))
     eventually(lambda: ports.OTLP_HTTP in ports.taken())

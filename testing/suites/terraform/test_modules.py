@@ -53,6 +53,17 @@ def test_aws_modules_fix_no_partition_and_give_every_role_the_boundary():
     assert roles and all("= var.permissions_boundary" in role for role in roles)
 
 
+@pytest.mark.parametrize(("cloud", "interval"), [("aws", "interval"), ("gcp", "check_interval_sec")])
+def test_balancer_notices_a_stopping_node_within_half_of_its_delay(cloud, interval):
+    def number(file, name):
+        [found] = re.findall(rf'\b{name} += "?(\d+)', (SOURCES / "modules/internal" / file).read_text())
+        return int(found)
+
+    balancer = f"{cloud}-region/balancer.tf"
+    seconds = number(balancer, interval) * number(balancer, "unhealthy_threshold")
+    assert seconds <= number("settings/main.tf", "delay") / 2
+
+
 @pytest.mark.parametrize("name", MODULES)
 def test_module_is_valid_and_passes_its_tests(tree, name):
     module = Module(tree / name)

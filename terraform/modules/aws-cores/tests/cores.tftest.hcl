@@ -52,6 +52,7 @@ run "several_regions_without_a_backup" {
   variables {
     regions = [{ name = "eu-west-1", machines = { count = 1 } }, { name = "us-east-1", machines = { count = 2 } }]
     backup  = { enabled = false }
+    config  = "edge: { window: 5s, shutdown: { delay: 40s, timeout: 30s } }"
   }
 
   assert {
@@ -59,7 +60,7 @@ run "several_regions_without_a_backup" {
     error_message = "Each region is one failure domain."
   }
   assert {
-    condition     = jsondecode(module.settings.json).config == var.config && output.backup_url == null
+    condition     = yamldecode(jsondecode(module.settings.json).config) == yamldecode(var.config) && output.backup_url == null
     error_message = "The configuration is left as it is."
   }
 }

@@ -41,6 +41,10 @@ run "edges" {
     condition     = yamldecode(jsondecode(module.settings.json).config).memory == "90%"
     error_message = "An edge may use the memory of its machine."
   }
+  assert {
+    condition     = yamldecode(jsondecode(module.settings.json).config).edge.shutdown.delay == "20s"
+    error_message = "A stopping edge waits for its load balancer."
+  }
 }
 
 run "refuses_cores_that_do_not_trust_it" {

@@ -29,6 +29,10 @@ run "edges" {
     condition     = output.release == "${substr(filesha256(var.archive), 0, 16)}+${substr(sha256(jsondecode(module.settings.json).config), 0, 8)}"
     error_message = "The release is named after the archive and the configuration that the machines install."
   }
+  assert {
+    condition     = yamldecode(jsondecode(module.settings.json).config).edge.shutdown.delay == "20s"
+    error_message = "A stopping edge waits for its load balancer."
+  }
 }
 
 run "refuses_cores_that_do_not_trust_it" {

@@ -44,15 +44,22 @@ resource "aws_lb_target_group" "this" {
     type    = "source_ip"
   }
 
+  # A stopping node closes its connections itself. A reset could lose a response, and the retry would count at another edge.
+  target_health_state {
+    enable_unhealthy_connection_termination = false
+    unhealthy_draining_interval             = 60
+  }
+
+  # It must fail well within the shutdown delay that the module settings gives the nodes.
   health_check {
     protocol            = "HTTP"
     port                = local.health_port
     path                = "/health"
     matcher             = "200"
-    interval            = 10
-    timeout             = 5
+    interval            = 5
+    timeout             = 4
     healthy_threshold   = 2
-    unhealthy_threshold = 3
+    unhealthy_threshold = 2
   }
 }
 

@@ -26,13 +26,14 @@ resource "google_compute_address" "balancer" {
   labels       = var.layout.tags
 }
 
+# It must fail well within the shutdown delay that the module settings gives the nodes.
 resource "google_compute_region_health_check" "this" {
   name                = local.balancer_name
   region              = local.region
-  check_interval_sec  = 10
-  timeout_sec         = 5
+  check_interval_sec  = 5
+  timeout_sec         = 4
   healthy_threshold   = 2
-  unhealthy_threshold = 3
+  unhealthy_threshold = 2
 
   http_health_check {
     port         = local.health_port

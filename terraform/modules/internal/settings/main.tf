@@ -8,14 +8,15 @@ locals {
 
   own = try(yamldecode(var.release.config), {})
   added = merge(
+    # A load balancer needs 10 s to notice that a node is stopping, and some more to stop sending it new connections.
+    { edge = { shutdown = merge({ delay = "20s" }, try(local.own.edge.shutdown, {})) } },
     { for backup in try(var.cluster.backup[*], []) : "backup" => merge(local.backup, { url = backup.url }) },
     { for _ in var.release.tls_secret[*] : "listen" => { tls = local.tls } },
     { for _ in var.release.oidc_secret[*] : "oidc" => local.oidc },
   )
   merged = merge(local.own, { for section, fields in local.added : section => merge(try(local.own[section], {}), fields) })
-  config = length(local.added) == 0 ? var.release.config : yamlencode(local.merged)
   # These machines run nothing else. By default, an edge would leave most of their memory to applications.
-  installed_config = var.release.role == "edge" ? yamlencode(merge({ memory = "90%" }, local.merged)) : local.config
+  installed_config = var.release.role == "edge" ? yamlencode(merge({ memory = "90%" }, local.merged)) : yamlencode(local.merged)
 
   unreachable = flatten([for name, region in var.regions : [
     for cidr in distinct(var.cluster.private_cidrs) : "from ${name} to ${cidr}"
@@ -44,5 +45,5 @@ output "json" {
 }
 
 output "release" {
-  value = join("+", compact([substr(var.release.sha256, 0, 16), local.installed_config == "" ? "" : substr(sha256(local.installed_config), 0, 8)]))
+  value = "${substr(var.release.sha256, 0, 16)}+${substr(sha256(local.installed_config), 0, 8)}"
 }
