@@ -69,12 +69,16 @@ core:
   # Kubernetes cannot change these two after the installation. If `className` is empty, the default class is used.
   storage: { size: 100Gi, className: "" }
   # The Service for the web UI and queries.
-  service: { type: ClusterIP, annotations: {} }
+  service: { type: ClusterIP, annotations: {}, externalTrafficPolicy: Cluster, loadBalancerSourceRanges: [] }
   # One Service for each core, by which edges outside of Kubernetes reach it on UDP port 7443 and TCP port 7444.
   external:
     enabled: false
     type: LoadBalancer
     annotations: {}
+    # Only Local keeps the addresses of the edges, which `networkPolicy.externalEdgesFrom` needs.
+    externalTrafficPolicy: Cluster
+    # The address ranges of those edges, such as [203.0.113.0/24]. The type LoadBalancer requires them.
+    loadBalancerSourceRanges: []
     # The host names and IP addresses that those edges use, for the cores' certificates.
     hosts: []
     # With the type NodePort, each core has two ports: 30740 (UDP) and 30741 (TCP) for core 0, 30742 and 30743 for core 1, …
@@ -109,7 +113,13 @@ edge:
   # By default the outbox, the journal, and the queues for forwarding and tail sampling hold up to 21 GiB together.
   storage: { size: 30Gi, className: "" }
   # The Service for OTLP.
-  service: { type: ClusterIP, annotations: {} }
+  service:
+    type: ClusterIP
+    annotations: {}
+    # For the types LoadBalancer and NodePort. With Cluster, each node would choose its own edge for the same client.
+    externalTrafficPolicy: Local
+    # For the type LoadBalancer: the address ranges of the clients. An empty list allows everyone.
+    loadBalancerSourceRanges: []
   # Keeps each client address on one edge, because only the edge that has counted a request recognises its retry.
   sessionAffinity: true
   autoscaling:
@@ -157,6 +167,7 @@ podSecurityContext:
 ingress:
   enabled: false
   className: ""
+  # With `tls.enabled`, tell the controller here that the pods speak HTTPS, as examples/production.yaml does.
   annotations: {}
   # The host for the web UI and queries, and the one for OTLP/HTTP. Either may be empty.
   host: ""
@@ -170,7 +181,7 @@ networkPolicy:
   otlpFrom: []
   queriesFrom: []
   metricsFrom: []
-  # The edges outside of Kubernetes, if `core.external.enabled` is true.
+  # The edges outside of Kubernetes. With `core.external.enabled`, this list must not be empty.
   externalEdgesFrom: []
 
 # Lets the Prometheus Operator scrape the pods' own metrics.

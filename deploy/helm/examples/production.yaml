@@ -23,17 +23,25 @@ slos:
 
 core:
   zoneSpread: DoNotSchedule
-  external: { enabled: true, hosts: [core-0.example.com, core-1.example.com, core-2.example.com] }
+  external:
+    enabled: true
+    hosts: [core-0.example.com, core-1.example.com, core-2.example.com]
+    loadBalancerSourceRanges: [203.0.113.0/24]   # the addresses of the edges elsewhere
+    externalTrafficPolicy: Local
 edge:
   region: eu-1
   autoscaling: { enabled: true }
 
 ingress:
   enabled: true
+  className: nginx
+  # The pods speak only TLS. Other controllers have other annotations for that.
+  annotations: { nginx.ingress.kubernetes.io/backend-protocol: HTTPS }
   host: tributary.example.com
   tlsSecretName: tributary-tls
 networkPolicy:
   enabled: true
+  externalEdgesFrom: [{ ipBlock: { cidr: 203.0.113.0/24 } }]
 serviceMonitor:
   enabled: true
   apiKey: prometheus

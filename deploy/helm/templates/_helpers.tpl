@@ -55,6 +55,17 @@ labels:
 {{- list (printf "%s.svc.%s" $long $.Values.clusterDomain) (printf "%s.svc" $long) $allowed $short | compact | toJson }}
 {{- end }}
 
+{{/* The type of a Service, and the fields that Kubernetes accepts only for some types. Takes the Service's values. */}}
+{{- define "tributary.serviceType" -}}
+type: {{ .type }}
+{{- if and (ne .type "ClusterIP") .externalTrafficPolicy }}
+externalTrafficPolicy: {{ .externalTrafficPolicy }}
+{{- end }}
+{{- if and (eq .type "LoadBalancer") .loadBalancerSourceRanges }}
+loadBalancerSourceRanges: {{ toJson .loadBalancerSourceRanges }}
+{{- end }}
+{{- end }}
+
 {{/* The configuration file of a role. It must not depend on the replicas, or scaling would restart all pods. */}}
 {{- define "tributary.config" -}}
 {{- $ := first . }}

@@ -14,6 +14,9 @@ spec:
             matchLabels: {{- include "tributary.releaseLabels" . | nindent 14 }}
     {{- $rules := list (list $policy.otlpFrom "[{ port: 4317 }, { port: 4318 }]") (list $policy.queriesFrom "[{ port: 9090 }]") (list $policy.metricsFrom "[{ port: 8888 }]") }}
     {{- if .Values.core.external.enabled }}
+    {{- if not $policy.externalEdgesFrom }}
+    {{- fail "With core.external.enabled, networkPolicy.externalEdgesFrom must name the edges, such as [{ ipBlock: { cidr: 203.0.113.0/24 } }]." }}
+    {{- end }}
     {{- $rules = append $rules (list $policy.externalEdgesFrom "[{ port: 7443, protocol: UDP }, { port: 7444 }]") }}
     {{- end }}
     {{- range $rules }}

@@ -8,7 +8,7 @@ metadata:
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  type: {{ .Values.edge.service.type }}
+  {{- include "tributary.serviceType" .Values.edge.service | nindent 2 }}
   selector: {{- include "tributary.selector" (list . (include "tributary.receiver" .)) | nindent 4 }}
   {{- if .Values.edge.sessionAffinity }}
   {{- /* The affinity expires before a connection reaches its maximum age, so that the client can then move. */}}
@@ -41,12 +41,15 @@ metadata:
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  type: {{ .Values.core.service.type }}
+  {{- include "tributary.serviceType" .Values.core.service | nindent 2 }}
   selector: {{- include "tributary.selector" (list . "core") | nindent 4 }}
   ports:
     - { name: api, port: 9090, appProtocol: {{ $scheme }} }
     - { name: admin, port: 7444 }
 {{- $external := .Values.core.external }}
+{{- if and $external.enabled (eq $external.type "LoadBalancer") (not $external.loadBalancerSourceRanges) }}
+{{- fail "core.external.loadBalancerSourceRanges must have the address ranges of the edges. For everyone, give [0.0.0.0/0]." }}
+{{- end }}
 {{- range $number := until ($external.enabled | ternary (int .Values.core.replicas) 0) }}
 ---
 apiVersion: v1
@@ -57,7 +60,7 @@ metadata:
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  type: {{ $external.type }}
+  {{- include "tributary.serviceType" $external | nindent 2 }}
   selector:
     statefulset.kubernetes.io/pod-name: {{ include "tributary.name" $ }}-core-{{ $number }}
   ports:

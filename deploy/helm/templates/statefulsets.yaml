@@ -1,3 +1,9 @@
+{{- /*
+A cloud's load balancer needs about 30 s to notice a terminating pod. A longer edge.shutdown.delay would not help, because
+kube-proxy sends nothing to a pod that is not ready. Both roles wait, so that the cores still outlast the edges.
+*/}}
+{{- $hasBalancer := has "LoadBalancer" (list .Values.edge.service.type .Values.core.service.type) }}
+{{- $preStopSeconds := and $hasBalancer (semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version) | ternary 35 0 }}
 {{- range $role := include "tributary.roles" . | fromJsonArray }}
 {{- $values := get $.Values $role }}
 {{- $isCore := eq $role "core" }}
@@ -27,7 +33,7 @@ spec:
       labels: {{- merge (fromYaml $selector) $values.podLabels | toYaml | nindent 8 }}
       annotations: {{- merge (dict "checksum/config" (sha256sum $config)) $values.podAnnotations | toYaml | nindent 8 }}
     spec:
-      terminationGracePeriodSeconds: {{ $isCore | ternary $values.terminationGracePeriodSeconds (add $values.shutdownTimeoutSeconds 30) }}
+      terminationGracePeriodSeconds: {{ $isCore | ternary $values.terminationGracePeriodSeconds (add $values.shutdownTimeoutSeconds 30) | add $preStopSeconds }}
       topologySpreadConstraints:
         {{- range $key, $action := dict "topology.kubernetes.io/zone" $values.zoneSpread "kubernetes.io/hostname" "ScheduleAnyway" }}
         - topologyKey: {{ $key }}
@@ -66,6 +72,10 @@ spec:
             - { name: link, containerPort: 7443, protocol: UDP }
             - { name: admin, containerPort: 7444 }
             {{- end }}
+          {{- with $preStopSeconds }}
+          lifecycle:
+            preStop: { sleep: { seconds: {{ . }} } }
+          {{- end }}
           livenessProbe:
             httpGet: { path: /health/live, port: health }
             timeoutSeconds: 5

@@ -1,6 +1,7 @@
 """What the chart renders. These tests start no pods."""
 
 import json
+import re
 
 import pytest
 
@@ -8,10 +9,19 @@ from testing.harness import processes
 from testing.harness.kubernetes import CHART, Release
 
 EXAMPLES = sorted((CHART / "examples").glob("*.yaml"))
+PRODUCTION = "-f", CHART / "examples/production.yaml"
+BALANCER = "-f", CHART / "examples/load-balancer.yaml"
 
 
 def template(*flags, **options):
     return processes.run(["helm", "template", "tributary", CHART, *flags], **options)
+
+
+def manifest(kind, name, *flags):
+    """The text of one object."""
+    objects = template(*flags).stdout.split("\n---\n")
+    [text] = [text for text in objects if f"kind: {kind}\nmetadata:\n  name: tributary-{name}\n" in text]
+    return text
 
 
 @pytest.mark.parametrize("example", ["/dev/null", *EXAMPLES], ids=["defaults", *(path.stem for path in EXAMPLES)])
@@ -48,6 +58,44 @@ def test_file_is_configured_and_mounted_only_for_its_role(example, role, folder)
     assert f"kind: StatefulSet\nmetadata:\n  name: tributary-{role}\n" in pods
 
 
+@pytest.mark.parametrize(("role", "name"), [("edge", "otlp"), ("core", "core")])
+@pytest.mark.parametrize("kind", ["ClusterIP", "NodePort", "LoadBalancer"])
+def test_service_has_the_fields_that_its_type_allows(role, name, kind):
+    values = {"type": kind, "externalTrafficPolicy": "Local", "loadBalancerSourceRanges": ["192.0.2.0/24"]}
+    service = manifest("Service", name, f"--set-json={role}.service={json.dumps(values)}")
+    assert ("externalTrafficPolicy: Local" in service) == (kind != "ClusterIP")
+    assert ('loadBalancerSourceRanges: ["192.0.2.0/24"]' in service) == (kind == "LoadBalancer")
+
+
+def test_load_balancer_keeps_a_client_on_one_edge_by_default():
+    service = manifest("Service", "otlp", *BALANCER)
+    assert "externalTrafficPolicy: Local" in service and "sessionAffinity: ClientIP" in service
+
+
+@pytest.mark.parametrize(("role", "grace"), [("core", 60), ("edge", 330)])
+def test_pods_wait_for_a_load_balancer_before_they_stop(role, grace):
+    def seconds(*flags):
+        pods = manifest("StatefulSet", role, *flags)
+        return [int(found) for found in re.findall(r"(?:GracePeriodSeconds|preStop.*seconds): (\d+)", pods)]
+
+    assert seconds(*BALANCER) == [grace + 35, 35]
+    assert seconds() == seconds(*BALANCER, "--kube-version=1.29.0") == [grace]
+
+
+def test_production_opens_the_ports_of_the_cores_only_to_its_edges():
+    for number in range(3):
+        service = manifest("Service", f"core-{number}-external", *PRODUCTION)
+        assert 'loadBalancerSourceRanges: ["203.0.113.0/24"]' in service and "externalTrafficPolicy: Local" in service
+    rules = manifest("NetworkPolicy", "network", *PRODUCTION).split("- ports:")
+    pods, edges = (rule for rule in rules if "7443" in rule or "7444" in rule)
+    assert "podSelector" in pods and "cidr: 203.0.113.0/24" in edges
+
+
+def test_production_tells_the_ingress_that_the_pods_speak_tls():
+    ingress = manifest("Ingress", "ingress", *PRODUCTION)
+    assert 'ingressClassName: "nginx"' in ingress and "nginx.ingress.kubernetes.io/backend-protocol: HTTPS" in ingress
+
+
 @pytest.mark.parametrize(
     ("mistake", "message"),
     [
@@ -56,6 +104,8 @@ def test_file_is_configured_and_mounted_only_for_its_role(example, role, folder)
         ("core.enabled=false,edge.enabled=false", "at least one"),
         ("backup.url=s3://metrics/prod", "backup.secretName"),
         ("serviceMonitor.enabled=true", "serviceMonitor.apiKey"),
+        ("core.external.enabled=true", "loadBalancerSourceRanges"),
+        ("core.external.enabled=true,core.external.type=NodePort,networkPolicy.enabled=true", "externalEdgesFrom"),
     ],
 )
 def test_mistake_in_the_values_is_named(mistake, message):
