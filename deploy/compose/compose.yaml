@@ -35,7 +35,7 @@ services:
     <<: *node
     command: core --config /etc/tributary.yaml --init --name core-1 --host core-1 --zone a
     volumes: ["core-1:/var/lib/tributary", "./tributary.yaml:/etc/tributary.yaml:ro,z"]
-    ports: ["127.0.0.1:9090:9090"]
+    ports: ["127.0.0.1:9090:9090", "127.0.0.1:8428:8428", "127.0.0.1:8888:8888", "127.0.0.1:13133:13133"]
     networks: &cores { default: { aliases: [cores] } }
   core-2:
     <<: *joining-core
@@ -54,7 +54,7 @@ services:
     <<: *edge
     command: edge --config /etc/tributary.yaml --join core-1:7444 --token-file /run/tributary/edge-eu
     volumes: ["edge-eu:/var/lib/tributary", "./tributary.yaml:/etc/tributary.yaml:ro,z", "tokens:/run/tributary:ro"]
-    ports: ["127.0.0.1:4317:4317", "127.0.0.1:4318:4318"]
+    ports: ["127.0.0.1:4317:4317", "127.0.0.1:4318:4318", "127.0.0.1:8889:8889"]
   edge-us:
     <<: *edge
     command: edge --config /etc/tributary.yaml --join core-1:7444 --token-file /run/tributary/edge-us

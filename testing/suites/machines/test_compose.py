@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from testing.harness import ROOT, otlp
+from testing.harness import ROOT, otlp, ports
 from testing.harness.client import CALLS, Client
 from testing.suites.machines.docker import Docker, Programs
 from testing.suites.machines.machine import GATEWAY, Machine, once_up, send_and_await
@@ -59,6 +59,12 @@ def test_the_cluster_starts_and_stops_without_restarts(docker):
     assert len(send_and_await(edges, cores[2], "first")) == 2
     docker.compose("exec", "core-1", "tributary", "ctl", "status", "--wait")
 
+    # The other ports of `tributary dev` are published too. Port 8889 counts from its first scrape.
+    assert cores[0].is_up("/health/status", ports.HEALTH) and cores[0].is_up("/health", ports.API_ALIAS)
+    assert cores[0].counters("^tributary_core_up$") and edges[0].is_up("/metrics", ports.SPAN_METRICS)
+    send_and_await(edges, cores[2], "scraped")
+    assert b'span_name="scraped"' in edges[0].request(ports.SPAN_METRICS, "GET", "/metrics").body
+
     # The image has no shell, an ordinary user and a read-only root.
     docker.compose("exec", "core-2", "sh", "-c", "true", fails=True)
     core = containers(docker)["core-2"]
@@ -77,7 +83,7 @@ def test_the_cluster_starts_and_stops_without_restarts(docker):
     print(f"The cluster has stopped in {time.monotonic() - began:.0f} s")
     assert not {name: code for name, each in containers(docker).items() if (code := each["State"]["ExitCode"])}
     docker.compose("up", "--wait", *CORES)
-    once_up(lambda: cores[0].await_total(f'sum({CALLS}{{service_name="machines"}})', 6))
+    once_up(lambda: cores[0].await_total(f'sum({CALLS}{{service_name="machines"}})', 8))
     listed = docker.compose("exec", "core-1", "tributary", "ctl", "edge", "list")
     assert all(re.search(f"{name} .*signed off", listed) for name in EDGES), listed
     assert_no_restarts(docker)
@@ -86,7 +92,7 @@ def test_the_cluster_starts_and_stops_without_restarts(docker):
     docker.compose("down")
     start_cluster(docker, "--file", "compose.yaml", "--file", "demo.yaml")
     once_up(lambda: cores[0].await_total(f'count(sum by (region) ({CALLS}{{service_name!="machines"}}))', 2))
-    cores[0].await_total(f'sum({CALLS}{{service_name="machines"}})', 6)
+    cores[0].await_total(f'sum({CALLS}{{service_name="machines"}})', 8)
     assert_no_restarts(docker)
 
 
