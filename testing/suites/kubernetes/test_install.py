@@ -3,9 +3,12 @@
 import os
 import re
 
+import pytest
+
 from testing.harness import otlp, ports, processes, write_file
 from testing.harness.client import CALLS, Client
-from testing.harness.kubernetes import CHART, TENANT_KEY, Release, merged
+from testing.harness.kubernetes import CHART, TENANT_KEY, Release, load_image, merged
+from testing.harness.peers import prometheus_image
 from testing.harness.server import default_binary
 from testing.harness.waiting import eventually
 from testing.suites.kubernetes.load import timed
@@ -78,6 +81,24 @@ def test_edges_elsewhere_forward_through_the_external_services(empty, values, tm
         edges.apply(edge={"region": "elsewhere"})
         send_when_reachable(edges.client("otlp"), "elsewhere")
         empty.client("core").await_total(f'{CALLS}{{region="elsewhere"}}', 10)
+
+
+@pytest.mark.needs("prometheus")
+def test_prometheus_agent_scrapes_the_annotated_pods(empty, tmp_path):
+    tag = load_image(prometheus_image.archive(tmp_path), tmp_path, "prometheus")
+    objects = (CHART / "examples/prometheus-agent/agent.yaml").read_text()
+    objects = objects.replace(prometheus_image.NAME, f"tributary:{tag}")
+    objects = objects.replace("namespace: tributary", f"namespace: {empty.namespace}")
+    empty.set_secret("prometheus-agent", key="the-key-of-the-prometheus-agent")
+    empty.apply("-f", CHART / "examples/prometheus-agent.yaml")
+    try:
+        empty.kubectl("apply", "--warnings-as-errors", "-f-", input=objects)
+        empty.kubectl("rollout", "status", "deployment/prometheus-agent")
+        [series] = empty.client("core").await_total(f'up{{job="pods",namespace="{empty.namespace}"}}', 1)
+        assert dict(series)["pod"].startswith("prometheus-agent-")
+    finally:
+        print(empty.kubectl("logs", "deployment/prometheus-agent", fails=None))
+        empty.kubectl("delete", "--ignore-not-found", "-f-", input=objects)
 
 
 def send_when_reachable(client, service):

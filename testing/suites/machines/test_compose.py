@@ -9,6 +9,7 @@ import pytest
 
 from testing.harness import ROOT, otlp, ports
 from testing.harness.client import CALLS, Client
+from testing.harness.peers import prometheus_image
 from testing.suites.machines.docker import Docker, Programs
 from testing.suites.machines.machine import GATEWAY, Machine, once_up, send_and_await
 
@@ -93,6 +94,14 @@ def test_the_cluster_starts_and_stops_without_restarts(docker):
     start_cluster(docker, "--file", "compose.yaml", "--file", "demo.yaml")
     once_up(lambda: cores[0].await_total(f'count(sum by (region) ({CALLS}{{service_name!="machines"}}))', 2))
     cores[0].await_total(f'sum({CALLS}{{service_name="machines"}})', 8)
+    assert_no_restarts(docker)
+
+
+@pytest.mark.needs("prometheus")
+def test_a_prometheus_agent_scrapes_for_the_cluster(docker, tmp_path):
+    docker("load", "--input", prometheus_image.archive(tmp_path))
+    docker.compose("--file", "compose.yaml", "--file", "prometheus-agent.yaml", "up", "--wait", "prometheus")
+    once_up(lambda: Client().await_total('prometheus_agent_active_series{job="prometheus",region="eu-1"} > bool 0', 1))
     assert_no_restarts(docker)
 
 

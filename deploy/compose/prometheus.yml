@@ -1,0 +1,12 @@
+# The configuration of the agent in prometheus-agent.yaml.
+global:
+  scrape_interval: 15s
+
+# Add your own targets. Tributary's nodes need no job, because they store their own metrics.
+scrape_configs:
+  - job_name: prometheus
+    static_configs: [{ targets: ["localhost:9090"] }]
+
+remote_write:
+  - url: http://edge-eu:4318/api/v1/write
+    queue_config: { retry_on_http_429: true }
