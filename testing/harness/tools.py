@@ -10,6 +10,7 @@ from pathlib import Path
 
 from testing.harness import ROOT, processes, write_file
 
+NFPM = "2.45.2"
 OTEL_CLI = "0.4.5"
 
 
@@ -72,6 +73,10 @@ def go_program(name, module, version, package=""):
         run(["go", "build", "-mod=mod", "-o", name, f"{module}/{package}".rstrip("/")], cwd=home)
 
     return installed(f"{name}-v{version}", install) / name
+
+
+def nfpm():
+    return go_program("nfpm", "github.com/goreleaser/nfpm/v2", NFPM, "cmd/nfpm")
 
 
 def node_modules(name, packages):
