@@ -78,7 +78,7 @@ metrics! {
         /// Label sets in the edge's memory.
         Gauge "tributary_edge_label_sets" => pub groups;
         /// Memory used for the table of label sets.
-        Gauge "tributary_edge_groups_bytes" => pub groups_bytes;
+        Gauge "tributary_edge_label_sets_bytes" => pub groups_bytes;
         /// Label sets that were removed from memory after `edge.label_sets.idle` without spans.
         Counter "tributary_edge_label_sets_expired_total" => pub groups_retired;
         /// Memory used to remember the stored series whose labels the shards have, so that their

@@ -35,7 +35,7 @@ pub struct Options {
     pub web_ui: WebUiSettings,
 }
 
-/// The settings that `status/page` returns to the web UI.
+/// The settings that `status/web_ui` returns to the web UI.
 #[derive(Clone, Default)]
 pub struct WebUiSettings {
     pub otlp_http_port: u16,

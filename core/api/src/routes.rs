@@ -109,7 +109,7 @@ fn statuses() -> Routes<Api> {
         .route(Get, "/api/v1/status/runtimeinfo", Observe, status::runtime_info, "Returns the node's start time and its retention.")
         .route(Get, "/api/v1/status/buildinfo", AnyKey, status::build_info, "Returns the version, from which Grafana learns what the API supports.")
         .route(Get, "/api/v1/status/flags", AnyKey, status::flags, "Returns some settings under the names of Prometheus's flags.")
-        .route(Get, "/api/v1/status/page", AnyKey, status::page, "Returns the settings that the web UI needs.")
+        .route(Get, "/api/v1/status/web_ui", AnyKey, status::page, "Returns the settings that the web UI needs.")
         .route(Get, "/api/v1/status/walreplay", AnyKey, status::wal_replay, "Reports that no replay is running, for clients of Prometheus.")
         .route(Get, "/api/v1/notifications", AnyKey, status::notifications, "Returns an empty list, for clients of Prometheus.")
         .route(Get, "/health", None, async || "OK", "Answers `OK`.")

@@ -35,7 +35,7 @@ pub(crate) const OF_COMPONENTS: [(&str, &[&str]); 10] = [
     (
         "label_sets",
         &[
-            "tributary_edge_groups_bytes",
+            "tributary_edge_label_sets_bytes",
             "tributary_edge_open_bytes",
             "tributary_edge_totals_bytes",
         ],
@@ -156,8 +156,8 @@ mod tests {
     fn consumers_add_up_to_the_resident_memory() {
         let gauge = |name, bytes| MetricSpec::new(MetricKind::Gauge, name, "").of(&[], bytes);
         let components = [
-            gauge("tributary_edge_groups_bytes", 10.0),
-            gauge("tributary_edge_groups_bytes", 5.0),
+            gauge("tributary_edge_label_sets_bytes", 10.0),
+            gauge("tributary_edge_label_sets_bytes", 5.0),
             gauge("tributary_edge_open_bytes", 1.0),
             gauge("tributary_store_head_bytes", 60.0),
             gauge("tributary_store_log_bytes", 4000.0),

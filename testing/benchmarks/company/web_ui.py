@@ -29,7 +29,7 @@ class Page:
         self.period = {"start": self.start, "end": self.now}
 
     def open(self):
-        together(partial(self.get, "status/page"), partial(self.get, "status/regions"))
+        together(partial(self.get, "status/web_ui"), partial(self.get, "status/regions"))
         together(self.load_selectors, self.load)
 
     def load_selectors(self):

@@ -32,7 +32,7 @@ async function refresh() {
   if (user.value || loginUrl.value === undefined) await checkSession();
   if (needsCredentials.value || tenantProblem.value) return;
   const [page, { data }] = await Promise.all([
-    settings ? { data: settings } : api<ServerSettings>("status/page"),
+    settings ? { data: settings } : api<ServerSettings>("status/web_ui"),
     api<Completeness>("status/regions"),
   ]);
   settings = page.data;

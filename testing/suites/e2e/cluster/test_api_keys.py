@@ -53,7 +53,7 @@ KINDS = [*sorted(ALL), *USERS, *CERTIFICATES]
 API_ROUTES = [
     (ALL, "GET", "/ /assets/page.js /health /-/healthy /-/ready /auth/session /auth/login"),
     (VALID, "GET POST", "format_query parse_query"),
-    (VALID, "GET", "notifications status/buildinfo status/flags status/page status/walreplay"),
+    (VALID, "GET", "notifications status/buildinfo status/flags status/web_ui status/walreplay"),
     (READ_TENANTS, "GET POST", "query query_range query_exemplars labels series"),
     (READ_TENANTS, "GET", "label/job/values metadata /federate"),
     (READ, "GET", "rules alerts alertmanagers slos services causes heatmap"),

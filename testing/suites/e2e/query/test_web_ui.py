@@ -90,7 +90,7 @@ def test_unknown_asset_is_not_found(server):
 
 
 def test_settings_have_the_trace_url_and_the_metric_names(server):
-    settings = server.api("status/page")["data"]
+    settings = server.api("status/web_ui")["data"]
     assert (settings["traceUrl"], settings["names"]["calls"]) == (TRACE_URL, "traces_span_metrics_calls_total")
 
 
