@@ -20,7 +20,7 @@ spec:
     - { secretName: {{ quote . }}, hosts: {{ toJson $hosts }} }
   {{- end }}
   rules:
-    {{- range list (list $ingress.host "/" "core" "api") (list $ingress.otlpHost "/v1/traces" "otlp" "otlp-http") }}
+    {{- range list (list $ingress.host "/" "core" "api") (list $ingress.otlpHost "/" "otlp" "otlp-http") }}
     {{- if first . }}
     - host: {{ first . | quote }}
       http:
