@@ -31,7 +31,7 @@ DEBUG_BINARY := $(CRATES) --bin tributary --examples
 FUZZ_FLAGS := -Ccodegen-units=1 -Cpasses=sancov-module \
     $(addprefix -Cllvm-args=-sanitizer-coverage-,level=4 inline-8bit-counters pc-table trace-compares)
 
-.PHONY: help dev cluster build optimised install dist test lint lint-all fmt web sim check bench \
+.PHONY: help dev cluster build optimised install dist test lint lint-all fmt web sim check bench fixtures \
     debug-binary test-binaries sim-binary injected-bugs fuzz-targets
 
 help: ## this list
@@ -101,6 +101,9 @@ check: $(if $(or $(TRIBUTARY_BIN),$(LONG)),,$(if $(filter e2e,$(SUITE)),debug-bi
 
 bench: ## run a benchmark, or list them: NAME=spans ARGS=--help
 	@.ci/setup python; $(WITH_ENV); "$$TRIBUTARY_PYTHON" -m testing.benchmarks $(NAME) $(ARGS)
+
+fixtures: ## record the data folders and the interfaces of a release in testing/releases; see testing/README.md
+	@.ci/setup python; $(WITH_ENV); "$$TRIBUTARY_PYTHON" -m testing.compatibility.record
 
 # The builds that the targets above and testing/builds.py ask for.
 

@@ -1,0 +1,23 @@
+"""Records the fixtures of a release in testing/releases, and reads them. testing/README.md describes their use.
+
+record         the recorder's command
+scenario       what happens to the cluster that is recorded
+telemetry      spans and samples of every kind, and the results that they must give
+configuration  files that use every setting
+expectations   what the answers must contain before they are recorded
+questions      requests, their recorded answers, and the comparison with later ones
+installation   a core and an edge whose clocks are set to the time of the recording
+names          the public names in the reference
+protobuf       the comparison of the .proto files
+pinned         the build of a release's commit
+"""
+
+from testing.harness import ROOT
+
+RELEASES = ROOT / "testing/releases"
+
+
+def releases():
+    """The folders of all releases, the oldest first."""
+    folders = [file.parent for file in RELEASES.glob("*/commit")]
+    return sorted(folders, key=lambda folder: [int(number) for number in folder.name.split(".")])
