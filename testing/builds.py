@@ -11,6 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
+from testing.compatibility import pinned
 from testing.harness import ROOT, buckets, processes, tools
 from testing.harness.peers import backends, collector, stores
 
@@ -79,6 +80,7 @@ BUILDS = {
     "release": Build(unpacked_release, "TRIBUTARY_BIN", 0, after="dist"),
     "dist": Build(dist, "TRIBUTARY_DIST", 45, 8),
     "injected-bugs": Build(made("injected-bugs", "injected-bugs/debug/tributary"), "TRIBUTARY_INJECTED_BUGS_BIN", 5, 2),
+    "previous": Build(pinned.previous_binary, "TRIBUTARY_PREVIOUS_BIN", 12),
     "chaos": Build(optimised("tributary-chaos"), "TRIBUTARY_CHAOS_BIN", 2),
     "generator": Build(optimised("tributary-bench"), "TRIBUTARY_BENCH_BIN", 1),
     "company-history": Build(optimised("company-history"), "TRIBUTARY_HISTORY_BIN", 1, 1),

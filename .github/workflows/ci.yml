@@ -52,6 +52,9 @@ jobs:
           - group: kubernetes
     steps:
       - uses: actions/checkout@v4
+        with:
+          # The upgrade test builds the commit of the previous release.
+          fetch-depth: 0
       - uses: ./.github/actions/prepare
       - uses: actions/cache/restore@v4
         with:

@@ -168,12 +168,12 @@ def post(client, body, content_type=JSON, path="/v1/traces", **headers):
     return client.request(OTLP_HTTP, "POST", path, body, {"Content-Type": content_type, **headers})
 
 
-def post_until_acknowledged(client, body, content_type=PROTOBUF):
+def post_until_acknowledged(client, body, content_type=PROTOBUF, path="/v1/traces"):
     """Repeats a request while the node is down or refuses it."""
 
     def is_acknowledged():
         with contextlib.suppress(OSError, http.client.HTTPException):
-            return post(client, body, content_type).status == 200
+            return post(client, body, content_type, path).status == 200
 
     eventually(is_acknowledged, every=0.05)
 

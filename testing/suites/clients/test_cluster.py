@@ -1,7 +1,6 @@
-"""A cluster has faults, changes and is upgraded under load. Afterwards every core must have exactly what was sent."""
+"""A cluster has faults and changes under load. Afterwards every core must have exactly what was sent."""
 
 import contextlib
-import os
 import random
 import time
 
@@ -11,7 +10,6 @@ from testing.harness import faults
 from testing.harness.cluster import Cluster
 from testing.harness.peers.comparison import assert_all_counted
 from testing.harness.peers.exporters import Exporters
-from testing.harness.server import default_binary
 
 pytestmark = pytest.mark.needs("collector")
 
@@ -74,38 +72,3 @@ def test_counts_are_exact_after_growing_shrinking_and_losing_a_disk_and_a_zone(t
         with faults.killed(first), faults.killed(fourth):
             time.sleep(FAULT_SECONDS)
         cluster.settle()
-
-
-@pytest.fixture
-def previous(monkeypatch):
-    """An unoptimised binary that lacks the newest format level. The binary under test ignores the variable."""
-    monkeypatch.setenv("TRIBUTARY_PREVIOUS_LEVEL", "1")
-    return os.environ["TRIBUTARY_INJECTED_BUGS_BIN"]
-
-
-@pytest.mark.needs("injected-bugs")
-def test_counts_are_exact_after_a_rolling_upgrade_with_a_rollback(tmp_path, previous):
-    with (
-        Cluster(tmp_path, "abcd", binary=previous, patience=600, store={"shards": 4}) as cluster,
-        under_load(cluster) as exporters,
-    ):
-        *cores, late = cluster.cores
-
-        def restart(node, binary):
-            assert node.stop() == 0
-            node.binary = binary
-            cluster.start(node)
-            cluster.settle()
-
-        restart(cores[0], default_binary())
-        restart(cores[0], previous)
-        for core in cores:
-            restart(core, default_binary())
-        assert "edge/eu" in cores[0].ctl_refusal("upgrade", "finish")
-        for edge in cluster.edges:
-            with exporters.outage():
-                restart(edge, default_binary())
-        level = cores[0].ctl("status")["level"]
-        assert cores[0].ctl("upgrade", "finish")["level"] == level + 1
-        late.spawn()
-        assert late.wait() == 1 and "too old" in late.log.read_text()
