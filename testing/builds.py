@@ -68,6 +68,11 @@ def unpacked_release():
     folder = TARGET / "unpacked"
     shutil.rmtree(folder, ignore_errors=True)
     [archive] = Path(provide("dist")).glob(f"tributary-*-{os.uname().machine}.tar.gz")
+    return unpack(archive, folder)
+
+
+def unpack(archive, folder):
+    """Unpacks the archive of a release, and returns the path of its binary."""
     with tarfile.open(archive) as files:
         files.extractall(folder)
     return next(folder.glob("*/bin/tributary"))

@@ -14,6 +14,7 @@ prometheus     a real Prometheus
 peers          the Collector, the SDKs, VictoriaMetrics and Prometheus 3
 traffic        millions of spans, with random counts
 faults         network partitions, lost responses, paused processes and full disks
+clock          another time of day for the processes of a test
 buckets        a folder, MinIO, Azurite and fake-gcs-server as the bucket of a backup
 alerts         rule groups, a real Alertmanager, and a stand-in for one
 certificates   a user's own CA, and its client certificates

@@ -99,8 +99,12 @@ class Minio(Bucket):
 class Azurite(Bucket):
     ACCOUNT, SECRET = "tributary", "YSBzZWNyZXQgdGhhdCBvbmx5IHRlc3RzIHVzZQ=="
 
+    @staticmethod
+    def install():
+        return tools.node_modules("azurite", ["azurite@3.35.0", "@azure/storage-blob@12.28.0"])
+
     def __enter__(self):
-        modules = tools.node_modules("azurite", ["azurite@3.35.0", "@azure/storage-blob@12.28.0"])
+        modules = self.install()
         environment = os.environ | {"AZURITE_ACCOUNTS": f"{self.ACCOUNT}:{self.SECRET}", "NODE_PATH": str(modules)}
         flags = "--blobPort", self.port, "--inMemoryPersistence", "--skipApiVersionCheck", "--disableTelemetry"
         self.serve(modules / ".bin/azurite-blob", *flags, env=environment)

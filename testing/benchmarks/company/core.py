@@ -14,8 +14,9 @@ from pathlib import Path
 
 from testing import builds
 from testing.benchmarks.company.data_set import announce, floor_to, is_outgrown, new_origin
-from testing.harness import processes, tools, write_file
+from testing.harness import processes, write_file
 from testing.harness.client import Client
+from testing.harness.clock import ShiftedClock
 from testing.harness.ports import ADMIN, OTLP_HTTP, free_offset
 from testing.harness.server import Server, tributary
 from testing.harness.traffic import HOUR, MINUTE
@@ -61,14 +62,9 @@ class Core(Server):
 
     def set_clock(self, second):
         """Sets the clock of the processes that start from now on."""
-        tools.require("faketime")
-        [library] = Path("/usr/lib").glob("*/faketime/libfaketime.so.1")
-        self.clock_offset = round(second - time.time())
-        self.environment |= {
-            "LD_PRELOAD": str(library),
-            "FAKETIME": f"{self.clock_offset:+d}",
-            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-        }
+        clock = ShiftedClock(second)
+        self.clock_offset = clock.offset
+        self.environment |= clock.environment
 
     def load_history(self, fresh):
         """Writes the deltas that are missing before the part that arrives as spans."""

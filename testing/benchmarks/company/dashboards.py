@@ -27,9 +27,9 @@ class Dashboard:
             return [None]
         return [None, service] if choice.get("includeAll") else [service]
 
-    def open(self, browser, seconds, service):
+    def open(self, browser, seconds, service, clock=time.time):
         """Sends the queries of all variables and panels."""
-        now, values, requests = int(time.time()), {"__range": f"{seconds}s"}, []
+        now, values, requests = int(clock()), {"__range": f"{seconds}s"}, []
         for variable in self.variables:
             if variable["type"] == "query":
                 path, selector = grafana.label_values(grafana.filled(grafana.query_of(variable), values))
@@ -40,18 +40,19 @@ class Dashboard:
                 values[variable["name"]] = variable.get("allValue") or variable["current"]["value"]
         for panel in grafana.panels(self.content):
             for target in panel.get("targets", []):
-                requests += [partial(browser.get, path, **form) for path, form in sent(panel, target, values, seconds)]
+                for path, form in sent(panel, target, values, seconds, now):
+                    requests.append(partial(browser.get, path, **form))
         together(*requests)
 
 
-def sent(panel, target, values, seconds):
+def sent(panel, target, values, seconds, now):
     """Yields the path and the parameters of each request for one query of a panel."""
     points = panel.get("maxDataPoints") or SCREEN_PIXELS * panel["gridPos"]["w"] / GRID_COLUMNS
     step = min(STEPS, key=lambda step: abs(step - seconds / points))
     intervals = {"__interval": f"{step}s", "__rate_interval": f"{max(step + STEPS[0], 4 * STEPS[0])}s"}
-    query, end = grafana.filled(target["expr"], values | intervals), floor_to(time.time(), step)
+    query, end = grafana.filled(target["expr"], values | intervals), floor_to(now, step)
     if target.get("instant"):
-        yield "query", {"query": query, "time": int(time.time())}
+        yield "query", {"query": query, "time": now}
     else:
         yield "query_range", {"query": query, "start": end - seconds, "end": end, "step": step}
     if target.get("exemplar"):

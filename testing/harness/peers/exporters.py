@@ -33,6 +33,10 @@ JAVASCRIPT = [
 
 def install():
     collector_binary()
+    javascript_sdk()
+
+
+def javascript_sdk():
     return tools.node_modules("javascript-sdk", JAVASCRIPT)
 
 
@@ -57,18 +61,18 @@ class Exporters(contextlib.ExitStack):
         self.directory, self.all = Path(directory), []
         self.outages = []
 
-    def add_sdk(self, language, protocol, to, *flags, key=None, ca_file=None):
+    def add_sdk(self, language, protocol, to, *flags, key=None, ca_file=None, spans_per_second=400):
         command = [sys.executable, HERE / "sdk.py"] if language == "python" else ["node", HERE / "sdk.cjs"]
         address = f"https://{to.host.replace('127.0.0.1', 'localhost')}" if ca_file else f"http://{to.host}"
         address += f":{to.port(OTLP_GRPC)}" if protocol == "grpc" else f":{to.port(OTLP_HTTP)}/v1/traces"
         ignored = r"OTEL_|NODE_OPTIONS|(REQUESTS|CURL)_CA_BUNDLE"
         environment = {name: value for name, value in os.environ.items() if not re.match(ignored, name)}
         if language == "javascript":
-            environment["NODE_PATH"] = install()
+            environment["NODE_PATH"] = javascript_sdk()
         if ca_file:
             environment |= {"OTEL_EXPORTER_OTLP_HEADERS": f"x-api-key={key}", "OTEL_EXPORTER_OTLP_CERTIFICATE": ca_file}
         service = f"{language}-{protocol}-{len(self.all)}"
-        command += [protocol, address, service, str(Sdk.SPANS_PER_SECOND), *flags]
+        command += [protocol, address, service, str(spans_per_second), *flags]
         with processes.open_log(self.directory / f"{service}.log") as log:
             pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "stderr": log}
             process = subprocess.Popen(command, env=environment, **pipes)
@@ -113,8 +117,6 @@ class Exporters(contextlib.ExitStack):
 
 class Sdk:
     """A running sdk.py or sdk.cjs."""
-
-    SPANS_PER_SECOND = 400
 
     def __init__(self, service, process, retries):
         self.service, self.process, self.retries = service, process, retries
