@@ -29,6 +29,7 @@ NAMES = (
     "noisy-neighbour",
     "incidents",
     "templates",
+    "soak",
 )
 # The benchmarks of the crate testing/microbench.
 IN_RUST = {
@@ -56,7 +57,7 @@ def main():
         return parser.print_help()
 
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # Also ends the processes of the benchmark.
-    os.environ.update(builds.variables(["optimised", "generator"]))
+    os.environ.update(builds.variables(getattr(modules[options.name], "BUILDS", ["optimised", "generator"])))
     print_header(" ".join(sys.argv[1:]))
     with tempfile.TemporaryDirectory(prefix="tributary-benchmark-") as directory, contextlib.ExitStack() as running:
         return modules[options.name].main(options, Path(directory), running)
