@@ -292,7 +292,10 @@ async fn an_edge_that_was_down_for_longer_than_the_wait_follows_the_decisions_th
     assert_eq!(world.arrived_after(600).await, []);
     let edge = world.start().await;
     assert_eq!(world.arrived_after(20).await, with_state([1, 1], "ot=th:0"));
-    assert_eq!((edge.metric("alone"), edge.forwarding.sampler.problems().len()), (vec![1.0], 1));
+    assert_eq!(
+        (edge.metric("disconnected"), edge.forwarding.sampler.problems().len()),
+        (vec![1.0], 1)
+    );
     let [own, other] =
         [1, 2].map(|number| Decision { trace: trace(number), threshold: Threshold::ALWAYS });
     world.set_answer(Some(SharedDecisions {
@@ -301,7 +304,7 @@ async fn an_edge_that_was_down_for_longer_than_the_wait_follows_the_decisions_th
         ..Default::default()
     }));
     assert_eq!(world.arrived_after(100).await, with_state([2], "ot=th:0"));
-    assert_eq!((edge.metric("alone"), &world.published.lock()[..]), (vec![0.0], &[own][..]));
+    assert_eq!((edge.metric("disconnected"), &world.published.lock()[..]), (vec![0.0], &[own][..]));
 }
 
 #[tokio::test(start_paused = true)]

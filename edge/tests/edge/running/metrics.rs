@@ -109,7 +109,7 @@ async fn metrics_follow_a_request_from_the_queue_to_its_shard() {
     assert_eq!((silent["open_deltas"], silent["open_bytes"]), (0.0, 0.0));
     assert_eq!((silent["outbox_messages"], silent["label_sets"]), (1.0, 1.0));
     assert_eq!(silent["totals_bytes"], 0.0, "nothing has scraped the edge");
-    assert!(silent["groups_bytes"] > 0.0);
+    assert!(silent["label_sets_bytes"] > 0.0);
     let age = silent["unacked_age_seconds"];
     // The first watermark waits as well.
     assert!((60.0..80.0).contains(&age), "{age} s");
