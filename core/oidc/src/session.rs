@@ -76,7 +76,8 @@ impl User {
     /// The name has the subject too, since users can change the rest at many providers.
     pub(crate) fn principal(&self, options: &Options, expires_ms: i64) -> Principal {
         let roles = self.groups.iter().filter_map(|group| options.groups.get(group)).flatten();
-        let name = format!("user:{} ({:.100})", self.name, self.subject);
+        let subject = self.subject.escape_debug().to_string();
+        let name = format!("user:{} ({subject:.100})", self.name);
         Principal { name, roles: roles.cloned().collect(), expires_ms }
     }
 }

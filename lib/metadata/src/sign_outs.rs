@@ -19,6 +19,11 @@ impl SignOuts {
     /// No session lasts longer.
     pub const KEPT_MS: i64 = 7 * DAY_MS;
 
+    /// Ends the sessions of all users that have begun so far.
+    pub fn of_everybody(now_ms: i64) -> Self {
+        SignOuts { by_user: BTreeMap::new(), forgotten_ms: now_ms }
+    }
+
     pub fn last_ms(&self, user: Fingerprint) -> i64 {
         self.by_user.get(&user).copied().unwrap_or(self.forgotten_ms)
     }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::http::StatusCode;
-use tracing::{Instrument, debug_span};
+use tracing::{Instrument, debug_span, info};
 use tributary_metadata::AuditEvent;
 use tributary_model::{METRIC_NAME, rfc3339};
 use tributary_proto::ProposeError;
@@ -84,7 +84,11 @@ fn audit_event(selectors: &[Vec<Matcher>], range: TimeRange) -> AuditEvent {
     texts.sort_by_key(String::len);
     let [from, to] = [range.from_ms, range.to_ms].map(|ms| rfc3339::format(ms.max(0)));
     let details = format!("from {from} to {to}, selectors={}: {}", texts.len(), texts.join(" "));
-    AuditEvent::new("series.delete", details)
+    let event = AuditEvent::new("series.delete", &details);
+    if event.details != details {
+        info!(details, "the whole text of a delete");
+    }
+    event
 }
 
 fn delete_request(

@@ -8,6 +8,7 @@ use tributary_journal::disk::Files;
 use tributary_link::pki::CertificateAuthority;
 use tributary_metadata::{
     Actor, AuditEvent, AuditOwner, AuditRecord, DataLoss, LossCause, Membership, RestoredState,
+    SignOuts,
 };
 use tributary_model::rfc3339;
 use tributary_raft::{LinkedCore, log_record};
@@ -80,6 +81,8 @@ impl Restore<'_> {
         let url = source.url.clone();
         PendingRestore { url, accepts_loss: self.accepts_loss, record }.write(files).await?;
         metadata.backup = Arc::default();
+        // A restore from another copy of the bucket may have had the same generation.
+        metadata.sign_outs = Arc::new(SignOuts::of_everybody(now_ms));
         let shards = metadata.membership.shards;
         let losses = Arc::make_mut(&mut metadata.losses);
         gaps.iter().filter_map(|gap| gap.loss(shards, now_ms)).for_each(|loss| losses.record(loss));

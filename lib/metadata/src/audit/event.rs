@@ -28,7 +28,7 @@ pub struct AuditEvent {
 
 impl AuditEvent {
     pub fn new(action: &str, details: impl ToString) -> Self {
-        let details = shortened(details.to_string());
+        let details = shortened(printable(&details.to_string()));
         AuditEvent { action: action.into(), tenant: String::new(), details }
     }
 
@@ -190,4 +190,28 @@ fn settings_event(from: Settings, to: Settings) -> AuditEvent {
 
 fn list(items: impl IntoIterator<Item: ToString>) -> String {
     Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(", ")
+}
+
+/// Escapes the characters that could make a terminal show another text.
+fn printable(text: &str) -> String {
+    let mut escaped = String::new();
+    for character in text.chars() {
+        if character.is_ascii_graphic() {
+            escaped.push(character);
+        } else {
+            escaped.extend(character.escape_debug());
+        }
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn details_have_no_invisible_characters() {
+        let event = AuditEvent::new("series.delete", "{a\u{202e}\n=\"é b\"}");
+        assert_eq!(event.details, r#"{a\u{202e}\n="é b"}"#);
+    }
 }
