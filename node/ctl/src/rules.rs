@@ -102,6 +102,7 @@ pub(crate) async fn run(command: RuleCommand) -> Result<()> {
                     .iter()
                     .map(|(file, rules)| format!("applied {} (rules: {rules})\n", file.name)),
             );
+            let names = Vec::from_iter(files.iter().map(|(file, _)| file.name.clone()));
             let files = files
                 .into_iter()
                 .map(|(file, _)| RuleFile { name: file.name, yaml: file.text })
@@ -109,7 +110,10 @@ pub(crate) async fn run(command: RuleCommand) -> Result<()> {
             admin
                 .call(async |core| core.apply_rules(ApplyRulesRequest { tenant, files }).await)
                 .await?;
-            print!("{lines}");
+            match admin.output {
+                Output::Json => print_json(&json!({ "applied": names })),
+                Output::Table => print!("{lines}"),
+            }
         }
         RuleCommand::List(of) => match (list(&of).await?, of.admin.output) {
             (ListRulesResponse { groups, backfills, unreadable }, Output::Json) => {
@@ -123,14 +127,18 @@ pub(crate) async fn run(command: RuleCommand) -> Result<()> {
         },
         RuleCommand::Show { file, of: TenantArgs { tenant, admin } } => {
             let request = GetRuleFileRequest { tenant, name: file };
-            print!("{}", admin.call(async |core| core.get_rule_file(request).await).await?.yaml);
+            let file = admin.call(async |core| core.get_rule_file(request).await).await?;
+            print_file(&file.yaml, admin.output)?;
         }
         RuleCommand::Delete { files, of: TenantArgs { tenant, admin } } => {
             let names = files.iter().map(|file| file.trim_start_matches("./").into()).collect();
             admin
                 .call(async |core| core.delete_rules(DeleteRulesRequest { tenant, names }).await)
                 .await?;
-            files.iter().for_each(|file| println!("deleted {file}"));
+            match admin.output {
+                Output::Json => print_json(&json!({ "deleted": files })),
+                Output::Table => files.iter().for_each(|file| println!("deleted {file}")),
+            }
         }
         RuleCommand::Backfill(args) => backfill(args).await?,
         RuleCommand::Check { files } => {
@@ -242,6 +250,14 @@ fn print_list(ListRulesResponse { groups, backfills, unreadable }: &ListRulesRes
         .iter()
         .filter(|backfill| !backfill.is_finished || !backfill.errors.is_empty())
         .for_each(print_backfill);
+}
+
+pub(crate) fn print_file(yaml: &str, output: Output) -> Result<()> {
+    match output {
+        Output::Json => print_json(&serde_saphyr::from_str::<Value>(yaml)?),
+        Output::Table => print!("{yaml}"),
+    }
+    Ok(())
 }
 
 fn print_backfill(BackfillStatus { request, permille, is_finished, errors, .. }: &BackfillStatus) {

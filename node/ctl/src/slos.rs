@@ -4,10 +4,12 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use clap::Subcommand;
+use serde_json::json;
 use tributary_admin_proto::{ObjectivesFile, RulesOfTenant};
 
+use crate::client::{Output, print_json};
 use crate::rule_files::read_file;
-use crate::rules::TenantArgs;
+use crate::rules::{TenantArgs, print_file};
 
 /// The objectives that apply until a file is applied.
 const DEFAULTS: &str = "availability: 99.9\nlatency: 99\nwithin: 1s\nnotify: false\nservices: {}\n";
@@ -31,14 +33,17 @@ pub(crate) async fn run(command: SloCommand) -> Result<()> {
             let request = ObjectivesFile { tenant, yaml: read_file(&file)?.text };
             let applied = admin.call(async |core| core.apply_objectives(request).await).await;
             applied.with_context(|| format!("{} was not applied", file.display()))?;
-            println!("applied {}", file.display());
+            match admin.output {
+                Output::Json => print_json(&json!({ "applied": [file.to_string_lossy()] })),
+                Output::Table => println!("applied {}", file.display()),
+            }
         }
         SloCommand::Show(TenantArgs { tenant, admin }) => {
             let yaml = admin
                 .call(async |core| core.get_objectives(RulesOfTenant { tenant }).await)
                 .await?
                 .yaml;
-            print!("{}", if yaml.is_empty() { DEFAULTS } else { &yaml });
+            print_file(if yaml.is_empty() { DEFAULTS } else { &yaml }, admin.output)?;
         }
     }
     Ok(())

@@ -129,8 +129,9 @@ fn read(file: &Path) -> std::io::Result<String> {
     }
 }
 
+/// A core of a later release may send fields that this build does not know.
 fn file_to_json(yaml: &str) -> Result<serde_json::Value> {
-    Ok(serde_json::to_value(serde_saphyr::from_str::<TenantFile>(yaml)?)?)
+    Ok(serde_saphyr::from_str(yaml)?)
 }
 
 fn to_json(tenant: &TenantStatus) -> serde_json::Value {
