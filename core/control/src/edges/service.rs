@@ -364,7 +364,7 @@ impl EdgeService<'_> {
 
 fn unreadable(error: DecodeError) -> EdgeRejection {
     EdgeRejection::Elsewhere(format!(
-        "this core cannot read the edge's messages ({error}): run the same release on both"
+        "this core cannot read the edge's messages ({error}): upgrade the cores before the edges"
     ))
 }
 
