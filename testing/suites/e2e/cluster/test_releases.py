@@ -21,10 +21,12 @@ def site(release, tmp_path):
         yield site
 
 
-def await_answers(site, file):
+def await_answers(site, file, refused_keys=()):
     questions = [Question(**json.loads(line)) for line in file.read_text().splitlines()]
     assert questions
     for question in questions:
+        if question.key in refused_keys:
+            question.answer = 401
         eventually(lambda question=question: question.check(site) or True)
 
 
@@ -67,7 +69,7 @@ def test_edge_delivers_its_backlog_exactly_once(release, site):
 
 def test_backup_is_restored_and_the_edge_adds_its_backlog(release, site):
     site.restore("a")
-    await_answers(site, release / "stored.jsonl")
+    await_answers(site, release / "stored.jsonl", refused_keys=["signed-in"])  # A restore signs all users out.
     site.point_edges_at(site.core)
     await_backlog(release, site)
 
