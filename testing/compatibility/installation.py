@@ -58,7 +58,7 @@ class Installation(Cluster):
                 ("core", self.core.data),
                 ("edge", self.edge.data),
             ):
-                archive.add(folder, name)
+                archive.add(folder, name, filter=_without_owner)
 
     def unpack(self, release):
         self.key_file = write_file(self.directory, "operator.key", self.keys["operator"])
@@ -66,3 +66,9 @@ class Installation(Cluster):
             archive.extractall(self.directory)
         for node in self.core, self.edge:
             node.data = self.directory / node.role
+
+
+def _without_owner(member):
+    member.uid = member.gid = 0
+    member.uname = member.gname = ""
+    return member

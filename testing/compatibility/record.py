@@ -1,9 +1,12 @@
 """Records the fixtures of the checked-out release in testing/releases, and tests them."""
 
 import argparse
+import contextlib
+import ctypes
 import json
 import os
 import shutil
+import socket
 import sys
 import tempfile
 import tomllib
@@ -13,10 +16,14 @@ from testing import builds
 from testing.compatibility import RELEASES, configuration, names, protobuf, scenario
 from testing.compatibility.expectations import Expectations
 from testing.compatibility.installation import Installation
-from testing.harness import ROOT, processes, write_file
+from testing.harness import ROOT, processes, tools, write_file
 from testing.harness.issuer import Issuer
 
 TESTS = "testing/suites/e2e/cluster/test_releases.py", "testing/suites/ci/test_interfaces.py"
+CLONE_NEWUTS = 0x04000000
+CLONE_NEWUSER = 0x10000000
+# A core stores the URL of its backup. This path to the working directory is the same on every machine.
+WORKING_DIRECTORY = "/proc/self/cwd"
 
 
 def main():
@@ -32,14 +39,31 @@ def main():
     write_file(output, "names.txt", "".join(f"{name}\n" for name in sorted(names.public_names())))
     protobuf.write_descriptors(output / "protobuf.binpb")
     configuration.write(output / "config")
-    record_data(directory, output)
+    tools.require("faketime")  # Packages cannot be installed in a user namespace.
+    hide_host_name()
+    with contextlib.chdir(directory):
+        record_data(directory, output)
     shutil.copytree(output, release)
     shutil.rmtree(directory)
     sys.exit(not processes.succeeds([sys.executable, "-m", "pytest", *TESTS], None, cwd=ROOT))
 
 
+def hide_host_name():
+    """Gives this process and its children another host name, because RocksDB writes it into every table."""
+    user = os.getuid()
+    group = os.getgid()
+    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWUSER | CLONE_NEWUTS):
+        sys.exit(f"The recorder cannot create a user namespace: {os.strerror(ctypes.get_errno())}")
+    for file, text in ("setgroups", "deny"), ("uid_map", f"{user} {user} 1"), ("gid_map", f"{group} {group} 1"):
+        Path("/proc/self", file).write_text(text)
+    socket.sethostname("localhost")
+
+
 def record_data(directory, output):
-    with Issuer(directory) as issuer, Installation(directory, scenario.configs(issuer), scenario.START, {}) as site:
+    with (
+        Issuer(directory) as issuer,
+        Installation(directory, scenario.configs(issuer, WORKING_DIRECTORY), scenario.START, {}) as site,
+    ):
         stored = Expectations()
         scenario.bootstrap(site, stored)
         scenario.configure(site, stored, output / "config")

@@ -19,7 +19,7 @@ SHOP = {"name": "shop", "metrics": {"sums": [{"name": "items", "attribute": "ite
 SAMPLED = {"tail_sampling": {"policies": [{"errors": True, "keep": "100%"}], "wait": "1h", "exemplars": False}}
 
 
-def configs(issuer):
+def configs(issuer, directory="$DIRECTORY"):
     common = quick(listen={"require_api_keys": "always"}, edge={"max_span_age": "200d", "dedup": {"window": "1d"}})
     destination = {"protocol": "http", "tenants": ["traced"]}
     sign_on = issuer.config({user: {"tenants": ["shop"]} for user in ("signed-in", "signed-out")})
@@ -27,8 +27,8 @@ def configs(issuer):
     core = sign_on | {
         "store": common["store"] | {"retention": {"raw": "200d"}},
         "backup": {
-            "url": "file://$DIRECTORY/backup/objects",
-            "encryption_key_file": "$DIRECTORY/backup/key",
+            "url": f"file://{directory}/backup/objects",
+            "encryption_key_file": f"{directory}/backup/key",
             "interval": "1s",
         },
         "remote_write": {"other": {"url": "$SINK/write", "match": ["unsent"], "tenant": "shop"}},
