@@ -39,6 +39,17 @@ impl ClusterMetadata {
         nodes.map(|(name, _)| name.to_string()).chain(backup).collect()
     }
 
+    /// Undoes a rotation whose private key a backup lacks, and returns whether there was one. The
+    /// core that uploads the metadata may not have fetched the new CA yet.
+    pub fn return_to_ca(&mut self, saved: TrustedCas) -> bool {
+        let trusted = &mut self.membership.trusted_cas;
+        let is_lost = |cas: &TrustedCas| cas.current != saved.current && cas.overlaps(saved);
+        let Some(lost) = trusted.filter(is_lost) else { return false };
+        let previous = saved.previous.filter(|ca| lost.contains(*ca));
+        *trusted = Some(TrustedCas { previous, ..saved });
+        true
+    }
+
     pub(crate) fn change_ca(&mut self, change: CaChange) -> Result<(), Rejection> {
         let trusted = self.membership.trusted_cas;
         match change {
@@ -67,5 +78,30 @@ impl ClusterMetadata {
             CaChange::ConfirmCa { .. } | CaChange::WithdrawCa { .. } => {}
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restore_returns_to_the_saved_ca_but_never_to_a_withdrawn_one() {
+        let cas = |names: &str| {
+            let mut hashes = names.split(',').map(Fingerprint::of);
+            TrustedCas { current: hashes.next().unwrap(), previous: hashes.next() }
+        };
+        for (trusted, saved, expected) in [
+            ("b,a", "a", "a"),
+            ("c,b", "b,a", "b"),
+            ("c,a", "b,a", "b,a"),
+            ("b", "b,a", "b"),
+            ("c", "a", "c"),
+        ] {
+            let mut metadata = ClusterMetadata::default();
+            metadata.membership.trusted_cas = Some(cas(trusted));
+            assert_eq!(metadata.return_to_ca(cas(saved)), trusted != expected);
+            assert_eq!(metadata.membership.trusted_cas, Some(cas(expected)));
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use tracing::{info, warn};
 use tributary_access::stored::Stored;
-use tributary_link::pki::CertificateAuthority;
+use tributary_link::pki::{CertificateAuthority, TrustedCas};
 use tributary_metadata::{ClusterMetadata, RuleStates};
 use tributary_model::rfc3339;
 use tributary_proto::link::Levels;
@@ -131,6 +131,10 @@ impl Plan {
         let State { content: (then, _), time_ms, has_damaged_successor } =
             then.ok_or_else(|| BackupError::damaged(names[0]))?;
         let (mut metadata, ca) = latest.content;
+        let saved = ca.as_ref().and_then(|ca| TrustedCas::of_pem(&ca.certificate));
+        if saved.is_some_and(|saved| metadata.return_to_ca(saved)) {
+            warn!("the backup lacks the new CA: run 'tributary ctl ca rotate' after the restore");
+        }
         metadata.membership.settings = then.membership.settings;
         metadata.tenant_registry = then.tenant_registry;
         metadata.rule_files = then.rule_files;
