@@ -162,7 +162,9 @@ impl RemoteShards {
         let mut registries = self.access.subscribe();
         loop {
             registries.mark_unchanged();
+            let is_signing_on = *self.is_signed_off.borrow();
             let hello = Hello {
+                is_signing_on,
                 waiting_messages: metrics.outbox_messages.get(),
                 waiting_bytes: metrics.outbox_bytes.get(),
                 tenants: self.access.current_use(),

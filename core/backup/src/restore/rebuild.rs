@@ -65,7 +65,7 @@ pub(super) async fn rebuild(
     };
     timelines.retain(|shard, _| !gaps.iter().any(|gap| gap.affects(ShardId(*shard))));
     if !timelines.is_empty() {
-        record_losses_of_departed_edges(cluster, &state, &timelines).await?;
+        record_losses_of_departed_edges(cluster, &timelines).await?;
         cluster.change(MetadataCommand::FinishRebuilds { timelines }).await?;
     }
     if gaps.is_empty() { Ok(()) } else { Err(BackupError::IncompleteShards { gaps }) }
@@ -74,9 +74,9 @@ pub(super) async fn rebuild(
 /// An edge that has signed off cannot report that a shard lacks its last batches.
 async fn record_losses_of_departed_edges(
     cluster: &Cluster,
-    state: &ClusterMetadata,
     timelines: &BTreeMap<u16, Timeline>,
 ) -> Result<()> {
+    let state = cluster.latest_metadata().await?;
     for (id, edge) in &state.edges {
         let Some((id, to_ms)) = id.parse().ok().zip(edge.signed_off_ms) else { continue };
         for &shard in timelines.keys() {

@@ -85,12 +85,20 @@ impl EdgeService<'_> {
             registry_version,
             tenants,
             is_signing_off,
+            is_signing_on,
             sampled_requests,
         } = hello;
         self.check_serving()?;
         self.check_majority()?;
         self.check_registered(EdgeRejection::Unavailable)?;
         let id = edge_id(&edge)?;
+        if is_signing_on {
+            // A core that has not applied the sign-off yet would find nothing to change.
+            let latest = timeout(JOIN_TIMEOUT, Box::pin(self.cluster.latest_metadata())).await;
+            if !matches!(latest, Ok(Ok(_))) {
+                return Err(EdgeRejection::Elsewhere(NO_MAJORITY.into()));
+            }
+        }
         let membership = self.cluster.membership();
         let name = self.peer.name.clone();
         let levels = levels.unwrap_or_default();
