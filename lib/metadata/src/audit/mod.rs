@@ -64,6 +64,12 @@ impl AuditRecord {
         }
     }
 
+    /// Whose part of a shared section it takes. An operator may have `delete` in only one tenant.
+    fn share(&self) -> (&AuditOwner, Option<&str>) {
+        let owner = &self.actor.section;
+        (owner, (*owner == AuditOwner::DeletesOfOperators).then_some(self.actor.name.as_str()))
+    }
+
     fn bytes(&self) -> usize {
         let AuditRecord { actor, event, error, .. } = self;
         let texts = [&actor.name, &actor.address, &event.action, &event.tenant, &event.details];
@@ -115,17 +121,17 @@ impl AuditSection {
         }
     }
 
-    /// If the section is too large, returns the oldest record of the owner that has the most bytes.
+    /// If the section is too large, returns the oldest record of the share that has the most bytes.
     fn next_evicted(&self, max_bytes: usize) -> Option<usize> {
-        let mut bytes = BTreeMap::<&AuditOwner, usize>::new();
+        let mut bytes = BTreeMap::<_, usize>::new();
         for record in &self.records {
-            *bytes.entry(&record.actor.section).or_default() += record.bytes();
+            *bytes.entry(record.share()).or_default() += record.bytes();
         }
         if bytes.values().sum::<usize>() <= max_bytes {
             return None;
         }
         let most = bytes.values().max()?;
-        self.records.iter().position(|record| bytes[&record.actor.section] == *most)
+        self.records.iter().position(|record| bytes[&record.share()] == *most)
     }
 }
 
@@ -176,6 +182,18 @@ mod tests {
         }
         let records = log.records();
         assert!(records.len() < 600 && records.last().unwrap().id == 0);
+    }
+
+    #[test]
+    fn the_deletes_of_one_operator_do_not_evict_those_of_another() {
+        let mut log = AuditLog::default();
+        for (id, name) in (0..).zip(["user:a"].into_iter().chain(["user:b"; 200])) {
+            let mut record = record(id, "(deletes of operators)", Some(""));
+            record.actor.name = name.into();
+            log.put(record, &TenantRegistry::first());
+        }
+        let records = log.records();
+        assert!(records.len() < 200 && records.last().unwrap().id == 0);
     }
 
     #[test]
