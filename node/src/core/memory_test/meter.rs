@@ -17,6 +17,8 @@ const ALLOWANCE_BYTES: usize = 3 * MIB;
 /// How often a request is measured before it counts as a failure. Background work may fall into one
 /// measurement, but memory that is not charged shows in all.
 const ATTEMPTS: usize = 3;
+/// How often background work gets time to free its memory. On a busy machine it takes many seconds.
+const BACKGROUND_WAITS: usize = 20;
 
 #[global_allocator]
 static ALLOCATOR: PeakAllocator = PeakAllocator;
@@ -71,9 +73,16 @@ impl Peaks {
     /// If much memory was kept, measures it again after `background`. A shard that merges batches
     /// of its head has them twice until the merge and all older reads have ended, which may be
     /// just after the request.
-    pub(super) async fn with_kept_after(mut self, background: impl Future<Output = ()>) -> Self {
-        if self.kept > ALLOWANCE_BYTES {
-            background.await;
+    pub(super) async fn with_kept_after(
+        mut self,
+        extra_bytes: usize,
+        mut background: impl AsyncFnMut(),
+    ) -> Self {
+        for _ in 0..BACKGROUND_WAITS {
+            if self.kept <= ALLOWANCE_BYTES + extra_bytes {
+                break;
+            }
+            background().await;
             self.kept = uncharged_bytes().saturating_sub(self.before);
         }
         self
@@ -163,10 +172,10 @@ async fn memory_that_outlasts_the_background_work_fails_without_a_repeat() {
     let allocate = async || std::hint::black_box(vec![1u8; 8 * MIB]);
     let mut findings = Findings::default();
     let (_cached, peaks) = measure(allocate()).await;
-    assert!(!findings.needs_repeat("cache", peaks.with_kept_after(async {}).await, 0));
+    assert!(!findings.needs_repeat("cache", peaks.with_kept_after(0, async || {}).await, 0));
     assert_eq!(findings.problems.len(), 1);
 
-    let (merged, peaks) = measure(allocate()).await;
-    let peaks = peaks.with_kept_after(async { drop(merged) }).await;
+    let (mut merged, peaks) = measure(allocate()).await;
+    let peaks = peaks.with_kept_after(0, async || drop(std::mem::take(&mut merged))).await;
     assert!(findings.needs_repeat("merge", peaks, 0));
 }

@@ -145,8 +145,10 @@ async fn check(
             let (reply, peaks) = measure(send(request)).await;
             // The cache of the index has a limit of its own too.
             let of_cache = node.metric(INDEX_CACHE).saturating_sub(cached_bytes);
-            let peaks = peaks.with_kept_after(node.await_delivery()).await;
-            if !findings.needs_repeat(&name, peaks, of_head + of_cache) {
+            let extra_bytes = of_head + of_cache;
+            let peaks =
+                peaks.with_kept_after(extra_bytes, async || node.await_delivery().await).await;
+            if !findings.needs_repeat(&name, peaks, extra_bytes) {
                 break reply;
             }
         };

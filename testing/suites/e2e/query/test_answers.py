@@ -10,6 +10,7 @@ import pytest
 from testing.harness import oracle, otlp, processes, tools
 from testing.harness.client import CALLS, LATENCY, by_label, total
 from testing.harness.ports import API
+from testing.harness.waiting import eventually
 
 TEN = f'{CALLS}{{service_name="ten"}}'
 
@@ -91,7 +92,9 @@ def test_slowest_span_is_the_exemplar_of_its_bucket(server):
     otlp.send(server, [otlp.Span("traced", "one", end_ns, ms * 10**6) for ms in (3, 70, 5)])
     server.await_total(f'{CALLS}{{service_name="traced"}}', 3)
     expr = f'histogram_quantile(0.9, sum by (le) (rate({LATENCY}{{service_name="traced"}}[5m])))'
-    [found] = server.api("query_exemplars", query=expr, start=end_ns // 10**9 - 60, end=end_ns // 10**9 + 60)["data"]
+    period = {"start": end_ns // 10**9 - 60, "end": end_ns // 10**9 + 60}
+    # An edge sends the exemplars after the counts.
+    [found] = eventually(lambda: server.api("query_exemplars", query=expr, **period)["data"])
     ids = {"trace_id": f"{slowest:032x}", "span_id": f"{slowest:016x}"}
     assert found["exemplars"] == [{"labels": ids, "value": "70", "timestamp": end_ns // 10**6 / 1000}]
     assert (found["seriesLabels"]["__name__"], found["seriesLabels"]["le"]) == (LATENCY, "100")
