@@ -78,7 +78,7 @@ pub enum MetadataCommand {
         from: Settings,
         to: Settings,
     },
-    /// Raises the format level to the newest one that any core reads, if all nodes read it.
+    /// Raises the format level to the newest one that any core reads, if all cores read it.
     FinishUpgrade,
     ChangeRegistry(RegistryChange),
     CreateToken {

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -117,11 +118,15 @@ def test_counts_are_exact_after_a_rolling_upgrade_with_a_rollback(newest_level, 
         restart([cores[1], upgraded_edge], previous, kill=True)
         restart([*cores, upgraded_edge], default_binary())
         assert cores[0].ctl("status")["level"] == level
+        # A core copies what it cannot read from the others, so the totals would not show it.
+        assert [node.name for node in (*cores, upgraded_edge) if "damaged" in node.log.read_text()] == []
 
         assert cores[0].ctl("upgrade", "finish")["level"] == newest_level
         load.await_progress()
         assert_follows_api_keys(cluster, old_edge)
         assert_is_replaced(cluster, cores[3])
+        if newest_level > level:
+            assert_cannot_roll_back(cluster, cores[0], previous)
         restart([cores[0]], default_binary())
         restart([*cores[1:3], upgraded_edge], default_binary(), kill=True)
         restart([old_edge], previous, kill=True)
@@ -150,6 +155,15 @@ def assert_is_replaced(cluster, core):
     eventually(lambda: core.name not in [member["name"] for member in ctl("status")["cores"]], every=1)
     ctl("settings", "set", "cluster.replace_after", "15m")
     cluster.settle()
+
+
+def assert_cannot_roll_back(cluster, core, previous):
+    assert core.stop() == 0
+    core.binary = previous
+    core.spawn()
+    assert core.wait() == 1 and re.search("too old|the data folder has format", core.log.read_text())
+    core.binary = default_binary()
+    cluster.start(core)
 
 
 def assert_is_too_old(cluster, core):
