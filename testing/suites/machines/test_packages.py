@@ -69,6 +69,8 @@ def test_only_the_installer_changes_a_node(machine, archives, failing, kind):
     before = machine.process_id()
     assert "is not tried again" in machine.sh("tributary-install", fails=True)
 
+    assert sorted(re.findall(r"upgrade\.\w+", machine.ctl("audit"))) == ["upgrade.abort", "upgrade.install"]
+
     assert "its data stay" in machine.sh(PURGE[kind])
     assert machine.sh("find /usr -name '*tributary*'") == "/usr/local/bin/tributary"
     assert machine.process_id() == before

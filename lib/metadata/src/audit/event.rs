@@ -77,7 +77,7 @@ impl ClusterMetadata {
             RemoveCore { id } => AuditEvent::new("core.remove", core(id)),
             ReplaceCore { id } => AuditEvent::new("core.replace", core(id)),
             FinishUpgrade => AuditEvent::new("upgrade.finish", ""),
-            ChangeRollout(RolloutChange::ForgetFailures) => AuditEvent::new("upgrade.retry", ""),
+            ChangeRollout(change) => self.rollout_event(change)?,
             SkipEntry(entry) => {
                 let details = format!("entry {} of shard {}", entry.index, entry.shard);
                 AuditEvent::new("shard.skip_entry", details)
@@ -105,11 +105,26 @@ impl ClusterMetadata {
             | ExpireEdges { .. }
             | JournalSent { .. }
             | Placed { .. }
-            | ChangeRollout(_)
             | FinishRebuilds { .. }
             | ChangeBackup { .. }
             | RecordLoss(_) => return None,
         })
+    }
+
+    /// The reports of edges are left out, or one edge could evict the records of all nodes.
+    fn rollout_event(&self, change: &RolloutChange) -> Option<AuditEvent> {
+        match change {
+            RolloutChange::Installed { node, release, .. } if node.is_core() => {
+                let known = self.rollout.nodes.get(node).map(|known| &known.release);
+                let details = format!("{release} on {node}");
+                (known != Some(release)).then(|| AuditEvent::new("upgrade.install", details))
+            }
+            RolloutChange::Failed { node, release, .. } if node.is_core() => {
+                Some(AuditEvent::new("upgrade.abort", format!("{release} on {node}")))
+            }
+            RolloutChange::ForgetFailures => Some(AuditEvent::new("upgrade.retry", "")),
+            _ => None,
+        }
     }
 
     fn registry_event(&self, change: &RegistryChange) -> Option<AuditEvent> {
