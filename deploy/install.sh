@@ -265,6 +265,15 @@ check_release() {
     return 1
 }
 
+# The check above runs as root, and opens none of the files that the configuration names.
+check_new_files() {
+    have runuser || return 0
+    sed 's/#.*//' "$work/config.yaml" | grep -oE "file: *[\"']?/[^ \"',}]+" | grep -o '/.*' | while read -r file; do
+        [ ! -e "$file" ] || grep -qF "$file" $etc/last-good/config.yaml || runuser -u tributary -- test -r "$file" ||
+            die "the user tributary cannot read $file. Give it the group tributary and the mode 640, and run this again"
+    done
+}
+
 link() { ln -sfn "$1" "$2.new" && mv -T "$2.new" "$2"; }
 
 # Stops the service, and starts it with the release in the folder $1 and the two files in the folder $2.
@@ -386,6 +395,7 @@ upgrade() {
         [ -n "$is_automatic" ] || { systemctl start --no-block tributary.service && say "Nothing has changed: $(ask name) has release $release."; }
         return 0
     fi
+    [ -n "$is_automatic" ] || check_new_files
     # An edge that its owner upgrades is independent of all other nodes.
     has_lock=''
     [ -n "$is_urgent" ] || [ "$role$is_automatic" = edge ] || acquire_lock

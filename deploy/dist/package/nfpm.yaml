@@ -24,9 +24,11 @@ contents:
   - { dst: /usr/share/doc/tributary, type: dir }
   - { src: LICENSE, dst: /usr/share/doc/tributary/copyright, file_info: { mode: 0644 } }
   - { src: DEPENDENCIES.txt, dst: /usr/share/doc/tributary/DEPENDENCIES.txt, file_info: { mode: 0644 } }
+  - { src: docs, dst: /usr/share/doc/tributary/docs, type: tree }
 scripts:
   postinstall: installed.sh
   postremove: removed.sh
+recommends: [ca-certificates]
 overrides:
   deb:
     depends: ["libc6 (>= 2.28)"]

@@ -77,7 +77,7 @@ pub enum Denied {
     NoRegistry,
     #[error(
         "the request has no API key: send one as 'Authorization: Bearer KEY', as 'X-API-Key: KEY', or as the password of Basic \
-         authentication"
+         authentication. A cookie counts only with 'X-Requested-With: tributary'"
     )]
     NoKey,
     #[error(

@@ -56,7 +56,7 @@ pub enum RolloutChange {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LockRejection {
     #[error(
-        "release {release} has failed on {node} ({reason}), and is not tried again. 'tributary ctl upgrade retry' allows it"
+        "release {release} has failed on {node} ({reason}), and is not tried again. An operator allows it with 'tributary ctl upgrade retry', for example on the first core"
     )]
     HasFailed { release: String, node: PeerName, reason: String },
     #[error("{0} holds the upgrade lock")]

@@ -97,11 +97,9 @@ pub(crate) async fn run(command: RuleCommand) -> Result<()> {
     match command {
         RuleCommand::Apply { files, of: TenantArgs { tenant, admin } } => {
             let files = check(&files).context("no file was applied")?;
-            let lines = String::from_iter(
-                files
-                    .iter()
-                    .map(|(file, rules)| format!("applied {} (rules: {rules})\n", file.name)),
-            );
+            let lines = String::from_iter(files.iter().map(|(file, rules)| {
+                format!("applied {} to the tenant {tenant} (rules: {rules})\n", file.name)
+            }));
             let names = Vec::from_iter(files.iter().map(|(file, _)| file.name.clone()));
             let files = files
                 .into_iter()

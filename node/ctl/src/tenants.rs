@@ -108,7 +108,7 @@ async fn apply(files: &[PathBuf], force: bool, admin: &AdminArgs) -> Result<()> 
         )?;
         if admin.output == Output::Table {
             println!(
-                "{} has revision {}",
+                "applied the tenant {} (revision {})",
                 tenant["name"].as_str().unwrap_or_default(),
                 tenant["revision"]
             );

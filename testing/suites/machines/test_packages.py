@@ -51,6 +51,7 @@ def reboot(machine):
 def test_only_the_installer_changes_a_node(machine, archives, failing, kind):
     assert "No node is set up" in install_package(machine, archives.first, kind)
     machine.sh("tributary --version && ! systemctl cat tributary")
+    machine.sh("runuser -u nobody -- test -r /usr/share/doc/tributary/docs/guides/operations.md")
     machine.sh("tributary-install core --init")
     machine.sh("echo 'name: shop' | tributary ctl tenant apply -")
 
@@ -92,6 +93,20 @@ def test_an_upgrade_keeps_its_release_if_the_package_changes_while_it_waits_for_
         machine.sh(f"kill -CONT {machine.process_id()}")
         upgrade.result()
     assert_runs(machine, archives.first)
+
+
+@needs_root
+def test_a_secret_that_only_root_can_read_is_noticed_before_the_restart(machine, archives):
+    install_package(machine, archives.first, "deb")
+    machine.sh("tributary-install core --init")
+    key = "/etc/tributary/backup.key"
+    machine.sh(f"echo {'ab' * 32} > {key} && chmod 600 {key}")
+    machine.sh(f"echo 'backup: {{ encryption_key_file: {key} }}' > /etc/tributary/config.yaml")
+    before = machine.process_id()
+    assert f"cannot read {key}" in machine.sh("tributary-install", fails=True)
+    assert machine.process_id() == before
+    machine.sh(f"chgrp tributary {key} && chmod 640 {key} && tributary-install")
+    assert machine.process_id() != before
 
 
 def test_the_checksums_cover_all_files(archives):

@@ -75,6 +75,9 @@ pub(crate) async fn run(command: UpgradeCommand) -> Result<()> {
                 .call(async |core| core.forget_failures(ForgetFailuresRequest {}).await)
                 .await?;
             print_rollout(&rollout, admin.output);
+            if admin.output == Output::Table {
+                println!("The nodes may try the failed releases again.");
+            }
         }
         UpgradeCommand::Finish(admin) => {
             let level = admin
@@ -148,10 +151,10 @@ fn print_rollout(rollout: &RolloutStatus, output: Output) {
             &json!({ "latest": given(&rollout.latest), "nodes": Vec::from_iter(rollout.nodes.iter().map(to_json)) }),
         );
     }
-    let header = ["NODE", "RELEASE", "UPGRADED", "INSTALLING"].map(str::to_owned);
+    let header = ["NODE", "RELEASE", "UPGRADES", "INSTALLING"].map(str::to_owned);
     let row = |node: &NodeRelease| {
-        let upgraded = if node.is_automatic { "automatically" } else { "manually" };
-        [&node.name, given(&node.release).unwrap_or("unknown"), upgraded, &node.installing]
+        let upgrades = if node.is_automatic { "automatic" } else { "manual" };
+        [&node.name, given(&node.release).unwrap_or("unknown"), upgrades, &node.installing]
             .map(str::to_owned)
     };
     print!("{}", table([header].into_iter().chain(rollout.nodes.iter().map(row)).collect()));
