@@ -41,6 +41,9 @@ def test_every_acknowledged_span_is_there_after_the_loss_of_all_cores(tmp_path, 
             exporters.add_sdk("javascript", "protobuf", edges[1], key=key, ca_file=ca_file)
             eventually(lambda: alerts.named("Tick"))
             exporters.await_progress()
+            # A restored core is queried before the edges find it, so the backup must have some counts.
+            eventually(lambda: cluster.cores[0].with_key(key, tls).query(f"sum({CALLS})"))
+            cluster.restorable_time()
 
             for number in range(5):
                 time.sleep(draw.uniform(5, 20))  # The moment in the cycle of windows and uploads is random.
