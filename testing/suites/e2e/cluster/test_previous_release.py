@@ -113,6 +113,9 @@ def test_counts_are_exact_after_a_rolling_upgrade_with_a_rollback(newest_level, 
         restart([*cores[:2], upgraded_edge], default_binary())
         if newest_level > level:
             assert "core-" in cores[0].ctl_refusal("upgrade", "finish")
+        # A change of the API keys has each core write its cluster metadata.
+        cluster.create_key("half-way", "--tenant", "shop", "--scope", "read")
+        load.await_progress()
         # The previous release reads what this build has written: a checkpoint, and after a kill its logs.
         restart([cores[0]], previous)
         restart([cores[1], upgraded_edge], previous, kill=True)
