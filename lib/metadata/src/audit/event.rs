@@ -123,7 +123,9 @@ impl ClusterMetadata {
                 Some(AuditEvent::new("upgrade.abort", format!("{release} on {node}")))
             }
             RolloutChange::ForgetFailures => Some(AuditEvent::new("upgrade.retry", "")),
-            _ => None,
+            RolloutChange::AcquireLock { .. }
+            | RolloutChange::Installed { .. }
+            | RolloutChange::Failed { .. } => None,
         }
     }
 
