@@ -61,8 +61,15 @@ async fn serve(
         opened = Box::pin(CoreProcess::open(profile, options, ports, health.clone())) => opened?,
         () = signals.received() => return Ok(End::Stopped),
     };
-    running.start_local_edges(otlp).await?;
-    running.serve(listeners).await?;
+    let started = async {
+        running.start_local_edges(otlp).await?;
+        running.serve(listeners).await
+    };
+    if let Err(error) = Box::pin(started).await {
+        // Otherwise the writes under way fail, and their warnings hide the reason.
+        let _ = Box::pin(running.stop()).await;
+        return Err(error);
+    }
     health.set_starting(false);
     let delay = running.process.stop_delay();
     announce_readiness(&banner(profile.command, &running.process));

@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::async_runtime::WatchReceiver;
+use openraft::errors::Fatal;
 use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{info, warn};
@@ -220,6 +221,18 @@ impl Runner {
         }
     }
 
+    fn log_end(&self, instance: &Instance) {
+        let message =
+            format!("the Raft group of {} has ended, and starts again", self.replica.id());
+        match instance.raft.metrics().borrow_watched().running_state.clone() {
+            // Only `transfer_leadership` stops a group that is in service.
+            Err(Fatal::Stopped) => {
+                info!(reason = "the next leader has not taken over", "{message}")
+            }
+            state => warn!(reason = state.err().map(|error| error.to_string()), "{message}"),
+        }
+    }
+
     /// Notes new leaders, and purges the log after each checkpoint. Returns when openraft has
     /// ended, the replica has failed, or its data was replaced.
     async fn follow_changes(&self, instance: &Instance, opened: ReplicaState) {
@@ -250,8 +263,7 @@ impl Runner {
                     return;
                 },
                 changed = server.changed() => if changed.is_err() {
-                    let reason = instance.raft.metrics().borrow_watched().running_state.clone().err().map(|error| error.to_string());
-                    warn!(reason, "the Raft group of {} has ended, and starts again", self.replica.id());
+                    self.log_end(instance);
                     return;
                 },
             }
