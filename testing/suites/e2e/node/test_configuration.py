@@ -6,7 +6,7 @@ import pytest
 
 from testing.harness import otlp, write_file
 from testing.harness.client import CALLS, LATENCY, by_label, total
-from testing.harness.server import quick, tributary
+from testing.harness.server import Server, quick, tributary
 
 EDGE = {
     "window": "2s",
@@ -87,6 +87,15 @@ def test_invalid_file_is_refused_with_the_place_and_the_accepted_values(tmp_path
 
 def test_missing_file_is_named():
     assert "/no/such.yaml" in tributary("dev", "--config", "/no/such.yaml", fails=True).stderr
+
+
+def test_bucket_on_a_machine_without_ca_certificates_names_their_package(tmp_path):
+    with Server(tmp_path, config={"backup": {"url": "s3://metrics?endpoint=https://127.0.0.1:9"}}) as server:
+        server.environment = {"SSL_CERT_FILE": "/dev/null", "SSL_CERT_DIR": str(tmp_path)}
+        server.environment["TRIBUTARY_BACKUP_KEY"] = "ab" * 32
+        server.spawn()
+        assert server.wait() == 1
+        assert "install the package ca-certificates" in server.log.read_text()
 
 
 def test_dimensions_and_external_labels_become_labels(server, start):
