@@ -32,7 +32,7 @@ The Debian and RPM packages have this script as the command tributary-install, w
   --listen IP      the address of all ports. The default is loopback, or 0.0.0.0 with --host
   --name NAME      the name of a new node, instead of that of the machine
   --region REGION  the region of a new edge whose token has the region '*'
-  --now            restart a core without waiting for the upgrade lock
+  --now            restart a core without waiting for the upgrade lock, or checking the files that the configuration names
 END
 }
 
@@ -265,12 +265,17 @@ check_release() {
     return 1
 }
 
-# The check above runs as root, and opens none of the files that the configuration names.
+files_named_in() { sed -E 's/(^| )#.*//' "$1" | grep -oE "file: *[\"']?/[^ \"',}]+" | grep -o '/.*' || true; }
+
+# The check above runs as root, and opens none of the files that the configuration names. Those of the last good configuration
+# are known to work, and systemd creates those in /run/credentials when it starts the service.
 check_new_files() {
     have runuser || return 0
-    sed 's/#.*//' "$work/config.yaml" | grep -oE "file: *[\"']?/[^ \"',}]+" | grep -o '/.*' | while read -r file; do
-        [ ! -e "$file" ] || grep -qF "$file" $etc/last-good/config.yaml || runuser -u tributary -- test -r "$file" ||
-            die "the user tributary cannot read $file. Give it the group tributary and the mode 640, and run this again"
+    files_named_in $etc/last-good/config.yaml >"$work/known-files"
+    files_named_in "$work/config.yaml" | grep -vxFf "$work/known-files" | grep -v ^/run/credentials/ | while read -r file; do
+        [ -e "$file" ] || die "the configuration names the file $file, which does not exist"
+        runuser -u tributary -- test -r "$file" ||
+            die "the user tributary cannot read $file. Give it the group tributary and the mode 640, let that user enter its folder, and run this again"
     done
 }
 
@@ -395,7 +400,7 @@ upgrade() {
         [ -n "$is_automatic" ] || { systemctl start --no-block tributary.service && say "Nothing has changed: $(ask name) has release $release."; }
         return 0
     fi
-    [ -n "$is_automatic" ] || check_new_files
+    [ -n "$is_automatic$is_urgent" ] || check_new_files
     # An edge that its owner upgrades is independent of all other nodes.
     has_lock=''
     [ -n "$is_urgent" ] || [ "$role$is_automatic" = edge ] || acquire_lock

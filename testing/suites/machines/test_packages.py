@@ -11,8 +11,8 @@ from testing.suites.machines.machine import Machine, run
 pytestmark = pytest.mark.needs("dist")
 needs_root = pytest.mark.root("starts containers")
 
-# On Debian, the database of rpm has none of the packages that ours depends on.
-INSTALL = {"deb": "apt-get install -y --reinstall", "rpm": "rpm --upgrade --force --nodeps"}
+# The machines reach no mirror. On Debian, the database of rpm has none of the packages that ours depends on.
+INSTALL = {"deb": "apt-get install -y --reinstall --no-install-recommends", "rpm": "rpm --upgrade --force --nodeps"}
 PURGE = {"deb": "apt-get purge -y tributary", "rpm": "rpm --erase tributary"}
 
 
@@ -69,7 +69,7 @@ def test_only_the_installer_changes_a_node(machine, archives, failing, kind):
     assert_runs(machine, archives.first)
     before = machine.process_id()
     assert "is not tried again" in machine.sh("tributary-install", fails=True)
-
+    assert "a release has failed on core/node-1" in machine.sh("tributary ctl status")
     assert sorted(re.findall(r"upgrade\.\w+", machine.ctl("audit"))) == ["upgrade.abort", "upgrade.install"]
 
     assert "its data stay" in machine.sh(PURGE[kind])
@@ -100,9 +100,10 @@ def test_a_secret_that_only_root_can_read_is_noticed_before_the_restart(machine,
     install_package(machine, archives.first, "deb")
     machine.sh("tributary-install core --init")
     key = "/etc/tributary/backup.key"
-    machine.sh(f"echo {'ab' * 32} > {key} && chmod 600 {key}")
     machine.sh(f"echo 'backup: {{ encryption_key_file: {key} }}' > /etc/tributary/config.yaml")
     before = machine.process_id()
+    assert "does not exist" in machine.sh("tributary-install", fails=True)
+    machine.sh(f"echo {'ab' * 32} > {key} && chmod 600 {key}")
     assert f"cannot read {key}" in machine.sh("tributary-install", fails=True)
     assert machine.process_id() == before
     machine.sh(f"chgrp tributary {key} && chmod 640 {key} && tributary-install")

@@ -84,12 +84,21 @@ fn about_members(cluster: &Cluster, status: &StatusResponse) -> Vec<String> {
     if membership.is_upgrading() {
         warnings.push("an upgrade is under way: once all cores run the new build, run 'tributary ctl upgrade finish'".into());
     }
+    warnings.extend(about_failed_releases(cluster));
     for id in membership.cores.keys().copied().filter(|id| !membership.is_lost(*id)) {
         if status.cores.iter().any(|core| core.node == id_text(id) && !core.is_up) {
             warnings.push(about_absence(cluster, status, id));
         }
     }
     warnings
+}
+
+fn about_failed_releases(cluster: &Cluster) -> Option<String> {
+    let metadata = cluster.metadata();
+    let (node, _) = metadata.rollout.nodes.iter().find(|(_, known)| !known.failures.is_empty())?;
+    Some(format!(
+        "a release has failed on {node}, and is not tried again: 'tributary ctl upgrade status' says why. Once the cause is fixed, run 'tributary ctl upgrade retry'"
+    ))
 }
 
 fn about_machines(cluster: &Cluster, cores: &[CoreStatus]) -> Vec<String> {
