@@ -60,13 +60,14 @@ def test_an_edge_on_debian_11_is_installed_restarted_upgraded_and_uninstalled(co
     assert_works("rebooted")
 
     # An invalid configuration stops nothing, and one with which the node exits is rolled back.
+    # A folder passes the installer's check of files.
     before = edge.process_id()
     assert "no such field" in edge.sh(f"echo 'edge: {{ windw: 5s }}' > {CONFIG}; {INSTALL}", fails=True)
     assert edge.process_id() == before
     output = edge.sh(
-        f"echo 'listen: {{ tls: {{ cert_file: /none, key_file: /none }} }}' > {CONFIG}; {INSTALL}", fails=True
+        f"echo 'listen: {{ tls: {{ cert_file: /srv, key_file: /srv }} }}' > {CONFIG}; {INSTALL}", fails=True
     )
-    assert "run again" in output and "cannot read /none" in output
+    assert "run again" in output and "cannot read /srv" in output
     edge.sh(f"systemctl restart tributary && : > {CONFIG}")
 
     # The script upgrades the core from an archive, and then the edge to the core's release.
