@@ -70,6 +70,10 @@ pub(super) async fn measure<T>(request: impl Future<Output = T>) -> (T, Peaks) {
 }
 
 impl Peaks {
+    pub(super) fn exceeds_allowance(&self, extra_bytes: usize) -> bool {
+        self.uncharged > ALLOWANCE_BYTES + extra_bytes
+    }
+
     /// If much memory was kept, measures it again after `background`. A shard that merges batches
     /// of its head has them twice until the merge and all older reads have ended, which may be
     /// just after the request.
@@ -102,7 +106,8 @@ impl Findings {
         );
         println!("{line}");
         self.attempts += 1;
-        if peaks.uncharged > limit_bytes || peaks.of_queries > QUERY_MEMORY_BYTES + ALLOWANCE_BYTES
+        if peaks.exceeds_allowance(extra_bytes)
+            || peaks.of_queries > QUERY_MEMORY_BYTES + ALLOWANCE_BYTES
         {
             // Memory that stays, as in a cache, would not show again.
             if self.attempts < ATTEMPTS && peaks.kept <= limit_bytes {

@@ -12,13 +12,17 @@ use tributary_rules::FileChange;
 use super::meter::{Findings, measure};
 use super::node::{Node, send, until};
 use super::otlp::{self, Protocol, SECOND_NS, Transport, recently_ns};
-use super::remote_write;
+use super::{MIB, remote_write};
 
 /// The native histogram of the spans of one operation, which change it twice an hour.
 const LATENCY: &str = "llm_traces_span_metrics_latency_seconds{service_name='rare'}";
 const INDEX_CACHE: &str = "tributary_store_index_cache_bytes";
+const CHECKPOINTS: &str = "tributary_store_checkpoints_total";
 const CHECKPOINT: &str = "/api/v1/admin/tsdb/checkpoint";
+const SCRUB: &str = "/api/v1/admin/tsdb/scrub";
 const DELETE: &str = "/api/v1/admin/tsdb/delete_series";
+/// The scrubber holds one page of 64 rows at a time, however many clients wait for it.
+const SCRUB_PAGE_BYTES: usize = 4 * MIB;
 
 /// The parameters of a request, and whether it fits into `query.memory`.
 type Case = (String, Outcome);
@@ -33,10 +37,12 @@ enum Outcome {
 async fn every_route_takes_no_more_memory_than_is_charged_and_queries_stay_within_their_limit() {
     Node::run("", async |node| {
         load(node).await;
-        let first =
-            node.routes.iter().filter(|(_, route)| ![CHECKPOINT, DELETE].contains(&route.path));
+        let first = node
+            .routes
+            .iter()
+            .filter(|(_, route)| ![CHECKPOINT, SCRUB, DELETE].contains(&route.path));
         // After the checkpoint, the queries read the tables in place of the head.
-        let last = [CHECKPOINT, "/api/v1/query", DELETE]
+        let last = [CHECKPOINT, "/api/v1/query", SCRUB, DELETE]
             .map(|path| node.routes.iter().find(|(_, route)| route.path == path).unwrap());
         let mut findings = Findings::default();
         for &(address, route) in first.chain(last) {
@@ -124,10 +130,10 @@ async fn check(
     let segment = if route.path.starts_with("/assets") { "editor.js" } else { "id" };
     let url = format!("http://{address}{}?{parameters}", route.path.replace("{name}", segment));
     let name = format!("{} {parameters:.100}", route.path);
-    let mut of_head = 0;
+    let mut of_store = if route.path == SCRUB { SCRUB_PAGE_BYTES } else { 0 };
     if route.path == CHECKPOINT {
         // The head has a limit of its own. A checkpoint builds its rows, its index and one batch.
-        of_head = 4 * node.metric("tributary_store_head_bytes");
+        of_store = 4 * node.metric("tributary_store_head_bytes");
         findings.forbid_repeat();
     }
     // The largest responses also pass through compression and the cache of shared responses.
@@ -142,10 +148,18 @@ async fn check(
                 request = request.header(*name, *value);
             }
             let cached_bytes = node.metric(INDEX_CACHE);
+            let checkpoints = node.metric(CHECKPOINTS);
             let (reply, peaks) = measure(send(request)).await;
             // The cache of the index has a limit of its own too.
             let of_cache = node.metric(INDEX_CACHE).saturating_sub(cached_bytes);
-            let extra_bytes = of_head + of_cache;
+            let extra_bytes = of_store + of_cache;
+            // On a busy machine, the head gets old enough for a checkpoint of its own accord.
+            if ![CHECKPOINT, DELETE].contains(&route.path)
+                && peaks.exceeds_allowance(extra_bytes)
+                && finished_checkpoints(node).await > checkpoints
+            {
+                continue;
+            }
             let peaks =
                 peaks.with_kept_after(extra_bytes, async || node.await_delivery().await).await;
             if !findings.needs_repeat(&name, peaks, extra_bytes) {
@@ -160,6 +174,12 @@ async fn check(
             findings.add(format!("{name} should be {expected:?}: {reply:?}"));
         }
     }
+}
+
+/// Counts the checkpoints, including those that are under way: a scrub has to wait for them.
+async fn finished_checkpoints(node: &Node) -> usize {
+    send(node.http1.post(format!("http://{}{SCRUB}", node.api))).await;
+    node.metric(CHECKPOINTS)
 }
 
 /// Gives the node many series, long labels, wide histograms and many alerts.
