@@ -227,7 +227,7 @@ impl Runner {
         match instance.raft.metrics().borrow_watched().running_state.clone() {
             // Only `transfer_leadership` stops a group that is in service.
             Err(Fatal::Stopped) => {
-                info!(reason = "the next leader has not taken over", "{message}")
+                info!(reason = "the next leader has not taken over", "{message}");
             }
             state => warn!(reason = state.err().map(|error| error.to_string()), "{message}"),
         }
