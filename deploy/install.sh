@@ -265,7 +265,10 @@ check_release() {
     return 1
 }
 
-files_named_in() { sed -E 's/(^| )#.*//' "$1" | grep -oE "file: *[\"']?/[^ \"',}]+" | grep -o '/.*' || true; }
+# Leaves out a path that has a variable in it.
+files_named_in() {
+    sed -E 's/(^| )#.*//' "$1" | grep -oE "file: *[\"']?/[^\"',}]+" | grep -o '/.*[^[:space:]]' | grep -vF '$' || true
+}
 
 # The check above runs as root, and opens none of the files that the configuration names. Those of the last good configuration
 # are known to work, and systemd creates those in /run/credentials when it starts the service.
