@@ -11,6 +11,10 @@ use crate::abuse::Kind;
 use crate::abuse::process::Process;
 use crate::load::Ports;
 
+/// The nice value of the hostile clients. It gives them a ninth of the CPU share of other
+/// processes.
+const NICE: &str = "10";
+
 pub(in crate::abuse) struct Crowd {
     /// The process of the hostile clients, which is killed when this value is dropped.
     child: Child,
@@ -25,8 +29,9 @@ impl Crowd {
         ports: Ports,
         groups_rate: u64,
     ) -> anyhow::Result<Crowd> {
-        let mut command = Command::new(std::env::current_exe()?);
-        command.arg("crowd");
+        // On Linux each thread has a nice value, so it has to be set before the program starts any.
+        let mut command = Command::new("nice");
+        command.args(["-n", NICE]).arg(std::env::current_exe()?).arg("crowd");
         command.args(["--grpc-port".into(), ports.grpc.to_string()]);
         command.args(["--http-port".into(), ports.http.to_string()]);
         command.args(["--groups-rate".into(), groups_rate.to_string()]);

@@ -23,7 +23,6 @@ mod slow;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use anyhow::Context;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines, Stdin};
 use tokio::task::JoinSet;
 
@@ -37,10 +36,6 @@ use crate::abuse::Kind;
 use crate::abuse::process;
 use crate::load::Ports;
 
-/// The nice value of the hostile clients. It gives them a ninth of the CPU share of other
-/// processes.
-const NICE: i32 = 10;
-
 /// The options that the parent passes on the command line.
 #[derive(Clone, Debug)]
 pub struct CrowdOptions {
@@ -53,7 +48,6 @@ pub struct CrowdOptions {
 
 /// Runs the process of the hostile clients until its input ends.
 pub async fn join(options: CrowdOptions) -> anyhow::Result<()> {
-    rustix::process::nice(NICE).context("making room for others")?;
     process::allow_open_files()?;
     let bodies = Bodies::make(&options.kinds);
     let mut orders = BufReader::new(tokio::io::stdin()).lines();
