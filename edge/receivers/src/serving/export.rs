@@ -172,13 +172,15 @@ impl ExportHandler {
         }
         let gzip = body.gzip.take();
         let body = Bytes::from_owner(body);
+        // JSON takes two passes, since it is converted first.
+        let work_bytes = body.len() * if encoding == Encoding::Json { 2 } else { 1 };
         // The permit is held only while the bytes are read. Many requests wait for the journal's
         // sync together.
-        let processing_permit = match body.len() {
+        let processing_permit = match work_bytes {
             LARGE_BYTES.. => Some(self.budget.processing_permit().await),
             _ => None,
         };
-        let prepared = off_runtime_if_large(body.len(), || {
+        let prepared = off_runtime_if_large(work_bytes, || {
             let request = ExportRequest::decode(signal, tenant, encoding, body, budget)?;
             self.consumer.prepare(ExportRequest { gzip, sender, ..request })
         });

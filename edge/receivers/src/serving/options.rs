@@ -40,6 +40,9 @@ pub struct Limits {
     /// The maximum number of concurrent calls on one HTTP/2 connection. Clients delay further
     /// calls.
     pub streams: u32,
+    /// The number of calls that all HTTP/2 connections together may have beyond the first ten of
+    /// each. Further calls are refused, and clients send them again.
+    pub shared_calls: usize,
     /// The maximum size of the decompressed headers of an HTTP/2 request, in bytes. HTTP/1 headers
     /// are limited by the read buffer.
     pub head_bytes: u32,
@@ -53,6 +56,7 @@ impl Default for Limits {
             flow_control_bytes: 64 << 20,
             connections: 1024,
             streams: 128,
+            shared_calls: 2048,
             head_bytes: 16 << 10,
         }
     }

@@ -67,8 +67,10 @@ impl Service {
 }
 
 /// Runs a call, and turns a panic into a retryable error. The connection stays open.
-pub(crate) async fn catch_panic<T>(
+///
+/// An `async fn` would hold the call twice, and so double the memory of each request.
+pub(crate) fn catch_panic<T>(
     call: impl Future<Output = Result<T, RejectReason>>,
-) -> Result<T, RejectReason> {
-    AssertUnwindSafe(call).catch_unwind().await.unwrap_or(Err(RejectReason::Panic))
+) -> impl Future<Output = Result<T, RejectReason>> {
+    AssertUnwindSafe(call).catch_unwind().map(|caught| caught.unwrap_or(Err(RejectReason::Panic)))
 }

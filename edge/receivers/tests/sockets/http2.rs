@@ -228,21 +228,21 @@ async fn a_connection_is_not_evicted_while_an_export_is_in_progress() {
 
 #[tokio::test]
 async fn connections_wait_when_the_flow_control_budget_is_used_up() {
-    // Built before the connections: one that gets no response for a second may be evicted.
     let large = frame(0, &spans(&[0; 20_000]).encode_to_vec());
     assert!(large.len() > 256 << 10);
     let limits = Limits { flow_control_bytes: 128 << 10, ..Limits::default() };
     let rig = Rig::start(Options { limits, ..Options::default() }).await;
     let mut first = Http2Client::connect(rig.grpc).await;
     let mut second = Http2Client::connect(rig.grpc).await;
+    // The smallest window is enough for a request of any size.
+    assert_eq!(soon(first.export(TRACES, &large)).await.code, Some(0));
+    // A response protects a connection from eviction, but only for a second.
     for client in [&mut first, &mut second] {
         assert_eq!(soon(client.export(TRACES, &one_span())).await.code, Some(0));
     }
     assert_eq!(rig.metrics().flow_control_bytes.get(), 128 << 10);
     let mut third = FrameClient::connect(rig.grpc).await;
     assert!(timeout(100 * MS, third.read()).await.is_err(), "it was accepted above the budget");
-    // The smallest window is enough for a request of any size.
-    assert_eq!(soon(first.export(TRACES, &large)).await.code, Some(0));
     second.hang_up();
     soon(third.read_until(SETTINGS)).await;
     drop(third);
@@ -571,4 +571,31 @@ async fn shutdown_finishes_exports_in_progress_and_closes_idle_connections() {
     assert_eq!(soon(call.answer()).await.code, Some(0));
     soon(client.ended()).await.unwrap();
     soon(stopping).await.unwrap();
+}
+
+#[tokio::test]
+async fn calls_without_bodies_are_limited_and_leave_ten_to_each_connection() {
+    let limits = Limits { shared_calls: 5, ..Limits::default() };
+    let rig = Rig::start(Options { limits, ..Options::default() }).await;
+    let stream_of = |call: u32| 2 * call + 1;
+    let connect = async |expected_calls: u32| {
+        let mut client = FrameClient::connect(rig.grpc).await;
+        for stream in (0..=expected_calls).map(stream_of) {
+            client.write(HEADERS, END_HEADERS, stream, &request_block(TRACES)).await;
+        }
+        let refusal = soon(client.read_until(RST_STREAM)).await;
+        assert_eq!(refusal.stream, stream_of(expected_calls));
+        assert_eq!(refusal.payload, REFUSED_STREAM.to_be_bytes());
+        client
+    };
+    let greedy = connect(15).await;
+    let mut other = connect(10).await;
+    assert_eq!(rig.metrics().refused_overload.get(), 2);
+    other.write(DATA, 1, stream_of(9), &one_span()).await;
+    assert_eq!(soon(other.read_until(DATA)).await.stream, stream_of(9));
+
+    drop((greedy, other));
+    until(|| rig.metrics().connections.get() == 0).await;
+    connect(15).await;
+    rig.stop().await;
 }

@@ -2,6 +2,7 @@
 //! size limit.
 
 use bytes::Bytes;
+use tributary_proto::off_runtime;
 
 use crate::body_budget::BodyPermit;
 use crate::serving::reject_reason::RejectReason;
@@ -15,6 +16,8 @@ const MIN_UNCOPIED_BYTES: usize = 64 << 10;
 /// received so far. A false length therefore costs little memory, and a true one needs only one or
 /// two allocations.
 const MAX_PREALLOCATION_FACTOR: usize = 16;
+/// Moving this many bytes into a larger buffer takes milliseconds, mostly for page faults.
+const LONG_COPY_BYTES: usize = 4 << 20;
 /// The most bytes that a decoder writes in one step.
 const STEP_BYTES: usize = 256 << 10;
 
@@ -141,7 +144,12 @@ impl Output {
         };
         let wanted = grown.max(needed).min(self.limit_bytes);
         self.permit.grow(wanted - capacity)?;
-        self.bytes.reserve_exact(wanted - len);
+        let mut grow = || self.bytes.reserve_exact(wanted - len);
+        if len < LONG_COPY_BYTES {
+            grow();
+        } else {
+            off_runtime(grow);
+        }
         Ok(())
     }
 }

@@ -30,16 +30,17 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tracing::debug;
 use tributary_access::ConnectionSlot;
 
+use super::call_limiter::{CallLimiter, CallPermit};
 use super::flow_control::{FlowControlGrant, FlowControlWindow};
 use super::head::trim_head;
 use super::port::Port;
 use super::sniff::Sniffed;
+use super::time_slice::TimeSlice;
 use super::timers::{ConnectionTimers, TimerAction};
 use crate::metrics::ReceiverMetrics;
 use crate::serving::body::{Body, ReleasedBytes};
 use crate::serving::grpc;
 use crate::serving::http::answer_http2;
-use crate::serving::options::Limits;
 use crate::serving::service::{CallOutcome, Service};
 
 /// The maximum number of calls that the client has reset before h2 returned them. With more, h2
@@ -56,15 +57,17 @@ const SEND_BUFFER_BYTES: usize = 64 << 10;
 /// frame.
 const GOAWAY_TIMEOUT: Duration = Duration::from_millis(50);
 
-pub(crate) async fn serve(
+pub(super) async fn serve(
     io: Sniffed,
     port: Port,
     service: Arc<Service>,
-    limits: Limits,
+    limiter: CallLimiter,
     age_jitter: u8,
     mut grant: FlowControlGrant,
     slot: ConnectionSlot,
 ) {
+    let limits = limiter.limits;
+    let time_slice = io.time_slice.clone();
     let settings = grant.open_http2();
     let handshake = Builder::new()
         .initial_window_size(settings.window.stream)
@@ -89,13 +92,12 @@ pub(crate) async fn serve(
     let timers = ConnectionTimers::new(service.timeouts, Instant::now(), age_jitter);
     let max_calls = 2 * limits.streams as usize;
     let released = ReleasedBytes::default();
-    let begin =
-        |request: Request<RecvStream>, respond: SendResponse<Bytes>, slot: &ConnectionSlot| {
-            let slot_guard = port.exports(request.uri().path()).then(|| slot.guard());
-            let request =
-                trim_head(request).map(|stream| Body::http2(stream, released.clone(), slot_guard));
-            call(port, service.clone(), request, respond)
-        };
+    let begin = |request: Request<RecvStream>, respond, permit, slot: &ConnectionSlot| {
+        let slot_guard = port.exports(request.uri().path()).then(|| slot.guard());
+        let request =
+            trim_head(request).map(|stream| Body::http2(stream, released.clone(), slot_guard));
+        call(port, service.clone(), request, respond, permit)
+    };
     let calls = FuturesUnordered::new();
     let mut driver = Driver {
         metrics: service.metrics(),
@@ -103,6 +105,8 @@ pub(crate) async fn serve(
         begin,
         calls,
         max_calls,
+        limiter,
+        time_slice,
         released: released.clone(),
         cancelled: 0,
         grant,
@@ -123,6 +127,7 @@ async fn call(
     service: Arc<Service>,
     request: Request<Body>,
     respond: SendResponse<Bytes>,
+    _permit: CallPermit,
 ) -> CallOutcome {
     match port {
         Port::Grpc => grpc::answer(&service, request, respond).await,
@@ -136,6 +141,8 @@ struct Driver<'a, Begin, Call> {
     begin: Begin,
     calls: FuturesUnordered<Call>,
     max_calls: usize,
+    limiter: CallLimiter,
+    time_slice: TimeSlice,
     released: ReleasedBytes,
     cancelled: u32,
     grant: FlowControlGrant,
@@ -148,7 +155,7 @@ struct Driver<'a, Begin, Call> {
 
 impl<Begin, Call> Driver<'_, Begin, Call>
 where
-    Begin: Fn(Request<RecvStream>, SendResponse<Bytes>, &ConnectionSlot) -> Call,
+    Begin: Fn(Request<RecvStream>, SendResponse<Bytes>, CallPermit, &ConnectionSlot) -> Call,
     Call: Future<Output = CallOutcome>,
 {
     /// Runs until the connection ends. Some calls may still be running then.
@@ -219,13 +226,15 @@ where
 
     /// Polls the connection and its calls. Ready when the connection has ended.
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let mut has_ended = self.poll_calls(cx);
         let mut has_changed = false;
+        // The slice begins only now, so that busy calls cannot keep the connection from reading.
+        self.time_slice.begin();
         loop {
-            let has_ended = self.poll_calls(cx);
             has_changed |= has_ended;
             match self.poll_h2(cx) {
-                Poll::Ready(Some(call)) => {
-                    self.calls.push(call);
+                Poll::Ready(Some((request, respond))) => {
+                    self.begin_or_refuse(request, respond);
                     has_changed = true;
                 }
                 Poll::Ready(None) => return Poll::Ready(()),
@@ -233,12 +242,23 @@ where
                 Poll::Pending if has_ended => {}
                 Poll::Pending => break,
             }
+            has_ended = self.poll_calls(cx);
         }
         if has_changed {
             self.timers.on_call(Instant::now());
             self.adjust_window();
         }
         Poll::Pending
+    }
+
+    fn begin_or_refuse(&mut self, request: Request<RecvStream>, mut respond: SendResponse<Bytes>) {
+        if let Some(permit) = self.limiter.admit(self.calls.len()) {
+            return self.calls.push((self.begin)(request, respond, permit, &self.slot));
+        }
+        self.metrics.refused_overload.add(1);
+        respond.send_reset(Reason::REFUSED_STREAM);
+        // This reports the bytes that have arrived for the call as released.
+        drop(Body::http2(request.into_body(), self.released.clone(), None));
     }
 
     /// Polls all calls, and returns whether one has ended.
@@ -265,19 +285,16 @@ where
     /// Reads and writes, and returns the next call, or `None` at the end of the connection. While
     /// too many calls are running (including those that the client has reset), no further ones are
     /// taken from h2, which limits how many wait there.
-    fn poll_h2(&mut self, cx: &mut Context<'_>) -> Poll<Option<Call>> {
+    fn poll_h2(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<(Request<RecvStream>, SendResponse<Bytes>)>> {
         let next = if self.calls.len() < self.max_calls {
             self.h2.poll_accept(cx)
         } else {
             self.h2.poll_closed(cx).map(|closed| closed.err().map(Err))
         };
-        next.map(|next| match next? {
-            Ok((request, respond)) => Some((self.begin)(request, respond, &self.slot)),
-            Err(error) => {
-                count_error(self.metrics, &error);
-                None
-            }
-        })
+        next.map(|next| next?.inspect_err(|error| count_error(self.metrics, error)).ok())
     }
 
     fn adjust_window(&mut self) {

@@ -9,6 +9,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use call_limiter::CallLimiter;
 use flow_control::{FlowControlBudget, FlowControlGrant};
 pub(crate) use port::Port;
 use sniff::{Protocol, Sniffed};
@@ -24,6 +25,7 @@ use super::options::Limits;
 use super::service::Service;
 use crate::metrics::ReceiverMetrics;
 
+mod call_limiter;
 mod flow_control;
 mod head;
 mod http1;
@@ -31,6 +33,7 @@ mod http2;
 mod port;
 mod sniff;
 mod stage;
+mod time_slice;
 mod timers;
 
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
@@ -43,7 +46,7 @@ pub(crate) struct ConnectionLimiter {
     connections: Arc<Semaphore>,
     flow_control: Arc<FlowControlBudget>,
     slots: Arc<ConnectionSlots>,
-    limits: Limits,
+    calls: CallLimiter,
     metrics: Arc<ReceiverMetrics>,
     jitter_hasher: RandomState,
 }
@@ -58,7 +61,7 @@ impl ConnectionLimiter {
             connections,
             flow_control,
             slots,
-            limits,
+            calls: CallLimiter::new(limits),
             metrics,
             jitter_hasher: RandomState::new(),
         }
@@ -125,8 +128,12 @@ pub(crate) async fn serve(
                     let sender = peer.ip().to_canonical();
                     let connection =
                         Connection { port, sender, age_jitter, _open: open, grant, slot };
-                    let serving =
-                        connection.serve(stream, tls.clone(), service.clone(), limiter.limits);
+                    let serving = connection.serve(
+                        stream,
+                        tls.clone(),
+                        service.clone(),
+                        limiter.calls.clone(),
+                    );
                     connections.spawn(serving);
                 }
                 Err(error) => {
@@ -169,7 +176,7 @@ impl Connection {
         stream: TcpStream,
         tls: TlsAcceptor,
         service: Arc<Service>,
-        limits: Limits,
+        limiter: CallLimiter,
     ) {
         // This only lowers the latency of the small responses, so an error is ignored.
         let _ = stream.set_nodelay(true);
@@ -197,7 +204,7 @@ impl Connection {
         let service = service.connect(self.sender, self.slot.activity()).await;
         if protocol == Protocol::Http2 {
             let Connection { port, age_jitter, grant, slot, .. } = self;
-            return http2::serve(io, port, service, limits, age_jitter, grant, slot).await;
+            return http2::serve(io, port, service, limiter, age_jitter, grant, slot).await;
         }
         self.grant.shrink_to(http1::BUFFER_BYTES);
         match (self.port, protocol) {

@@ -3,12 +3,13 @@
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tributary_link::tcp::Stream;
 
 use super::stage::Stage;
+use super::time_slice::TimeSlice;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Protocol {
@@ -30,13 +31,15 @@ pub(crate) struct Sniffed {
     stream: Stream,
     /// Notified when bytes are read.
     stage: Option<Stage>,
+    pub(super) time_slice: TimeSlice,
 }
 
 impl Sniffed {
     /// Reads the first bytes. Returns `None` if the client has disconnected.
     pub(crate) async fn sniff(stream: Stream) -> io::Result<Option<(Protocol, Self)>> {
         let head = [0; PREFACE.len()];
-        let mut sniffed = Sniffed { head, len: 0, replayed: 0, stream, stage: None };
+        let time_slice = TimeSlice::default();
+        let mut sniffed = Sniffed { head, len: 0, replayed: 0, stream, stage: None, time_slice };
         loop {
             let read = sniffed.stream.read(&mut sniffed.head[sniffed.len..]).await?;
             if read == 0 {
@@ -71,6 +74,7 @@ impl AsyncRead for Sniffed {
             self.replayed += more;
             return Poll::Ready(Ok(()));
         }
+        ready!(self.time_slice.poll_proceed(cx));
         let before = buffer.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(cx, buffer);
         if let Some(stage) = &self.stage
