@@ -94,6 +94,10 @@ impl GroupTable {
         self.other_bytes.store(other_bytes, Relaxed);
     }
 
+    pub(crate) fn limit_bytes(&self) -> usize {
+        self.limit_bytes.load(Relaxed)
+    }
+
     /// Changes the limits of tenants. They apply only to new groups.
     pub fn set_tenant_limits(&self, limits: TenantLimits) {
         self.table.write().tenant_limits = limits;

@@ -12,6 +12,8 @@ use crate::group_table::{Generation, PastGeneration};
 /// The maximum size of a walker's cache, in bytes. If it is exceeded, the cache is cleared after
 /// the request.
 const MAX_CACHE_BYTES: usize = 16 << 20;
+/// On a node with little memory, it has at most this fraction of the memory for groups.
+const CACHE_FRACTION: usize = 4;
 
 /// The cache that a walker keeps between requests.
 #[derive(Debug)]
@@ -39,8 +41,9 @@ impl WalkerCache {
     }
 
     /// Frees the cache if a request has made it too large. The walker may stay idle for long.
-    pub(super) fn end(&mut self) {
-        if self.known.bytes() + self.resources.bytes() > MAX_CACHE_BYTES {
+    pub(super) fn end(&mut self, groups_limit_bytes: usize) {
+        let limit_bytes = MAX_CACHE_BYTES.min(groups_limit_bytes / CACHE_FRACTION);
+        if self.known.bytes() + self.resources.bytes() > limit_bytes {
             self.clear();
         }
     }

@@ -117,7 +117,7 @@ impl Walker {
                 Err(walk_error(error))
             }
         };
-        self.cache.end();
+        self.cache.end(self.groups.limit_bytes());
         walked
     }
 }

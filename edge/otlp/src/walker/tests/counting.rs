@@ -369,3 +369,15 @@ fn many_different_resources_are_rejected_and_leave_no_memory_behind() {
     assert!(refused.to_string().contains("different resources"), "{refused}");
     assert_eq!(walker.cache.resources.bytes(), 0);
 }
+
+#[test]
+fn the_cache_is_smaller_on_a_node_with_little_memory() {
+    let spans = (0..2000).map(|number| span(&format!("{number:x<100}"), NOW - 1, NOW));
+    let bytes = request(spans.collect()).encode_to_vec();
+    for (groups_bytes, is_cached) in [(64 << 20, true), (512 << 10, false)] {
+        let mut walker = TestWalker::new(&Config::default()).walker;
+        walker.groups.set_memory(groups_bytes, 0);
+        walker.walk(&bytes, &Tenant::default(), NOW).unwrap();
+        assert_eq!(walker.cache.known.len() > 0, is_cached);
+    }
+}
