@@ -111,19 +111,22 @@ impl ConnectionSlots {
     pub fn evict(&self, evictable: Evictable) -> bool {
         let table = self.0.lock();
         let staying = table.by_number.values().filter(|one| !one.is_evicted.load(Relaxed));
-        // Each tenant is read once, since a request may set it meanwhile.
-        let open = Vec::from_iter(staying.map(|one| (one.tenant.get(), one)));
-        let mut weights = BTreeMap::<_, usize>::new();
-        for (tenant, _) in &open {
-            *weights.entry(*tenant).or_default() +=
-                if tenant.is_some() { 1 } else { STRANGER_WEIGHT };
+        // Each tenant's weight, and the connection that it would lose with the rank of that.
+        let mut tenants = BTreeMap::<_, (usize, Option<_>)>::new();
+        for one in staying {
+            let tenant = one.tenant.get();
+            let (weight, candidate) = tenants.entry(tenant).or_default();
+            *weight += if tenant.is_some() { 1 } else { STRANGER_WEIGHT };
+            let rank = (one.is_busy(), one.idle_since());
+            if candidate.is_none_or(|(first, _)| rank < first)
+                && (evictable == Evictable::All || !one.is_protected())
+            {
+                *candidate = Some((rank, one));
+            }
         }
-        let candidates =
-            open.iter().filter(|(_, one)| evictable == Evictable::All || !one.is_protected());
-        let first = candidates.min_by_key(|(tenant, one)| {
-            (Reverse(weights[tenant]), one.is_busy(), one.idle_since())
-        });
-        let Some((_, chosen)) = first else { return false };
+        let candidates = tenants.into_values().filter_map(|(weight, one)| Some((weight, one?)));
+        let first = candidates.min_by_key(|(weight, (rank, _))| (Reverse(*weight), *rank));
+        let Some((_, (_, chosen))) = first else { return false };
         chosen.is_evicted.store(true, Relaxed);
         chosen.evicted.notify_one();
         true
