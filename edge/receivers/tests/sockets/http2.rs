@@ -577,25 +577,27 @@ async fn shutdown_finishes_exports_in_progress_and_closes_idle_connections() {
 async fn calls_without_bodies_are_limited_and_leave_ten_to_each_connection() {
     let limits = Limits { shared_calls: 5, ..Limits::default() };
     let rig = Rig::start(Options { limits, ..Options::default() }).await;
-    let stream_of = |call: u32| 2 * call + 1;
-    let connect = async |expected_calls: u32| {
-        let mut client = FrameClient::connect(rig.grpc).await;
-        for stream in (0..=expected_calls).map(stream_of) {
-            client.write(HEADERS, END_HEADERS, stream, &request_block(TRACES)).await;
+    let connect = async |path, expected_calls| {
+        let mut client = Http2Client::connect(rig.grpc).await;
+        let mut calls = Vec::new();
+        for _ in 0..expected_calls {
+            calls.push(client.call(path, &[]).await);
         }
-        let refusal = soon(client.read_until(RST_STREAM)).await;
-        assert_eq!(refusal.stream, stream_of(expected_calls));
-        assert_eq!(refusal.payload, REFUSED_STREAM.to_be_bytes());
-        client
+        let refused = soon(client.call(path, &[]).await.answer()).await;
+        assert_eq!(refused.code, Some(Code::Unavailable as i32));
+        (client, calls)
     };
-    let greedy = connect(15).await;
-    let mut other = connect(10).await;
-    assert_eq!(rig.metrics().refused_overload.get(), 2);
-    other.write(DATA, 1, stream_of(9), &one_span()).await;
-    assert_eq!(soon(other.read_until(DATA)).await.stream, stream_of(9));
-
-    drop((greedy, other));
-    until(|| rig.metrics().connections.get() == 0).await;
-    connect(15).await;
+    let (watcher, _watches) = connect("/grpc.health.v1.Health/Watch", 10).await;
+    for _ in 0..2 {
+        for (client, calls) in [connect(TRACES, 15).await, connect(TRACES, 10).await] {
+            for mut call in calls {
+                call.send(&one_span(), true);
+                assert_eq!(soon(call.answer()).await.code, Some(0));
+            }
+            client.hang_up();
+        }
+    }
+    assert_eq!(rig.metrics().refused_overload.get(), 5);
+    watcher.hang_up();
     rig.stop().await;
 }

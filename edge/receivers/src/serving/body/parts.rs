@@ -21,6 +21,7 @@ pub(crate) struct Body {
 enum BodyStream {
     Http1(Incoming),
     Http2(MeteredStream),
+    Refused,
 }
 
 /// An HTTP/2 stream that reports released bytes to its connection's driver.
@@ -64,6 +65,11 @@ impl Body {
         Body { stream: BodyStream::Http2(MeteredStream { stream, released }), slot_guard }
     }
 
+    /// Drops the body unread. Its handler gets [`RejectReason::Busy`] in place of the first part.
+    pub(crate) fn refuse(&mut self) {
+        self.stream = BodyStream::Refused;
+    }
+
     /// The next part; `None` at the end.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, RejectReason> {
         let part = self.stream.next().await?;
@@ -91,7 +97,7 @@ impl Body {
     pub(crate) fn declared_len(&self) -> Option<u64> {
         match &self.stream {
             BodyStream::Http1(body) => body.size_hint().exact(),
-            BodyStream::Http2(_) => None,
+            BodyStream::Http2(_) | BodyStream::Refused => None,
         }
     }
 }
@@ -99,6 +105,7 @@ impl Body {
 impl BodyStream {
     async fn next(&mut self) -> Result<Option<Bytes>, RejectReason> {
         match self {
+            BodyStream::Refused => Err(RejectReason::Busy),
             // Trailers are ignored.
             BodyStream::Http2(MeteredStream { stream, .. }) => {
                 stream.data().await.transpose().map_err(|error| {
@@ -125,6 +132,7 @@ impl BodyStream {
         match self {
             BodyStream::Http1(body) => body.is_end_stream(),
             BodyStream::Http2(MeteredStream { stream, .. }) => stream.is_end_stream(),
+            BodyStream::Refused => false,
         }
     }
 }

@@ -30,9 +30,13 @@ impl CallLimiter {
     }
 
     /// Admits another call of a connection that has `running` calls, if there is room for it.
-    pub(super) fn admit(&self, running: usize) -> Option<CallPermit> {
+    pub(super) fn admit(&self, running: usize, is_export: bool) -> Option<CallPermit> {
         if running < GUARANTEED_CALLS {
             return Some(CallPermit { _shared: None });
+        }
+        // A watch of the health needs no API key, and never ends.
+        if !is_export {
+            return None;
         }
         let shared = self.shared.clone().try_acquire_owned().ok()?;
         Some(CallPermit { _shared: Some(shared) })

@@ -75,6 +75,8 @@ pub(super) async fn serve(
         .max_frame_size(settings.frame)
         .max_header_list_size(limits.head_bytes)
         .max_concurrent_streams(limits.streams)
+        // The rest of a rejected body counts as the client's error once h2 forgets its stream.
+        .max_concurrent_reset_streams(limits.streams as usize)
         .max_pending_accept_reset_streams(MAX_PENDING_RESETS)
         .max_local_error_reset_streams(Some(MAX_STREAM_ERRORS))
         .max_send_buffer_size(SEND_BUFFER_BYTES)
@@ -92,11 +94,12 @@ pub(super) async fn serve(
     let timers = ConnectionTimers::new(service.timeouts, Instant::now(), age_jitter);
     let max_calls = 2 * limits.streams as usize;
     let released = ReleasedBytes::default();
-    let begin = |request: Request<RecvStream>, respond, permit, slot: &ConnectionSlot| {
-        let slot_guard = port.exports(request.uri().path()).then(|| slot.guard());
+    let begin = |request: Request<RecvStream>, respond, running, slot: &ConnectionSlot| {
+        let is_export = port.exports(request.uri().path());
+        let slot_guard = is_export.then(|| slot.guard());
         let request =
             trim_head(request).map(|stream| Body::http2(stream, released.clone(), slot_guard));
-        call(port, service.clone(), request, respond, permit)
+        call(port, service.clone(), request, respond, limiter.admit(running, is_export))
     };
     let calls = FuturesUnordered::new();
     let mut driver = Driver {
@@ -105,7 +108,6 @@ pub(super) async fn serve(
         begin,
         calls,
         max_calls,
-        limiter,
         time_slice,
         released: released.clone(),
         cancelled: 0,
@@ -125,10 +127,13 @@ pub(super) async fn serve(
 async fn call(
     port: Port,
     service: Arc<Service>,
-    request: Request<Body>,
+    mut request: Request<Body>,
     respond: SendResponse<Bytes>,
-    _permit: CallPermit,
+    permit: Option<CallPermit>,
 ) -> CallOutcome {
+    if permit.is_none() {
+        request.body_mut().refuse();
+    }
     match port {
         Port::Grpc => grpc::answer(&service, request, respond).await,
         Port::Http => answer_http2(&service, request, respond).await,
@@ -141,7 +146,6 @@ struct Driver<'a, Begin, Call> {
     begin: Begin,
     calls: FuturesUnordered<Call>,
     max_calls: usize,
-    limiter: CallLimiter,
     time_slice: TimeSlice,
     released: ReleasedBytes,
     cancelled: u32,
@@ -155,7 +159,7 @@ struct Driver<'a, Begin, Call> {
 
 impl<Begin, Call> Driver<'_, Begin, Call>
 where
-    Begin: Fn(Request<RecvStream>, SendResponse<Bytes>, CallPermit, &ConnectionSlot) -> Call,
+    Begin: Fn(Request<RecvStream>, SendResponse<Bytes>, usize, &ConnectionSlot) -> Call,
     Call: Future<Output = CallOutcome>,
 {
     /// Runs until the connection ends. Some calls may still be running then.
@@ -233,8 +237,8 @@ where
         loop {
             has_changed |= has_ended;
             match self.poll_h2(cx) {
-                Poll::Ready(Some((request, respond))) => {
-                    self.begin_or_refuse(request, respond);
+                Poll::Ready(Some(call)) => {
+                    self.calls.push(call);
                     has_changed = true;
                 }
                 Poll::Ready(None) => return Poll::Ready(()),
@@ -249,16 +253,6 @@ where
             self.adjust_window();
         }
         Poll::Pending
-    }
-
-    fn begin_or_refuse(&mut self, request: Request<RecvStream>, mut respond: SendResponse<Bytes>) {
-        if let Some(permit) = self.limiter.admit(self.calls.len()) {
-            return self.calls.push((self.begin)(request, respond, permit, &self.slot));
-        }
-        self.metrics.refused_overload.add(1);
-        respond.send_reset(Reason::REFUSED_STREAM);
-        // This reports the bytes that have arrived for the call as released.
-        drop(Body::http2(request.into_body(), self.released.clone(), None));
     }
 
     /// Polls all calls, and returns whether one has ended.
@@ -285,16 +279,17 @@ where
     /// Reads and writes, and returns the next call, or `None` at the end of the connection. While
     /// too many calls are running (including those that the client has reset), no further ones are
     /// taken from h2, which limits how many wait there.
-    fn poll_h2(
-        &mut self,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<(Request<RecvStream>, SendResponse<Bytes>)>> {
+    fn poll_h2(&mut self, cx: &mut Context<'_>) -> Poll<Option<Call>> {
         let next = if self.calls.len() < self.max_calls {
             self.h2.poll_accept(cx)
         } else {
             self.h2.poll_closed(cx).map(|closed| closed.err().map(Err))
         };
-        next.map(|next| next?.inspect_err(|error| count_error(self.metrics, error)).ok())
+        next.map(|next| {
+            let (request, respond) =
+                next?.inspect_err(|error| count_error(self.metrics, error)).ok()?;
+            Some((self.begin)(request, respond, self.calls.len(), &self.slot))
+        })
     }
 
     fn adjust_window(&mut self) {

@@ -32,6 +32,8 @@ pub(crate) struct Sniffed {
     /// Notified when bytes are read.
     stage: Option<Stage>,
     pub(super) time_slice: TimeSlice,
+    /// Nothing is read from a client that does not read its responses, since they would pile up.
+    is_write_blocked: bool,
 }
 
 impl Sniffed {
@@ -39,7 +41,15 @@ impl Sniffed {
     pub(crate) async fn sniff(stream: Stream) -> io::Result<Option<(Protocol, Self)>> {
         let head = [0; PREFACE.len()];
         let time_slice = TimeSlice::default();
-        let mut sniffed = Sniffed { head, len: 0, replayed: 0, stream, stage: None, time_slice };
+        let mut sniffed = Sniffed {
+            head,
+            len: 0,
+            replayed: 0,
+            stream,
+            stage: None,
+            time_slice,
+            is_write_blocked: false,
+        };
         loop {
             let read = sniffed.stream.read(&mut sniffed.head[sniffed.len..]).await?;
             if read == 0 {
@@ -60,6 +70,15 @@ impl Sniffed {
     pub(crate) fn with_stage(self, stage: Stage) -> Self {
         Sniffed { stage: Some(stage), ..self }
     }
+
+    /// One task reads and writes, so the end of a blocked write can wake the reader.
+    fn after_write<T>(&mut self, cx: &Context<'_>, written: Poll<T>) -> Poll<T> {
+        if self.is_write_blocked && written.is_ready() {
+            cx.waker().wake_by_ref();
+        }
+        self.is_write_blocked = written.is_pending();
+        written
+    }
 }
 
 impl AsyncRead for Sniffed {
@@ -73,6 +92,9 @@ impl AsyncRead for Sniffed {
             buffer.put_slice(&self.head[self.replayed..self.replayed + more]);
             self.replayed += more;
             return Poll::Ready(Ok(()));
+        }
+        if self.is_write_blocked {
+            return Poll::Pending;
         }
         ready!(self.time_slice.poll_proceed(cx));
         let before = buffer.filled().len();
@@ -92,7 +114,8 @@ impl AsyncWrite for Sniffed {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
+        let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
+        self.after_write(cx, written)
     }
 
     fn poll_write_vectored(
@@ -100,7 +123,8 @@ impl AsyncWrite for Sniffed {
         cx: &mut Context<'_>,
         bytes: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, bytes)
+        let written = Pin::new(&mut self.stream).poll_write_vectored(cx, bytes);
+        self.after_write(cx, written)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -113,5 +137,37 @@ impl AsyncWrite for Sniffed {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use tokio::io::AsyncWriteExt;
+    use tokio::net::{TcpListener, TcpStream};
+    use tokio::task::unconstrained;
+    use tributary_link::tcp::{Alpn, TlsAcceptor, TlsPolicy};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn nothing_is_read_while_the_client_does_not_read() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        client.write_all(b"PRI *").await.unwrap();
+        let (accepted, _) = listener.accept().await.unwrap();
+        let tls = TlsAcceptor::new(&TlsPolicy::default(), Alpn::Both);
+        let stream = tls.accept(accepted).await.unwrap();
+        let (_, mut server) = Sniffed::sniff(stream).await.unwrap().unwrap();
+        server.read_exact(&mut [0; 4]).await.unwrap();
+
+        let mut unread_bytes = 0;
+        while let Some(written) = unconstrained(server.write(&[0; 4096])).now_or_never() {
+            unread_bytes += written.unwrap();
+        }
+        assert!(server.read_u8().now_or_never().is_none());
+        client.read_exact(&mut vec![0; unread_bytes]).await.unwrap();
+        server.write_u8(0).await.unwrap();
+        assert_eq!(server.read_u8().await.unwrap(), b'*');
     }
 }
