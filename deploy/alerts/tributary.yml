@@ -492,13 +492,13 @@ groups:
 
       - alert: TributaryVersionsDiffer
         expr: |
-          count(count by (version) (last_over_time(tributary_build_info[1m]))) > 1
+          count(count by (version) (last_over_time(tributary_build_info{role!="edge"}[1m]))) > 1
             unless on () max_over_time(tributary_upgrade_lock_held[10m]) == 1
         for: 2h
         labels:
           severity: warning
         annotations:
-          summary: "Nodes have run different versions for two hours."
+          summary: "Cores have run different versions for two hours."
           description: "An upgrade was begun and not completed."
           runbook: docs/guides/operations.md#tributaryversionsdiffer
 

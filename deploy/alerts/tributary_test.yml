@@ -364,3 +364,21 @@ tests:
       - expr: ALERTS{alertname="TributaryTemplatesApplied"}
         eval_time: 85m
         exp_samples: []
+
+  - name: an old edge is no reason for an alert, but an old core is
+    interval: 1m
+    input_series:
+      - series: 'tributary_build_info{role="core", version="2"}'
+        values: 1x300
+      - series: 'tributary_build_info{role="edge", version="1"}'
+        values: 1x300
+      - series: 'tributary_build_info{role="core", version="1"}'
+        values: _x150 1x150
+    promql_expr_test:
+      - expr: ALERTS{alertname="TributaryVersionsDiffer"}
+        eval_time: 140m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="TributaryVersionsDiffer", alertstate="firing"})
+        eval_time: 280m
+        exp_samples:
+          - { labels: "{}", value: 1 }

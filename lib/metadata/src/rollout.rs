@@ -82,12 +82,11 @@ impl Rollout {
         now_ms: i64,
     ) -> Result<(), LockRejection> {
         let relevant = || self.nodes.iter().filter(|(other, _)| other.is_core() || !node.is_core());
+        let has_archive = |known: &Installation| archive_of(&known.release) == archive_of(release);
+        // An edge cannot get an archive that the cores have not got, but it can keep an old one.
+        let follows_cores = !node.is_core() && !self.nodes.get(node).is_some_and(has_archive);
         for (other, installation) in relevant() {
-            // Whatever the configuration of an edge is, it cannot get an archive that the cores
-            // have not got.
-            let is_by_archive = other.is_core()
-                && !node.is_core()
-                && archive_of(&installation.release) != archive_of(release);
+            let is_by_archive = follows_cores && other.is_core() && !has_archive(installation);
             let is_same = |failed: &str| {
                 failed == release || (is_by_archive && archive_of(failed) == archive_of(release))
             };
@@ -105,10 +104,7 @@ impl Rollout {
             if installation.lock_at(now_ms).is_some() {
                 return Err(LockRejection::HeldBy(other.clone()));
             }
-            if other.is_core()
-                && !node.is_core()
-                && archive_of(&installation.release) != archive_of(release)
-            {
+            if follows_cores && other.is_core() && !has_archive(installation) {
                 return Err(LockRejection::CoreNotUpgraded(other.clone()));
             }
         }
@@ -239,6 +235,14 @@ mod tests {
         assert_eq!(rollout.latest, "old");
         rollout.apply(RolloutChange::ForgetFailures).unwrap();
         rollout.take("core/2", "bad", 0).unwrap();
+    }
+
+    #[test]
+    fn old_edge_can_change_its_configuration() {
+        let mut rollout = running("new");
+        rollout.install("edge/a", "old+first");
+        assert_eq!(rollout.take("edge/b", "old+second", 0), Err(CoreNotUpgraded(name("core/1"))));
+        rollout.take("edge/a", "old+second", 0).unwrap();
     }
 
     #[test]
