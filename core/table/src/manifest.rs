@@ -41,3 +41,16 @@ impl Manifest {
         self.days = self.days.split_off(&time_ms);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_encoding_does_not_change() {
+        let text = r#"{"months":{"0":[1,2]},"days":{"86400000":{"visible":3,"deleted":4}}}"#;
+        let decoded: Manifest = serde_json::from_str(text).unwrap();
+        assert_eq!(decoded.days[&86_400_000].visible, 3);
+        assert_eq!(serde_json::to_string(&decoded).unwrap(), text);
+    }
+}

@@ -510,6 +510,23 @@ mod tests {
     }
 
     #[test]
+    fn the_encoding_of_offsets_does_not_change() {
+        let offset = SourceOffset { partition: 1, offset: 300, time_ms: 2 };
+        let pinned = "0100000000000000ac0204";
+        let [_, _, Record::Request(mut request), ..] = records() else { panic!("no request") };
+        request.header.offset = Some(offset);
+        let checkpoint = JournalCheckpoint { offsets: vec![offset], ..Default::default() };
+        for (record, kind, before) in [
+            (Record::Request(request), "030a", "88270102ac02"),
+            (Record::Checkpoint(checkpoint), "0308", "03080000"),
+        ] {
+            let hex = tributary_model::codec::hex(&record.encode());
+            assert!(hex.starts_with(kind) && hex.contains(&[before, pinned].concat()), "{hex}");
+            assert_eq!(Record::decode(&record.encode().into()), Ok(record));
+        }
+    }
+
+    #[test]
     fn a_flush_that_names_a_shard_twice_is_rejected() {
         let flush = records().into_iter().find(|record| matches!(record, Record::Flush(_)));
         let mut bytes = flush.expect("there are flushes").encode();

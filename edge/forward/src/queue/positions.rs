@@ -37,3 +37,16 @@ impl Positions {
 fn path(dir: &str) -> String {
     format!("{dir}/positions")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_encoding_does_not_change() {
+        let text = r#"{"shop.logs.1":{"next":9,"backlogs":{"loki":{"start":2,"end":7}}}}"#;
+        let decoded: Positions = serde_json::from_str(text).unwrap();
+        assert_eq!(decoded.0["shop.logs.1"].backlogs["loki"], 2..7);
+        assert_eq!(serde_json::to_string(&decoded).unwrap(), text);
+    }
+}

@@ -296,3 +296,16 @@ fn in_memory(index: Index, Record { summary, request }: Record, bytes: usize) ->
         disk_bytes: bytes as u64,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_encoding_does_not_change() {
+        let text = r#"{"released":1,"published":2,"relay":3,"relay_position":4}"#;
+        let decoded: Progress = serde_json::from_str(text).unwrap();
+        assert_eq!((decoded.released, decoded.published), (1, 2));
+        assert_eq!(serde_json::to_string(&decoded).unwrap(), text);
+    }
+}

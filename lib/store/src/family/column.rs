@@ -247,6 +247,12 @@ mod tests {
 
     use super::*;
 
+    /// A version of pco that writes another format needs a format level (decision 0096).
+    #[test]
+    fn pco_writes_the_format_of_the_first_release() {
+        assert_eq!(compress(&[1, 2, 3], |value| value)[..2], [4, 1]);
+    }
+
     fn column() -> impl Strategy<Value = Vec<u64>> {
         let max = prop_oneof![Just(0), Just(1), Just(300), Just(1 << 20), Just(u64::MAX)];
         let short = max.prop_flat_map(|max| vec(0..=max, 1..40));

@@ -117,6 +117,8 @@ impl Engine {
 
     fn on(&self, mut family: DbOptions) -> DbOptions {
         let mut table = BlockBasedOptions::default();
+        // A newer RocksDB may default to a format that the previous release cannot read.
+        table.set_format_version(7);
         table.set_block_cache(&self.cache);
         table.set_block_size(16 << 10);
         table.set_cache_index_and_filter_blocks(true);
