@@ -29,7 +29,7 @@ def keep_up(store, cluster, name):
     """Runs on each core. Only the leader of the cluster metadata's Raft group changes settings and writes tokens."""
     key = operator_key(store, cluster, name)
     status = ctl(key, "status")
-    if not any(core["leads_state"] and core["node"] == status["node"] for core in status["cores"]):
+    if not any(core["leads_metadata"] and core["node"] == status["node"] for core in status["cores"]):
         return
     round_trip = f"{cluster['max_round_trip_ms']}ms"
     if ctl(key, "settings", "show")["cluster.max_round_trip"] != round_trip:

@@ -34,7 +34,7 @@ impl StatusResponse {
         self.cores.iter().for_each(|core| health.check_core(core));
         health.check_shards(&self.shards);
         for (name, group) in
-            [("cluster metadata", &self.state), ("state of the rules", &self.rule_states)]
+            [("cluster metadata", &self.metadata), ("state of the rules", &self.rule_states)]
         {
             if let Some((level, reason)) = group.as_ref().and_then(ShardStatus::problem) {
                 let state = match level {
@@ -143,7 +143,7 @@ mod tests {
         let mut status = StatusResponse {
             cores: vec![CoreStatus { is_up: true, ..CoreStatus::default() }],
             shards: vec![group.clone()],
-            state: Some(group),
+            metadata: Some(group),
             losses: vec![LossStatus { is_acknowledged: true, ..LossStatus::default() }],
             ..StatusResponse::default()
         };
@@ -162,7 +162,7 @@ mod tests {
         assert_eq!(level(|status| status.shards[0].shortage = "it lags".into()), Degraded);
         assert_eq!(level(|status| status.shards[0].leader.clear()), Unhealthy);
         assert_eq!(level(|status| status.shards[0].refusal = "it is full".into()), Unhealthy);
-        assert_eq!(level(|status| status.state = Some(ShardStatus::default())), Unhealthy);
+        assert_eq!(level(|status| status.metadata = Some(ShardStatus::default())), Unhealthy);
         assert_eq!(level(|status| status.losses[0].is_acknowledged = false), Unhealthy);
     }
 }

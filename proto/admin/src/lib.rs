@@ -14,7 +14,7 @@ include!(concat!(env!("OUT_DIR"), "/tributary.admin.v1.rs"));
 impl StatusResponse {
     /// The shards, the cluster metadata and the states of rules.
     pub fn raft_groups(&self) -> impl Iterator<Item = &ShardStatus> {
-        self.shards.iter().chain(&self.state).chain(&self.rule_states)
+        self.shards.iter().chain(&self.metadata).chain(&self.rule_states)
     }
 }
 

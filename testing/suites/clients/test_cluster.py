@@ -42,7 +42,7 @@ def test_counts_are_exact_after_faults_of_each_kind(tmp_path, seed, scale):
             return next(core for core in cluster.cores if core.name == name)
 
         kinds = scale * [
-            (faults.killed, lambda: core_with_most("leads_state")),
+            (faults.killed, lambda: core_with_most("leads_metadata")),
             (faults.killed, lambda: draw.choice(cluster.edges)),
             (faults.paused, lambda: core_with_most("leaderships")),
             (faults.partitioned, lambda: draw.choice(cluster.cores)),

@@ -153,7 +153,7 @@ impl ClusterStatus {
             reports.values().flatten().flat_map(|report| &report.shards),
         );
         shards.iter_mut().for_each(|shard| self.compare_with_ring(shard, &reports));
-        let state = shards.pop();
+        let metadata_group = shards.pop();
         let rule_states = shards.pop();
         let mut edges: Vec<_> =
             reports.values().flatten().flat_map(|report| report.edges.clone()).collect();
@@ -177,7 +177,7 @@ impl ClusterStatus {
                 holds: placements.filter(|(_, placement)| placement.voters.contains(id)).count()
                     as u32,
                 leaderships: shards.iter().filter(|shard| shard.leader == node).count() as u32,
-                leads_metadata: state.as_ref().is_some_and(|state| state.leader == node),
+                leads_metadata: metadata_group.as_ref().is_some_and(|group| group.leader == node),
                 problem: reports[id].as_ref().err().map(ToString::to_string).unwrap_or_default(),
                 is_up: reports[id].is_ok(),
                 phase: phase(membership.departures.get(id)).into(),
@@ -214,7 +214,7 @@ impl ClusterStatus {
             backup: backup_status(&meta),
             cores,
             shards,
-            state,
+            metadata: metadata_group,
             rule_states,
             edges,
         };

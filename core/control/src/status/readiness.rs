@@ -20,7 +20,7 @@ pub(super) fn reason_not_ready(cluster: &Cluster, status: &StatusResponse) -> Op
             && !has_majority(shard, &cluster.metadata())
     };
     let shards = status.shards.iter().filter(|shard| !needs_operator(shard));
-    let lagging = shards.chain(&status.state).filter(|group| {
+    let lagging = shards.chain(&status.metadata).filter(|group| {
         topology.holders(RaftGroupId(group.shard)).contains(&cluster.id())
             && !group.replicas.iter().any(|replica| replica.node == own && replica.is_current)
     });
@@ -82,12 +82,12 @@ pub(crate) fn is_heard(status: &StatusResponse, id: u64) -> bool {
 
 /// Whether the cluster metadata and the states of rules have a majority.
 pub(crate) fn can_change(status: &StatusResponse, metadata: &ClusterMetadata) -> bool {
-    status.state.iter().chain(&status.rule_states).all(|group| has_majority(group, metadata))
+    status.metadata.iter().chain(&status.rule_states).all(|group| has_majority(group, metadata))
 }
 
 /// The core that would begin a new cluster without the majority. All survivors choose the same one.
 pub(crate) fn best_survivor(cluster: &Cluster, status: &StatusResponse) -> Option<u64> {
     let membership = cluster.membership();
     let cores = membership.cores.keys().copied().filter(|id| !membership.is_lost(*id));
-    furthest_replica(status.state.as_ref()?, cores)
+    furthest_replica(status.metadata.as_ref()?, cores)
 }

@@ -73,7 +73,7 @@ complete_ms: number | null, pending_shards: number, verified_ms: number | null, 
 
 export type ClusterSummary = { cluster: string, version: string, level: number, node: string, evaluator: string | null, health: ClusterHealth, warnings: Array<string>, cores: Array<CoreSummary>, shards: Array<ShardSummary>, backup: BackupSummary | null, losses: Array<LossSummary>, };
 
-export type CoreSummary = { node: string, name: string, zone: string, address: string, shards: number, leaderships: number, leads_state: boolean, release: string, newest_level: number, round_trips_ms: { [key in string]: number }, leaving: string | null, problem: string | null, disk: DiskSummary | null, };
+export type CoreSummary = { node: string, name: string, zone: string, address: string, shards: number, leaderships: number, leads_metadata: boolean, release: string, newest_level: number, round_trips_ms: { [key in string]: number }, leaving: string | null, problem: string | null, disk: DiskSummary | null, };
 
 export type DiskSummary = { size_bytes: number, free_bytes: number, has_forecast: boolean, full_in_days: number | null, };
 
@@ -85,7 +85,7 @@ signed_off_ms: number | null, core: string, complete_to_ms: number | null,
 /**
  * When the edge last reported its backlog.
  */
-reported_ms: number | null, directory_version: number,
+reported_ms: number | null, registry_version: number,
 /**
  * Whether the edge lacks the latest tenants and API keys.
  */
