@@ -73,9 +73,10 @@ def record_data(directory, output):
         scenario.store_history(site, stored)
         scenario.exceed_cardinality(site, stored)
         scenario.write_snapshots(site)
+        scenario.fill_head(site, stored)
+        # The audit records of a tenant's deletes would otherwise wait five minutes for their upload.
         scenario.administer(site, stored, "log")
         scenario.list_changes(stored)
-        scenario.fill_head(site, stored)
         write_answers(output / "stored.jsonl", stored.answered(site))
         scenario.await_backup(site)
 
