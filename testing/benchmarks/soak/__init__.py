@@ -35,7 +35,9 @@ def add_arguments(parser):
     parser.add_argument("--archive", type=Path, help="the .tar.gz of a release")
     parser.add_argument("--minutes", type=float, default=120, help="the duration of the load")
     parser.add_argument("--fault-minutes", type=float, default=10, help="the interval between faults")
-    parser.add_argument("--midnight-minutes", type=float, default=25, help="from the cluster's start to midnight")
+    # The heads are empty after the start and after midnight, and take 40 minutes to fill. So each of the two quarters
+    # whose memory is compared begins half an hour after one of these.
+    parser.add_argument("--midnight-minutes", type=float, default=60, help="from the cluster's start to midnight")
     parser.add_argument("--data-set", choices=["day", "tiny"], default="day", help="the history and its traffic")
     parser.add_argument("--sdk-rate", type=int, default=50, help="spans a second of each SDK")
     parser.add_argument("--series", type=int, default=1000, help="remote write series of each edge")
