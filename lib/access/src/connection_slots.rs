@@ -111,7 +111,7 @@ impl ConnectionSlots {
     pub fn evict(&self, evictable: Evictable) -> bool {
         let table = self.0.lock();
         let staying = table.by_number.values().filter(|one| !one.is_evicted.load(Relaxed));
-        // Each tenant's weight, and the connection that it would lose with the rank of that.
+        // For each tenant: its weight, and its connection with the lowest rank.
         let mut tenants = BTreeMap::<_, (usize, Option<_>)>::new();
         for one in staying {
             let tenant = one.tenant.get();

@@ -68,7 +68,7 @@ impl Service {
 
 /// Runs a call, and turns a panic into a retryable error. The connection stays open.
 ///
-/// An `async fn` would hold the call twice, and so double the memory of each request.
+/// An `async fn` would hold the call's future twice, for as long as the request lasts.
 pub(crate) fn catch_panic<T>(
     call: impl Future<Output = Result<T, RejectReason>>,
 ) -> impl Future<Output = Result<T, RejectReason>> {

@@ -589,7 +589,10 @@ async fn calls_without_bodies_are_limited_and_leave_ten_to_each_connection() {
     };
     let (watcher, _watches) = connect("/grpc.health.v1.Health/Watch", 10).await;
     for _ in 0..2 {
-        for (client, calls) in [connect(TRACES, 15).await, connect(TRACES, 10).await] {
+        for (mut client, calls) in [connect(TRACES, 15).await, connect(TRACES, 10).await] {
+            let mut check = client.call("/grpc.health.v1.Health/Check", &[]).await;
+            check.send(&[0; 5], true);
+            assert_eq!(soon(check.answer()).await.code, Some(0));
             for mut call in calls {
                 call.send(&one_span(), true);
                 assert_eq!(soon(call.answer()).await.code, Some(0));

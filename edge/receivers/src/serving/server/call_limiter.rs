@@ -9,9 +9,12 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::serving::options::Limits;
 
-/// The calls that each connection can have whatever the others do. The Collector's exporter makes
+/// The exports that each connection can have whatever the others do. The Collector's exporter makes
 /// this many at once by default.
-const GUARANTEED_CALLS: usize = 10;
+const GUARANTEED_EXPORTS: usize = 10;
+/// The other calls of a connection. They get none of the shared ones, because a watch of the health
+/// needs no API key, and never ends.
+const MAX_OTHER_CALLS: usize = 10;
 
 #[derive(Clone)]
 pub(super) struct CallLimiter {
@@ -19,26 +22,38 @@ pub(super) struct CallLimiter {
     shared: Arc<Semaphore>,
 }
 
-/// Counts a call against the limit until it is dropped.
-pub(super) struct CallPermit {
-    _shared: Option<OwnedSemaphorePermit>,
+/// The calls of one connection.
+pub(super) struct ConnectionCalls {
+    guaranteed: Arc<Semaphore>,
+    shared: Arc<Semaphore>,
+    other: Arc<Semaphore>,
 }
+
+/// Counts a call against its limit until it is dropped.
+pub(super) type CallPermit = OwnedSemaphorePermit;
 
 impl CallLimiter {
     pub(super) fn new(limits: Limits) -> Self {
         CallLimiter { limits, shared: Arc::new(Semaphore::new(limits.shared_calls)) }
     }
 
-    /// Admits another call of a connection that has `running` calls, if there is room for it.
-    pub(super) fn admit(&self, running: usize, is_export: bool) -> Option<CallPermit> {
-        if running < GUARANTEED_CALLS {
-            return Some(CallPermit { _shared: None });
+    pub(super) fn connect(self) -> ConnectionCalls {
+        ConnectionCalls {
+            guaranteed: Arc::new(Semaphore::new(GUARANTEED_EXPORTS)),
+            shared: self.shared,
+            other: Arc::new(Semaphore::new(MAX_OTHER_CALLS)),
         }
-        // A watch of the health needs no API key, and never ends.
-        if !is_export {
-            return None;
+    }
+}
+
+impl ConnectionCalls {
+    /// Admits another call, if there is room for it.
+    pub(super) fn admit(&self, is_export: bool) -> Option<CallPermit> {
+        let take = |calls: &Arc<Semaphore>| calls.clone().try_acquire_owned().ok();
+        if is_export {
+            take(&self.guaranteed).or_else(|| take(&self.shared))
+        } else {
+            take(&self.other)
         }
-        let shared = self.shared.clone().try_acquire_owned().ok()?;
-        Some(CallPermit { _shared: Some(shared) })
     }
 }

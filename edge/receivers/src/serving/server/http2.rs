@@ -94,12 +94,13 @@ pub(super) async fn serve(
     let timers = ConnectionTimers::new(service.timeouts, Instant::now(), age_jitter);
     let max_calls = 2 * limits.streams as usize;
     let released = ReleasedBytes::default();
-    let begin = |request: Request<RecvStream>, respond, running, slot: &ConnectionSlot| {
+    let permits = limiter.connect();
+    let begin = |request: Request<RecvStream>, respond, slot: &ConnectionSlot| {
         let is_export = port.exports(request.uri().path());
         let slot_guard = is_export.then(|| slot.guard());
         let request =
             trim_head(request).map(|stream| Body::http2(stream, released.clone(), slot_guard));
-        call(port, service.clone(), request, respond, limiter.admit(running, is_export))
+        call(port, service.clone(), request, respond, permits.admit(is_export))
     };
     let calls = FuturesUnordered::new();
     let mut driver = Driver {
@@ -159,7 +160,7 @@ struct Driver<'a, Begin, Call> {
 
 impl<Begin, Call> Driver<'_, Begin, Call>
 where
-    Begin: Fn(Request<RecvStream>, SendResponse<Bytes>, usize, &ConnectionSlot) -> Call,
+    Begin: Fn(Request<RecvStream>, SendResponse<Bytes>, &ConnectionSlot) -> Call,
     Call: Future<Output = CallOutcome>,
 {
     /// Runs until the connection ends. Some calls may still be running then.
@@ -288,7 +289,7 @@ where
         next.map(|next| {
             let (request, respond) =
                 next?.inspect_err(|error| count_error(self.metrics, error)).ok()?;
-            Some((self.begin)(request, respond, self.calls.len(), &self.slot))
+            Some((self.begin)(request, respond, &self.slot))
         })
     }
 
