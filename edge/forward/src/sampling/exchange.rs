@@ -69,10 +69,7 @@ async fn share(sampler: &TenantSampler) -> Result<bool, String> {
     if answer.relay == relay {
         sampler.state().waiting.published = published;
     } else {
-        let waiting = &mut sampler.state().waiting;
-        waiting.published = Default::default();
-        waiting.relay = answer.relay;
-        waiting.relay_position = 0;
+        sampler.state().waiting.change_relay(answer.relay);
     }
     let decisions =
         answer.decisions.iter().flat_map(|encoded| Decision::decode_all(encoded)).collect();

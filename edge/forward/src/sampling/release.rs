@@ -181,7 +181,7 @@ fn expire(sampler: &TenantSampler, now_ms: i64, by_age: bool) {
     };
     let mut state = sampler.state();
     while let Some(record) = environment.usage.track(&mut state.waiting, remove) {
-        metrics.unpublished_decisions.add(state.waiting.unpublished_of(&record).len() as u64);
+        metrics.unpublished_decisions.add(state.waiting.never_published(&record) as u64);
         if record.summary.time_ms > waited_ms {
             metrics.evicted_spans.add(record.spans.into());
             state.last_eviction = Some(Instant::now());

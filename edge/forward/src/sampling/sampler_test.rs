@@ -12,7 +12,7 @@ use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Sta
 use parking_lot::Mutex;
 use prost::Message;
 use serde_json::{Value, json};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tributary_access::{Access, TenantRegistry, TenantSpec};
@@ -35,6 +35,7 @@ struct World {
     access: Arc<Access>,
     /// The next answer of the relay, unless that is down.
     answer: Mutex<Option<SharedDecisions>>,
+    answered: Notify,
     published: Mutex<Vec<Decision>>,
     sampled: Arc<Server>,
     unsampled: Arc<Server>,
@@ -65,6 +66,7 @@ impl World {
             began: Instant::now(),
             access,
             answer,
+            answered: Notify::new(),
             published: Default::default(),
             sampled: Default::default(),
             unsampled: Default::default(),
@@ -175,6 +177,7 @@ impl DecisionRelay for World {
     async fn share(&self, request: ShareDecisions) -> Result<SharedDecisions, String> {
         let answer = self.answer.lock().clone().ok_or("it is down")?;
         self.published.lock().extend(Decision::decode_all(&request.decisions));
+        self.answered.notify_waiters();
         Ok(answer)
     }
 }
@@ -325,6 +328,22 @@ async fn many_decisions_are_published_in_parts_and_again_for_a_new_relay() {
                 .eq((0..25_000).map(trace))
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_decision_that_an_earlier_relay_got_does_not_count_as_unpublished() {
+    let world = usual_world();
+    let edge = world.start().await;
+    edge.send("a", failed(0..5)).await.unwrap();
+    sleep(Duration::from_secs(10)).await;
+    // The new relay responds once, and then fails until all decisions have expired.
+    world.set_answer(Some(SharedDecisions { relay: 2, ..Default::default() }));
+    world.answered.notified().await;
+    world.set_answer(None);
+    edge.send("a", failed(5..7)).await.unwrap();
+    sleep(Duration::from_secs(600)).await;
+    assert_eq!(world.published.lock().len(), 5);
+    assert_eq!(edge.metric("unpublished_decisions_total"), [2.0]);
 }
 
 #[tokio::test(start_paused = true)]

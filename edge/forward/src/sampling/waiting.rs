@@ -27,6 +27,8 @@ pub(super) struct Waiting {
     pub(super) released: Index,
     /// The relay has the own decisions before this position.
     pub(super) published: DecisionPosition,
+    /// The same for the relays before this one.
+    published_earlier: DecisionPosition,
     /// The id of the relay that has answered last, and its position up to which the log has the
     /// decisions of others.
     pub(super) relay: u64,
@@ -131,7 +133,7 @@ impl Waiting {
         let mut decisions = Vec::new();
         let mut end = self.published;
         for record in self.records_from(self.published.0) {
-            let left = self.unpublished_of(record);
+            let left = record.own_decisions_from(self.published);
             let (taken, rest) = left.split_at(left.len().min(most - decisions.len()));
             decisions.extend_from_slice(taken);
             end = (record.index, record.summary.decisions.len() - rest.len());
@@ -142,16 +144,17 @@ impl Waiting {
         (decisions, end)
     }
 
-    pub(super) fn unpublished_of<'a>(&self, record: &'a WaitingRecord) -> &'a [Decision] {
-        let (index, count) = self.published;
-        if !record.summary.is_own || record.index < index {
-            return &[];
-        }
-        record
-            .summary
-            .decisions
-            .get(if record.index == index { count } else { 0 }..)
-            .unwrap_or_default()
+    /// Begins to publish all own decisions again, and to read all of the others.
+    pub(super) fn change_relay(&mut self, relay: u64) {
+        self.published_earlier = self.published_earlier.max(self.published);
+        self.published = DecisionPosition::default();
+        self.relay = relay;
+        self.relay_position = 0;
+    }
+
+    /// The number of own decisions of a record that no relay has ever got.
+    pub(super) fn never_published(&self, record: &WaitingRecord) -> usize {
+        record.own_decisions_from(self.published.max(self.published_earlier)).len()
     }
 
     pub(super) fn next_round(&self) -> Round {
@@ -191,6 +194,14 @@ impl Waiting {
 }
 
 impl WaitingRecord {
+    fn own_decisions_from(&self, (index, count): DecisionPosition) -> &[Decision] {
+        if !self.summary.is_own || self.index < index {
+            return &[];
+        }
+        let first = if self.index == index { count } else { 0 };
+        self.summary.decisions.get(first..).unwrap_or_default()
+    }
+
     fn memory_bytes(&self) -> u64 {
         let Summary { decisions, traces, .. } = &self.summary;
         (RECORD_BYTES + DECISION_BYTES * decisions.len() + size_of_val(&traces[..])) as u64
