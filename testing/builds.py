@@ -83,7 +83,7 @@ BUILDS = {
     "debug": Build(made("debug-binary", "debug/tributary"), "TRIBUTARY_BIN", 5, 1),
     "optimised": Build(optimised("tributary"), "TRIBUTARY_BIN", 16, 3),
     "release": Build(unpacked_release, "TRIBUTARY_BIN", 0, after="dist"),
-    "dist": Build(dist, "TRIBUTARY_DIST", 45, 8),
+    "dist": Build(dist, "TRIBUTARY_DIST", 60, 20),
     "injected-bugs": Build(made("injected-bugs", "injected-bugs/debug/tributary"), "TRIBUTARY_INJECTED_BUGS_BIN", 5, 2),
     "previous": Build(pinned.previous_binary, "TRIBUTARY_PREVIOUS_BIN", 12),
     "chaos": Build(optimised("tributary-chaos"), "TRIBUTARY_CHAOS_BIN", 2),

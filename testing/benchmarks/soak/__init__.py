@@ -12,7 +12,7 @@ from pathlib import Path
 
 from testing import builds
 from testing.benchmarks.company.data_set import DATA_SETS, announce
-from testing.benchmarks.soak.alerts import check_alerts
+from testing.benchmarks.soak.alerts import assert_disk_raises_no_alert, check_alerts
 from testing.benchmarks.soak.dashboards import Viewer
 from testing.benchmarks.soak.faults import assert_alerts_exist, inject_faults
 from testing.benchmarks.soak.history import History
@@ -51,6 +51,7 @@ def main(options, scratch, running):
     os.environ["TRIBUTARY_BIN"] = str(binary)
     directory = (options.output or Path(os.environ["TRIBUTARY_CACHE"], "soak", time.strftime("%F-%H%M%S"))).resolve()
     directory.mkdir(parents=True)
+    assert_disk_raises_no_alert(directory)
     print(f"The binary is that of {options.archive or binary}. The logs are in {directory}.", flush=True)
     javascript_sdk()
     Azurite.install()

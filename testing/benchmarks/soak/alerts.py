@@ -2,6 +2,7 @@
 
 import collections
 import itertools
+import shutil
 
 from testing.benchmarks.soak.faults import FULL_SECONDS
 from testing.benchmarks.soak.report import time_of_day
@@ -16,6 +17,15 @@ MAX_SILENCE_SECONDS = 3 * MINUTE
 # The time after a recovery in which the alerts of the fault have to end.
 RESOLVE_SECONDS = 3 * MINUTE
 NODE_LABELS = "core", "edge", "region"
+# TributaryDiskSpaceLow fires below this share of the disk.
+MIN_FREE_SHARE = 0.1
+RUN_BYTES = 10 << 30
+
+
+def assert_disk_raises_no_alert(directory):
+    disk = shutil.disk_usage(directory)
+    missing_gib = (MIN_FREE_SHARE * disk.total + RUN_BYTES - disk.free) / 2**30
+    assert missing_gib <= 0, f"the disk is too full: free {missing_gib:.1f} GiB, or put --output on another one"
 
 
 def check_alerts(run):
