@@ -32,14 +32,29 @@ pub(crate) fn tune(soft_limit_bytes: usize) {
     }
 }
 
-/// Makes the empty pages of this thread available to others, and to the kernel after the delay.
+/// Gives up all pages of this thread, as if it had ended. Other threads can then fill the gaps in
+/// them, and whichever thread frees the last block of a page also frees the page.
+#[allow(unsafe_code, reason = "mimalloc's functions have no safe interface")]
 pub(crate) fn release_thread_pages() {
-    collect(false);
+    unsafe extern "C" {
+        fn mi_thread_done();
+        fn mi_thread_init();
+    }
+    // mimalloc cannot set up the main thread a second time.
+    if std::thread::current().name() == Some("main") {
+        return;
+    }
+    // SAFETY: mimalloc is linked in as the allocator. Blocks stay valid after the end of the thread
+    // that has allocated them, and nothing here keeps a pointer to a heap of mimalloc.
+    unsafe {
+        mi_thread_done();
+        mi_thread_init();
+    }
 }
 
 /// Has both allocators return their free memory to the kernel now.
 pub(crate) fn return_freed_memory() {
-    collect(true);
+    collect();
     trim_c_heaps();
 }
 
@@ -73,12 +88,12 @@ fn set_purge_delay(delay_ms: libc::c_long) {
 }
 
 #[allow(unsafe_code, reason = "mimalloc's functions have no safe interface")]
-fn collect(force: bool) {
+fn collect() {
     unsafe extern "C" {
         fn mi_collect(force: bool);
     }
     // SAFETY: mimalloc is linked in as the allocator; the call only frees what is not in use.
-    unsafe { mi_collect(force) }
+    unsafe { mi_collect(true) }
 }
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
@@ -109,6 +124,41 @@ fn trim_c_heaps() {}
 #[cfg(all(test, target_os = "linux", target_env = "gnu"))]
 mod tests {
     use super::*;
+
+    /// With one processor, tests run on the main thread.
+    #[test]
+    fn another_thread_fills_the_gaps_in_released_pages_and_their_blocks_stay_intact() {
+        std::thread::spawn(release_pages_with_gaps).join().unwrap();
+    }
+
+    #[allow(unsafe_code, reason = "mimalloc is not the global allocator of tests")]
+    fn release_pages_with_gaps() {
+        use std::alloc::{GlobalAlloc, Layout};
+        use std::collections::BTreeSet;
+
+        use mimalloc::MiMalloc;
+
+        type Block = [u64; 32];
+        let _alone = crate::tests::ONE_TEST.blocking_lock();
+        // SAFETY: the memory has the layout of a block.
+        let allocate = |value| unsafe {
+            let block = MiMalloc.alloc(Layout::new::<Block>()).cast::<Block>();
+            block.write([value; 32]);
+            block
+        };
+        let mut freed = Vec::from_iter((0..100).map(|_| allocate(1)));
+        let kept = freed.pop().unwrap();
+        for block in &freed {
+            // SAFETY: each is freed once.
+            unsafe { MiMalloc.dealloc(block.cast(), Layout::new::<Block>()) };
+        }
+        release_thread_pages();
+        let other = move || BTreeSet::from_iter((0..1000).map(|_| allocate(2).addr()));
+        let reused = std::thread::spawn(other).join().unwrap();
+        assert!(freed.iter().all(|block| reused.contains(&block.addr())));
+        // SAFETY: neither has been freed.
+        assert_eq!(unsafe { [*kept, *allocate(3)] }, [[1; 32], [3; 32]]);
+    }
 
     /// Tests allocate from the C library.
     #[test]

@@ -33,7 +33,7 @@ pub struct CountingAllocator;
 
 /// A thread adds its count to the total when it reaches this many bytes.
 const THREAD_BATCH_BYTES: i64 = 32 << 10;
-/// A thread gives up its empty pages each time that it has freed this many bytes.
+/// A thread gives up its pages each time that it has freed this many bytes.
 const RELEASE_AFTER_BYTES: i64 = 1 << 20;
 
 static ALLOCATED: AtomicI64 = AtomicI64::new(0);
@@ -48,7 +48,7 @@ struct ThreadCount {
     is_in_query: Cell<bool>,
     /// Bytes that were added to `OF_QUERIES`, and not yet to the query that is being polled.
     of_query: Cell<i64>,
-    /// Bytes by which the count has fallen since the thread last gave up its empty pages.
+    /// Bytes by which the count has fallen since the thread last gave up its pages.
     freed: Cell<i64>,
 }
 
@@ -199,7 +199,7 @@ pub fn tune_for_limit(soft_limit_bytes: usize) {
     allocators::tune(soft_limit_bytes);
 }
 
-/// Gives up the allocator's empty pages of this thread, if the thread has freed much since it last
+/// Gives up the allocator's pages of this thread, if the thread has freed much since it last
 /// did. A thread calls it before it goes to sleep, since no other thread can use or return them.
 pub fn release_thread_pages() {
     THREAD_COUNT.with(|count| {
