@@ -110,7 +110,6 @@ impl Engine {
         // it. That requires the same compression in both levels.
         family.set_num_levels(2);
         family.set_compression_type(DBCompressionType::Zstd);
-        family.set_level_zero_file_num_compaction_trigger(2);
         family.set_write_buffer_size(4 * self.options.memtable_bytes);
         family
     }
@@ -132,9 +131,9 @@ impl Engine {
         family.set_compression_type(DBCompressionType::Lz4);
         family.set_bottommost_compression_type(DBCompressionType::Zstd);
         family.set_target_file_size_base(16 << 20);
-        // Most rows outside the archive are deleted within hours, so let tables collect before they
-        // are merged.
-        family.set_level_zero_file_num_compaction_trigger(8);
+        // Each checkpoint adds a small table to two families of a shard. With 64 shards, each table
+        // that may wait for compaction therefore takes 128 open files.
+        family.set_level_zero_file_num_compaction_trigger(2);
         family
     }
 }
