@@ -110,7 +110,7 @@ impl ConnectionSlots {
     /// Tells one connection to close. Returns false if none is evictable.
     pub fn evict(&self, evictable: Evictable) -> bool {
         let table = self.0.lock();
-        let staying = table.by_number.values().filter(|one| !one.is_evicted.load(Relaxed));
+        let staying = table.by_number.values().filter(|one| !one.is_evicted());
         // For each tenant: its weight, and its connection with the lowest rank.
         let mut tenants = BTreeMap::<_, (usize, Option<_>)>::new();
         for one in staying {
@@ -155,6 +155,10 @@ impl Drop for ConnectionSlot {
 }
 
 impl ConnectionActivity {
+    pub fn is_evicted(&self) -> bool {
+        self.is_evicted.load(Relaxed)
+    }
+
     /// Records that a request of this tenant was authorized. Only the first call has an effect.
     pub fn set_tenant(&self, tenant: &Tenant) {
         self.tenant.get_or_init(|| tenant.clone());

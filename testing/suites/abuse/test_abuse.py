@@ -23,6 +23,7 @@ def chaos():
 
 def test_memory_stays_below_the_limit_and_the_other_client_is_served_in_time(tmp_path, chaos, seed, scale):
     """The latencies and the amount of abuse depend on the machine, so this test needs the machine for itself."""
+    os.sync()  # The journal's syncs would wait for the files of the last build.
     file = tmp_path / "report.json"
     options = f"--bin={default_binary()}", f"--dir={tmp_path}", f"--seed={seed}", f"--json={file}"
     command = [chaos, "abuse", *options, f"--rounds={scale}", f"--groups={1_000_000 * scale}"]

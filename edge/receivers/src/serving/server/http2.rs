@@ -52,6 +52,9 @@ const MAX_STREAM_ERRORS: usize = 128;
 /// The maximum number of calls that the client may cancel, less those that it let finish. More
 /// count as a flood, and the connection is closed.
 const MAX_CANCELLED_CALLS: u32 = 256;
+/// A request with more header fields counts as a flood too, since decoding them takes long. Proxies
+/// commonly accept 100, and add a few.
+const MAX_HEADER_FIELDS: usize = 128;
 const SEND_BUFFER_BYTES: usize = 64 << 10;
 /// How long a connection may stay open after it was evicted, so that the client can read the GOAWAY
 /// frame.
@@ -112,6 +115,7 @@ pub(super) async fn serve(
         time_slice,
         released: released.clone(),
         cancelled: 0,
+        is_flood: false,
         grant,
         slot,
         pending_window: None,
@@ -150,6 +154,7 @@ struct Driver<'a, Begin, Call> {
     time_slice: TimeSlice,
     released: ReleasedBytes,
     cancelled: u32,
+    is_flood: bool,
     grant: FlowControlGrant,
     slot: ConnectionSlot,
     /// A stream window that could not be announced yet, because h2 allows one unacknowledged
@@ -222,6 +227,14 @@ where
         self.timers.close_after(GOAWAY_TIMEOUT, Instant::now());
     }
 
+    fn close_flood(&mut self, of: &str) {
+        if !std::mem::replace(&mut self.is_flood, true) {
+            debug!("closing a connection with too many {of}");
+            self.metrics.connections_ended_flood.add(1);
+            self.h2.abrupt_shutdown(Reason::ENHANCE_YOUR_CALM);
+        }
+    }
+
     fn drain_if_over_share(&mut self) {
         if self.calls.is_empty() && !self.timers.is_draining() && self.grant.is_over_share() {
             debug!("closing an idle connection, because others need its flow control window");
@@ -269,9 +282,7 @@ where
                 CallOutcome::Cancelled => self.cancelled += 1,
             }
             if self.cancelled == MAX_CANCELLED_CALLS {
-                debug!("closing a connection that cancelled too many calls");
-                self.metrics.connections_ended_flood.add(1);
-                self.h2.abrupt_shutdown(Reason::ENHANCE_YOUR_CALM);
+                self.close_flood("cancelled calls");
             }
         }
         has_ended
@@ -289,6 +300,9 @@ where
         next.map(|next| {
             let (request, respond) =
                 next?.inspect_err(|error| count_error(self.metrics, error)).ok()?;
+            if request.headers().len() > MAX_HEADER_FIELDS {
+                self.close_flood("header fields");
+            }
             Some((self.begin)(request, respond, &self.slot))
         })
     }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use call_limiter::CallLimiter;
 use flow_control::{FlowControlBudget, FlowControlGrant};
 pub(crate) use port::Port;
+use scheduler::Scheduler;
 use sniff::{Protocol, Sniffed};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -31,6 +32,7 @@ mod head;
 mod http1;
 mod http2;
 mod port;
+mod scheduler;
 mod sniff;
 mod stage;
 mod time_slice;
@@ -47,6 +49,7 @@ pub(crate) struct ConnectionLimiter {
     flow_control: Arc<FlowControlBudget>,
     slots: Arc<ConnectionSlots>,
     calls: CallLimiter,
+    scheduler: Scheduler,
     metrics: Arc<ReceiverMetrics>,
     jitter_hasher: RandomState,
 }
@@ -62,6 +65,7 @@ impl ConnectionLimiter {
             flow_control,
             slots,
             calls: CallLimiter::new(limits),
+            scheduler: Scheduler::for_this_runtime(),
             metrics,
             jitter_hasher: RandomState::new(),
         }
@@ -126,6 +130,8 @@ pub(crate) async fn serve(
                         log_panic(ended);
                     }
                     let sender = peer.ip().to_canonical();
+                    let activity = slot.activity();
+                    let is_evicted = move || activity.is_evicted();
                     let connection =
                         Connection { port, sender, age_jitter, _open: open, grant, slot };
                     let serving = connection.serve(
@@ -134,7 +140,7 @@ pub(crate) async fn serve(
                         service.clone(),
                         limiter.calls.clone(),
                     );
-                    connections.spawn(serving);
+                    connections.spawn(limiter.scheduler.clone().run(Box::pin(serving), is_evicted));
                 }
                 Err(error) => {
                     // Most likely there are no file descriptors left. Some become free as
