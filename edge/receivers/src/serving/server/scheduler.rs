@@ -3,7 +3,7 @@
 //! Tokio runs its tasks in the order in which they were woken. A request needs several wakeups: of
 //! its connection, of the journal, and of its connection again. With 50 busy connections, each of
 //! these would wait for all 50. So a *busy* connection, one that has used more than its allowance of
-//! CPU time, waits here for a turn. There are as many turns as threads, which keeps all threads at
+//! CPU time, waits here for a permit. There are as many permits as threads, which keeps all threads at
 //! work and Tokio's queues short.
 
 use std::sync::Arc;
@@ -23,12 +23,12 @@ const BURST: Duration = Duration::from_millis(2);
 const ALLOWANCE_DIVISOR: u32 = 40;
 /// Beyond this, CPU time is forgotten. So a connection is no longer busy after a second of rest.
 const MAX_USAGE: Duration = Duration::from_millis(25);
-/// A connection then runs without a turn, so that many quiet connections cannot starve it.
+/// A connection then runs without a permit, so that many quiet connections cannot starve it.
 const MAX_WAIT: Duration = Duration::from_millis(500);
 
 #[derive(Clone)]
 pub(super) struct Scheduler {
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 /// The CPU time of a connection that its allowance has not yet made up for.
@@ -40,10 +40,10 @@ struct Usage {
 impl Scheduler {
     pub(super) fn for_this_runtime() -> Self {
         let threads = Handle::current().metrics().num_workers();
-        Scheduler { turns: Arc::new(Semaphore::new(threads)) }
+        Scheduler { permits: Arc::new(Semaphore::new(threads)) }
     }
 
-    /// Runs a connection to its end. Once it is evicted it needs no turn, since a new connection
+    /// Runs a connection to its end. Once it is evicted it needs no permit, since a new connection
     /// waits for its slot.
     pub(super) async fn run(
         self,
@@ -54,7 +54,7 @@ impl Scheduler {
         let mut usage = Usage { cpu_time: MAX_USAGE, updated: Instant::now() };
         loop {
             if usage.is_busy() && !is_evicted() {
-                self.await_turn().await;
+                self.await_permit().await;
             }
             let before = thread_cpu_time();
             if poll!(&mut connection).is_ready() {
@@ -65,10 +65,10 @@ impl Scheduler {
         }
     }
 
-    /// The turn is passed on before the connection is polled. A very large request, which leaves
+    /// The permit is passed on before the connection is polled. A very large request, which leaves
     /// Tokio's threads, would otherwise hold it all that time.
-    async fn await_turn(&self) {
-        let _turn = timeout(MAX_WAIT, self.turns.acquire()).await;
+    async fn await_permit(&self) {
+        let _permit = timeout(MAX_WAIT, self.permits.acquire()).await;
         // Tokio now runs its other tasks, and polls the sockets.
         yield_now().await;
     }
@@ -141,8 +141,8 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn without_a_free_turn_a_connection_is_delayed_only_while_it_is_new_or_busy() {
-        let scheduler = Scheduler { turns: Arc::new(Semaphore::new(0)) };
+    async fn without_a_free_permit_a_connection_is_delayed_only_while_it_is_new_or_busy() {
+        let scheduler = Scheduler { permits: Arc::new(Semaphore::new(0)) };
         let rest = Duration::from_secs(1);
         let began = Instant::now();
         let connection = Box::pin(async {
@@ -159,8 +159,8 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_evicted_connection_needs_no_turn() {
-        let scheduler = Scheduler { turns: Arc::new(Semaphore::new(0)) };
+    async fn an_evicted_connection_needs_no_permit() {
+        let scheduler = Scheduler { permits: Arc::new(Semaphore::new(0)) };
         let began = Instant::now();
         scheduler.run(std::future::ready(()), || true).await;
         assert_eq!(began.elapsed(), Duration::ZERO);
