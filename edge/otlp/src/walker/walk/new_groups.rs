@@ -1,9 +1,11 @@
 //! Caches the groups that a request names first, and adds them to the group table at its end.
 
+use std::collections::BTreeSet;
+
 use tributary_model::{Family, Group, GroupId};
 
 use super::Walk;
-use crate::group_table::{Generation, GroupIndex, GroupTable, WantedGroup, encode};
+use crate::group_table::{Generation, GroupTable, WantedGroup, encode};
 use crate::walker::Walked;
 use crate::walker::grouping::SpanGroups;
 use crate::walker::known::{Derived, InstanceKey};
@@ -143,6 +145,13 @@ impl Walk<'_> {
                 cache.known.get_mut(new_groups[at].known).interned = interned;
             });
         }
+        // Only new groups overflow, since those that do are not kept in the cache. A span counts
+        // once here, though it may also overflow in groups of other families.
+        let overflowing = new_groups.iter().filter(|group| {
+            cache.known.get(group.known).interned.overflowed
+                && Family::of_encoded(&group.encoded) == Some(Family::Spans)
+        });
+        let overflowing = BTreeSet::from_iter(overflowing.map(|group| group.known));
         let Walked { partial, overflowed, original_names, .. } = &mut walked;
         for (at, known) in group_of_cell.into_iter().enumerate() {
             let interned = cache.known.get(known).interned;
@@ -151,8 +160,7 @@ impl Walk<'_> {
             if let Some(original) = cache.known.original(known) {
                 original_names.push((original.clone(), partial.cells[at].spans));
             }
-            // A span counts once here, though it may also overflow in groups of other families.
-            if interned.overflowed && is_of_spans(groups, interned.slot) {
+            if interned.overflowed && overflowing.contains(&known) {
                 *overflowed += u64::from(partial.cells[at].spans);
             }
         }
@@ -173,8 +181,4 @@ impl Walk<'_> {
         }
         walked
     }
-}
-
-fn is_of_spans(groups: &GroupTable, slot: GroupIndex) -> bool {
-    Family::of_encoded(groups.read().get(slot).encoded) == Some(Family::Spans)
 }
