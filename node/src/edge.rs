@@ -37,7 +37,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::health::{ComponentHealth, Health};
 use crate::process::ports::{Ports, listen};
 use crate::process::{DataFolder, HealthPort, Options, Process, StopSignals, announce_readiness};
-use crate::{forwarding, inputs, remote_write, self_metrics};
+use crate::{demo, forwarding, inputs, remote_write, self_metrics};
 
 /// The timeout for a core's response. A core reports an unavailable shard much sooner, so only one
 /// that hangs reaches it.
@@ -79,7 +79,8 @@ pub async fn run(options: Options) -> Result<()> {
     let writes = remote_write::handler(&process, &edge, shards.clone());
     let remainder = inputs::start(&mut process, otlp, edge.clone(), shards.clone(), writes).await?;
     if let Some(seed) = process.options().demo {
-        inputs::start_demo(&mut process, seed, name, edge.clone()).await?;
+        let region = region_of(&process);
+        inputs::start_demo(&mut process, demo::seed_for(seed, name), &region, edge.clone()).await?;
     }
     serve(&mut process, listeners, state, edge.clone());
     await_cluster(&mut process, shards.clone());
@@ -213,6 +214,10 @@ async fn rejoin_after(error: anyhow::Error, process: &Process) -> anyhow::Error 
     }
 }
 
+fn region_of(process: &Process) -> String {
+    process.config().edge.external_labels.get("region").cloned().unwrap_or_default()
+}
+
 /// The token of an edge decides on its region and its host names, whatever the configuration says.
 fn follow_token(identity: &NodeIdentity, ports: &Ports, config: &mut Config) {
     let region = identity.credentials().location;
@@ -281,7 +286,7 @@ async fn link_to_cores(
         errors.clone(),
     ));
     process.registry().add(&[], move || errors.collect());
-    let region = process.config().edge.external_labels.get("region").cloned().unwrap_or_default();
+    let region = region_of(process);
     let files = process.folder().disk.clone();
     let access = process.access();
     let shards = RemoteShards::load(link.clone(), region, files, access).await?;

@@ -9,6 +9,7 @@ mod shop;
 mod traffic;
 
 pub use traffic::Traffic;
+pub(crate) use traffic::seed_for;
 
 /// The regions in which the shop runs, with one edge each.
 pub const REGIONS: [&str; 2] = ["eu-west-1", "us-east-1"];

@@ -65,9 +65,8 @@ impl Traffic {
         let path = format!("demo-{}.json", region.replace('/', "-"));
         let saved = files.read(&path).await?.and_then(|text| serde_json::from_slice(&text).ok());
         let progress: Progress = saved.unwrap_or_default();
-        let add = |seed: u64, byte| seed.wrapping_mul(31).wrapping_add(u64::from(byte));
         // A later start must not repeat the ids of traces.
-        let shop = Shop::new(region.bytes().fold(seed, add) ^ progress.sent_ms as u64);
+        let shop = Shop::new(seed_for(seed, region) ^ progress.sent_ms as u64);
         let endpoint = Endpoint::from_shared(format!("http://{receiver}"))?.timeout(TIMEOUT);
         let client = TraceServiceClient::new(endpoint.connect_lazy());
         Ok(Traffic {
@@ -143,4 +142,9 @@ impl Traffic {
         let text = serde_json::to_vec(&self.progress).expect("numbers can be encoded");
         let _ = self.files.replace(&self.path, text.into()).await;
     }
+}
+
+/// Derives the seed of one region or edge, so that its traces have ids of their own.
+pub(crate) fn seed_for(seed: u64, name: &str) -> u64 {
+    name.bytes().fold(seed, |seed, byte| seed.wrapping_mul(31).wrapping_add(u64::from(byte)))
 }
