@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use tributary_proto::DAY_MS;
 
+use super::WARM_UP_MS;
 use super::onset::{self, Step};
 use crate::change::{Change, ChangeKind, Phase, STEP_MS};
 use crate::timeline::HOUR_MS;
@@ -19,6 +20,9 @@ pub(super) const RECENT_MS: i64 = RECENT_STEPS as i64 * STEP_MS;
 /// Earlier steps fade with this time constant, as long as so many spans remain.
 const MEMORY_MS: f64 = 30.0 * 60_000.0;
 const KEPT_SPANS: f64 = 100.0;
+/// Fewer failures leave their usual share so uncertain that even a tenfold rise could be chance.
+/// They are remembered for as long as a new examiner would read, so that a replay agrees.
+const KEPT_FAILURES: f64 = 20.0;
 /// The time for which a service must have had requests before it can stop, or lose them.
 const STEADY_MS: i64 = 5 * 60_000;
 /// A service has stopped only after so many times its longest recent pause.
@@ -196,8 +200,11 @@ impl Track {
         let fading = 1.0 - (totals.duration_ms / MEMORY_MS).min(0.5);
         for aspect in Aspect::ALL.into_iter().filter(|aspect| cell.is_usual(*aspect)) {
             let earlier = &mut self.earlier[aspect as usize];
-            *earlier =
-                earlier.scaled(if earlier.seen > KEPT_SPANS { fading } else { 1.0 }) + totals;
+            let lacks_failures = aspect == Aspect::Failures
+                && earlier.seen_failures < KEPT_FAILURES
+                && earlier.duration_ms < WARM_UP_MS as f64;
+            let fades = earlier.seen > KEPT_SPANS && !lacks_failures;
+            *earlier = earlier.scaled(if fades { fading } else { 1.0 }) + totals;
         }
     }
 

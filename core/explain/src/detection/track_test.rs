@@ -82,6 +82,20 @@ fn the_failures_of_one_step_are_a_change_only_if_nearly_all_requests_fail() {
 }
 
 #[test]
+fn a_rise_of_rare_failures_is_found_in_a_service_with_few_requests() {
+    const CALM_STEPS: i64 = 360;
+    let mut track = Track::default();
+    // The share rises from 0.33 % to 5 %.
+    for step in 0..CALM_STEPS + 30 {
+        let failures = f64::from(step >= CALM_STEPS || step % 15 == 0);
+        let totals = Totals::of(20.0 - failures, 10.0, false) + Totals::of(failures, 10.0, true);
+        track.add_step(step * STEP_MS, totals, true, true);
+    }
+    let found = track.changes.iter().map(|of| (of.change.kind, of.change.since_ms / STEP_MS));
+    assert_eq!(Vec::from_iter(found), [(Failures, CALM_STEPS)]);
+}
+
+#[test]
 fn traffic_that_fades_in_the_evening_is_no_drop() {
     assert_eq!(changes(|minute| [500 - 8 * minute as u32, 0, 100]), []);
 }
