@@ -34,6 +34,8 @@ const QUICK_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const CHECK_PAUSE_FACTOR: u32 = 400;
 const GROWING_PAUSE_FACTOR: u32 = 40;
+/// A check also takes long while a shard has no leader, which must not suspend them for hours.
+const MAX_CHECK_PAUSE: Duration = Duration::from_secs(15 * 60);
 /// In its first minute, the task checks at the quick interval, since a new node often gets history.
 const YOUNG: Duration = Duration::from_secs(60);
 /// An alert is repeated for this long after it was last known to fire: as resolved, in case an
@@ -159,7 +161,8 @@ impl IncidentTask {
                 } else {
                     (CHECK_INTERVAL, CHECK_PAUSE_FACTOR)
                 };
-                self.check_at[priority as usize] = Instant::now() + interval.max(factor * duration);
+                let pause = (factor * duration).clamp(interval, MAX_CHECK_PAUSE);
+                self.check_at[priority as usize] = Instant::now() + pause;
             }
         }
     }
