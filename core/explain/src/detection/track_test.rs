@@ -85,9 +85,9 @@ fn the_failures_of_one_step_are_a_change_only_if_nearly_all_requests_fail() {
 fn a_rise_of_rare_failures_is_found_in_a_service_with_few_requests() {
     const CALM_STEPS: i64 = 360;
     let mut track = Track::default();
-    // The share rises from 0.33 % to 5 %.
+    // The share rises from 0.33 % to 4 %.
     for step in 0..CALM_STEPS + 30 {
-        let failures = f64::from(step >= CALM_STEPS || step % 15 == 0);
+        let failures = f64::from(if step < CALM_STEPS { step % 15 == 0 } else { step % 5 < 4 });
         let totals = Totals::of(20.0 - failures, 10.0, false) + Totals::of(failures, 10.0, true);
         track.add_step(step * STEP_MS, totals, true, true);
     }
