@@ -26,7 +26,12 @@ async fn run(world: &mut World, ends_s: RangeInclusive<i64>, failing_s: &RangeIn
 
 async fn world_with(objectives: &str) -> World {
     let world = World::with("").await;
-    world.core.rules.apply_objectives(&Tenant::default(), objectives.into()).await.unwrap();
+    world
+        .core
+        .rules
+        .apply_objectives(&Tenant::default(), objectives.into())
+        .await
+        .expect("it is valid");
     world
 }
 
