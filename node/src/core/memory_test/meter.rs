@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use tributary_memory::{CountingAllocator, allocated_bytes, queries_bytes};
 use tributary_receivers::ReceiverMetrics;
 
-use super::{MIB, QUERY_MEMORY_BYTES};
+use super::{MIB, QUERY_MEMORY_BYTES, passed_in_child_process};
 
 /// The memory that a request may take without being charged: the buffers of its connection and its
 /// compression, those of the test's client, and what the node does in the background. Queries
@@ -54,7 +54,7 @@ pub(super) struct Findings {
 
 /// Names the node whose budget for bodies counts as charged.
 pub(super) fn observe(receivers: Arc<ReceiverMetrics>) {
-    assert!(RECEIVERS.set(receivers).is_ok(), "each test needs its own process: use nextest");
+    assert!(RECEIVERS.set(receivers).is_ok(), "each test needs its own process");
 }
 
 pub(super) async fn measure<T>(request: impl Future<Output = T>) -> (T, Peaks) {
@@ -168,12 +168,18 @@ unsafe impl GlobalAlloc for PeakAllocator {
 
 #[tokio::test]
 async fn memory_that_is_freed_before_the_response_is_found() {
+    if passed_in_child_process() {
+        return;
+    }
     let ((), peaks) = measure(async { drop(std::hint::black_box(vec![1u8; 8 * MIB])) }).await;
     assert!(peaks.uncharged > 7 * MIB && peaks.of_queries == 0);
 }
 
 #[tokio::test]
 async fn memory_that_outlasts_the_background_work_fails_without_a_repeat() {
+    if passed_in_child_process() {
+        return;
+    }
     let allocate = async || std::hint::black_box(vec![1u8; 8 * MIB]);
     let mut findings = Findings::default();
     let (_cached, peaks) = measure(allocate()).await;

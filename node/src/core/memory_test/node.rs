@@ -17,7 +17,7 @@ use tributary_proto::{Clock, Metric, SystemClock};
 use tributary_receivers::serving::Listeners;
 use tributary_store::View;
 
-use super::{QUERY_MEMORY_BYTES, meter};
+use super::{QUERY_MEMORY_BYTES, meter, passed_in_child_process};
 use crate::core::roles::DEV;
 use crate::core::running::CoreProcess;
 use crate::core::servers::ServerListeners;
@@ -60,6 +60,9 @@ pub(super) struct Reply {
 impl Node {
     /// Runs `test` against a node whose configuration has the sections of `config`.
     pub(super) async fn run(config: &str, test: impl AsyncFnOnce(&Node)) {
+        if passed_in_child_process() {
+            return;
+        }
         let dir = tempfile::tempdir().unwrap();
         let text = format!("{CONFIG}{config}");
         let config = Config::parse(Path::new("test.yaml"), &text).unwrap();

@@ -1,4 +1,4 @@
-//! Tests of the mounted disk through the kernel. They need root and /dev/fuse.
+//! Tests of the mounted disk through the kernel. Without root and /dev/fuse, they are skipped.
 
 use std::fs;
 use std::io::{ErrorKind, Write};
@@ -11,10 +11,16 @@ struct Mounted {
     _dir: tempfile::TempDir,
 }
 
-fn mounted() -> Mounted {
+fn mounted() -> Option<Mounted> {
+    if !rustix::process::geteuid().is_root() || !Path::new("/dev/fuse").exists() {
+        // The test runner would hide the output of the print macros.
+        writeln!(std::io::stderr(), "fuse_test: SKIPPED, since it needs root and /dev/fuse")
+            .unwrap();
+        return None;
+    }
     let dir = tempfile::tempdir().unwrap();
     let disk = Disk::mount(&dir.path().join("disk"), 1).unwrap();
-    Mounted { disk, _dir: dir }
+    Some(Mounted { disk, _dir: dir })
 }
 
 fn sync_folder(path: &Path) {
@@ -23,7 +29,7 @@ fn sync_folder(path: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn files_and_folders_work_as_on_any_disk() {
-    let mut mounted = mounted();
+    let Some(mut mounted) = mounted() else { return };
     let point = mounted.disk.point().to_owned();
     fs::create_dir_all(point.join("a/b")).unwrap();
     let long: Vec<u8> = (0..3_000_000u32).map(|n| n as u8).collect();
@@ -50,7 +56,7 @@ async fn files_and_folders_work_as_on_any_disk() {
 #[tokio::test(flavor = "multi_thread")]
 async fn both_kinds_of_locks_hold() {
     use rustix::fs::{FlockOperation, fcntl_lock, flock};
-    let mut mounted = mounted();
+    let Some(mut mounted) = mounted() else { return };
     let path = mounted.disk.point().join("LOCK");
     let open = || fs::OpenOptions::new().write(true).create(true).truncate(false).open(&path);
     let first = open().unwrap();
@@ -65,7 +71,7 @@ async fn both_kinds_of_locks_hold() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cut_keeps_what_was_synced_and_not_all_of_the_rest() {
-    let mut mounted = mounted();
+    let Some(mut mounted) = mounted() else { return };
     let point = mounted.disk.point().to_owned();
     fs::write(point.join("kept"), b"kept").unwrap();
     fs::File::open(point.join("kept")).unwrap().sync_all().unwrap();
@@ -85,7 +91,7 @@ async fn a_cut_keeps_what_was_synced_and_not_all_of_the_rest() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn faults_answer_as_the_kernel_would() {
-    let mut mounted = mounted();
+    let Some(mut mounted) = mounted() else { return };
     let point = mounted.disk.point().to_owned();
     fs::create_dir(point.join("journal")).unwrap();
     let file = fs::File::create(point.join("journal/1")).unwrap();
@@ -103,7 +109,7 @@ async fn faults_answer_as_the_kernel_would() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sprung_trap_holds_its_step_and_nothing_of_it_happens() {
-    let mut mounted = mounted();
+    let Some(mut mounted) = mounted() else { return };
     let point = mounted.disk.point().to_owned();
     fs::write(point.join("journal"), b"synced").unwrap();
     fs::File::open(point.join("journal")).unwrap().sync_all().unwrap();
