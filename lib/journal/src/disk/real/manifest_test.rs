@@ -135,7 +135,8 @@ async fn rocksdb_opens_what_a_cut_has_torn() {
     let disk = RealDisk::open(root.path().to_owned(), Options::default()).unwrap();
     let records: Vec<_> = (synced..log.len()).filter(|at| begins_record(&log, *at)).collect();
     assert!(records.len() > 1, "there is one for each family");
-    let ends = (synced + 1..log.len()).step_by(23).map(|from| from..log.len());
+    // Fewer zeros could be damage to a synced record, which must not be cut off.
+    let ends = (synced + 1..=log.len() - ZEROS).rev().step_by(23).map(|from| from..log.len());
     let gaps = records.windows(2).flat_map(|next| {
         (next[0] + HEAD_BYTES..next[1] - ZEROS).step_by(17).map(|from| from..next[1])
     });
