@@ -206,3 +206,23 @@ async fn an_expired_producer_stays_closed() {
     assert_eq!(running.store.views().remove(0).completeness().live.len(), 2);
     running.end().await;
 }
+
+#[tokio::test]
+async fn the_index_cache_keeps_rows_only_as_long_as_their_run_exists() {
+    let running = Running::open(&MemoryDisk::new()).await;
+    let cached_bytes = || running.store.metrics().index_cache_bytes.get();
+    running.say(batch(1, JANUARY, &[1, 2, 3])).await;
+    running.store.checkpoint().await.expect("writes");
+    assert_eq!(running.named().await, (3, 3));
+    let before = cached_bytes();
+    assert!(before > 0);
+
+    running.say(batch(2, MARCH, &[1])).await;
+    running.store.checkpoint().await.expect("writes");
+    assert!(cached_bytes() >= before);
+
+    running.cut(MAY).await;
+    running.store.checkpoint().await.expect("writes");
+    assert_eq!(cached_bytes(), 0);
+    running.end().await;
+}

@@ -291,6 +291,9 @@ impl ShardState {
     /// Replaces the snapshot that queries read.
     pub(crate) fn set_snapshot(&mut self, snapshot: Arc<dyn Snapshot>, catalogue: Arc<Catalogue>) {
         let data = self.view.data_mut();
+        if !Arc::ptr_eq(&data.catalogue, &catalogue) {
+            data.index_cache.retain_runs_of(&catalogue);
+        }
         data.snapshot = snapshot;
         data.catalogue = catalogue;
     }

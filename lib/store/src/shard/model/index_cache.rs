@@ -3,6 +3,7 @@
 //! Every selector searches the index of every shard, and most searches are the same as a moment
 //! ago. New and late data leave all entries valid, since a run does not change.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -11,6 +12,7 @@ use quick_cache::unsync::Cache;
 
 use crate::index::{Directory, MemberRow, TermRow};
 use crate::metrics::StoreMetrics;
+use crate::shard::model::catalogue::Catalogue;
 use crate::shard::model::kept_listing::KeptListing;
 
 /// The memory of an entry besides its content, such as its slot in the cache.
@@ -76,9 +78,26 @@ impl IndexCache {
     }
 
     pub(crate) fn insert(&self, key: CacheKey, entry: Entry) {
+        self.change(|entries| entries.insert(key, entry));
+    }
+
+    /// Drops the rows of runs that were merged or have expired. Otherwise they would fill the
+    /// cache, however little of the index is in use.
+    pub(crate) fn retain_runs_of(&self, catalogue: &Catalogue) {
+        let runs = catalogue.all().flat_map(|(_, runs)| runs);
+        let numbers = BTreeSet::from_iter(runs.map(|run| run.number));
+        self.change(|entries| {
+            entries.retain(|key, _| match key {
+                CacheKey::Row { run, .. } => numbers.contains(run),
+                CacheKey::Listing(_) => true,
+            });
+        });
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Cache<CacheKey, Entry, EntryBytes>)) {
         let mut entries = self.entries.lock();
         let before = entries.weight();
-        entries.insert(key, entry);
+        change(&mut entries);
         self.metrics.index_cache_bytes.add(entries.weight());
         self.metrics.index_cache_bytes.sub(before);
     }
