@@ -41,6 +41,7 @@ def period(over):
     """Sends spans and samples, and returns the start and the end of their period."""
     draw, end = random.Random(1), int(time.time()) // STEP * STEP
     times, sent = range(end - STEP * STEPS, end, STEP), dict.fromkeys(("a", "b", "coarse", "all"), 0)
+    sent_samples = dict.fromkeys(sent, 0)
     # The tenants differ in their number of series and in their latencies, so a mean of their results would be wrong.
     for size, (owner, receivers) in enumerate(RECEIVERS.items(), 2):
         own = [(service, f"{owner}-{n}") for service in ("web", "cart", f"only-{owner}") for n in range(size)]
@@ -60,8 +61,10 @@ def period(over):
             otlp.send(over(tenant), spans, otlp.PROTOBUF)
             assert remote_write.post(over(tenant), written).status == 204
             sent[tenant] += len(spans)
+            sent_samples[tenant] += len(own) * STEPS
     for tenant, count in sent.items():
         over(tenant).await_total(CALLS, count, end)
+        over(tenant).await_total("count_over_time(written_total[1h])", sent_samples[tenant], end)
     return times[0], end
 
 
