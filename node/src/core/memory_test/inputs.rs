@@ -140,6 +140,8 @@ impl<'a> Inputs<'a> {
             let of_destination =
                 forwarded.map_or(0, |forwarded| forwarded.bytes + DESTINATION_BYTES);
             let extra_bytes = COPIES_OF_JOURNALED * journaled_bytes + of_destination;
+            let peaks =
+                peaks.with_kept_after(extra_bytes, async || self.node.await_delivery().await).await;
             if !self.findings.needs_repeat(name, peaks, extra_bytes) {
                 return;
             }

@@ -37,6 +37,8 @@ enum Outcome {
 async fn every_route_takes_no_more_memory_than_is_charged_and_queries_stay_within_their_limit() {
     Node::run("", async |node| {
         load(node).await;
+        // On a busy machine, the samples are no longer current when the last query runs.
+        let now = recently_ns() / SECOND_NS + 2;
         let first = node
             .routes
             .iter()
@@ -46,7 +48,7 @@ async fn every_route_takes_no_more_memory_than_is_charged_and_queries_stay_withi
             .map(|path| node.routes.iter().find(|(_, route)| route.path == path).unwrap());
         let mut findings = Findings::default();
         for &(address, route) in first.chain(last) {
-            for case in cases(&route) {
+            for case in cases(&route, now) {
                 check(node, (address, route), &case, &mut findings).await;
             }
         }
@@ -55,25 +57,25 @@ async fn every_route_takes_no_more_memory_than_is_charged_and_queries_stay_withi
     .await;
 }
 
-/// The most extreme requests to a route.
-fn cases(route: &Route) -> Vec<Case> {
+/// The most extreme requests to a route, for data that was loaded up to the second `now`.
+fn cases(route: &Route, now: u64) -> Vec<Case> {
     use Outcome::{Answered, Refused};
     let answered = |parameters: &str| vec![(parameters.to_owned(), Answered)];
-    let now = recently_ns() / SECOND_NS + 2;
+    let instant = |query: &str| format!("query={query}&time={}", now + 2);
     // 11,000 steps, in all of which the samples of `load` are current.
     let steps = format!("start={now}&end={}&step=0.01", now + 109);
     let day = format!("start={}&end={now}", now - 86_400);
     match route.path {
         "/api/v1/query" => vec![
-            ("query=many".into(), Answered),
-            (format!("query={}", ["many"; 4].join(" or ")), Answered),
-            ("query=single".into(), Answered),
-            ("query=count_over_time(wide[1h])".into(), Refused),
-            (format!("query={LATENCY}[1d]"), Refused),
-            (format!("query={LATENCY}[10m]"), Answered),
-            (format!("query=sum_over_time({LATENCY}[1d])"), Answered),
-            ("query=sum_over_time(exponentialHistogram_1[5m])".into(), Answered),
-            ("query=sum_over_time((single * 2)[3s:1ms])".into(), Refused),
+            (instant("many"), Answered),
+            (instant(&["many"; 4].join(" or ")), Answered),
+            (instant("single"), Answered),
+            (instant("count_over_time(wide[1h])"), Refused),
+            (instant(&format!("{LATENCY}[1d]")), Refused),
+            (instant(&format!("{LATENCY}[10m]")), Answered),
+            (instant(&format!("sum_over_time({LATENCY}[1d])")), Answered),
+            (instant("sum_over_time(exponentialHistogram_1[5m])"), Answered),
+            (instant("sum_over_time((single * 2)[3s:1ms])"), Refused),
         ],
         "/api/v1/query_range" => vec![
             (format!("query=tiny&{steps}"), Answered),
