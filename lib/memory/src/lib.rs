@@ -88,6 +88,13 @@ impl ThreadCount {
     }
 }
 
+impl Drop for ThreadCount {
+    /// Threads for blocking work end all the time, so what they leave out would add up.
+    fn drop(&mut self) {
+        self.report();
+    }
+}
+
 /// Memory in use by the process: allocated memory, and other resident memory as of the last
 /// reading.
 pub fn used_bytes() -> usize {
@@ -263,6 +270,18 @@ mod tests {
 
     /// The count belongs to the process.
     pub(crate) static ONE_TEST: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
+    #[test]
+    fn memory_of_a_thread_that_has_ended_stays_counted() {
+        let _alone = ONE_TEST.blocking_lock();
+        let before = ALLOCATED.load(Relaxed);
+        for _ in 0..100 {
+            std::thread::spawn(|| count(THREAD_BATCH_BYTES / 2)).join().unwrap();
+        }
+        count(-50 * THREAD_BATCH_BYTES);
+        let drift = ALLOCATED.load(Relaxed) - before;
+        assert!(drift.abs() < THREAD_BATCH_BYTES, "{drift}");
+    }
 
     /// Tests run with another allocator, so all resident memory counts as other memory.
     #[test]
