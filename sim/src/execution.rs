@@ -16,7 +16,7 @@ use crate::{coverage, entropy, scenario};
 const LONGEST: Duration = Duration::from_secs(900);
 
 pub enum Run {
-    Scenario(Plan),
+    Scenario(Box<Plan>),
     Script(&'static Script),
     Scale(Scale),
 }
@@ -41,7 +41,7 @@ pub fn run(seed: u64, run: Run, print: bool) -> bool {
             let trace = Trace::new(print);
             let began = Instant::now();
             let verdict = match run {
-                Run::Scenario(plan) => Box::pin(scenario::run(plan, trace.clone())).await,
+                Run::Scenario(plan) => Box::pin(scenario::run(*plan, trace.clone())).await,
                 Run::Scale(scale) => Box::pin(scale.measure(trace.clone())).await,
                 Run::Script(script) => Box::pin(script.run(trace.clone())).await,
             };

@@ -43,7 +43,7 @@ impl Job {
             Some(script) => Run::Script(script),
             None => {
                 println!("plan {:?}", self.plan());
-                Run::Scenario(self.plan())
+                Run::Scenario(Box::new(self.plan()))
             }
         };
         tributary_sim::run(self.seed ^ self.variant.reverse_bits(), run, print)

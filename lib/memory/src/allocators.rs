@@ -147,14 +147,14 @@ mod tests {
             block
         };
         let mut freed = Vec::from_iter((0..100).map(|_| allocate(1)));
-        let kept = freed.pop().unwrap();
+        let kept = freed.pop().expect("has blocks");
         for block in &freed {
             // SAFETY: each is freed once.
             unsafe { MiMalloc.dealloc(block.cast(), Layout::new::<Block>()) };
         }
         release_thread_pages();
         let other = move || BTreeSet::from_iter((0..1000).map(|_| allocate(2).addr()));
-        let reused = std::thread::spawn(other).join().unwrap();
+        let reused = std::thread::spawn(other).join().expect("no panic");
         assert!(freed.iter().all(|block| reused.contains(&block.addr())));
         // SAFETY: neither has been freed.
         assert_eq!(unsafe { [*kept, *allocate(3)] }, [[1; 32], [3; 32]]);

@@ -1,6 +1,6 @@
 //! Reports of what a query has read, and where its time went (decision 0077).
 //!
-//! The query path only opens spans of `tracing`, with the target [`TARGET`]. The [`layer`] adds up
+//! The query path only opens spans of `tracing`, with the target [`TARGET`]. The [`layer()`] adds up
 //! those under the root span of a [`Recording`]:
 //!
 //! ```text
