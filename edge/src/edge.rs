@@ -16,6 +16,7 @@ use tributary_proto::{BootId, Clock, EdgeId, ProducerId, ShardId, Shards, Shutdo
 use crate::dedup::{self, Dedup, FingerprintLog, RunningTime};
 use crate::delivery::damage_report::DamageReport;
 use crate::delivery::outbox::Outbox;
+use crate::delivery::reported_losses::ReportedLosses;
 use crate::delivery::shard_sender::{Latest, ShardSender};
 use crate::disk_reserve::{DiskReserve, Purpose};
 use crate::edge_id;
@@ -63,6 +64,8 @@ pub struct Edge {
 
 /// The inputs of the shard senders, which start once the number of shards is known.
 struct Senders {
+    files: Arc<dyn Files>,
+    dir: String,
     shards: Arc<dyn Shards>,
     outbox: Outbox,
     clock: Arc<dyn Clock>,
@@ -254,7 +257,7 @@ impl Edge {
                     edge_id::load_or_create(&*files, &options.dir, EdgeId(rand::random())).await?
                 }
             };
-            let damage_report = DamageReport::open(files, &options.dir, is_damaged).await?;
+            let damage_report = DamageReport::open(files.clone(), &options.dir, is_damaged).await?;
             let mut checkpoint_at = None;
             if let Some(producer) = current {
                 let boot = Record::Boot { producer };
@@ -269,6 +272,8 @@ impl Edge {
             }
             let trimmer = JournalTrimmer::new(fingerprints, fingerprints_until, checkpoint_at);
             let senders = Senders {
+                files,
+                dir: options.dir.clone(),
                 shards,
                 outbox: outbox.clone(),
                 clock: clock.clone(),
@@ -324,6 +329,7 @@ impl Senders {
                 marks: Default::default(),
                 checked_timeline: Default::default(),
                 damage_report: self.damage_report.take(),
+                reported_losses: ReportedLosses::new(self.files.clone(), &self.dir, ShardId(shard)),
             };
             (latest_in, tokio::spawn(sender.run(shutdown.clone())))
         };

@@ -6,8 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tracing::warn;
 use tributary_journal::disk::{self, Files};
-use tributary_proto::link::ReportLoss;
-use tributary_proto::{EdgeId, ShardId, Shards};
 
 const FILE: &str = "unreported-loss";
 
@@ -34,20 +32,9 @@ impl DamageReport {
         Ok(is_due.then_some(DamageReport { files, path }))
     }
 
-    /// Reports the period since the edge's watermark in a shard, to which this process must not
-    /// have sent anything yet. Earlier windows had left the journal.
-    pub(crate) async fn send(
-        &self,
-        shards: &dyn Shards,
-        shard: ShardId,
-        edge: EdgeId,
-    ) -> Result<(), String> {
-        let from_ms = shards.producers(shard, edge).await?.complete_to_ms();
-        let report = ReportLoss { from_ms, to_ms: i64::MAX, ..ReportLoss::default() };
-        shards.report_loss(edge, report).await?;
+    pub(crate) async fn mark_as_sent(self) {
         if let Err(error) = self.files.remove(&self.path).await {
             warn!(%error, "the next start reports the damage of the journal once more");
         }
-        Ok(())
     }
 }

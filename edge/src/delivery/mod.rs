@@ -7,4 +7,5 @@ pub(crate) mod joined_cluster;
 pub(crate) mod outbox;
 pub(crate) mod registry_file;
 pub(crate) mod remote_shards;
+pub(crate) mod reported_losses;
 pub(crate) mod shard_sender;

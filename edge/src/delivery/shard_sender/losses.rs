@@ -21,7 +21,7 @@ impl ShardSender {
 
     /// Tells the shard to continue without the batches between `from` and a message. Returns
     /// whether it has responded.
-    pub(super) async fn declare_gap(&self, from: Seq, next: &ProducerMessage) -> bool {
+    pub(super) async fn declare_gap(&mut self, from: Seq, next: &ProducerMessage) -> bool {
         let shard = self.shard.0;
         let to_ms = match *next {
             ProducerMessage::Batch(DeltaBatch { watermark_ms: to_ms @ 1.., .. }) => to_ms,
@@ -75,17 +75,46 @@ impl ShardSender {
     }
 
     pub(super) async fn report_damage(&mut self) {
-        let Some(report) = self.damage_report.take() else { return };
+        let Some(damage_report) = self.damage_report.take() else { return };
         let mut backoff = BACKOFF;
-        while let Err(reason) = report.send(&*self.shards, self.shard, self.edge).await {
+        while let Err(reason) = self.report_damaged_period().await {
             debug!(reason, "the damage of the journal cannot be reported yet");
             sleep(backoff.next_delay()).await;
         }
+        damage_report.mark_as_sent().await;
     }
 
-    async fn report_missing_batches(&self, from_ms: Option<i64>, to_ms: i64) -> Result<(), String> {
+    /// Repeats the reports of earlier timelines. The cluster ignores those that it still has.
+    pub(super) async fn repeat_loss_reports(&mut self) {
+        let mut backoff = BACKOFF;
+        for report in self.reported_losses.all().await {
+            while let Err(reason) = self.shards.report_loss(self.edge, report.clone()).await {
+                debug!(shard = self.shard.0, reason, "a loss cannot be reported again yet");
+                sleep(backoff.next_delay()).await;
+            }
+        }
+    }
+
+    /// Reports the period since the edge's watermark in the shard, to which this process must not
+    /// have sent anything yet. Earlier windows had left the journal.
+    async fn report_damaged_period(&mut self) -> Result<(), String> {
+        let from_ms = self.shards.producers(self.shard, self.edge).await?.complete_to_ms();
+        self.report(ReportLoss { from_ms, to_ms: i64::MAX, ..ReportLoss::default() }).await
+    }
+
+    async fn report_missing_batches(
+        &mut self,
+        from_ms: Option<i64>,
+        to_ms: i64,
+    ) -> Result<(), String> {
         let shard = Some(self.shard.0.into());
-        let report = ReportLoss { shard, from_ms, to_ms, ..ReportLoss::default() };
-        self.shards.report_loss(self.edge, report).await
+        self.report(ReportLoss { shard, from_ms, to_ms, ..ReportLoss::default() }).await
+    }
+
+    async fn report(&mut self, report: ReportLoss) -> Result<(), String> {
+        let sent_ms = self.clock.now_ms();
+        self.shards.report_loss(self.edge, report.clone()).await?;
+        self.reported_losses.add(report, sent_ms).await;
+        Ok(())
     }
 }

@@ -36,6 +36,7 @@ use tributary_proto::{
 use crate::delivery::backup_marks::BackupMarks;
 use crate::delivery::damage_report::DamageReport;
 use crate::delivery::outbox::Outbox;
+use crate::delivery::reported_losses::ReportedLosses;
 use crate::metrics::EdgeMetrics;
 
 /// The messages for a shard that bypass the outbox. A newer value replaces one that was not sent
@@ -85,6 +86,7 @@ pub(crate) struct ShardSender {
     pub(crate) checked_timeline: Timeline,
     /// One of the senders makes this report before it sends anything.
     pub(crate) damage_report: Option<DamageReport>,
+    pub(crate) reported_losses: ReportedLosses,
 }
 
 /// The shard has responded from another timeline than before, so it may lack messages that it had
@@ -264,6 +266,7 @@ impl ShardSender {
     /// Sends the kept messages to the shard's new timeline. The saved timeline changes last, so a
     /// crash begins this again.
     async fn send_kept_messages(&mut self) -> Result<(), TimelineChanged> {
+        self.repeat_loss_reports().await;
         let Range { start: mut next, end } = self.outbox.kept(self.shard);
         if next < end {
             let shard = self.shard.0;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
+use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::link::{ReportLoss, ShardProgress};
 use tributary_proto::testing::TokioClock;
@@ -25,6 +26,7 @@ struct ScriptedShard {
     proposed: Mutex<Vec<(u128, ProducerMessage)>>,
     progress: Mutex<ShardProgress>,
     is_refusing_reports: Mutex<bool>,
+    reports: Mutex<Vec<ReportLoss>>,
 }
 
 #[async_trait]
@@ -43,8 +45,12 @@ impl Shards for ScriptedShard {
         *self.progress.lock()
     }
 
-    async fn report_loss(&self, _: EdgeId, _: ReportLoss) -> Result<(), String> {
-        if *self.is_refusing_reports.lock() { Err("no majority".into()) } else { Ok(()) }
+    async fn report_loss(&self, _: EdgeId, report: ReportLoss) -> Result<(), String> {
+        if *self.is_refusing_reports.lock() {
+            return Err("no majority".into());
+        }
+        self.reports.lock().push(report);
+        Ok(())
     }
 }
 
@@ -64,12 +70,22 @@ async fn run(
     messages: impl IntoIterator<Item = ProducerMessage>,
     answers: impl IntoIterator<Item = Answer>,
 ) -> Running {
+    run_on(Arc::new(MemoryDisk::new()), messages, answers).await
+}
+
+/// The same with a disk for the reports of losses. The outbox is always a new one.
+async fn run_on(
+    files: Arc<MemoryDisk>,
+    messages: impl IntoIterator<Item = ProducerMessage>,
+    answers: impl IntoIterator<Item = Answer>,
+) -> Running {
     let shards = Arc::new(ScriptedShard {
         began: Instant::now(),
         answers: Mutex::new(answers.into_iter().collect()),
         proposed: Mutex::default(),
         progress: Mutex::default(),
         is_refusing_reports: Mutex::default(),
+        reports: Mutex::default(),
     });
     let metrics = Arc::new(EdgeMetrics::default());
     let disk = Arc::new(MemoryDisk::new());
@@ -96,7 +112,8 @@ async fn run(
         in_step: None,
         marks: BackupMarks::default(),
         checked_timeline: Timeline::default(),
-        damage_report: None,
+        damage_report: DamageReport::open(files.clone(), "edge", false).await.expect("opens"),
+        reported_losses: ReportedLosses::new(files, "edge", SHARD),
     };
     let (stop, stopped) = Shutdown::channel();
     let sender = tokio::spawn(sender.run(stopped));
@@ -314,4 +331,31 @@ async fn a_gap_is_declared_only_after_the_cluster_has_recorded_the_loss() {
         let has_gap = proposed.iter().any(|message| matches!(message, ProducerMessage::Gap { .. }));
         assert_eq!(has_gap, !is_refusing);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn losses_are_reported_again_to_a_new_timeline_even_after_a_restart() {
+    let disk = Arc::new(MemoryDisk::new());
+    disk.create_dir("edge").await.unwrap();
+    DamageReport::open(disk.clone(), "edge", true).await.unwrap();
+    let answers = [Ok(Ack::OutOfSequence(Seq(5)))];
+    run_on(disk.clone(), [batch_of(damaged(), 7)], answers).await.finish().await;
+
+    let sender = run_on(disk, [batch(1)], []).await;
+    let shards = sender.shards.clone();
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(*shards.reports.lock(), []);
+
+    shards.progress.lock().timeline = 1;
+    *shards.is_refusing_reports.lock() = true;
+    let watermark = Watermark { after: Seq(1), watermark_ms: 80_000 };
+    sender.latest.send_modify(|latest| latest.watermark = Some(watermark));
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(sender.outbox.saved_cursor(SHARD).1, Timeline(0), "a crash would begin again");
+
+    *shards.is_refusing_reports.lock() = false;
+    sender.finish().await;
+    let of_journal = ReportLoss { to_ms: 20_000, ..ReportLoss::default() };
+    let of_batches = ReportLoss { shard: Some(3), to_ms: 10_000, ..ReportLoss::default() };
+    assert_eq!(*shards.reports.lock(), [of_journal, of_batches]);
 }

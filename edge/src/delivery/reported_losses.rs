@@ -1,0 +1,134 @@
+//! The losses that one sender has reported. The cluster records them in its metadata, whose last
+//! changes a restore may lack. So the sender repeats them in each new timeline (decision 0087).
+//!
+//! The file has the reports as length-delimited protobuf messages, followed by their XXH3 hash.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use prost::Message;
+use tokio::time::sleep;
+use tracing::warn;
+use tributary_journal::disk::Files;
+use tributary_proto::ShardId;
+use tributary_proto::link::ReportLoss;
+use xxhash_rust::xxh3::xxh3_64;
+
+/// Beyond this number, the oldest report is forgotten.
+const MAX_REPORTS: usize = 8;
+const READ_RETRIES: usize = 10;
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// Errors of the disk are only logged, because the edge must still deliver the data that it has.
+pub(crate) struct ReportedLosses {
+    files: Arc<dyn Files>,
+    path: String,
+    /// `None` until the file has been read.
+    reports: Option<Vec<ReportLoss>>,
+}
+
+impl ReportedLosses {
+    pub(crate) fn new(files: Arc<dyn Files>, dir: &str, ShardId(shard): ShardId) -> Self {
+        ReportedLosses { files, path: format!("{dir}/reported-losses-{shard}"), reports: None }
+    }
+
+    pub(crate) async fn all(&mut self) -> Vec<ReportLoss> {
+        if self.reports.is_none() {
+            match self.read().await {
+                Ok(reports) => self.reports = Some(reports),
+                Err(error) => {
+                    let path = &self.path;
+                    warn!(path, error, "earlier losses cannot be reported again; check the disk");
+                }
+            }
+        }
+        self.reports.clone().unwrap_or_default()
+    }
+
+    /// Adds a report that was sent at `sent_ms`. Its period ends at that time, or each repetition
+    /// would be a new loss that lasts until the present.
+    pub(crate) async fn add(&mut self, mut report: ReportLoss, sent_ms: i64) {
+        report.to_ms = report.to_ms.min(sent_ms);
+        let mut reports = self.all().await;
+        let is_retry = |last: &mut ReportLoss| {
+            (last.shard, last.from_ms) == (report.shard, report.from_ms)
+                && last.to_ms <= report.to_ms
+        };
+        reports.pop_if(is_retry);
+        reports.push(report);
+        reports.drain(..reports.len().saturating_sub(MAX_REPORTS));
+        if let Err(error) = self.files.replace(&self.path, encode(&reports).into()).await {
+            warn!(%error, "the report of a loss cannot be saved; check the disk");
+        }
+        self.reports = Some(reports);
+    }
+
+    async fn read(&self) -> Result<Vec<ReportLoss>, String> {
+        let mut stored = self.files.read(&self.path).await;
+        for _ in 0..READ_RETRIES {
+            if stored.is_ok() {
+                break;
+            }
+            sleep(RETRY_AFTER).await;
+            stored = self.files.read(&self.path).await;
+        }
+        match stored.map_err(|error| error.to_string())? {
+            Some(stored) => decode(&stored).ok_or_else(|| "the file is damaged".into()),
+            None => Ok(Vec::new()),
+        }
+    }
+}
+
+fn encode(reports: &[ReportLoss]) -> Vec<u8> {
+    let mut bytes =
+        Vec::from_iter(reports.iter().flat_map(Message::encode_length_delimited_to_vec));
+    bytes.extend(xxh3_64(&bytes).to_le_bytes());
+    bytes
+}
+
+fn decode(stored: &[u8]) -> Option<Vec<ReportLoss>> {
+    let (mut rest, hash) = stored.split_last_chunk()?;
+    if xxh3_64(rest) != u64::from_le_bytes(*hash) {
+        return None;
+    }
+    let mut reports = Vec::new();
+    while !rest.is_empty() {
+        reports.push(ReportLoss::decode_length_delimited(&mut rest).ok()?);
+    }
+    Some(reports)
+}
+
+#[cfg(test)]
+mod tests {
+    use tributary_journal::disk::memory::MemoryDisk;
+
+    use super::*;
+
+    fn report(from_ms: i64, to_ms: i64) -> ReportLoss {
+        ReportLoss { from_ms: Some(from_ms), to_ms, ..ReportLoss::default() }
+    }
+
+    #[tokio::test]
+    async fn the_latest_reports_outlast_a_restart_and_retries_displace_none() {
+        let disk = Arc::new(MemoryDisk::new());
+        disk.create_dir("edge").await.unwrap();
+        let open = || ReportedLosses::new(disk.clone(), "edge", ShardId(0));
+        for from_ms in 0..10 {
+            for sent_ms in [100, 200] {
+                open().add(report(from_ms, i64::MAX), sent_ms).await;
+            }
+        }
+        assert_eq!(open().all().await, Vec::from_iter((2..10).map(|from_ms| report(from_ms, 200))));
+    }
+
+    #[test]
+    fn each_damaged_or_missing_byte_is_noticed() {
+        let stored = encode(&[report(1, 2), report(3, 4)]);
+        for position in 0..stored.len() {
+            let mut damaged = stored.clone();
+            damaged[position] ^= 1;
+            assert_eq!(decode(&damaged), None);
+            assert_eq!(decode(&stored[..position]), None);
+        }
+    }
+}
