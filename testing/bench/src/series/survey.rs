@@ -4,14 +4,15 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use tributary_oracle::Delta;
+use tributary_oracle::{BOUNDS_MS, Delta};
 
 use super::feed::Window;
 use super::shape::Shape;
 use crate::spans::Catalogue;
 
-/// Series that Prometheus keeps for a group beside its buckets: calls, sum, count.
-const WITHOUT_BUCKETS: usize = 3;
+/// Series that Prometheus keeps for a group with the default bounds: calls, sum, count, and the
+/// buckets. Tributary's fine buckets add none, or the stores' bytes per sample could not be compared.
+const SERIES_PER_GROUP: u64 = 3 + BOUNDS_MS.len() as u64 + 1;
 
 pub struct Survey {
     catalogue: Catalogue,
@@ -96,7 +97,7 @@ impl Survey {
             groups: self.totals.len(),
             windows: self.windows,
             end_ms: self.end_ms,
-            samples: self.scraped * (WITHOUT_BUCKETS + self.bounds_ns.len() + 1) as u64,
+            samples: self.scraped * SERIES_PER_GROUP,
             filled: self.filled,
             filled_share: filled / (self.windows as f64 * self.totals.len() as f64),
             used_buckets: self.used_buckets as f64 / filled,
