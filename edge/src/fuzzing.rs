@@ -5,7 +5,9 @@ use tributary_access::{Access, Limits};
 use tributary_model::codec::{DecodeError, Reader, Writer};
 use tributary_model::{Labels, Layout, RequestSamples, Tenant};
 use tributary_otlp::{GroupIndex, GroupTable, RequestDeltas};
+use xxhash_rust::xxh3::xxh3_64;
 
+use crate::delivery::reported_losses;
 use crate::input::rate_charge::RateCharge;
 use crate::journal::record::Record;
 use crate::otlp_metrics::request_series::RequestSeries;
@@ -23,6 +25,16 @@ pub fn record(bytes: &Bytes) -> Result<Vec<u8>, DecodeError> {
         r.finish()?;
     }
     Ok(record.encode())
+}
+
+/// Decodes a file of reported losses: unchanged, and with a matching hash, which no mutation would
+/// hit by chance. The reports that it has must stay the same when the edge saves them again.
+pub fn loss_reports(bytes: &[u8]) {
+    let with_hash = [bytes, &xxh3_64(bytes).to_le_bytes()].concat();
+    for reports in [bytes, &with_hash].into_iter().filter_map(reported_losses::decode) {
+        let saved = reported_losses::encode(&reports);
+        assert_eq!(reported_losses::decode(&saved), Some(reports));
+    }
 }
 
 /// Translates a request with OTLP metrics, and checks that a replay could read what the journal

@@ -79,14 +79,14 @@ impl ReportedLosses {
     }
 }
 
-fn encode(reports: &[ReportLoss]) -> Vec<u8> {
+pub(crate) fn encode(reports: &[ReportLoss]) -> Vec<u8> {
     let mut bytes =
         Vec::from_iter(reports.iter().flat_map(Message::encode_length_delimited_to_vec));
     bytes.extend(xxh3_64(&bytes).to_le_bytes());
     bytes
 }
 
-fn decode(stored: &[u8]) -> Option<Vec<ReportLoss>> {
+pub(crate) fn decode(stored: &[u8]) -> Option<Vec<ReportLoss>> {
     let (mut rest, hash) = stored.split_last_chunk()?;
     if xxh3_64(rest) != u64::from_le_bytes(*hash) {
         return None;
@@ -100,7 +100,7 @@ fn decode(stored: &[u8]) -> Option<Vec<ReportLoss>> {
 
 #[cfg(test)]
 mod tests {
-    use tributary_journal::disk::memory::MemoryDisk;
+    use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 
     use super::*;
 
@@ -119,6 +119,36 @@ mod tests {
             }
         }
         assert_eq!(open().all().await, Vec::from_iter((2..10).map(|from_ms| report(from_ms, 200))));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn reports_are_found_although_the_first_reads_fail() {
+        let disk = Arc::new(MemoryDisk::new());
+        disk.create_dir("edge").await.unwrap();
+        let open = || ReportedLosses::new(disk.clone(), "edge", ShardId(0));
+        open().add(report(1, 2), 100).await;
+
+        disk.fail(Fault { times: 3, ..Fault::always(Operation::Read) });
+        assert_eq!(open().all().await, [report(1, 2)]);
+
+        let mut losses = open();
+        disk.fail(Fault::always(Operation::Read));
+        assert!(losses.all().await.is_empty());
+        disk.clear_faults();
+        assert_eq!(losses.all().await, [report(1, 2)]);
+    }
+
+    #[tokio::test]
+    async fn the_file_of_release_0_1_0_is_read() {
+        let stored = b"\x06\x18\x03\x20\x02\x28\x04\x02\x28\x08\x76\x1d\x49\x31\x89\xc7\x75\x48";
+        let disk = Arc::new(MemoryDisk::new());
+        disk.create_dir("edge").await.unwrap();
+        disk.replace("edge/reported-losses-3", stored.to_vec().into()).await.unwrap();
+        let expected = [
+            ReportLoss { shard: Some(3), ..report(1, 2) },
+            ReportLoss { to_ms: 4, ..ReportLoss::default() },
+        ];
+        assert_eq!(ReportedLosses::new(disk, "edge", ShardId(3)).all().await, expected);
     }
 
     #[test]

@@ -12,7 +12,7 @@
 //!
 //! - [`protobuf`], [`json`]: a trace request, walked.
 //! - [`decompressors`]: a body as it comes in, in every coding.
-//! - [`records`]: the files of a segment log, and the journal's records in them.
+//! - [`records`]: the files of a segment log, the journal's records in them, and reported losses.
 //! - [`promql`]: a query, through the guard, the parser, the formatter and the compiler.
 //! - [`remote_write`]: a request of version 1.0 or 2.0.
 //! - [`rule_files`]: a rule file, whose templates are expanded.

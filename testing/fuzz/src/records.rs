@@ -1,5 +1,5 @@
 //! Fuzzes the recovery of a segment log after a crash or damage, and decodes its records as journal
-//! records.
+//! records. The input is also decoded as an edge's file of reported losses.
 //!
 //! The input is split into files at each segment's magic number, and recovered twice: unchanged,
 //! and with corrected checksums, which no mutation would hit by chance.
@@ -32,6 +32,7 @@ type Shown = Vec<(Index, Bytes)>;
 
 pub fn check(data: &[u8]) {
     record(&Bytes::copy_from_slice(data));
+    fuzzing::loss_reports(data);
     let mut segments = cut(data);
     block_on(recover(&segments));
     segments.values_mut().for_each(|file| mend(file));
