@@ -4,6 +4,8 @@
 use std::num::NonZero;
 use std::thread::available_parallelism;
 
+use mimalloc::sys;
+
 /// A soft limit below this counts as low: freed memory is then returned sooner, at the cost of
 /// page faults.
 const LOW_LIMIT_BYTES: usize = 384 << 20;
@@ -34,27 +36,23 @@ pub(crate) fn tune(soft_limit_bytes: usize) {
 
 /// Gives up all pages of this thread, as if it had ended. Other threads can then fill the gaps in
 /// them, and whichever thread frees the last block of a page also frees the page.
-#[allow(unsafe_code, reason = "mimalloc's functions have no safe interface")]
+#[allow(unsafe_code, reason = "mimalloc has no safe interface for its threads")]
 pub(crate) fn release_thread_pages() {
-    unsafe extern "C" {
-        fn mi_thread_done();
-        fn mi_thread_init();
-    }
     // mimalloc cannot set up the main thread a second time.
     if std::thread::current().name() == Some("main") {
         return;
     }
-    // SAFETY: mimalloc is linked in as the allocator. Blocks stay valid after the end of the thread
-    // that has allocated them, and nothing here keeps a pointer to a heap of mimalloc.
+    // SAFETY: blocks stay valid after the end of the thread that has allocated them, and nothing
+    // here keeps a pointer to a heap of mimalloc.
     unsafe {
-        mi_thread_done();
-        mi_thread_init();
+        sys::mi_thread_done();
+        sys::mi_thread_init();
     }
 }
 
 /// Has both allocators return their free memory to the kernel now.
 pub(crate) fn return_freed_memory() {
-    collect();
+    mimalloc::collect(true);
     trim_c_heaps();
 }
 
@@ -76,24 +74,10 @@ pub fn c_heap_bytes_beyond(_: usize) -> usize {
     0
 }
 
-#[allow(unsafe_code, reason = "mimalloc's options have no safe interface")]
 fn set_purge_delay(delay_ms: libc::c_long) {
-    /// The number of `mi_option_purge_delay` in mimalloc's header. Its value is in milliseconds.
-    const PURGE_DELAY_OPTION: libc::c_int = 15;
-    unsafe extern "C" {
-        fn mi_option_set(option: libc::c_int, value: libc::c_long);
-    }
-    // SAFETY: mimalloc is linked in as the allocator; the call only sets a number.
-    unsafe { mi_option_set(PURGE_DELAY_OPTION, delay_ms) }
-}
-
-#[allow(unsafe_code, reason = "mimalloc's functions have no safe interface")]
-fn collect() {
-    unsafe extern "C" {
-        fn mi_collect(force: bool);
-    }
-    // SAFETY: mimalloc is linked in as the allocator; the call only frees what is not in use.
-    unsafe { mi_collect(true) }
+    mimalloc::option_set(sys::mi_option_purge_delay, delay_ms);
+    // By default, mimalloc waits for a multiple of the delay.
+    mimalloc::option_set(sys::mi_option_arena_purge_mult, 1);
 }
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
