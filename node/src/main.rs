@@ -12,7 +12,7 @@ use tributary_bucket::BucketUrl;
 use tributary_config::{Config, Format, Role};
 use tributary_core::CoreError;
 use tributary_ctl as ctl;
-use tributary_memory::{CountingAllocator, tune_for_limit};
+use tributary_memory::{CountingAllocator, release_thread_pages_periodically, tune_for_limit};
 use tributary_model::rfc3339;
 use tributary_node::process::{Joining, RestoreSource};
 use tributary_node::{core, edge, kafka, local, logs, process, restore};
@@ -355,6 +355,7 @@ fn run<F: Future<Output = Result<()>>>(
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .max_blocking_threads(disk_threads)
         .thread_keep_alive(IDLE_THREAD_LIFETIME)
+        .on_thread_park(release_thread_pages_periodically)
         .enable_all()
         .build();
     let runtime = runtime.context("cannot start the async runtime")?;

@@ -21,7 +21,7 @@ use std::os::unix::fs::FileExt;
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 pub use allocators::c_heap_bytes_beyond;
 use mimalloc::MiMalloc;
@@ -35,6 +35,8 @@ pub struct CountingAllocator;
 const THREAD_BATCH_BYTES: i64 = 32 << 10;
 /// A thread gives up its pages each time that it has freed this many bytes.
 const RELEASE_AFTER_BYTES: i64 = 1 << 20;
+/// The interval of [`release_thread_pages_periodically`].
+const RELEASE_INTERVAL: Duration = Duration::from_secs(10);
 
 static ALLOCATED: AtomicI64 = AtomicI64::new(0);
 /// The part of `ALLOCATED` that belongs to running queries.
@@ -215,6 +217,18 @@ pub fn release_thread_pages() {
             allocators::release_thread_pages();
         }
     });
+}
+
+/// Gives up the allocator's pages of this thread at an interval. It is for the threads that
+/// receive requests, which would give them up after each one with [`release_thread_pages`].
+pub fn release_thread_pages_periodically() {
+    thread_local! {
+        static RELEASED: Cell<Instant> = Cell::new(Instant::now());
+    }
+    if RELEASED.get().elapsed() >= RELEASE_INTERVAL {
+        RELEASED.set(Instant::now());
+        allocators::release_thread_pages();
+    }
 }
 
 metric_specs! {
