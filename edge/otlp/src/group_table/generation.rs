@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 /// Keeps indexes from being reused while a request that refers to them is in progress. A new
-/// generation begins whenever groups are retired.
+/// generation begins whenever the table is searched for groups to retire.
 #[derive(Clone, Debug)]
 pub struct Generation(pub(super) Arc<()>);
 

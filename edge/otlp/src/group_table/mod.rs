@@ -182,6 +182,9 @@ impl GroupTable {
     }
 
     /// Retires all groups that `is_used` returns false for, and returns how many.
+    ///
+    /// A new generation begins even if there are none. That empties the walkers' caches, which
+    /// would otherwise fill up with groups that are rarely seen.
     pub fn retire(&self, mut is_used: impl FnMut(GroupIndex) -> bool) -> usize {
         let mut table = self.table.write();
         table.free_retired();
@@ -193,11 +196,9 @@ impl GroupTable {
             table.remembered.add(id, tenant, is_shared, max_bytes);
         }
         let retired = slots.len();
-        if retired > 0 {
-            let generation =
-                std::mem::replace(&mut *self.generation.lock(), Generation(Arc::default()));
-            table.retired.push(RetiredGroups { generation, slots });
-        }
+        let generation =
+            std::mem::replace(&mut *self.generation.lock(), Generation(Arc::default()));
+        table.retired.push(RetiredGroups { generation, slots });
         retired
     }
 

@@ -371,6 +371,21 @@ fn many_different_resources_are_rejected_and_leave_no_memory_behind() {
 }
 
 #[test]
+fn the_cache_forgets_rare_groups_even_if_none_is_retired() {
+    let mut walker = TestWalker::new(&Config::default()).walker;
+    let groups = walker.groups.clone();
+    let mut cached_after = |name| {
+        let bytes = request(vec![span(name, NOW - 1, NOW)]).encode_to_vec();
+        walker.walk(&bytes, &Tenant::default(), NOW).unwrap();
+        walker.cache.known.len()
+    };
+    let of_frequent = cached_after("frequent");
+    assert!(cached_after("rare") > of_frequent);
+    assert_eq!(groups.retire(|_| true), 0);
+    assert_eq!(cached_after("frequent"), of_frequent);
+}
+
+#[test]
 fn the_cache_is_smaller_on_a_node_with_little_memory() {
     let spans = (0..2000).map(|number| span(&format!("{number:x<100}"), NOW - 1, NOW));
     let bytes = request(spans.collect()).encode_to_vec();
