@@ -3,7 +3,6 @@
 use std::io::Write;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
@@ -12,17 +11,14 @@ use tributary_bucket::BucketUrl;
 use tributary_config::{Config, Format, Role};
 use tributary_core::CoreError;
 use tributary_ctl as ctl;
-use tributary_memory::{CountingAllocator, release_thread_pages_periodically, tune_for_limit};
+use tributary_memory::{
+    CountingAllocator, IDLE_THREAD_LIFETIME, release_thread_pages_periodically, tune_for_limit,
+};
 use tributary_model::rfc3339;
 use tributary_node::process::{Joining, RestoreSource};
 use tributary_node::{core, edge, kafka, local, logs, process, restore};
 use tributary_otlp::pod::{NAMESPACE, WORKLOAD};
 use tributary_proto::{Clock, SystemClock};
-
-/// How long a thread of the runtime waits for more blocking work before it ends. A long computation
-/// hands its thread's tasks to an idle one, so that in time all of them hold memory of the
-/// allocator, which only the end of a thread gives back.
-const IDLE_THREAD_LIFETIME: Duration = Duration::from_millis(20);
 
 type ExitCode = u8;
 const SUCCESS: ExitCode = 0;

@@ -22,6 +22,7 @@ impl Workers {
             .thread_name(name)
             .worker_threads(threads)
             .max_blocking_threads(64)
+            .thread_keep_alive(tributary_memory::IDLE_THREAD_LIFETIME)
             .on_thread_start(move || lower_priority(nice))
             .on_thread_park(tributary_memory::release_thread_pages)
             .enable_all()

@@ -31,6 +31,10 @@ use tributary_proto::{Metric, MetricSpec, metric_specs};
 /// The allocator of the process, for `#[global_allocator]`.
 pub struct CountingAllocator;
 
+/// How long a runtime keeps an idle thread for blocking work. It uses such threads in turn, so a
+/// little work would keep all of them alive, and each holds pages of the allocator until it ends.
+pub const IDLE_THREAD_LIFETIME: Duration = Duration::from_millis(20);
+
 /// A thread adds its count to the total when it reaches this many bytes.
 const THREAD_BATCH_BYTES: i64 = 32 << 10;
 /// A thread gives up its pages each time that it has freed this many bytes.
