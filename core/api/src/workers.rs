@@ -53,3 +53,27 @@ fn lower_priority(nice: i32) {
         let _ = rustix::process::setpriority_process(None, nice);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::time::Duration;
+
+    use tokio::sync::oneshot;
+    use tokio::task::spawn_blocking;
+    use tokio::time::timeout;
+
+    use super::*;
+
+    /// By default, tokio keeps it for ten seconds.
+    #[tokio::test]
+    async fn a_thread_for_blocking_work_ends_soon_after_its_work() {
+        thread_local! {
+            static ALIVE: Cell<Option<oneshot::Sender<()>>> = const { Cell::new(None) };
+        }
+        let (alive, ended) = oneshot::channel();
+        let workers = Workers::start("test", 1, 0).unwrap();
+        workers.run(async { spawn_blocking(|| ALIVE.set(Some(alive))).await }).await.unwrap();
+        assert!(timeout(Duration::from_secs(5), ended).await.is_ok());
+    }
+}
