@@ -39,7 +39,7 @@ pub const IDLE_THREAD_LIFETIME: Duration = Duration::from_millis(20);
 const THREAD_BATCH_BYTES: i64 = 32 << 10;
 /// A thread gives up its pages each time that it has freed this many bytes.
 const RELEASE_AFTER_BYTES: i64 = 1 << 20;
-/// The interval of [`release_thread_pages_periodically`].
+/// The least time between two periodic releases. After each, the thread has to find pages again.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(10);
 
 static ALLOCATED: AtomicI64 = AtomicI64::new(0);
@@ -223,8 +223,9 @@ pub fn release_thread_pages() {
     });
 }
 
-/// Gives up the allocator's pages of this thread at an interval. It is for the threads that
-/// receive requests, which would give them up after each one with [`release_thread_pages`].
+/// Gives up the allocator's pages of this thread, unless it has done so recently. The threads that
+/// receive requests call it before they sleep. With [`release_thread_pages`], they would give up
+/// their pages after each large request.
 pub fn release_thread_pages_periodically() {
     thread_local! {
         static RELEASED: Cell<Instant> = Cell::new(Instant::now());

@@ -183,8 +183,8 @@ impl GroupTable {
 
     /// Retires all groups that `is_used` returns false for, and returns how many.
     ///
-    /// A new generation begins even if there are none. That empties the walkers' caches, which
-    /// would otherwise fill up with groups that are rarely seen.
+    /// A new generation begins even if there are none. So each walker empties its cache at its next
+    /// request, and does not fill it with groups that are rarely seen.
     pub fn retire(&self, mut is_used: impl FnMut(GroupIndex) -> bool) -> usize {
         let mut table = self.table.write();
         table.free_retired();
