@@ -38,6 +38,7 @@ pub(crate) fn tune(soft_limit_bytes: usize) {
 /// them, and whichever thread frees the last block of a page also frees the page.
 #[allow(unsafe_code, reason = "mimalloc has no safe interface for its threads")]
 pub(crate) fn release_thread_pages() {
+    return_expired_pages();
     // mimalloc cannot set up the main thread a second time.
     if std::thread::current().name() == Some("main") {
         return;
@@ -48,6 +49,13 @@ pub(crate) fn release_thread_pages() {
         sys::mi_thread_done();
         sys::mi_thread_init();
     }
+}
+
+/// Returns the pages to the kernel that have been empty for the purge delay. By itself, mimalloc
+/// does that only after one thread has allocated much, and it counts anew when a thread begins or
+/// gives up its pages.
+pub(crate) fn return_expired_pages() {
+    mimalloc::collect(false);
 }
 
 /// Has both allocators return their free memory to the kernel now.
@@ -107,6 +115,12 @@ fn trim_c_heaps() {}
 
 #[cfg(all(test, target_os = "linux", target_env = "gnu"))]
 mod tests {
+    use std::alloc::{GlobalAlloc, Layout};
+    use std::collections::BTreeSet;
+    use std::time::Duration;
+
+    use mimalloc::MiMalloc;
+
     use super::*;
 
     /// With one processor, tests run on the main thread.
@@ -117,11 +131,6 @@ mod tests {
 
     #[allow(unsafe_code, reason = "mimalloc is not the global allocator of tests")]
     fn release_pages_with_gaps() {
-        use std::alloc::{GlobalAlloc, Layout};
-        use std::collections::BTreeSet;
-
-        use mimalloc::MiMalloc;
-
         type Block = [u64; 32];
         let _alone = crate::tests::ONE_TEST.blocking_lock();
         // SAFETY: the memory has the layout of a block.
@@ -142,6 +151,30 @@ mod tests {
         assert!(freed.iter().all(|block| reused.contains(&block.addr())));
         // SAFETY: neither has been freed.
         assert_eq!(unsafe { [*kept, *allocate(3)] }, [[1; 32], [3; 32]]);
+    }
+
+    #[test]
+    #[allow(unsafe_code, reason = "mimalloc is not the global allocator of tests")]
+    fn empty_pages_are_returned_when_a_thread_ends_or_gives_up_its_pages() {
+        const BYTES: usize = 16 << 20;
+        let _alone = crate::tests::ONE_TEST.blocking_lock();
+        set_purge_delay(LOW_PURGE_DELAY_MS);
+        let end_thread = || std::thread::spawn(|| crate::count(0)).join().unwrap();
+        for event in [end_thread, release_thread_pages] {
+            let layout = Layout::new::<[u8; BYTES]>();
+            // SAFETY: the block is written within its size, and freed once.
+            let with_block = unsafe {
+                let block = MiMalloc.alloc(layout);
+                block.write_bytes(1, BYTES);
+                let resident = crate::OTHER_MEMORY.resident_bytes();
+                MiMalloc.dealloc(block, layout);
+                resident
+            };
+            // The delay runs on mimalloc's own clock.
+            std::thread::sleep(Duration::from_millis(3 * LOW_PURGE_DELAY_MS as u64));
+            event();
+            assert!(crate::OTHER_MEMORY.resident_bytes() < with_block - BYTES as u64 / 2);
+        }
     }
 
     /// Tests allocate from the C library.

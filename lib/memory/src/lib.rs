@@ -98,6 +98,7 @@ impl Drop for ThreadCount {
     /// Threads for blocking work end all the time, so what they leave out would add up.
     fn drop(&mut self) {
         self.report();
+        allocators::return_expired_pages();
     }
 }
 
