@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use openraft::EntryPayload;
@@ -14,7 +15,7 @@ use crate::adapter::types::{Entry, LogId, Members, Proposal, decode_members, las
 
 /// The size of one read of the log, in bytes.
 pub(crate) const READ_BYTES: usize = 1 << 20;
-/// Limits the memory for the entries in front of a checkpoint, to about 4 MiB for each shard.
+/// Limits the memory for the entries in front of a checkpoint, to about 2 MiB for each shard.
 const MAX_KEPT_ENTRIES: usize = 60_000;
 
 /// The entries from an index on are kept although a checkpoint contains them, but only the last so
@@ -37,12 +38,18 @@ pub(crate) struct LogIndex {
 
 #[derive(Clone, Debug)]
 struct Logged {
-    leader: Leader,
-    kind: Kind,
+    /// Neighbours share it, since a core has hundreds of thousands of entries and few leaders.
+    header: Arc<Header>,
     bytes: u32,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug, PartialEq)]
+struct Header {
+    leader: Leader,
+    kind: Kind,
+}
+
+#[derive(Debug, PartialEq)]
 enum Kind {
     Blank,
     Members(Box<Members>),
@@ -75,7 +82,7 @@ impl LogIndex {
                 }
                 records => {
                     for (_, record) in records? {
-                        entries.push_back(logged(&record)?);
+                        entries.push_back(logged(&record, entries.back())?);
                     }
                 }
             }
@@ -84,7 +91,7 @@ impl LogIndex {
         let purged = match first {
             0 => None,
             _ if first == checkpoint.entries => last_of(checkpoint),
-            _ => entries.pop_front().map(|entry| log_id(entry.leader, first)),
+            _ => entries.pop_front().map(|entry| log_id(entry.header.leader, first)),
         };
         Ok(LogIndex { purged, released: None, entries })
     }
@@ -99,18 +106,18 @@ impl LogIndex {
 
     pub(crate) fn last(&self) -> Option<LogId> {
         let last = self.entries.back();
-        last.map_or(self.purged, |last| Some(log_id(last.leader, self.next() - 1)))
+        last.map_or(self.purged, |last| Some(log_id(last.header.leader, self.next() - 1)))
     }
 
     /// Whether any entry changes the members.
     pub(crate) fn has_membership(&self) -> bool {
-        self.entries.iter().any(|entry| matches!(entry.kind, Kind::Members(_)))
+        self.entries.iter().any(|entry| matches!(entry.header.kind, Kind::Members(_)))
     }
 
     /// The entries of a range that were not purged, without their commands.
     pub(crate) fn entries(&self, range: Range<u64>) -> Vec<Entry> {
         let entry = |index: u64| {
-            let Logged { leader, kind, .. } = &self.entries[(index - self.first()) as usize];
+            let Header { leader, kind } = &*self.entries[(index - self.first()) as usize].header;
             let payload = match kind {
                 Kind::Blank => EntryPayload::Blank,
                 Kind::Members(members) => EntryPayload::Membership((**members).clone()),
@@ -122,7 +129,7 @@ impl LogIndex {
     }
 
     pub(crate) fn push(&mut self, record: &Bytes) -> Result<(), StreamError> {
-        self.entries.push_back(logged(record)?);
+        self.entries.push_back(logged(record, self.entries.back())?);
         Ok(())
     }
 
@@ -150,7 +157,7 @@ impl LogIndex {
             entries += 1;
         }
         if let Some(offset) = (held - entries).checked_sub(1) {
-            let last = log_id(self.entries[offset as usize].leader, self.first() + offset);
+            let last = log_id(self.entries[offset as usize].header.leader, self.first() + offset);
             self.released = self.released.max(Some(last));
         }
     }
@@ -162,9 +169,9 @@ impl LogIndex {
 }
 
 /// Extracts the index information from a record of the log.
-fn logged(record: &Bytes) -> Result<Logged, StreamError> {
+fn logged(record: &Bytes, previous: Option<&Logged>) -> Result<Logged, StreamError> {
     let entry = LogEntry::decode(record);
-    let kind = entry.ok().and_then(|LogEntry { leader, content }| {
+    let header = entry.ok().and_then(|LogEntry { leader, content }| {
         let kind = match content {
             EntryContent::Blank => Kind::Blank,
             EntryContent::Membership(encoded) => {
@@ -172,7 +179,12 @@ fn logged(record: &Bytes) -> Result<Logged, StreamError> {
             }
             EntryContent::Commands(_) => Kind::Commands,
         };
-        Some(Logged { leader, kind, bytes: record.len() as u32 })
+        Some(Header { leader, kind })
     });
-    kind.ok_or(StreamError::Unfit { what: "an entry of the log cannot be read" })
+    let header = header.ok_or(StreamError::Unfit { what: "an entry of the log cannot be read" })?;
+    let header = match previous {
+        Some(previous) if *previous.header == header => previous.header.clone(),
+        _ => Arc::new(header),
+    };
+    Ok(Logged { header, bytes: record.len() as u32 })
 }
