@@ -1,5 +1,5 @@
 //! A pool of walkers, which decode and count requests. It grows to the number of requests that are
-//! decoded at once.
+//! decoded at once, and drops the idle walkers whose caches have become useless.
 
 use std::sync::Arc;
 
@@ -26,8 +26,29 @@ impl WalkerPool {
         let idle = self.idle.lock().pop();
         let mut walker = idle
             .unwrap_or_else(|| Walker::new(self.config.clone(), self.groups.clone(), self.seed));
+        if walker.has_stale_cache() {
+            self.idle.lock().retain(|other| !other.has_stale_cache());
+        }
         let walked = walk(&mut walker);
         self.idle.lock().push(walker);
         walked
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_walkers_of_a_burst_are_dropped_in_the_next_generation() {
+        let pool = WalkerPool::new(Arc::default(), Arc::new(GroupTable::new(10)), 0);
+        let idle_after_request = || {
+            pool.with_walker(|_| ());
+            pool.idle.lock().len()
+        };
+        pool.with_walker(|_| pool.with_walker(|_| ()));
+        assert_eq!(idle_after_request(), 2);
+        pool.groups.retire(|_| true);
+        assert_eq!(idle_after_request(), 1);
     }
 }

@@ -82,6 +82,11 @@ impl Walker {
         Walker { config, groups, grouping, cache, layout }
     }
 
+    /// Whether the cache is of an earlier generation, so that the next request would clear it.
+    pub fn has_stale_cache(&self) -> bool {
+        self.cache.generation != self.groups.generation()
+    }
+
     pub fn walk(
         &mut self,
         bytes: &[u8],
