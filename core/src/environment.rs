@@ -8,7 +8,7 @@ use tributary_identity::NodeIdentity;
 use tributary_journal::disk::Disk;
 use tributary_link::quinn::Endpoint;
 use tributary_link::{LinkService, ProtocolErrors};
-use tributary_proto::Clock;
+use tributary_runtime::Clock;
 
 pub struct Environment {
     /// The data folder, which the caller has locked.

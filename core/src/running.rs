@@ -13,13 +13,13 @@ use tributary_identity::{NodeIdentity, OPERATOR_KEY_FILE, renew_as_core};
 use tributary_journal::disk::{Disk, Files};
 use tributary_link::quinn::Endpoint;
 use tributary_metadata::{EdgeMember, MetadataCommand};
-use tributary_proto::{Clock, Shutdown};
 use tributary_query::span_series::{self, SpanSeries};
 use tributary_raft::{
     Cluster, LinkedCore, MembershipError, RaftNode, ReplicatedStore, ShardReads,
     maintain_membership,
 };
 use tributary_rules::{Alertmanagers, EvaluatorService, RuleMetrics, Rules};
+use tributary_runtime::{Clock, Shutdown};
 use tributary_store::{ScrubHandle, Scrubber};
 use tributary_table::{TableMetrics, TableService};
 

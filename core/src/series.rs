@@ -6,9 +6,10 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 use tributary_metadata::DataLoss;
-use tributary_proto::{Clock, ShardId};
+use tributary_proto::ShardId;
 use tributary_query::span_series::{Options, SpanSeries};
 use tributary_raft::{Cluster, ReplicationError, ShardReader};
+use tributary_runtime::Clock;
 
 use crate::environment::Executor;
 

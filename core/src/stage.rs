@@ -7,7 +7,7 @@ use futures::stream::FuturesUnordered;
 use thiserror::Error;
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinHandle};
-use tributary_proto::Shutdown;
+use tributary_runtime::Shutdown;
 
 #[derive(Debug, Error)]
 pub enum TaskFailure {

@@ -15,7 +15,7 @@ use thiserror::Error;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 use tributary_journal::disk::Files;
-use tributary_proto::{Clock, Shutdown};
+use tributary_runtime::{Clock, Shutdown};
 
 use crate::delivery::remote_shards::{RemoteShards, Removed};
 use crate::edge::Edge;

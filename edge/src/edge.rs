@@ -11,7 +11,8 @@ use tributary_journal::disk::Files;
 use tributary_journal::log::streams::StreamsService;
 use tributary_journal::log::{self, SegmentLog};
 use tributary_otlp::GroupTable;
-use tributary_proto::{BootId, Clock, EdgeId, ProducerId, ShardId, Shards, Shutdown};
+use tributary_proto::{BootId, EdgeId, ProducerId, ShardId, Shards};
+use tributary_runtime::{Clock, Shutdown};
 
 use crate::dedup::{self, Dedup, FingerprintLog, RunningTime};
 use crate::delivery::damage_report::DamageReport;

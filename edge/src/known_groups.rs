@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use tracing::{debug, warn};
 use tributary_journal::disk::{self, Files};
 use tributary_otlp::GroupTable;
-use tributary_proto::{Clock, DAY_MS, Shutdown};
+use tributary_runtime::{Clock, DAY_MS, Shutdown};
 
 /// The least time between two saves. After a crash, the journal usually has the newer groups.
 const MIN_PAUSE: Duration = Duration::from_secs(10);

@@ -61,4 +61,4 @@ pub use options::Options;
 pub use totals::{GroupTotals, TotalsCursor, TotalsHandle, TotalsPage};
 
 /// The declarations of this crate's metrics.
-pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[EdgeMetrics::SPECS, metrics::SPECS];
+pub const METRICS: &[&[tributary_runtime::MetricSpec]] = &[EdgeMetrics::SPECS, metrics::SPECS];

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use tributary_journal::log::Damage;
 use tributary_otlp::Walked;
-use tributary_proto::{Histogram, Metric, ShardId, metric_specs, metrics};
+use tributary_proto::ShardId;
 use tributary_receivers::{IngestError, ReceiverMetrics};
+use tributary_runtime::{Histogram, Metric, metric_specs, metrics};
 
 use crate::dedup::FingerprintSample;
 use crate::input::answer::TraceResponse;

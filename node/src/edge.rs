@@ -30,8 +30,8 @@ use tributary_identity::{CredentialsError, NodeIdentity, Role, follow_cores, ren
 use tributary_link::quinn::Endpoint;
 use tributary_link::{Link, ProtocolErrors};
 use tributary_model::Labels;
-use tributary_proto::SystemClock;
 use tributary_proto::node::CoreAddress;
+use tributary_runtime::SystemClock;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::health::{ComponentHealth, Health};

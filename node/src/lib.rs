@@ -37,7 +37,7 @@ pub mod self_metrics;
 pub mod web;
 
 /// The declarations of this crate's metrics.
-pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[
+pub const METRICS: &[&[tributary_runtime::MetricSpec]] = &[
     probe::ProbeMetrics::SPECS,
     process::disk_space::SPECS,
     process::running::SPECS,

@@ -18,7 +18,7 @@ use tributary_model::rfc3339;
 use tributary_node::process::{Joining, RestoreSource};
 use tributary_node::{core, edge, kafka, local, logs, process, restore};
 use tributary_otlp::pod::{NAMESPACE, WORKLOAD};
-use tributary_proto::{Clock, SystemClock};
+use tributary_runtime::{Clock, SystemClock};
 
 type ExitCode = u8;
 const SUCCESS: ExitCode = 0;

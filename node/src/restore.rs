@@ -13,7 +13,7 @@ use tributary_config::{Config, Role};
 use tributary_core::{Core, Options};
 use tributary_journal::DataDir;
 use tributary_journal::disk::real::RealDisk;
-use tributary_proto::{Clock, SystemClock};
+use tributary_runtime::{Clock, SystemClock};
 
 use crate::process::{self, RestoreSource};
 use crate::{backup, options};

@@ -50,5 +50,5 @@ pub use replication::raft_groups::{ChangeError, RaftGroups};
 pub use replication::replicated_store::ReplicatedStore;
 
 /// The declarations of this crate's metrics.
-pub const METRICS: &[&[tributary_proto::MetricSpec]] =
+pub const METRICS: &[&[tributary_runtime::MetricSpec]] =
     &[replication::metrics::SPECS, replication::metrics::ReplicationMetrics::SPECS];

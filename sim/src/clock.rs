@@ -3,7 +3,7 @@
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
-use tributary_proto::Clock;
+use tributary_runtime::Clock;
 
 /// The maximum offset of a clock from the simulated time, apart from its skew.
 pub(crate) const LONGEST_STEP_S: u64 = 300;

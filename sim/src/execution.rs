@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 
 use crate::clock::now_ms;
 use crate::plan::Plan;

@@ -17,11 +17,11 @@ use tributary_edge::{Sample, SampleDelivery, TraceRequest};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{Labels, Metadata, Naming, Signal, Tenant};
 use tributary_otlp::testing::json_to_protobuf;
-use tributary_proto::testing::ManualClock;
-use tributary_proto::{Clock, Shutdown, SystemClock};
 use tributary_query::Engine;
 use tributary_query::report::{self, SlowQueries};
 use tributary_query::source::{Selection, SeriesSet, SeriesSource, SourceError};
+use tributary_runtime::testing::ManualClock;
+use tributary_runtime::{Clock, Shutdown, SystemClock};
 use tributary_store::Scrubber;
 
 use crate::testing::{Rig, get, send_request};
@@ -152,12 +152,12 @@ impl World {
 
     /// Number of errors that were counted with a reason.
     fn errors(&self, reason: &str) -> f64 {
-        let matches = |m: &tributary_proto::Metric| {
+        let matches = |m: &tributary_runtime::Metric| {
             m.name.contains("refused") && m.labels.iter().any(|(_, value)| value == reason)
         };
         let metrics = self.api.metrics().collect();
         let samples =
-            metrics.iter().filter(|m| matches(m)).flat_map(tributary_proto::Metric::samples);
+            metrics.iter().filter(|m| matches(m)).flat_map(tributary_runtime::Metric::samples);
         samples.map(|sample| sample.value).sum()
     }
 }

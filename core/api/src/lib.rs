@@ -45,4 +45,4 @@ pub use state::{Api, Storage};
 pub use workers::Workers;
 
 /// The declarations of this crate's metrics.
-pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[request_counts::SPECS, metrics::SPECS];
+pub const METRICS: &[&[tributary_runtime::MetricSpec]] = &[request_counts::SPECS, metrics::SPECS];

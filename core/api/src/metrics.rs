@@ -1,6 +1,6 @@
 //! The API's metrics.
 
-use tributary_proto::{Counter, Metric, metric_specs};
+use tributary_runtime::{Counter, Metric, metric_specs};
 
 use crate::request::error::ApiErrorKind;
 
@@ -37,7 +37,7 @@ impl ApiMetrics {
 
 #[cfg(test)]
 mod tests {
-    use tributary_proto::MetricValue;
+    use tributary_runtime::MetricValue;
 
     use super::*;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::map_request_with_state;
 use tributary_http::Routes;
-use tributary_proto::{Counter, Metric, metric_specs};
+use tributary_runtime::{Counter, Metric, metric_specs};
 
 metric_specs! {
     /// Requests to the API, by the path of their [route](routes.md), or `other` if there is no such

@@ -9,12 +9,12 @@ use tributary_control::{Control, EdgeRegistry};
 use tributary_journal::disk::real::RealDisk;
 use tributary_metadata::AuditEvent;
 use tributary_model::{Naming, Tenant};
-use tributary_proto::Clock;
 use tributary_query::Engine;
 use tributary_query::source::SeriesSource;
 use tributary_query::span_series::SpanSeries;
 use tributary_raft::Cluster;
 use tributary_rules::Rules;
+use tributary_runtime::Clock;
 use tributary_store::ScrubHandle;
 
 use crate::metrics::ApiMetrics;

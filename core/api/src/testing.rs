@@ -16,11 +16,12 @@ use tributary_http as http;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{Layout, Tenant};
 use tributary_otlp::Config;
-use tributary_proto::{BootId, Clock, EdgeId, Shutdown, SystemClock};
+use tributary_proto::{BootId, EdgeId};
 use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Params, Value};
 use tributary_raft::{Cluster, CoreOptions, LinkedCore, ReplicatedStore};
 use tributary_rules::Rules;
+use tributary_runtime::{Clock, Shutdown, SystemClock};
 use tributary_store::StoreHandle;
 
 pub struct Rig {

@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 use tributary_identity::NodeIdentity;
 use tributary_metadata::{AuditEvent, BackupChange, BackupGap, RestoredState};
-use tributary_proto::{Backoff, Counter, Metric, metric_specs};
 use tributary_raft::Cluster;
+use tributary_runtime::{Backoff, Counter, Metric, metric_specs};
 
 use crate::error::{BackupError, Result};
 use crate::listing::{BackupListing, RestorablePeriod};

@@ -47,5 +47,5 @@ pub use restore::pending::PendingRestore;
 pub use restore::prepare::{Restore, RestoreTarget};
 
 /// The declarations of this crate's metrics.
-pub const METRICS: &[&[tributary_proto::MetricSpec]] =
+pub const METRICS: &[&[tributary_runtime::MetricSpec]] =
     &[backups::SPECS, objects::bucket::Usage::SPECS];

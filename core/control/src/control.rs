@@ -7,10 +7,10 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tributary_identity::NodeIdentity;
 use tributary_metadata::RaftGroupId;
-use tributary_proto::Metric;
 use tributary_query::span_series::SpanSeries;
 use tributary_raft::Cluster;
 use tributary_rules::Rules;
+use tributary_runtime::Metric;
 
 use crate::api_keys::ApiKeys;
 use crate::ca_rotation::CaRotation;

@@ -57,7 +57,7 @@ pub use upgrades::{UpgradeWait, Upgrades};
 pub use usage::UsageService;
 
 /// The declarations of this crate's metrics.
-pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[
+pub const METRICS: &[&[tributary_runtime::MetricSpec]] = &[
     status::metrics::SPECS,
     edges::relay::SPECS,
     edges::duplicates::SPECS,

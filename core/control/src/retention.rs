@@ -24,8 +24,9 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 use tributary_metadata::{MetadataCommand, RetentionPolicy};
 use tributary_model::Tenant;
-use tributary_proto::{Ack, DAY_MS, ShardId, Shutdown};
+use tributary_proto::{Ack, ShardId};
 use tributary_raft::Cluster;
+use tributary_runtime::{DAY_MS, Shutdown};
 use tributary_store::{RetentionCutoffs, SetRetention, ShardCommand, View};
 
 const ROUND_EVERY: Duration = Duration::from_secs(3600);

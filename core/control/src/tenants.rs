@@ -7,11 +7,11 @@ use tributary_access::{Key, RegistryChange, Role, TenantSpec};
 use tributary_admin_proto::{RegistryChanged, TenantStatus};
 use tributary_metadata::{AuditEvent, MetadataCommand};
 use tributary_model::{Naming, Tenant};
-use tributary_proto::DAY_MS;
 use tributary_proto::link::TenantCounts;
 use tributary_proto::node::TenantUse;
 use tributary_raft::Cluster;
 use tributary_rules::Rules;
+use tributary_runtime::DAY_MS;
 use tributary_store::{DeleteId, DeleteRequest, TimeRange, View};
 
 use crate::cardinality::Cardinality;

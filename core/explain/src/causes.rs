@@ -6,10 +6,10 @@ use std::fmt;
 use futures::future::try_join;
 use serde::Serialize;
 use tributary_model::{Family, Labels, Naming, PEER_KIND};
-use tributary_proto::off_runtime;
 use tributary_query::source::{Grouping, SourceError};
 use tributary_query::span_series::VERSION;
 use tributary_query::{HistogramSeries, HistogramSum};
+use tributary_runtime::off_runtime;
 use ts_rs::TS;
 
 use crate::change::{ChangeKind, STEP_MS};

@@ -1,8 +1,8 @@
 //! Chooses the earlier period with which a timeline is compared.
 
 use tributary_model::Family;
-use tributary_proto::DAY_MS;
 use tributary_query::source::SourceError;
+use tributary_runtime::DAY_MS;
 use tributary_store::MatchOp;
 
 use crate::reader::{Reader, Scope, by};

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::future::{BoxFuture, try_join};
 use serde::{Serialize, Serializer};
 use tributary_model::{Family, PEER, PEER_KIND, PeerKind};
-use tributary_proto::off_runtime;
 use tributary_query::source::SourceError;
 use tributary_query::{Callees, HistogramSeries, HistogramSum, Node};
+use tributary_runtime::off_runtime;
 use tributary_store::MatchOp;
 use ts_rs::TS;
 

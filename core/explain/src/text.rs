@@ -1,7 +1,7 @@
 //! Numbers and lists as people read them.
 
 use tributary_model::{Labels, rfc3339};
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 
 /// The number of names after which a list says how many more there are.
 const MAX_NAMES: usize = 4;

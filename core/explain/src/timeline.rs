@@ -1,6 +1,6 @@
 //! The steps in which a page shows a range of time.
 
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 
 use crate::reader::Period;
 

@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use tracing::warn;
 use tributary_http_client::{Endpoint, Request, SettingsError, fill_in, is_https};
-use tributary_proto::Outcome;
+use tributary_runtime::Outcome;
 
 use crate::error::{Result, SignInError};
 use crate::options::Options;

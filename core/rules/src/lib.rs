@@ -44,7 +44,7 @@ pub use evaluator::{Alertmanagers, EvaluatorService, RuleMetrics};
 pub use template::{ExpansionError, External, InvalidTemplate, Template};
 
 /// The declarations of this crate's metrics.
-pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[
+pub const METRICS: &[&[tributary_runtime::MetricSpec]] = &[
     RuleMetrics::SPECS,
     evaluator::alertmanagers::NotificationMetrics::SPECS,
     evaluator::metrics::SPECS,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use tributary_journal::disk;
 use tributary_model::{Delta, Family, Group, GroupId, Layout, Naming, Tenant, WindowEnd};
-use tributary_proto::{DAY_MS, poll_off_runtime};
+use tributary_runtime::{DAY_MS, poll_off_runtime};
 use tributary_store::{GroupSelector, TimeRange, View, WindowRequest, WindowVisitor};
 
 use crate::row::{GroupColumns, Row};

@@ -32,4 +32,4 @@ pub use options::Options;
 pub use service::TableService;
 
 /// The declarations of this crate's metrics.
-pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[TableMetrics::SPECS];
+pub const METRICS: &[&[tributary_runtime::MetricSpec]] = &[TableMetrics::SPECS];

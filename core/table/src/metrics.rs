@@ -1,6 +1,6 @@
 //! What a core reports about its part of the table.
 
-use tributary_proto::metrics;
+use tributary_runtime::metrics;
 
 metrics! {
     #[derive(Default)]

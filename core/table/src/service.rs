@@ -6,8 +6,9 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
-use tributary_proto::{ShardId, Shutdown};
+use tributary_proto::ShardId;
 use tributary_raft::Cluster;
+use tributary_runtime::Shutdown;
 
 use crate::error::TableError;
 use crate::metrics::TableMetrics;

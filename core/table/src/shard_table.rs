@@ -4,8 +4,9 @@
 use object_store::ObjectStoreExt;
 use object_store::path::Path;
 use tributary_model::Tenant;
-use tributary_proto::{DAY_MS, ShardId, off_runtime};
+use tributary_proto::ShardId;
 use tributary_raft::Cluster;
+use tributary_runtime::{DAY_MS, off_runtime};
 use tributary_store::{TimeRange, View, date};
 
 use crate::day::{Day, DayCounts};

@@ -9,7 +9,8 @@ use tributary_backup::BackupError;
 use tributary_core::CoreHandle;
 use tributary_core::testing::watermark;
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_proto::{Clock, DAY_MS, ShardId};
+use tributary_proto::ShardId;
+use tributary_runtime::{Clock, DAY_MS};
 
 use crate::backup_site::{Site, until};
 

@@ -15,8 +15,9 @@ use tributary_core::testing::{SHARDS, batch};
 use tributary_core::{Core, CoreError, CoreHandle, Environment, Options};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_metadata::ClusterMetadata;
-use tributary_proto::testing::TokioClock;
-use tributary_proto::{Ack, Clock, DAY_MS, ShardId};
+use tributary_proto::{Ack, ShardId};
+use tributary_runtime::testing::TokioClock;
+use tributary_runtime::{Clock, DAY_MS};
 
 /// The bucket and the clock, which outlive the cores.
 pub(crate) struct Site {

@@ -10,7 +10,7 @@ use tributary_journal::disk::memory::MemoryDisk;
 use tributary_link::pki::NodeKey;
 use tributary_metadata::{JoinRejection, Rejection, TokenFault};
 use tributary_model::Duration;
-use tributary_proto::testing::ManualClock;
+use tributary_runtime::testing::ManualClock;
 
 use crate::support::start;
 

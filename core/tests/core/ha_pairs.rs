@@ -8,7 +8,7 @@ use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::Limit;
 use tributary_proto::ReplicaElector;
 use tributary_proto::link::{ElectReplicas, HaReplica};
-use tributary_proto::testing::ManualClock;
+use tributary_runtime::testing::ManualClock;
 
 use crate::support::start;
 

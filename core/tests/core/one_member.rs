@@ -7,9 +7,9 @@ use tributary_core::testing::{SHARDS, batch, join_edge, watermark};
 use tributary_core::{Core, Options};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_metadata::MetadataCommand;
-use tributary_proto::testing::ManualClock;
 use tributary_proto::{Ack, ProducerMessage, ShardId};
 use tributary_raft::Cluster;
+use tributary_runtime::testing::ManualClock;
 
 use crate::support::start;
 

@@ -6,7 +6,8 @@ use object_store::ObjectStoreExt;
 use tributary_admin_proto::HealthLevel;
 use tributary_backup::{BackupError, Gap, PendingRestore};
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_proto::{Clock, ShardId};
+use tributary_proto::ShardId;
+use tributary_runtime::Clock;
 
 use crate::backup_site::{Flags, Node, Site, until};
 

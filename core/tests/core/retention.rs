@@ -13,13 +13,13 @@ use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{
     Delta, DeltaSet, Group, GroupContent, Layout, METRIC_NAME, Tenant, WindowEnd,
 };
-use tributary_proto::testing::ManualClock;
 use tributary_proto::{
-    Ack, BootId, DAY_MS, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
-    Shutdown,
+    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
 use tributary_query::source::{Selection, SeriesSource};
 use tributary_query::span_series::SpanSeries;
+use tributary_runtime::testing::ManualClock;
+use tributary_runtime::{DAY_MS, Shutdown};
 use tributary_store::{MatchOp, Matcher};
 
 use crate::support::start;

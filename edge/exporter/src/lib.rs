@@ -16,8 +16,8 @@ use tributary_forward::{Export, Exporter};
 use tributary_http_client::{
     Endpoint, EndpointSettings, Request, Response, SettingsError, is_https,
 };
-use tributary_proto::{Cause, Outcome};
 use tributary_receivers::serving::{RetryInfo, RpcStatus};
+use tributary_runtime::{Cause, Outcome};
 
 /// A connection of HTTP/2 carries all requests, so a dead one has to be noticed. gRPC servers
 /// reject pings that are more frequent.

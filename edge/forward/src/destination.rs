@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tributary_model::{Signal, Tenant};
-use tributary_proto::Outcome;
+use tributary_runtime::Outcome;
 
 use crate::entry::Audience;
 use crate::message::edits::Edits;

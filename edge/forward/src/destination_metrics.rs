@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tracing::warn;
 use tributary_access::Account;
 use tributary_model::Signal;
-use tributary_proto::{Cause, Counter, Metric, metric_specs};
+use tributary_runtime::{Cause, Counter, Metric, metric_specs};
 
 /// The least time between two warnings of one kind about one destination, or about the disk.
 const WARN_EVERY: Duration = Duration::from_secs(10);

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::watch;
 use tributary_model::{Signal, Tenant};
-use tributary_proto::Metric;
 use tributary_receivers::IngestError;
+use tributary_runtime::Metric;
 
 use crate::addressed_entry::{AddressedEntry, Recipients};
 use crate::delivery::{MessageMemory, Scheduler, Schedulers};

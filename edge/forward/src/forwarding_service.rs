@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::warn;
 use tributary_journal::disk::{DiskError, Files};
 use tributary_journal::log::LogError;
-use tributary_proto::Shutdown;
+use tributary_runtime::Shutdown;
 
 use crate::delivery::{Schedulers, Sender, Workspace};
 use crate::destination::Destination;

@@ -50,10 +50,10 @@ pub use message::filter::Filter;
 pub use message::mask::Masks;
 pub use options::Options;
 pub use sampling::{Sampler, SamplerHandle, SamplerOptions};
-pub use tributary_proto::{Cause, Outcome};
+pub use tributary_runtime::{Cause, Outcome};
 
 /// The declarations of this crate's metrics.
-pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[
+pub const METRICS: &[&[tributary_runtime::MetricSpec]] = &[
     destination_metrics::SPECS,
     queue::SPECS,
     sampling::metrics::SamplerMetrics::SPECS,

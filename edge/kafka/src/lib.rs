@@ -33,4 +33,4 @@ pub use source::{SourceReader, SourceSink};
 pub use source_status::SourceStatus;
 
 /// The declarations of this crate's metrics.
-pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[source_metrics::SourceMetrics::SPECS];
+pub const METRICS: &[&[tributary_runtime::MetricSpec]] = &[source_metrics::SourceMetrics::SPECS];

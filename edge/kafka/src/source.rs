@@ -19,10 +19,11 @@ use tokio::time::{Instant, timeout};
 use tracing::warn;
 use tributary_model::{Encoding, Limit, Signal};
 use tributary_otlp::wire::{BrokenWire, each_message};
-use tributary_proto::{EdgeId, Shutdown, off_runtime_if_large};
+use tributary_proto::EdgeId;
 use tributary_receivers::{
     BodyBudget, Consumer, Context, ExportRequest, IngestError, SourceOffset, SourceOffsets,
 };
+use tributary_runtime::{Shutdown, off_runtime_if_large};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::consumer::KafkaConsumer;

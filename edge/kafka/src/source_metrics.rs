@@ -1,6 +1,6 @@
 //! The metrics of a Kafka source.
 
-use tributary_proto::metrics;
+use tributary_runtime::metrics;
 
 metrics! {
     #[derive(Default)]

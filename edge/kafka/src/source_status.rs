@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::{Mutex, MutexGuard};
 use tracing::warn;
-use tributary_proto::{Counter, Metric};
+use tributary_runtime::{Counter, Metric};
 
 use crate::last_error::LastError;
 use crate::source_metrics::SourceMetrics;

@@ -15,9 +15,9 @@ use tributary_edge::{BootIdentity, Edge, EdgeHandle};
 use tributary_forward::Cause;
 use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_model::Tenant;
-use tributary_proto::testing::TokioClock;
 use tributary_proto::{Ack, BootId, ProducerMessage, ProposeError, ShardId, Shards};
 use tributary_receivers::Prepared;
+use tributary_runtime::testing::TokioClock;
 
 use super::*;
 use crate::consumer::{KafkaMessage, Received};

@@ -15,7 +15,7 @@ use futures::{FutureExt, TryFutureExt};
 use tributary_access::Access;
 use tributary_model::{Signal, Tenant};
 use tributary_otlp::pod::PodLookup;
-use tributary_proto::Clock;
+use tributary_runtime::Clock;
 
 use crate::export_request::{ExportRequest, PartialSuccess};
 use crate::ingest_error::IngestError;

@@ -41,5 +41,5 @@ pub use remote_write::{
 pub use source_offsets::{SourceOffset, SourceOffsets};
 
 /// The declarations of this crate's metrics.
-pub const METRICS: &[&[tributary_proto::MetricSpec]] =
+pub const METRICS: &[&[tributary_runtime::MetricSpec]] =
     &[ReceiverMetrics::SPECS, RemoteWriteMetrics::SPECS];

@@ -1,6 +1,6 @@
 //! The metrics of the receivers: rejected requests, connections and buffers.
 
-use tributary_proto::{Gauge, metrics};
+use tributary_runtime::{Gauge, metrics};
 
 use crate::ingest_error::IngestError;
 

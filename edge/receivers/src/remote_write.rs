@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use tributary_model::Tenant;
-use tributary_proto::metrics;
+use tributary_runtime::metrics;
 
 use crate::ingest_error::IngestError;
 

@@ -35,7 +35,8 @@ use tributary_journal::log::streams::{
     self, MIN_SEGMENTS, MetadataKey, StreamError, StreamId, StreamsHandle, StreamsService,
 };
 use tributary_model::DeltaSet;
-use tributary_proto::{ProducerMessage, ShardId, Timeline, off_runtime_if_large};
+use tributary_proto::{ProducerMessage, ShardId, Timeline};
+use tributary_runtime::off_runtime_if_large;
 
 use crate::disk_reserve::{DiskReserve, Purpose};
 use crate::journal::journal_state::batch;
@@ -444,7 +445,8 @@ fn stream(shard: ShardId) -> StreamId {
 mod tests {
     use tributary_journal::decode_message;
     use tributary_journal::disk::memory::MemoryDisk;
-    use tributary_proto::{BootId, EdgeId, ProducerId, Seq, Shutdown};
+    use tributary_proto::{BootId, EdgeId, ProducerId, Seq};
+    use tributary_runtime::Shutdown;
     use xxhash_rust::xxh3::xxh3_64;
 
     use super::*;

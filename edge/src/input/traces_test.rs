@@ -2,9 +2,10 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_proto::{BootId, Clock, EdgeId};
+use tributary_proto::{BootId, EdgeId};
 use tributary_raft::ReplicatedStore;
 use tributary_receivers::Commit;
+use tributary_runtime::Clock;
 use tributary_store::Options as StoreOptions;
 
 use super::*;

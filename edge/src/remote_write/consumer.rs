@@ -6,10 +6,11 @@ use futures::future::BoxFuture;
 use tributary_access::{FairSlots, Slot, Volume};
 use tributary_model::{Labels, Limit, RequestSamples, Tenant};
 use tributary_otlp::ExternalLabels;
-use tributary_proto::{ReplicaElector, off_runtime_if_large};
+use tributary_proto::ReplicaElector;
 use tributary_receivers::{
     IngestError, Reservation, SampleCounts, WriteConsumer, WriteOutcome, WriteRequest,
 };
+use tributary_runtime::off_runtime_if_large;
 
 use super::checks::SeriesChecks;
 use super::decode::{Decoded, Decoder, Verdicts};

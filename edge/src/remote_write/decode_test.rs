@@ -3,8 +3,8 @@ use std::time::Duration;
 use prost::encoding::{bytes, double, int64, uint32};
 use tributary_access::{Access, Account, Limits};
 use tributary_model::{Labels, NativeHistogram, SampleExemplar, Tenant};
-use tributary_proto::DAY_MS;
 use tributary_receivers::WriteFormat;
+use tributary_runtime::DAY_MS;
 
 use super::*;
 use crate::remote_write::decompress;

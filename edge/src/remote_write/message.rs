@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use memchr::memmem;
 use tributary_model::{HaLabels, Limit, LimitExceeded};
 use tributary_otlp::wire::{BrokenWire, each_message};
-use tributary_proto::off_runtime_if_large;
 use tributary_receivers::{IngestError, Reservation, WriteFormat};
+use tributary_runtime::off_runtime_if_large;
 
 use super::series_reader::{Replica, SeriesReader};
 

@@ -8,7 +8,8 @@ use tracing::{Instrument, debug_span, info, warn};
 use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_journal::log::Index;
 use tributary_model::SampleRow;
-use tributary_proto::{ProducerId, ProducerMessage, ShardId, off_runtime_if_large};
+use tributary_proto::{ProducerId, ProducerMessage, ShardId};
+use tributary_runtime::off_runtime_if_large;
 
 use super::Sequencer;
 use crate::delivery::shard_sender::Watermark;

@@ -109,7 +109,7 @@ impl ShardSeries {
 #[cfg(test)]
 mod tests {
     use tributary_model::{Point, SeriesId, Tenant};
-    use tributary_proto::DAY_MS;
+    use tributary_runtime::DAY_MS;
 
     use super::*;
 

@@ -16,7 +16,8 @@ use tokio::time::{Instant, Sleep};
 use tributary_journal::injected_bugs::{self, InjectedBug};
 use tributary_journal::log::{Index, LogError, SegmentLog};
 use tributary_otlp::GroupTable;
-use tributary_proto::{Clock, ProducerId, Shutdown, off_runtime_if_large};
+use tributary_proto::ProducerId;
+use tributary_runtime::{Clock, Shutdown, off_runtime_if_large};
 
 mod flushing;
 mod journal;

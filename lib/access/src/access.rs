@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use tributary_model::Tenant;
 use tributary_proto::link::ShareNames;
 use tributary_proto::node::TenantUse;
-use tributary_proto::{Metric, metric_specs};
+use tributary_runtime::{Metric, metric_specs};
 
 use crate::account::Account;
 use crate::authorize::{Authorizer, Caller, Denied, KeyPolicy, Permission};

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use tracing::warn;
 use tributary_model::{Limit, LimitExceeded, SeriesId, Tenant};
 use tributary_proto::node::TenantUse;
-use tributary_proto::{Counter, Gauge, Metric, metric_specs};
+use tributary_runtime::{Counter, Gauge, Metric, metric_specs};
 
 use crate::active_series::ActiveSeries;
 use crate::rate::{OverLimit, Rate};

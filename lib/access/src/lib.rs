@@ -57,4 +57,4 @@ pub use tenant::{Limits, MetricRules, Retention, SeriesLimits, TenantSpec};
 pub use tenant_registry::{RegistryChange, RegistryRejection, TenantRegistry};
 
 /// The declarations of this crate's metrics.
-pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[access::SPECS, account::SPECS];
+pub const METRICS: &[&[tributary_runtime::MetricSpec]] = &[access::SPECS, account::SPECS];

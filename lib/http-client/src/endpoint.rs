@@ -13,7 +13,7 @@ use reqwest::{Body, Client, ClientBuilder, Proxy, Url};
 use tokio::time::Instant;
 use tributary_link::ClientTls;
 use tributary_model::Tenant;
-use tributary_proto::{Cause, Outcome};
+use tributary_runtime::{Cause, Outcome};
 
 use crate::error::{SettingsError, describe, root_cause};
 use crate::placeholders::fill_in_and_note;

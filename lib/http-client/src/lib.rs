@@ -6,7 +6,7 @@
 //! ```
 //!
 //! An [`Endpoint`] sends a request once. The caller repeats it after a
-//! [`Backoff`](tributary_proto::Backoff), so that the simulator runs the retries without this
+//! [`Backoff`](tributary_runtime::Backoff), so that the simulator runs the retries without this
 //! crate.
 
 mod endpoint;

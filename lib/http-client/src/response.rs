@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use http_body_util::BodyExt;
-use tributary_proto::{Cause, Outcome};
+use tributary_runtime::{Cause, Outcome};
 
 /// The most bytes that are read beyond the limit of a body, in order to reach its trailers.
 const MAX_SKIPPED_BYTES: usize = 4 << 20;

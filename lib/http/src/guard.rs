@@ -14,7 +14,7 @@ use tonic::Status;
 use tributary_access::{
     Access, Caller, ConnectionActivity, Denied, KeyPolicy, Permission, Principal, Scope,
 };
-use tributary_proto::{Clock, Counter};
+use tributary_runtime::{Clock, Counter};
 
 use crate::routes::Routes;
 use crate::serve::client_address;

@@ -28,7 +28,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{debug, warn};
 use tributary_access::{ConnectionActivity, ConnectionSlots, Evictable};
 use tributary_link::tcp::{Alpn, TlsAcceptor, TlsPolicy};
-use tributary_proto::Shutdown;
+use tributary_runtime::Shutdown;
 
 use crate::escape_request::EscapeRequest;
 use crate::write_timeout::WriteTimeout;

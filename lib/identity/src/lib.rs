@@ -25,4 +25,4 @@ pub use renewal::{follow_cores, renew_as_core, renew_as_edge};
 pub use token::{JoinToken, Role};
 
 /// The declarations of this crate's metrics.
-pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[node_identity::SPECS];
+pub const METRICS: &[&[tributary_runtime::MetricSpec]] = &[node_identity::SPECS];

@@ -14,7 +14,7 @@ use tributary_link::pki::{
     CertificateAuthority, NodeKey, PeerName, PkiError, PublicKey, TrustedCas, fingerprint_of,
 };
 use tributary_link::{CongestionControl, Identity};
-use tributary_proto::{Clock, Metric, metric_specs};
+use tributary_runtime::{Clock, Metric, metric_specs};
 
 use crate::error::{CredentialsError, Result};
 use crate::identity_record::{CA_FILE, IdentityRecord};

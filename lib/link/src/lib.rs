@@ -37,4 +37,4 @@ pub use tls::provider;
 pub use tls::{CongestionControl, Identity, IdentityError, Validity};
 
 /// The declarations of this crate's metrics.
-pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[protocol_errors::SPECS];
+pub const METRICS: &[&[tributary_runtime::MetricSpec]] = &[protocol_errors::SPECS];

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::error;
-use tributary_proto::{Metric, metric_specs};
+use tributary_runtime::{Metric, metric_specs};
 
 metric_specs! {
     /// Invalid responses that this node received from cores. Any increase means a bug or

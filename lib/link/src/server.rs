@@ -16,8 +16,8 @@ use rustls::pki_types::CertificateDer;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
 use tributary_access::Fingerprint;
-use tributary_proto::Shutdown;
 use tributary_proto::link::{LinkRequest, LinkResponse, RequestKind, ResponseKind};
+use tributary_runtime::Shutdown;
 
 use crate::budget::{Budget, PeerBudget};
 use crate::frame;

@@ -13,7 +13,7 @@ use tributary_link::{
     Identity, Link, LinkError, LinkServer, LinkService, PeerIdentity, ProtocolErrors,
 };
 use tributary_proto::link::{Identify, ReadFile, RequestKind, ResponseKind};
-use tributary_proto::{MetricValue, Shutdown};
+use tributary_runtime::{MetricValue, Shutdown};
 
 /// Responds to every request with a file that holds the peer's name, the name of the request and
 /// the length of the bulk data.

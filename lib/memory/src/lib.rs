@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 pub use allocators::c_heap_bytes_beyond;
 use mimalloc::MiMalloc;
 pub use queries::{CountedQuery, QueryBudget, QueryMemoryError, check_query, count_read};
-use tributary_proto::{Metric, MetricSpec, metric_specs};
+use tributary_runtime::{Metric, MetricSpec, metric_specs};
 
 /// The allocator of the process, for `#[global_allocator]`.
 pub struct CountingAllocator;

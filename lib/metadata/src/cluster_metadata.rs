@@ -7,7 +7,8 @@ use std::sync::Arc;
 use tributary_access::TenantRegistry;
 use tributary_link::pki::PeerName;
 use tributary_proto::link::{CoreMember, Levels};
-use tributary_proto::{DAY_MS, EdgeId, ShardId, Timeline};
+use tributary_proto::{EdgeId, ShardId, Timeline};
+use tributary_runtime::DAY_MS;
 
 use crate::audit::{AuditLog, AuditOwner, AuditRecord};
 use crate::backup::BackupState;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use tributary_access::Fingerprint;
 use tributary_link::pki::PeerName;
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 
 /// How long the public key of a removed edge is remembered. No certificate for the link lives as
 /// long.

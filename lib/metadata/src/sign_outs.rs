@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tributary_access::Fingerprint;
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 
 const MAX_USERS: usize = 10_000;
 

@@ -59,4 +59,4 @@ pub use store_handle::StoreHandle;
 pub const PANICKING_TENANT: &str = "panics-when-applied";
 
 /// The declarations of this crate's metrics.
-pub const METRICS: &[&[tributary_proto::MetricSpec]] = &[StoreMetrics::SPECS, metrics::SPECS];
+pub const METRICS: &[&[tributary_runtime::MetricSpec]] = &[StoreMetrics::SPECS, metrics::SPECS];

@@ -2,9 +2,8 @@
 
 use tributary_journal::log::streams::Usage;
 use tributary_model::Tenant;
-use tributary_proto::{
-    Ack, Counter, Gauge, Histogram, Metric, ProposeError, metric_specs, metrics,
-};
+use tributary_proto::{Ack, ProposeError};
+use tributary_runtime::{Counter, Gauge, Histogram, Metric, metric_specs, metrics};
 
 use crate::run::{Content, Run, SeriesKind, Stream};
 

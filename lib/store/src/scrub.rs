@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 use tributary_journal::disk::Disk;
 use tributary_model::codec::hex;
-use tributary_proto::{Clock, Shutdown};
+use tributary_runtime::{Clock, Shutdown};
 
 use crate::shard::ScrubCursor;
 use crate::store_handle::StoreHandle;

@@ -11,7 +11,8 @@ use tracing::warn;
 use tributary_journal::disk::{self, Disk, DiskError, ErrorKind};
 use tributary_journal::log::LogError;
 use tributary_journal::log::streams::{self, Damage, StreamError, StreamsHandle, StreamsService};
-use tributary_proto::{ShardId, Shutdown};
+use tributary_proto::ShardId;
+use tributary_runtime::Shutdown;
 
 use crate::export::Exports;
 use crate::metrics::StoreMetrics;

@@ -21,7 +21,7 @@ use tributary_admin_proto::{RegistryChanged, SessionRequest, StatusRequest, Stat
 use tributary_client::{connect, read_secret};
 use tributary_identity::{CA_FILE, OPERATOR_KEY_FILE, is_on_loopback};
 use tributary_link::pki::TrustedCas;
-use tributary_proto::{Clock, SystemClock};
+use tributary_runtime::{Clock, SystemClock};
 
 use crate::session_file::SessionFile;
 

@@ -12,8 +12,8 @@ use tributary_admin_proto::{
     ListRulesResponse, RuleFile, RuleGap, RuleGroupStatus, RulesOfTenant,
 };
 use tributary_model::rfc3339;
-use tributary_proto::{Clock, SystemClock};
 use tributary_rules::{format_duration, parse_duration};
+use tributary_runtime::{Clock, SystemClock};
 
 use crate::client::{AdminArgs, Denied, Output, print_json};
 use crate::rule_checks::{check, test};

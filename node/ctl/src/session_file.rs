@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use tributary_admin_proto::UserSession;
-use tributary_proto::{Clock, SystemClock};
+use tributary_runtime::{Clock, SystemClock};
 
 /// It is locked while it is open, since many providers accept each refresh token only once.
 pub(crate) struct SessionFile {

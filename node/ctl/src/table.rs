@@ -1,7 +1,7 @@
 //! Text for people: tables, ages and sizes.
 
 use tributary_model::Duration;
-use tributary_proto::{Clock, SystemClock};
+use tributary_runtime::{Clock, SystemClock};
 
 pub(crate) fn age(at_ms: Option<i64>) -> String {
     at_ms.map_or("never".into(), |at_ms| {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use expect_test::expect_file;
 use tributary_model::Tenant;
-use tributary_proto::{MetricKind, MetricSpec};
+use tributary_runtime::{MetricKind, MetricSpec};
 
 use super::running::CoreProcess;
 use super::servers::ServerListeners;

@@ -104,7 +104,7 @@ impl CoreProcess {
         options.config.backup.url = format!("file://{}/backup", data.display());
         // No process listens on these ports, so no probe succeeds by chance.
         let ports = Ports::new(&options.config.listen, 50_000).expect("fits");
-        let health = Health::new(Arc::new(tributary_proto::SystemClock));
+        let health = Health::new(Arc::new(tributary_runtime::SystemClock));
         Self::open(super::roles::DEV, options, ports, health).await.expect("opens")
     }
 

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use tonic::transport::{Channel, Endpoint};
 use tracing::warn;
 use tributary_journal::disk::Files;
-use tributary_proto::{Clock, Shutdown};
+use tributary_runtime::{Clock, Shutdown};
 
 use super::shop::Shop;
 

@@ -87,7 +87,7 @@ pub(crate) async fn start(
 pub(crate) async fn drain(process: &Process, relay: Arc<dyn DecisionRelay>) -> Result<()> {
     let (forwarder, handle, _) = open_forwarder(process, true).await?;
     let (sampler, _) = open_sampler(process, handle, relay).await?;
-    let (stop, shutdown) = tributary_proto::Shutdown::channel();
+    let (stop, shutdown) = tributary_runtime::Shutdown::channel();
     stop.send_replace(true);
     Ok(forwarder.run(sampler.run(shutdown.clone()), shutdown).await?)
 }

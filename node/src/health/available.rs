@@ -46,7 +46,7 @@ fn go_duration(duration: Duration) -> String {
 mod tests {
     use std::sync::Arc;
 
-    use tributary_proto::testing::ManualClock;
+    use tributary_runtime::testing::ManualClock;
 
     use super::*;
 

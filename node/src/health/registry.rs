@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use tributary_admin_proto::ClusterHealth;
 use tributary_control::ClusterStatus;
-use tributary_proto::Clock;
+use tributary_runtime::Clock;
 
 use super::cluster::ClusterCheck;
 
@@ -175,7 +175,7 @@ impl Drop for NotReady {
 
 #[cfg(test)]
 mod tests {
-    use tributary_proto::testing::ManualClock;
+    use tributary_runtime::testing::ManualClock;
 
     use super::*;
 

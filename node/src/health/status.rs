@@ -85,7 +85,7 @@ mod tests {
     use std::sync::Arc;
 
     use serde_json::json;
-    use tributary_proto::testing::ManualClock;
+    use tributary_runtime::testing::ManualClock;
 
     use super::*;
 

@@ -1,6 +1,6 @@
 //! The prober's metrics.
 
-use tributary_proto::metrics;
+use tributary_runtime::metrics;
 
 metrics! {
     #[derive(Debug, Default)]

@@ -11,7 +11,7 @@ use tracing::{info, warn};
 use tributary_api::ProbedTarget;
 use tributary_edge::{EdgeHandle, Sample, SampleDelivery};
 use tributary_model::{Labels, METRIC_NAME, Metadata};
-use tributary_proto::{Clock, DAY_MS, Metric, Shutdown};
+use tributary_runtime::{Clock, DAY_MS, Metric, Shutdown};
 
 use super::metrics::ProbeMetrics;
 use super::options::Options;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::routing::{get, post};
 use tributary_api::testing::{Rig, closed_port};
-use tributary_proto::{Histogram, MetricKind, MetricSpec, SystemClock};
+use tributary_runtime::{Histogram, MetricKind, MetricSpec, SystemClock};
 
 use super::{Handle, Options, Prober, Target, TargetHealth};
 use crate::self_metrics::{self, Registry};

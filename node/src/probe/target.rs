@@ -166,7 +166,7 @@ mod tests {
     use http::HeaderMap;
     use tributary_link::pki::{CertificateAuthority, NodeKey, PeerName};
     use tributary_link::tcp::TlsPolicy;
-    use tributary_proto::{Clock, Shutdown, SystemClock};
+    use tributary_runtime::{Clock, Shutdown, SystemClock};
 
     use super::*;
     use crate::process::ports::listen_anywhere;

@@ -10,7 +10,7 @@ use tributary_config::Config;
 use tributary_identity::{NodeIdentity, Role};
 use tributary_journal::DataDir;
 use tributary_journal::disk::real::RealDisk;
-use tributary_proto::SystemClock;
+use tributary_runtime::SystemClock;
 
 use super::disk_space::DiskMeter;
 use super::joining::Joining;

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use tracing::{debug, warn};
 use tributary_control::DiskSpace;
 use tributary_core::Stage;
-use tributary_proto::{Metric, metric_specs};
+use tributary_runtime::{Metric, metric_specs};
 
 metric_specs! {
     /// Free space on the disk with the node's data folder. Below 5 % of the disk, or 2 GiB if that

@@ -9,7 +9,7 @@ use tributary_core::Stage;
 use tributary_http::Guard;
 use tributary_identity::{NodeIdentity, is_on_loopback};
 use tributary_model::Tenant;
-use tributary_proto::Clock;
+use tributary_runtime::Clock;
 
 use super::ports::{Ports, with_port};
 use super::protection::{Protection, follow_files, remind_of_open_ports};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::Result;
 use tributary_core::Stage;
 use tributary_http as http;
-use tributary_proto::SystemClock;
+use tributary_runtime::SystemClock;
 
 use super::ports::{Ports, listen};
 use crate::health::{self, Health};

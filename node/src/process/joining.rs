@@ -11,7 +11,7 @@ use tributary_config::Config;
 use tributary_identity::{JoinOptions, Role, bootstrap, is_registered, join};
 use tributary_journal::disk::Files;
 use tributary_link::pki::{CertificateAuthority, PeerName};
-use tributary_proto::{Clock, SystemClock};
+use tributary_runtime::{Clock, SystemClock};
 
 use crate::backup;
 use crate::kubernetes::{self, FirstStart};

@@ -14,7 +14,8 @@ use tributary_http::{self as http, Guard, Routes};
 use tributary_identity::NodeIdentity;
 use tributary_memory as memory;
 use tributary_model::Labels;
-use tributary_proto::{Clock, Shards, SystemClock, metric_specs};
+use tributary_proto::Shards;
+use tributary_runtime::{Clock, SystemClock, metric_specs};
 
 use super::data_folder::DataFolder;
 use super::disk_space;

@@ -17,8 +17,8 @@ use tokio::net::lookup_host;
 use tokio::time::timeout;
 use tributary_config::Alertmanager;
 use tributary_http_client::{Endpoint, Request, SettingsError, is_https};
-use tributary_proto::{Cause, Outcome};
 use tributary_rules::{AlertmanagerClient, AlertmanagerTarget};
+use tributary_runtime::{Cause, Outcome};
 
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The one address of an Alertmanager behind a proxy, which resolves the name itself.

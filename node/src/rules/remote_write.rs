@@ -9,9 +9,9 @@ use tributary_config::RemoteWrite;
 use tributary_http_client::{Endpoint, Request, Response};
 use tributary_model::Tenant;
 use tributary_prometheus::{Version, written_samples};
-use tributary_proto::{Cause, Outcome};
 use tributary_query::parse_selector;
 use tributary_rules::{RemoteWriteClient, RemoteWriteTarget};
+use tributary_runtime::{Cause, Outcome};
 
 struct HttpTarget {
     endpoint: Endpoint,

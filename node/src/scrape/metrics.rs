@@ -1,6 +1,6 @@
 //! Self-metrics of the span metrics endpoint.
 
-use tributary_proto::metrics;
+use tributary_runtime::metrics;
 
 metrics! {
     #[derive(Debug, Default)]

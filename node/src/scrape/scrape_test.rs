@@ -19,9 +19,10 @@ use tributary_http as http;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{Labels, Tenant};
 use tributary_otlp::Config;
-use tributary_proto::testing::ManualClock;
-use tributary_proto::{BootId, Clock, EdgeId, Shutdown, SystemClock};
+use tributary_proto::{BootId, EdgeId};
 use tributary_raft::ReplicatedStore;
+use tributary_runtime::testing::ManualClock;
+use tributary_runtime::{Clock, Shutdown, SystemClock};
 
 use super::{Edges, Options, Scrape, routes};
 

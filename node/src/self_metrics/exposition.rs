@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use tributary_model::{escape_help, escape_value};
-use tributary_proto::Metric;
 use tributary_query::json::Float;
+use tributary_runtime::Metric;
 
 /// Metrics are sorted by name, because the format requires all samples of a metric to be together.
 pub(super) fn text(metrics: &[Metric]) -> String {
@@ -47,7 +47,7 @@ fn family(text: &mut String, name: &str, metrics: &[&Metric]) {
 
 #[cfg(test)]
 mod tests {
-    use tributary_proto::{Histogram, MetricKind, MetricSpec, MetricValue};
+    use tributary_runtime::{Histogram, MetricKind, MetricSpec, MetricValue};
 
     use super::*;
 

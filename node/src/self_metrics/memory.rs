@@ -14,7 +14,7 @@ use std::fs;
 use tributary_config::Budgets;
 use tributary_journal::disk::real::RealDisk;
 use tributary_memory::{allocated_bytes, c_heap_bytes_beyond};
-use tributary_proto::{Metric, MetricValue, metric_specs};
+use tributary_runtime::{Metric, MetricValue, metric_specs};
 
 use super::process;
 
@@ -148,7 +148,7 @@ fn sum_of(metrics: &[Metric], gauges: &[&str]) -> usize {
 mod tests {
     use std::collections::BTreeMap;
 
-    use tributary_proto::{MetricKind, MetricSpec};
+    use tributary_runtime::{MetricKind, MetricSpec};
 
     use super::*;
 

@@ -13,7 +13,7 @@ pub use process::process;
 pub use registry::Registry;
 use tributary_access::Permission;
 use tributary_http::{Methods, Routes};
-use tributary_proto::{Metric, metric_specs};
+use tributary_runtime::{Metric, metric_specs};
 
 metric_specs! {
     /// Always 1. The label is the version of the running build.

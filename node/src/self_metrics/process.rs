@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use tributary_proto::{Metric, metric_specs};
+use tributary_runtime::{Metric, metric_specs};
 
 metric_specs! {
     /// CPU time, user and system.

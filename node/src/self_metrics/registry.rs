@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use tributary_proto::Metric;
+use tributary_runtime::Metric;
 
 /// Collects the metrics of a node's components. Clones share their components.
 #[derive(Clone, Default)]
@@ -60,7 +60,7 @@ impl Registry {
 
 #[cfg(test)]
 mod tests {
-    use tributary_proto::{MetricKind, MetricSpec};
+    use tributary_runtime::{MetricKind, MetricSpec};
 
     use super::*;
 

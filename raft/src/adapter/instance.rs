@@ -14,7 +14,8 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::error;
 use tributary_journal::log::streams::StreamError;
-use tributary_proto::{Shutdown, Timeline};
+use tributary_proto::Timeline;
+use tributary_runtime::Shutdown;
 use tributary_store::{LogPosition, ReplicaState};
 
 use crate::adapter::activity::Activity;

@@ -13,7 +13,7 @@ use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use tributary_journal::log::Index;
-use tributary_proto::Shutdown;
+use tributary_runtime::Shutdown;
 use tributary_store::Replica;
 
 use crate::adapter::activity::Activity;

@@ -9,8 +9,9 @@ use tributary_metadata::{
     ClusterMetadata, Membership, MetadataCommand, RaftGroupId, Rejection, RuleChange, RuleStates,
     Topology,
 };
+use tributary_proto::ShardId;
 use tributary_proto::link::{Identify, Request, RequestKind};
-use tributary_proto::{Metric, ShardId};
+use tributary_runtime::Metric;
 use tributary_store::{LogPosition, Replica, StoreHandle};
 
 use crate::adapter::types::leader_of;

@@ -17,8 +17,8 @@ use tributary_journal::message::{inflated_bundle_bytes, inflated_bytes};
 use tributary_link::pki::PeerName;
 use tributary_link::{LinkError, LinkService, PeerIdentity};
 use tributary_metadata::{Departure, Membership, RestoredState};
-use tributary_proto::Clock;
 use tributary_proto::link::{CoreIdentity, Join, RequestKind, ResponseKind};
+use tributary_runtime::Clock;
 use tributary_store::Store;
 
 use crate::adapter::metadata_replica::{METADATA_FILE, RULE_STATES_FILE};

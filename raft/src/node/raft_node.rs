@@ -12,7 +12,8 @@ use tokio::time::{Instant, sleep};
 use tributary_access::Access;
 use tributary_metadata::{ClusterMetadata, Membership, RuleStates, Topology};
 use tributary_proto::link::Request;
-use tributary_proto::{Clock, ShardId, Timeline};
+use tributary_proto::{ShardId, Timeline};
+use tributary_runtime::Clock;
 
 use crate::error::ReplicationError;
 use crate::node::core_links::CoreLinks;

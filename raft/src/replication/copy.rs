@@ -22,8 +22,9 @@ use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_journal::log::streams::MetadataKey;
 use tributary_link::LinkError;
 use tributary_metadata::Checkpoint;
+use tributary_proto::Timeline;
 use tributary_proto::link::{Export, ExportResponse, ReadFile, ReleaseExport};
-use tributary_proto::{Gauge, Shutdown, Timeline};
+use tributary_runtime::{Gauge, Shutdown};
 use tributary_store::export::{Import, Manifest, Part, ReadExported};
 use tributary_store::{LogPosition, Replica};
 

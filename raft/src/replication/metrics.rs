@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use openraft::LogIdOptionExt;
 use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
-use tributary_proto::{Metric, metric_specs, metrics};
+use tributary_runtime::{Metric, metric_specs, metrics};
 
 use crate::node::raft_node::RaftNode;
 use crate::replication::raft_group::RaftGroup;

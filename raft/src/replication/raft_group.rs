@@ -8,10 +8,11 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
 use tributary_metadata::RaftGroupId;
+use tributary_proto::Timeline;
 use tributary_proto::link::{
     AppendEntries, AppendResponse, CatchUp, CatchUpOutcome, CatchUpResponse, Empty, FollowerState,
 };
-use tributary_proto::{Gauge, Timeline};
+use tributary_runtime::Gauge;
 
 use crate::adapter::activity::Activity;
 use crate::adapter::instance::Instance;

@@ -17,7 +17,8 @@ use tributary_metadata::{
     Membership, MetadataCommand, RaftGroupId, Rejection, RuleChange, SkippedEntry, is_majority,
 };
 use tributary_proto::link::{Delete, ShardProgress};
-use tributary_proto::{Metric, ProposeError, ShardId};
+use tributary_proto::{ProposeError, ShardId};
+use tributary_runtime::Metric;
 use tributary_store::{Answer, Consensus, DeleteRequest, EntryId, Options, Replica};
 
 use crate::adapter::local_replica::LocalReplica;

@@ -10,7 +10,8 @@ use tracing::warn;
 use tributary_journal::disk::{self, Disk};
 use tributary_journal::log::streams::{StreamError, StreamsHandle};
 use tributary_metadata::{ClusterMetadata, Content, Membership, Placement};
-use tributary_proto::{Clock, ShardId, Shutdown};
+use tributary_proto::ShardId;
+use tributary_runtime::{Clock, Shutdown};
 use tributary_store::{Options, ReplicaState, Store, StoreHandle};
 
 use crate::adapter::local_replica::LocalReplica;

@@ -20,8 +20,9 @@ use openraft::errors::Fatal;
 use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{info, warn};
+use tributary_proto::Timeline;
 use tributary_proto::link::ReplicaSize;
-use tributary_proto::{Backoff, Shutdown, Timeline};
+use tributary_runtime::{Backoff, Shutdown};
 use tributary_store::{LogPosition, Replica, ReplicaState};
 
 use crate::adapter::instance::Instance;

@@ -16,7 +16,7 @@ use tributary_identity::{
 };
 use tributary_link::CongestionControl;
 use tributary_link::pki::{CertificateAuthority, TrustedCas};
-use tributary_proto::{Clock, SystemClock};
+use tributary_runtime::{Clock, SystemClock};
 
 use super::surroundings::Surroundings;
 use crate::disk::SimDisk;

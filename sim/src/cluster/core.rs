@@ -11,8 +11,8 @@ use tributary_identity::{JoinToken, Role};
 use tributary_journal::DataDir;
 use tributary_model::{Duration, Tenant};
 use tributary_proto::link::Levels;
-use tributary_proto::{Clock, Shutdown};
 use tributary_raft::{CoreOptions, MembershipError};
+use tributary_runtime::{Clock, Shutdown};
 
 use super::admin_ports::AdminPorts;
 use super::machine::{Machine, StartedAgain};

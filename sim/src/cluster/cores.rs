@@ -9,7 +9,7 @@ use tributary_access::{Fingerprint, new_secret};
 use tributary_admin_proto::{CreateTokenRequest, StatusResponse, TokenInfo};
 use tributary_core::CoreHandle;
 use tributary_identity::JoinToken;
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 
 use super::core::CoreNode;
 use super::surroundings::Surroundings;

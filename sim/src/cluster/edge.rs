@@ -19,9 +19,10 @@ use tributary_journal::DataDir;
 use tributary_link::Link;
 use tributary_model::{Labels, Signal, Tenant};
 use tributary_otlp::Config;
+use tributary_proto::ProducerId;
 use tributary_proto::node::CoreAddress;
-use tributary_proto::{Clock, ProducerId, Shutdown};
 use tributary_receivers::{Consumer, ExportRequest};
+use tributary_runtime::{Clock, Shutdown};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::admin_ports::AdminPorts;

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tributary_core::CoreError;
-use tributary_proto::Shutdown;
+use tributary_runtime::Shutdown;
 
 use crate::bucket::UNREACHABLE;
 use crate::disk::{SimDisk, Step};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tributary_backup::{Bucket, Restore, RestoreTarget};
 use tributary_core::{Core, Environment, Options};
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_proto::SystemClock;
+use tributary_runtime::SystemClock;
 
 use super::{Violation, violated};
 use crate::clock::now_ms;

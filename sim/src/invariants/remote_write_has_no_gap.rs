@@ -14,10 +14,10 @@ use tributary_access::{Access, Limits};
 use tributary_edge::remote_write::{Decoder, SeriesChecks, WriteMessage, decompress};
 use tributary_model::Tenant;
 use tributary_prometheus::Version;
-use tributary_proto::{Cause, Outcome};
 use tributary_query::parse_selector;
 use tributary_receivers::WriteFormat;
 use tributary_rules::{RemoteWriteClient, RemoteWriteTarget};
+use tributary_runtime::{Cause, Outcome};
 
 use super::rules_run_once::clock_samples;
 use super::{Violation, violated};

@@ -14,10 +14,10 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use tributary_core::CoreHandle;
 use tributary_model::{Tenant, rfc3339};
-use tributary_proto::{Cause, Outcome};
 use tributary_query::parse_selector;
 use tributary_query::source::{Selection, SeriesSource};
 use tributary_rules::{AlertmanagerClient, AlertmanagerTarget};
+use tributary_runtime::{Cause, Outcome};
 
 use super::{Violation, violated};
 use crate::clock::now_ms;

@@ -6,7 +6,7 @@ use tributary_access::Fingerprint;
 use tributary_admin_proto::{JoinRequest, NodeCredentials, RenewRequest, TokenInfo};
 use tributary_control::ControlError;
 use tributary_link::pki::NodeKey;
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 
 use super::world::World;
 use crate::clock::now_ms;

@@ -8,7 +8,8 @@ use tributary_journal::disk::memory::{Fault, Operation};
 use tributary_journal::log::streams::{MetadataKey, StreamId};
 use tributary_model::Tenant;
 use tributary_proto::link::RequestKind;
-use tributary_proto::{Ack, DAY_MS, ProducerMessage, ShardId};
+use tributary_proto::{Ack, ProducerMessage, ShardId};
+use tributary_runtime::DAY_MS;
 use tributary_store::{PANICKING_TENANT, View};
 
 use super::steps::{raft_group_of, until};

@@ -13,7 +13,7 @@ use opentelemetry_proto::tonic::metrics::v1::{
 use prost::Message;
 use tributary_model::{Labels, METRIC_NAME, SampleValue};
 use tributary_prometheus::SeriesPoints;
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 
 use super::text;
 use crate::clock::now_ms;

@@ -19,10 +19,10 @@ use tributary_journal::disk::real::{self, RealDisk};
 use tributary_metadata::Settings;
 use tributary_model::Tenant;
 use tributary_proto::{
-    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId, Shutdown,
-    SystemClock,
+    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
 use tributary_raft::{CoreOptions, LinkedCore, ReplicatedStore};
+use tributary_runtime::{Shutdown, SystemClock};
 use tributary_store::{Options, SetRetention, ShardCommand, StoreHandle};
 use xxhash_rust::xxh3::xxh3_128;
 

@@ -6,9 +6,9 @@ use tracing::{Instrument, debug_span};
 use tributary_access::Caller;
 use tributary_explain::{Explanation, OverviewRequest, Period, Reader};
 use tributary_model::{METRIC_NAME, Tenant};
-use tributary_proto::DAY_MS;
 use tributary_query::report::{QueryDescription, TARGET};
 use tributary_query::{Error as QueryError, parse_selector};
+use tributary_runtime::DAY_MS;
 use tributary_store::Matcher;
 
 use super::regions::{complete_to_ms, own_regions};

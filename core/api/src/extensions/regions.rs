@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use axum::response::Response;
 use serde::Serialize;
 use tributary_model::METRIC_NAME;
-use tributary_proto::DAY_MS;
 use tributary_query::source::{LabelsRequest, MAX_HOLD_MS, Selection, SourceError};
+use tributary_runtime::DAY_MS;
 use tributary_store::{ListingSubject, MatchOp, Matcher};
 use ts_rs::TS;
 

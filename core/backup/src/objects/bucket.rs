@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 use tracing::warn;
 use tributary_access::Cipher;
 use tributary_journal::FORMAT;
-use tributary_proto::{Backoff, Metric, metrics, off_runtime_if_large};
+use tributary_runtime::{Backoff, Metric, metrics, off_runtime_if_large};
 use tributary_store::export::{FileSum, Manifest, Part};
 
 use super::key::{EncryptionKeys, encrypt};

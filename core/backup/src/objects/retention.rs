@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tributary_proto::{DAY_MS, ShardId};
+use tributary_proto::ShardId;
+use tributary_runtime::DAY_MS;
 
 use super::names::{Dated, ManifestName, newest_until};
 use crate::options::Options;

@@ -8,8 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tributary_metadata::{BackupChange, UploadedEntries};
-use tributary_proto::{ShardId, off_runtime_if_large};
+use tributary_proto::ShardId;
 use tributary_raft::AppliedLog;
+use tributary_runtime::off_runtime_if_large;
 
 use super::uploader::Uploader;
 use crate::error::Result;

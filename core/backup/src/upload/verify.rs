@@ -8,7 +8,7 @@ use futures::StreamExt;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 use tributary_metadata::{BackupChange, Verification};
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 
 use super::check::check_restore;
 use super::uploader::Uploader;

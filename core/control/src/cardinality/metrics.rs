@@ -3,7 +3,7 @@
 use tributary_access::TenantRegistry;
 use tributary_model::{Limit, LimitedLabel, Naming, Tenant};
 use tributary_proto::link::{LabelSetCount, TenantCounts};
-use tributary_proto::{Metric, metric_specs};
+use tributary_runtime::{Metric, metric_specs};
 
 use super::Counts;
 

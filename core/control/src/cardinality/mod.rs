@@ -21,10 +21,10 @@ use tributary_admin_proto::CardinalityReport;
 use tributary_metadata::MetadataCommand;
 use tributary_model::Tenant;
 use tributary_proto::link::{CountLabelSets, LabelSetCounts, TenantCounts};
-use tributary_proto::{DAY_MS, Metric};
 use tributary_query::source::SourceError;
 use tributary_query::span_series::SpanSeries;
 use tributary_raft::Cluster;
+use tributary_runtime::{DAY_MS, Metric};
 use tributary_store::View;
 
 use self::report::Reporter;

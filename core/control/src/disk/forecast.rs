@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use tributary_metadata::RetentionPolicy;
 use tributary_model::Duration;
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 use tributary_store::DayBytes;
 
 /// The number of finished days whose mean is assumed for each coming day. A week has weekdays and

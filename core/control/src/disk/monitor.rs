@@ -9,8 +9,8 @@ use tokio::time::sleep;
 use tracing::{debug, info, warn};
 use tributary_admin_proto::DiskStatus;
 use tributary_journal::disk;
-use tributary_proto::{DAY_MS, Metric, metric_specs};
 use tributary_raft::Cluster;
+use tributary_runtime::{DAY_MS, Metric, metric_specs};
 use tributary_store::DayBytes;
 
 use super::forecast::{Forecast, TenantData, forecast};

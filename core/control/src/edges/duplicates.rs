@@ -13,8 +13,8 @@ use tracing::warn;
 use tributary_metadata::RaftGroupId;
 use tributary_model::Tenant;
 use tributary_proto::link::{CompareRequests, SampledRequests};
-use tributary_proto::{Counter, Metric, metric_specs};
 use tributary_raft::Cluster;
+use tributary_runtime::{Counter, Metric, metric_specs};
 
 metric_specs! {
     /// Requests that two edges have both counted, among the one in 256 that is sampled. Only the

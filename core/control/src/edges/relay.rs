@@ -13,9 +13,10 @@ use thiserror::Error;
 use tokio::time::{Instant, timeout};
 use tributary_metadata::{RaftGroupId, id_text};
 use tributary_model::{Limit, LimitExceeded, Tenant};
+use tributary_proto::DecisionRelay;
 use tributary_proto::link::{ShareDecisions, SharedDecisions};
-use tributary_proto::{Counter, DecisionRelay, Metric, metric_specs};
 use tributary_raft::{Cluster, ReplicationError};
+use tributary_runtime::{Counter, Metric, metric_specs};
 
 metric_specs! {
     /// Ids of kept traces that a core has dropped early, because its memory for them was full.

@@ -24,10 +24,9 @@ use tributary_proto::link::{
     ListProducers, Propose, ProposeBundle, ReportLoss, ResponseKind, ShareDecisions, ShareNames,
     Watch, WatchResponse,
 };
-use tributary_proto::{
-    EdgeId, ProducerMessage, ProposeError, ReplicaElector, ShardId, Shards, off_runtime_if_large,
-};
+use tributary_proto::{EdgeId, ProducerMessage, ProposeError, ReplicaElector, ShardId, Shards};
 use tributary_raft::{ChangeError, Cluster, ReplicationError};
+use tributary_runtime::off_runtime_if_large;
 
 use super::duplicates::DuplicateFinder;
 use super::relay::RelayService;

@@ -3,7 +3,7 @@
 use tributary_admin_proto::{BackupStatus, CoreStatus, VerificationStatus};
 use tributary_metadata::{BackupGap, ClusterMetadata, Verification};
 use tributary_model::rfc3339;
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 
 /// The backup may lag by this many milliseconds without a warning.
 const MAX_LAG_MS: i64 = 120_000;

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use tributary_proto::{EdgeId, Metric, metric_specs};
+use tributary_proto::EdgeId;
 use tributary_raft::Cluster;
+use tributary_runtime::{Metric, metric_specs};
 
 pub(crate) struct NodeMetrics<'a> {
     pub(crate) cluster: &'a Cluster,

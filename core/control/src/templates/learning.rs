@@ -15,7 +15,6 @@ use tributary_access::{RegistryChange, TemplateMode};
 use tributary_metadata::{MetadataCommand, RaftGroupId};
 use tributary_model::{Family, LimitedLabel, METRIC_NAME, Metric, Tenant};
 use tributary_proto::link::ShareNames;
-use tributary_proto::{DAY_MS, off_runtime};
 use tributary_query::Steps;
 use tributary_query::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SeriesSource,
@@ -23,6 +22,7 @@ use tributary_query::source::{
 use tributary_query::span_series::SpanSeries;
 use tributary_raft::Cluster;
 use tributary_rules::Rules;
+use tributary_runtime::{DAY_MS, off_runtime};
 use tributary_span_names::{
     NamesInUse, Proposal, ServiceTemplates, TemplateChanges, TemplateState, propose,
 };

@@ -11,8 +11,8 @@ use tributary_admin_proto::{
     ChangeTemplatesRequest, RegistryChanged, SpanNameTemplate, TemplateList,
 };
 use tributary_model::{Limit, Tenant};
-use tributary_proto::{Metric, metric_specs};
 use tributary_raft::Cluster;
+use tributary_runtime::{Metric, metric_specs};
 use tributary_span_names::{
     ServiceTemplates, Template, TemplateChanges, TemplateMatcher, TemplateState, check_wildcards,
 };

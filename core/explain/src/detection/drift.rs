@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use tributary_proto::DAY_MS;
 use tributary_query::source::SourceError;
+use tributary_runtime::DAY_MS;
 
 use super::past::Past;
 use crate::aggregates::{Aggregates, Names, Query, Row, Targets};

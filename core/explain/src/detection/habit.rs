@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 
 use super::past::{PAST_STEP_MS, Past};
 use crate::change::{Change, ChangeKind};

@@ -1,7 +1,7 @@
 //! The last two weeks of one subject, in steps of five minutes.
 
-use tributary_proto::DAY_MS;
 use tributary_query::source::SourceError;
+use tributary_runtime::DAY_MS;
 
 use crate::aggregates::{Aggregates, Names, Query, Row, Targets};
 use crate::subject::Subject;

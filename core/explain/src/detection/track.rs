@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 
 use super::WARM_UP_MS;
 use super::onset::{self, Step};

@@ -8,12 +8,13 @@ use tributary_model::{
     DeltaSet, Exemplar, ExemplarsByGroup, Family, Group, GroupContent, Labels, Layout, PEER,
     PEER_KIND, SpanIds, SpanKind, StatusCode, Tenant, WindowEnd, encode_exemplars,
 };
-use tributary_proto::testing::ManualClock;
 use tributary_proto::{
-    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId, Shutdown,
+    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
 use tributary_query::span_series::{Options, SpanSeries};
 use tributary_raft::ReplicatedStore;
+use tributary_runtime::Shutdown;
+use tributary_runtime::testing::ManualClock;
 
 use crate::timeline::HOUR_MS;
 

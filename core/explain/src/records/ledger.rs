@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use prost::Message;
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::incident::{Incident, IncidentState, MAX_KEPT_SYMPTOMS, Record, Revision, Symptom};

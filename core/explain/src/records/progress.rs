@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 use ts_rs::TS;
 
 use crate::detection::Gap;

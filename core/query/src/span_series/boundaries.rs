@@ -37,7 +37,7 @@ impl Boundaries {
 
 #[cfg(test)]
 mod tests {
-    use tributary_proto::DAY_MS;
+    use tributary_runtime::DAY_MS;
 
     use super::*;
 

@@ -4,8 +4,8 @@ use tributary_model::codec::{DecodeError, Reader};
 use tributary_model::{
     Family, Field, Group, Labels, LimitedLabel, METRIC_NAME, Naming, OVERFLOW, Tenant,
 };
-use tributary_proto::DAY_MS;
 use tributary_proto::link::{CountRow, LabelSetCount, TenantCounts};
+use tributary_runtime::DAY_MS;
 use tributary_store::{DayBytes, View};
 use xxhash_rust::xxh3::xxh3_64;
 

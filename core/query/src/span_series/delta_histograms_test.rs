@@ -1,7 +1,7 @@
 //! Plain selectors of OTLP's exponential histograms with delta temporality.
 
 use tributary_model::{Amount, HistogramPart, NativeHistogram, SPAN_WEIGHT};
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 use tributary_store::ReadCounters;
 
 use super::*;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tributary_model::{
     Metadata, NativeHistogram, PEER, SampleExemplar, SeriesContent, SeriesId, SpanKind,
 };
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 use tributary_store::{Listing, ReadCounters, ReadCounts};
 
 use super::delta_histograms::export;

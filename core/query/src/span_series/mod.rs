@@ -61,7 +61,8 @@ use thiserror::Error;
 use tracing::{Instrument, debug_span};
 use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_model::{Labels, Naming, Tenant};
-use tributary_proto::{Clock, EdgeId, OtherNodes};
+use tributary_proto::{EdgeId, OtherNodes};
+use tributary_runtime::Clock;
 use tributary_store::{Matcher, ReadBudget, ShardFailure, StoreHandle, View};
 
 pub use self::episodes::{ENVIRONMENTS, Episode, EpisodeSources, VERSION};

@@ -1,6 +1,6 @@
 //! Tests of what the reports of real queries say.
 
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 
 use super::*;
 use crate::report::tests::recording;

@@ -9,7 +9,7 @@ use tributary_model::{
     Family, GRID_NS, GroupId, Labels, METRIC_NAME, Metadata, Metric, NativeHistogram,
     SampleExemplar, SeriesId,
 };
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 use tributary_store::{GroupSelector, Projection, Tier, View};
 
 use super::columns::CounterColumns;

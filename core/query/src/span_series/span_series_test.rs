@@ -8,12 +8,13 @@ use tributary_model::{
     SpanIds, Tenant, WindowEnd, encode_exemplars,
 };
 use tributary_proto::query::{self as proto, answer};
-use tributary_proto::testing::ManualClock;
 use tributary_proto::{
     Ack, BootId, DeltaBatch, Digest, EdgeId, FoundNodes, NodeResponse, ProducerId, ProducerMessage,
-    Seq, ShardId, Shutdown,
+    Seq, ShardId,
 };
 use tributary_raft::ReplicatedStore;
+use tributary_runtime::Shutdown;
+use tributary_runtime::testing::ManualClock;
 use tributary_store::{
     DeleteId, DeleteRequest, ListingSubject, MatchOp, Matcher, RetentionCutoffs, SetRetention,
     TimeRange,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tributary_proto::Outcome;
+use tributary_runtime::Outcome;
 
 /// One entry of `rules.alertmanagers`. Each address of its name gets all of its alerts.
 #[derive(Clone)]

@@ -17,9 +17,9 @@ use thiserror::Error;
 use tracing::error;
 use tributary_metadata::{AuditEvent, DocumentChanges, Documents, MetadataCommand, RuleChange};
 use tributary_model::{Naming, Tenant};
-use tributary_proto::{Clock, off_runtime};
 use tributary_query::report::SlowQueries;
 use tributary_raft::{ChangeError, Cluster};
+use tributary_runtime::{Clock, off_runtime};
 
 use self::alertmanager_target::AlertmanagerTarget;
 use self::backfill::{Backfill, RuleFilter};

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tributary_model::{Labels, Tenant};
 use tributary_prometheus::Version;
-use tributary_proto::Outcome;
+use tributary_runtime::Outcome;
 use tributary_store::Matcher;
 
 /// A server that gets some of a tenant's series.

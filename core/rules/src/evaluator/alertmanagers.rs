@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 use tracing::{info, warn};
 use tributary_model::{Labels, Tenant, rfc3339};
-use tributary_proto::{Backoff, Metric, Outcome, metrics};
+use tributary_runtime::{Backoff, Metric, Outcome, metrics};
 
 use super::notification::Notification;
 use super::role::RoleCheck;

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use serde_json::Value;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
-use tributary_proto::Cause;
+use tributary_runtime::Cause;
 
 use super::*;
 use crate::AlertmanagerClient;
@@ -146,7 +146,7 @@ impl Sender {
     /// Returns the counters `sent`, `errors` and `dropped` of the first target.
     fn counters(&self) -> [u64; 3] {
         let NotificationMetrics { sent, errors, dropped } = &self.alertmanagers.targets[0].metrics;
-        [sent, errors, dropped].map(tributary_proto::Counter::get)
+        [sent, errors, dropped].map(tributary_runtime::Counter::get)
     }
 }
 

@@ -13,9 +13,9 @@ use tokio::time::{Instant, sleep};
 use tracing::info;
 use tributary_metadata::MetadataCommand;
 use tributary_model::{Labels, METRIC_NAME, SampleValue, SeriesId, Tenant};
-use tributary_proto::DAY_MS;
 use tributary_query::source::{Selection, SeriesSource, SourceError};
 use tributary_query::{Error, RangeSeries, Steps, Value};
+use tributary_runtime::DAY_MS;
 use tributary_store::{MatchOp, Matcher, TimeRange};
 
 use super::context::{Context, POLL_INTERVAL};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use tributary_model::Tenant;
-use tributary_proto::{Counter, Metric, metric_specs, metrics};
+use tributary_runtime::{Counter, Metric, metric_specs, metrics};
 
 use super::remote_write::TargetMetrics;
 use crate::cluster::catalogue::ScheduledGroup;

@@ -24,8 +24,8 @@ use futures::future::BoxFuture;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use tracing::{error, info};
-use tributary_proto::Shutdown;
 use tributary_query::span_series::SpanSeries;
+use tributary_runtime::Shutdown;
 
 pub use self::alertmanagers::Alertmanagers;
 use self::context::Context;

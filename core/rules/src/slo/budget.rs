@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use tributary_model::{Family, GRID_NS, METRIC_NAME, Metric, NESTED, Naming, Tenant};
-use tributary_proto::DAY_MS;
 use tributary_query::source::{
     AggregateOp, AggregateRequest, Aggregation, Grouping, SampleFunction, SeriesSource, SourceError,
 };
 use tributary_query::{FineHistogram, FineHistograms, HistogramSum, Steps};
+use tributary_runtime::DAY_MS;
 use tributary_store::{MatchOp, Matcher};
 
 use super::{FAILED, Objective, Objectives, nanoseconds};

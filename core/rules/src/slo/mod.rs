@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use thiserror::Error;
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 
 pub use self::budget::{Budget, PERIOD_MS, budgets};
 pub(crate) use self::rules::{SILENT_GROUP, THRESHOLD_METRIC, rule_file};

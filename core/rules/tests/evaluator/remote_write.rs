@@ -14,11 +14,11 @@ use tributary_access::{Access, Limits};
 use tributary_edge::remote_write::{Decoder, SeriesChecks, WriteMessage, decompress};
 use tributary_model::{Point, SeriesId, Tenant};
 use tributary_prometheus::Version;
-use tributary_proto::{Cause, Outcome};
 use tributary_query::parse_selector;
 use tributary_query::source::{Selection, SeriesSource};
 use tributary_receivers::WriteFormat;
 use tributary_rules::{Options, RemoteWriteClient, RemoteWriteTarget};
+use tributary_runtime::{Cause, Outcome};
 
 use crate::world::{START_MS, Spans, World};
 

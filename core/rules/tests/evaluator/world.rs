@@ -20,14 +20,14 @@ use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{
     DeltaSet, Group, GroupContent, Labels, Layout, SpanKind, StatusCode, Tenant, WindowEnd, rfc3339,
 };
-use tributary_proto::testing::TokioClock;
 use tributary_proto::{
-    Ack, BootId, Cause, Clock, DeltaBatch, Digest, EdgeId, Outcome, ProducerId, ProducerMessage,
-    Seq, ShardId, Shutdown,
+    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
 use tributary_query::parse_selector;
 use tributary_query::source::{Selection, SeriesSource};
 use tributary_rules::{AlertmanagerClient, AlertmanagerTarget, FileChange, GroupStatus, Options};
+use tributary_runtime::testing::TokioClock;
+use tributary_runtime::{Cause, Clock, Outcome, Shutdown};
 
 /// A midnight. Times in the tests are seconds after it.
 pub(crate) const START_MS: i64 = 20_000 * 86_400_000;

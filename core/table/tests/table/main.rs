@@ -3,7 +3,7 @@
 mod world;
 
 use tributary_model::{Delta, Family, Group, Layout, SPAN_WEIGHT, StatusCode};
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 
 use crate::world::{World, calls, group, span};
 

@@ -13,10 +13,11 @@ use tokio::time::timeout;
 use tributary_core::{Core, Environment, Options};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{Delta, DeltaSet, Group, GroupContent, Layout, Naming, Tenant, WindowEnd};
-use tributary_proto::testing::ManualClock;
 use tributary_proto::{
-    Ack, BootId, DAY_MS, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
+    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
+use tributary_runtime::DAY_MS;
+use tributary_runtime::testing::ManualClock;
 use tributary_store::{
     DeleteId, DeleteRequest, MatchOp, Matcher, RetentionCutoffs, SetRetention, StoreHandle,
     TimeRange,

@@ -13,7 +13,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 use tributary_access::Access;
 use tributary_journal::log::LogError;
-use tributary_proto::{Backoff, Outcome, off_runtime_if_large};
+use tributary_runtime::{Backoff, Outcome, off_runtime_if_large};
 
 use super::messages;
 use super::reading::Input;

@@ -7,7 +7,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use tributary_access::fits_share;
 use tributary_model::Tenant;
-use tributary_proto::Gauge;
+use tributary_runtime::Gauge;
 
 use super::messages;
 use super::retry_limits::RetryLimits;

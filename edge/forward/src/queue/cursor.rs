@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 use tracing::{info, warn};
 use tributary_access::Account;
 use tributary_journal::log::Index;
-use tributary_proto::Gauge;
+use tributary_runtime::Gauge;
 
 use super::progress::{Bookmark, Plan, Progress};
 use crate::destination_metrics::{Backlog, DestinationMetrics, DropReason};

@@ -15,8 +15,8 @@ use tributary_access::fits_share;
 use tributary_journal::disk::{DiskError, Files};
 use tributary_journal::log::LogError;
 use tributary_model::{Signal, Tenant};
-use tributary_proto::{Metric, metric_specs};
 use tributary_receivers::IngestError;
+use tributary_runtime::{Metric, metric_specs};
 
 use super::cursor::Cursor;
 use super::positions::{Positions, QueuePositions};

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tributary_access::Account;
 use tributary_journal::log::{Index, LogError};
-use tributary_proto::Shutdown;
+use tributary_runtime::Shutdown;
 
 use super::cursor::Cursor;
 use super::positions::QueuePositions;

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use tracing::warn;
 use tributary_journal::disk::Files;
 use tributary_journal::log::{self, Index, LogError, SegmentLog};
-use tributary_proto::{Counter, Gauge};
+use tributary_runtime::{Counter, Gauge};
 
 pub(crate) use reader::RecordReader;
 use tail::Tail;

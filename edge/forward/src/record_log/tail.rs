@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 use tributary_journal::log::Index;
-use tributary_proto::Gauge;
+use tributary_runtime::Gauge;
 
 /// How long records stay, so that the memory goes to the logs that are being written.
 const KEEP_FOR: Duration = Duration::from_secs(1);

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tributary_access::Access;
 use tributary_journal::disk::Files;
-use tributary_proto::{Clock, DecisionRelay, Gauge};
+use tributary_proto::DecisionRelay;
 use tributary_receivers::LARGE_BYTES;
+use tributary_runtime::{Clock, Gauge};
 
 use super::waiting::Waiting;
 use crate::forwarding_handle::ForwardingHandle;

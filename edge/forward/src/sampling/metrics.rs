@@ -1,6 +1,6 @@
 //! The counters of a tenant's sampler.
 
-use tributary_proto::metrics;
+use tributary_runtime::metrics;
 
 metrics! {
     #[derive(Default)]

@@ -12,7 +12,7 @@ use tracing::warn;
 use tributary_journal::log::{Index, LogError};
 use tributary_model::Signal;
 use tributary_otlp::count_items;
-use tributary_proto::off_runtime_if_large;
+use tributary_runtime::off_runtime_if_large;
 
 use super::record::Record;
 use super::tenant::TenantSampler;

@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 use tributary_model::{Signal, Tenant, Threshold};
-use tributary_proto::{Metric, Shutdown};
+use tributary_runtime::{Metric, Shutdown};
 
 use super::environment::{Environment, SamplerOptions};
 use super::record::Decision;

@@ -18,9 +18,10 @@ use tokio::time::{Instant, sleep};
 use tributary_access::{Access, TenantRegistry, TenantSpec};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{Signal, Tenant, Threshold};
+use tributary_proto::DecisionRelay;
 use tributary_proto::link::{ShareDecisions, SharedDecisions};
-use tributary_proto::{Clock, DecisionRelay, Shutdown};
 use tributary_receivers::{Consumer, Context, ExportRequest, IngestError, Prepared};
+use tributary_runtime::{Clock, Shutdown};
 
 use super::record::Decision;
 use crate::*;

@@ -10,8 +10,8 @@ use tokio::sync::{Notify, OnceCell, mpsc, oneshot};
 use tokio::time::Instant;
 use tributary_journal::log::{Index, LogError, MAX_RECORD_BYTES};
 use tributary_model::{TailSampling, Tenant, Threshold};
-use tributary_proto::{Metric, metric_specs};
 use tributary_receivers::IngestError;
+use tributary_runtime::{Metric, metric_specs};
 
 use super::environment::Environment;
 use super::metrics::SamplerMetrics;

@@ -10,11 +10,11 @@ use tributary_edge::{BootIdentity, Edge, EdgeHandle, Pods};
 use tributary_model::Encoding;
 use tributary_otlp::pod::{NAMESPACE, POD_NAME, POD_UID, Pod};
 use tributary_proto::link::{ShareDecisions, SharedDecisions};
-use tributary_proto::testing::TokioClock;
 use tributary_proto::{
     Ack, BootId, DecisionRelay, EdgeId, ProducerMessage, ProposeError, ShardId, Shards,
 };
 use tributary_receivers::{BodyBudget, Consumer, ExportRequest, PartialSuccess};
+use tributary_runtime::testing::TokioClock;
 
 use super::*;
 

@@ -23,8 +23,8 @@ use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_model::{Signal, Tenant};
 use tributary_otlp::count_items;
 use tributary_otlp::fields::put_message;
-use tributary_proto::Shutdown;
 use tributary_receivers::IngestError;
+use tributary_runtime::Shutdown;
 
 use crate::entry::{Audience, Entry};
 use crate::*;

@@ -14,7 +14,7 @@ use rdkafka::statistics::Partition;
 use rdkafka::{ClientContext, Message, Offset, Statistics, TopicPartitionList};
 use tokio::sync::oneshot;
 use tracing::debug;
-use tributary_proto::off_runtime;
+use tributary_runtime::off_runtime;
 
 use super::config;
 use super::errors::report;

@@ -8,7 +8,7 @@ use http::request::Parts;
 use http::{HeaderMap, Method};
 use tributary_access::{Caller, ConnectionActivity, Denied, KeyPolicy, Permission, Scope};
 use tributary_model::{Encoding, Signal, Tenant};
-use tributary_proto::off_runtime_if_large;
+use tributary_runtime::off_runtime_if_large;
 
 use super::body::{Coding, DecodedBody, Unpacker};
 use super::options::Limits;

@@ -28,7 +28,7 @@ pub use remote_write::{WRITE_PATHS, WriteHandler};
 use server::{ConnectionLimiter, Port};
 use service::Service;
 use tokio::net::TcpListener;
-use tributary_proto::Shutdown;
+use tributary_runtime::Shutdown;
 
 use crate::consumer::{Consumer, Context};
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use tributary_access::ConnectionActivity;
 use tributary_link::tcp::TlsPolicy;
-use tributary_proto::Shutdown;
+use tributary_runtime::Shutdown;
 
 use super::cors::CorsRules;
 use super::export::ExportHandler;

@@ -29,9 +29,10 @@ use tributary_journal::decode_message;
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::StreamError;
 use tributary_proto::{
-    Ack, Backoff, Clock, DeltaBatch, EdgeId, ProducerId, ProducerMessage, ProposeError, Seq,
-    ShardId, Shards, Shutdown, Timeline,
+    Ack, DeltaBatch, EdgeId, ProducerId, ProducerMessage, ProposeError, Seq, ShardId, Shards,
+    Timeline,
 };
+use tributary_runtime::{Backoff, Clock, Shutdown};
 
 use crate::delivery::backup_marks::BackupMarks;
 use crate::delivery::damage_report::DamageReport;

@@ -8,8 +8,8 @@ use tokio::task::JoinHandle;
 use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_proto::link::{ReportLoss, ShardProgress};
-use tributary_proto::testing::TokioClock;
 use tributary_proto::{BootId, Digest, EdgeId};
+use tributary_runtime::testing::TokioClock;
 
 use super::*;
 use crate::delivery::outbox::Confirmation;

@@ -10,8 +10,9 @@ use tokio::time::sleep;
 use tributary_edge::{Options, SampleDelivery, TraceRequest};
 use tributary_model::{DeltaSet, Labels, Tenant};
 use tributary_otlp::Config;
-use tributary_proto::testing::TokioClock;
-use tributary_proto::{Clock, Digest};
+use tributary_proto::Digest;
+use tributary_runtime::Clock;
+use tributary_runtime::testing::TokioClock;
 use tributary_store::View;
 
 use crate::any_split::expected::REGION;

@@ -11,8 +11,8 @@ use tributary_edge::{Options, Sample, SampleDelivery};
 use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{Labels, Tenant};
-use tributary_proto::Clock;
-use tributary_proto::testing::TokioClock;
+use tributary_runtime::Clock;
+use tributary_runtime::testing::TokioClock;
 
 use crate::damage::core::{Availability, Core, CoreState, Counted, Link, SHARDS};
 use crate::damage::journal::{DIR, Folder};

@@ -6,7 +6,8 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options};
 use tributary_journal::disk::Files;
-use tributary_proto::{BootId, Clock, EdgeId, ProducerId, Shards, Shutdown};
+use tributary_proto::{BootId, EdgeId, ProducerId, Shards};
+use tributary_runtime::{Clock, Shutdown};
 
 /// A running service. Dropping it asks the service to stop.
 pub(crate) struct Task {

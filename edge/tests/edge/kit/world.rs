@@ -8,9 +8,9 @@ use tributary_edge::{EdgeHandle, EdgeMetrics, Options, TraceResponse};
 use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::SPAN_WEIGHT;
-use tributary_proto::Clock;
-use tributary_proto::testing::TokioClock;
 use tributary_receivers::IngestError;
+use tributary_runtime::Clock;
+use tributary_runtime::testing::TokioClock;
 
 use crate::kit::core::Core;
 use crate::kit::place::NodeDisk;

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tributary_edge::Options;
-use tributary_proto::{Clock, ProducerMessage};
+use tributary_proto::ProducerMessage;
+use tributary_runtime::Clock;
 
 use crate::kit::requests::request;
 use crate::kit::world::{FLUSHED, World};

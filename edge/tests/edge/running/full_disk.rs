@@ -10,8 +10,8 @@ use tokio::task::yield_now;
 use tokio::time::sleep;
 use tributary_edge::{Options, TraceResponse};
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_proto::Clock;
 use tributary_receivers::IngestError;
+use tributary_runtime::Clock;
 
 use crate::kit::requests::request;
 use crate::kit::world::{FLUSHED, World};

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use tributary_edge::Options;
-use tributary_proto::Clock;
 use tributary_receivers::{IngestError, MemoryLimits};
+use tributary_runtime::Clock;
 
 use crate::kit::requests::request;
 use crate::kit::world::{FLUSHED, World};

@@ -10,8 +10,9 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 use tributary_edge::{Edge, EdgeHandle, Options};
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_proto::testing::TokioClock;
-use tributary_proto::{Ack, Clock, Metric, ProducerMessage, ProposeError, ShardId, Shards};
+use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId, Shards};
+use tributary_runtime::testing::TokioClock;
+use tributary_runtime::{Clock, Metric};
 
 use crate::kit::process::{Task, identity};
 use crate::kit::requests::{numbered_request, request_of, resource, span};

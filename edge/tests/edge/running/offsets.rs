@@ -6,8 +6,8 @@ use std::time::Duration;
 use tributary_edge::{Options, TraceRequest};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::Signal;
-use tributary_proto::Clock;
 use tributary_receivers::{Consumer, ExportRequest, SourceOffset};
+use tributary_runtime::Clock;
 
 use crate::kit::requests::numbered_request;
 use crate::kit::world::{FLUSHED, World};

@@ -13,8 +13,9 @@ use tributary_model::{DeltaSet, Labels, Tenant};
 use tributary_otlp::Config;
 use tributary_prometheus::{Version, encode_write_request};
 use tributary_proto::link::{ElectReplicas, ElectedReplicas};
-use tributary_proto::{Clock, DAY_MS, ProducerMessage, ReplicaElector, ShardId};
+use tributary_proto::{ProducerMessage, ReplicaElector, ShardId};
 use tributary_receivers::{WriteConsumer, WriteFormat, WriteRequest};
+use tributary_runtime::{Clock, DAY_MS};
 use tributary_store::{RetentionCutoffs, SetRetention};
 
 use crate::kit::world::{FLUSHED, World};

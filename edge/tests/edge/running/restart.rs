@@ -7,8 +7,8 @@ use std::time::Duration;
 use tributary_edge::{BootIdentity, Edge, EdgeError, Options};
 use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::MemoryDisk;
-use tributary_proto::testing::ManualClock;
 use tributary_proto::{EdgeId, ProducerId};
+use tributary_runtime::testing::ManualClock;
 
 use crate::kit::core::Core;
 use crate::kit::place::NodeDisk;

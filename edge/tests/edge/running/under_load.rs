@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep};
 use tributary_edge::{EdgeHandle, Options};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_journal::disk::{self, File, Files, Lock};
-use tributary_proto::Clock;
-use tributary_proto::testing::TokioClock;
+use tributary_runtime::Clock;
+use tributary_runtime::testing::TokioClock;
 
 use crate::kit::requests::numbered_request;
 use crate::kit::world::World;

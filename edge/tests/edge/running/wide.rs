@@ -3,7 +3,7 @@
 
 use tributary_edge::{Options, TraceRequest};
 use tributary_otlp::Config;
-use tributary_proto::Clock;
+use tributary_runtime::Clock;
 
 use crate::kit::requests::request;
 use crate::kit::world::World;

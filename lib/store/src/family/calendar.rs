@@ -1,7 +1,7 @@
 //! Calendar months and dates in UTC.
 
 use time::{Date, Duration, OffsetDateTime};
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 
 /// The calendar repeats after this many years, which have `CYCLE_DAYS` days.
 const CYCLE_YEARS: i64 = 400;

@@ -5,7 +5,7 @@
 //! in UTC, so every partition lies in one month, and every other one also in one day.
 
 use tributary_model::day_of;
-pub(crate) use tributary_proto::DAY_MS;
+pub(crate) use tributary_runtime::DAY_MS;
 
 use super::calendar::{month_start, next_month_start};
 use crate::delete::TimeRange;

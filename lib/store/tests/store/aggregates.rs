@@ -8,7 +8,8 @@ use tributary_model::{
     Delta, DeltaSet, Family, Group, GroupContent, Labels, Layout, METRIC_NAME, Metric, Naming,
     Tenant, WindowEnd,
 };
-use tributary_proto::{Ack, DAY_MS, ShardId};
+use tributary_proto::{Ack, ShardId};
+use tributary_runtime::DAY_MS;
 use tributary_store::MatchOp::{Equal, NotEqual, Regex};
 use tributary_store::{
     DeleteId, DeleteRequest, GroupSelector, MatchOp, Matcher, Options, RetentionCutoffs,

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{Delta, DeltaSet, Family, Group, GroupContent, Layout, Tenant, WindowEnd};
-use tributary_proto::{Ack, DAY_MS, ShardId};
+use tributary_proto::{Ack, ShardId};
+use tributary_runtime::DAY_MS;
 use tributary_store::Options;
 
 use crate::support::{RunningStore, batch_of};

@@ -9,7 +9,8 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tributary_journal::disk::real::{self, RealDisk};
 use tributary_model::{DeltaSet, Labels, Tenant};
-use tributary_proto::{Ack, DAY_MS, ProducerMessage, ShardId};
+use tributary_proto::{Ack, ProducerMessage, ShardId};
+use tributary_runtime::DAY_MS;
 use tributary_store::{Options, RetentionCutoffs, RuleWrite, SetRetention, ShardCommand};
 
 use crate::support::{RunningStore, batch_of};

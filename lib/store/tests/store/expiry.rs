@@ -7,7 +7,8 @@ use tributary_model::{
     Delta, DeltaSet, Group, GroupContent, GroupId, Labels, Layout, Limit, SampleValue,
     SeriesContent, SeriesId, Tenant, WindowEnd,
 };
-use tributary_proto::{Ack, BootId, DAY_MS, EdgeId, ProducerId, ProducerMessage, Seq, ShardId};
+use tributary_proto::{Ack, BootId, EdgeId, ProducerId, ProducerMessage, Seq, ShardId};
+use tributary_runtime::DAY_MS;
 use tributary_store::{
     DeleteId, DeleteRequest, MatchOp, Matcher, Options, RetentionCutoffs, SetRetention,
     ShardCommand, TimeRange,

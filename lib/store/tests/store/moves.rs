@@ -15,7 +15,8 @@ use tributary_journal::disk::memory::MemoryDisk;
 use tributary_journal::disk::{
     self, ColumnFamilies, Disk, DiskError, ErrorKind, File, Files, Lock,
 };
-use tributary_proto::{Ack, DAY_MS, ProducerMessage, ProposeError, Seq, ShardId};
+use tributary_proto::{Ack, ProducerMessage, ProposeError, Seq, ShardId};
+use tributary_runtime::DAY_MS;
 use tributary_store::export::ExportError;
 use tributary_store::{Options, RetentionCutoffs, SetRetention, StoreHandle};
 

@@ -9,8 +9,9 @@ use tokio::task::JoinHandle;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_journal::disk::{ErrorKind, Files};
 use tributary_model::{Delta, DeltaSet, Group, GroupContent, GroupId, Layout, Tenant, WindowEnd};
-use tributary_proto::testing::ManualClock;
-use tributary_proto::{Ack, ProducerMessage, ShardId, Shutdown};
+use tributary_proto::{Ack, ProducerMessage, ShardId};
+use tributary_runtime::Shutdown;
+use tributary_runtime::testing::ManualClock;
 use tributary_store::{Options, ScrubHandle, Scrubber};
 
 use crate::support::{RunningStore, batch_of, everything, producer};

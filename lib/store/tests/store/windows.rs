@@ -13,7 +13,8 @@ use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{
     Delta, DeltaSet, Family, Group, GroupContent, GroupId, Layout, Naming, Tenant, WindowEnd,
 };
-use tributary_proto::{Ack, DAY_MS, ShardId};
+use tributary_proto::{Ack, ShardId};
+use tributary_runtime::DAY_MS;
 use tributary_store::{
     CounterSum, DeleteId, DeleteRequest, MatchOp, Matcher, Options, ReadCounters, ReadCounts,
     RetentionCutoffs, SetRetention, TimeRange, View, WindowRequest, WindowVisitor,

@@ -15,7 +15,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use tokio::time::Instant;
 use tributary_model::{METRIC_NAME, rfc3339};
-use tributary_proto::{Clock, DAY_MS, SystemClock};
+use tributary_runtime::{Clock, DAY_MS, SystemClock};
 
 use self::progress::Progress;
 use self::source::{Slice, Source};

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, anyhow};
 use tokio::time::{Instant, sleep};
 use tributary_http_client::{Endpoint, EndpointSettings, Request, Response};
 use tributary_model::Tenant;
-use tributary_proto::{Backoff, Cause, Outcome};
+use tributary_runtime::{Backoff, Cause, Outcome};
 
 use super::ImportArgs;
 

@@ -8,8 +8,8 @@ use futures::StreamExt;
 use reqwest::RequestBuilder;
 use tributary_model::Signal;
 use tributary_otlp::count_items;
-use tributary_proto::Shutdown;
 use tributary_receivers::serving::WRITE_PATHS;
+use tributary_runtime::Shutdown;
 
 use super::meter::{Findings, measure};
 use super::node::{Node, Reply, send, until};

@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep};
 use tributary_config::{Budgets, Config};
 use tributary_core::CoreHandle;
 use tributary_http::Route;
-use tributary_proto::{Clock, Metric, SystemClock};
 use tributary_receivers::serving::Listeners;
+use tributary_runtime::{Clock, Metric, SystemClock};
 use tributary_store::View;
 
 use super::{QUERY_MEMORY_BYTES, meter, passed_in_child_process};

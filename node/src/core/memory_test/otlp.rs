@@ -6,7 +6,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use reqwest::RequestBuilder;
 use tributary_model::Signal;
-use tributary_proto::{Clock, SystemClock};
+use tributary_runtime::{Clock, SystemClock};
 
 use super::MIB;
 use super::message::{Field, Message, message};

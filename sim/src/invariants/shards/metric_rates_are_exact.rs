@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use tributary_model::{Labels, SampleValue};
 use tributary_oracle::WINDOW_MS;
-use tributary_proto::DAY_MS;
 use tributary_query::span_series::SpanSeries;
 use tributary_query::{Engine, Params, Steps, Value};
+use tributary_runtime::DAY_MS;
 
 use crate::invariants::{Violation, violated};
 use crate::oracle::{DELTA_METRIC, HeldMetrics, QUEUE, SAMPLE_METRIC, metrics_tenant};

@@ -14,10 +14,9 @@ use tributary_journal::disk::Files;
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_journal::log::{self, Index, SegmentLog};
 use tributary_model::{Labels, Tenant};
-use tributary_proto::testing::TokioClock;
-use tributary_proto::{
-    Ack, BootId, EdgeId, ProducerMessage, ProposeError, ShardId, Shards, Shutdown,
-};
+use tributary_proto::{Ack, BootId, EdgeId, ProducerMessage, ProposeError, ShardId, Shards};
+use tributary_runtime::Shutdown;
+use tributary_runtime::testing::TokioClock;
 
 use super::NOW_NS;
 

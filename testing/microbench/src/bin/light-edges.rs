@@ -27,8 +27,8 @@ use tributary_journal::disk::real::{self, RealDisk};
 use tributary_link::quinn::Endpoint;
 use tributary_link::{CongestionControl, Link, ProtocolErrors};
 use tributary_model::{Labels, Signal, Tenant};
-use tributary_proto::{Clock, Shutdown, SystemClock};
 use tributary_receivers::{Consumer, ExportRequest};
+use tributary_runtime::{Clock, Shutdown, SystemClock};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 #[global_allocator]

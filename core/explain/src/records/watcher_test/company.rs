@@ -5,9 +5,9 @@ use std::ops::Range;
 
 use async_trait::async_trait;
 use tributary_model::PeerKind;
-use tributary_proto::DAY_MS;
 use tributary_query::Node;
 use tributary_query::source::SourceError;
+use tributary_runtime::DAY_MS;
 
 use crate::{
     Aggregates, Gap, Incident, Names, Period, Present, Priority, Progress, Query, Record, Row,

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use tributary_model::{Delta, DeltaSet, Group, GroupContent, Layout, Tenant, WindowEnd};
 use tributary_proto::ShardId;
-use tributary_proto::testing::ManualClock;
+use tributary_runtime::testing::ManualClock;
 use tributary_store::{DeleteId, DeleteRequest, RetentionCutoffs, SetRetention, TimeRange};
 
 use super::{HalfElsewhere, T, World};

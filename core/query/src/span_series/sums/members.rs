@@ -5,7 +5,7 @@ use std::ops::Range;
 use futures::future::try_join_all;
 use tributary_journal::disk;
 use tributary_model::{Family, GroupId, Labels, METRIC_NAME, NativeHistogram};
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 use tributary_store::{EncodedGroups, GroupSelector, MatchOp, Matcher, TimeRange, View};
 
 use super::deleted::Periods;

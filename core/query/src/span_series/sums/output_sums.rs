@@ -8,7 +8,7 @@
 use std::ops::Range;
 
 use tributary_model::codec::{DecodeError, Reader, Writer};
-use tributary_proto::DAY_MS;
+use tributary_runtime::DAY_MS;
 
 use crate::fine::StepSums;
 use crate::source::TimeMs;

@@ -11,8 +11,8 @@ use tracing::{debug, info, warn};
 use tributary_explain::{Present, Priority, Progress, Reader, STEP_MS, Watcher};
 use tributary_metadata::DocumentChanges;
 use tributary_model::Tenant;
-use tributary_proto::poll_off_runtime;
 use tributary_query::source::SourceError;
+use tributary_runtime::poll_off_runtime;
 
 use super::alerts::{alert_labels, is_due, notification};
 use super::present::{SETTLE_MS, present};

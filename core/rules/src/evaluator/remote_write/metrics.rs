@@ -1,6 +1,6 @@
 //! The metrics of one target of remote write.
 
-use tributary_proto::{Gauge, Metric, metric_specs, metrics};
+use tributary_runtime::{Gauge, Metric, metric_specs, metrics};
 
 metrics! {
     #[derive(Default)]

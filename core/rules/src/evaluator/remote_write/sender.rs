@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 use tributary_prometheus::{SeriesPoints, encode_write_request};
-use tributary_proto::{Backoff, Cause, Counter, Outcome};
+use tributary_runtime::{Backoff, Cause, Counter, Outcome};
 
 use super::metrics::TargetMetrics;
 use super::suspects::{Partition, Suspects};

@@ -7,8 +7,9 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{Instant, sleep};
 use tributary_prometheus::{SeriesPoints, divide_into_requests};
-use tributary_proto::{DAY_MS, EdgeId};
+use tributary_proto::EdgeId;
 use tributary_query::source::{Selection, Series, SeriesSource, SourceError};
+use tributary_runtime::DAY_MS;
 
 use super::metrics::TargetMetrics;
 use super::sender::{Known, Sender};

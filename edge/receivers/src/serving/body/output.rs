@@ -2,7 +2,7 @@
 //! size limit.
 
 use bytes::Bytes;
-use tributary_proto::off_runtime;
+use tributary_runtime::off_runtime;
 
 use crate::body_budget::BodyPermit;
 use crate::serving::reject_reason::RejectReason;

@@ -26,14 +26,15 @@ use tributary_edge::{BootIdentity, Edge, EdgeHandle, Options as EdgeOptions};
 use tributary_journal::disk::memory::MemoryDisk;
 use tributary_model::{Signal, Tenant};
 use tributary_proto::link::{ElectReplicas, ElectedReplicas};
-use tributary_proto::testing::ManualClock;
-use tributary_proto::{BootId, EdgeId, ReplicaElector, Shutdown};
+use tributary_proto::{BootId, EdgeId, ReplicaElector};
 use tributary_raft::ReplicatedStore;
 pub(crate) use tributary_receivers::serving::compress::*;
 use tributary_receivers::serving::{Listeners, Options, Receivers, WriteHandler};
 use tributary_receivers::{
     Consumer, ExportRequest, IngestError, MemoryLimits, Prepared, ReceiverMetrics,
 };
+use tributary_runtime::Shutdown;
+use tributary_runtime::testing::ManualClock;
 use tributary_store::Options as StoreOptions;
 
 pub(crate) mod frames;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, warn};
-use tributary_proto::{Histogram, Shutdown};
+use tributary_runtime::{Histogram, Shutdown};
 
 use super::handle::StreamRequest;
 use super::{Options, Recovered, Result, StreamError, Streams, StreamsHandle};

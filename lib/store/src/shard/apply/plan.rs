@@ -427,8 +427,8 @@ mod tests {
         Delta, DeltaSet, Group, GroupContent, Labels, Layout, SampleValue, SeriesContent, SeriesId,
         Tenant, WindowEnd,
     };
-    use tributary_proto::DAY_MS;
     use tributary_proto::{BootId, EdgeId};
+    use tributary_runtime::DAY_MS;
 
     use super::*;
 

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use tributary_journal::disk;
 use tributary_model::Tenant;
-use tributary_proto::off_runtime;
+use tributary_runtime::off_runtime;
 
 use crate::family;
 use crate::index::{self, Directory, largest};

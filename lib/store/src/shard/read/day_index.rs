@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use tributary_journal::disk;
 use tributary_model::Tenant;
 use tributary_model::codec::DecodeError;
-use tributary_proto::off_runtime_if_large;
+use tributary_runtime::off_runtime_if_large;
 
 use crate::family::{Damaged, Day};
 use crate::index::decode_members;

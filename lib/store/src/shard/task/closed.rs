@@ -13,7 +13,8 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 use tracing::{error, info};
 use tributary_journal::disk::{DiskError, ErrorKind};
-use tributary_proto::{ProposeError, Shutdown};
+use tributary_proto::ProposeError;
+use tributary_runtime::Shutdown;
 
 use crate::export::ExportError;
 use crate::log_position::EntryId;

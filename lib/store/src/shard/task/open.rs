@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 use tributary_journal::disk::Disk;
 use tributary_journal::log::streams::StreamsHandle;
-use tributary_proto::Shutdown;
+use tributary_runtime::Shutdown;
 
 use crate::metrics::StoreMetrics;
 use crate::shard::model::options::ShardOptions;

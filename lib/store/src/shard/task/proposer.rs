@@ -14,9 +14,8 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{Instrument, debug_span, warn};
 use tributary_model::codec::Writer;
 use tributary_model::{GroupId, Limit, Tenant};
-use tributary_proto::{
-    Ack, ProducerMessage, ProposeError, ShardId, Shutdown, off_runtime_if_large, poll_off_runtime,
-};
+use tributary_proto::{Ack, ProducerMessage, ProposeError, ShardId};
+use tributary_runtime::{Shutdown, off_runtime_if_large, poll_off_runtime};
 
 use crate::command::{ShardCommand, TimestampedCommand};
 use crate::delete::DeleteRequest;

@@ -15,7 +15,8 @@ use tracing::{Instrument, debug_span, error};
 use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_journal::log::Index;
 use tributary_journal::log::streams::{StreamError, StreamId};
-use tributary_proto::{Backoff, Gauge, ProposeError, Shutdown, off_runtime_if_large};
+use tributary_proto::ProposeError;
+use tributary_runtime::{Backoff, Gauge, Shutdown, off_runtime_if_large};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::family::Damaged;

@@ -13,7 +13,8 @@ use tokio::time::Instant;
 use tracing::{Instrument, debug_span, warn};
 use tributary_journal::disk::{DiskError, ErrorKind};
 use tributary_journal::log::Index;
-use tributary_proto::{ProposeError, ShardId, poll_off_runtime};
+use tributary_proto::{ProposeError, ShardId};
+use tributary_runtime::poll_off_runtime;
 
 use crate::shard::model::error::ShardError;
 use crate::shard::model::scrub_page::ScrubPage;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use tributary_journal::disk::memory::{Fault, MemoryDisk, Operation};
 use tributary_journal::log::streams;
-use tributary_proto::testing::ManualClock;
 use tributary_proto::{Ack, ProposeError, ShardId};
+use tributary_runtime::testing::ManualClock;
 use tributary_store::export::ExportError;
 use tributary_store::{Options, StoreMetrics, View};
 

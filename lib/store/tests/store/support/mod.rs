@@ -10,9 +10,10 @@ use tokio::task::JoinHandle;
 use tributary_journal::disk::{self, Disk};
 use tributary_model::{DeltaSet, Layout};
 use tributary_proto::{
-    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId, Shutdown,
+    Ack, BootId, DeltaBatch, Digest, EdgeId, ProducerId, ProducerMessage, Seq, ShardId,
 };
 use tributary_raft::{RaftGroups, ReplicatedStore};
+use tributary_runtime::Shutdown;
 use tributary_store::export::{ExportError, Import};
 use tributary_store::{Options, Projection, StoreHandle};
 

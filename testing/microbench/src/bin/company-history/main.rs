@@ -21,7 +21,7 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use tributary_bench::company::{Company, Traffic};
 use tributary_microbench::{BatchSender, Running, apply_default_retention};
-use tributary_proto::MetricValue;
+use tributary_runtime::MetricValue;
 use tributary_store::{Options, StoreHandle};
 
 use crate::history::{History, window_s};

@@ -8,7 +8,7 @@ use futures::FutureExt;
 use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tributary_proto::Shutdown;
+use tributary_runtime::Shutdown;
 
 use super::model::SMALL;
 use crate::disk::memory::{Fault, MemoryDisk, Operation};

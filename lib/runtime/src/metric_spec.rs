@@ -13,7 +13,7 @@ use crate::metric::{Counter, Instrument, Metric, MetricValue};
 /// Declares a struct whose fields are metrics, with the constant `SPECS` and the method `read`.
 ///
 /// ```
-/// tributary_proto::metrics! {
+/// tributary_runtime::metrics! {
 ///     #[derive(Default)]
 ///     struct QueueMetrics ["queue"] {
 ///         /// Size of the queue.
@@ -78,7 +78,7 @@ macro_rules! metrics {
 /// Declares a [`MetricSpec`] constant for each metric, and `SPECS` with all of them.
 ///
 /// ```
-/// tributary_proto::metric_specs! {
+/// tributary_runtime::metric_specs! {
 ///     /// Age of the oldest message.
 ///     Gauge "queue_age_seconds" ["queue"] => AGE;
 ///     /// Messages that were sent.

@@ -1,0 +1,27 @@
+//! What every component needs in order to run, whatever its job is.
+//!
+//! - Time: [`Clock`], and [`Backoff`] between retries. A request to a server outside the cluster
+//!   ends with an [`Outcome`], which says whether to retry it.
+//! - Tasks: [`Shutdown`] tells them to stop, and [`off_runtime()`] keeps a long computation from
+//!   stalling the others.
+//! - The node's own metrics: [`metrics!`] declares a [`Counter`], a [`Gauge`] or a [`Histogram`].
+
+mod backoff;
+mod clock;
+mod histogram;
+mod metric;
+mod metric_spec;
+mod off_runtime;
+mod outcome;
+mod shutdown;
+#[cfg(feature = "testing")]
+pub mod testing;
+
+pub use backoff::Backoff;
+pub use clock::{Clock, DAY_MS, SystemClock};
+pub use histogram::Histogram;
+pub use metric::{Counter, Distribution, Gauge, Instrument, Metric, MetricSample, MetricValue};
+pub use metric_spec::{Breakdown, MetricKind, MetricSpec};
+pub use off_runtime::{off_runtime, off_runtime_if_large, poll_off_runtime};
+pub use outcome::{Cause, Outcome};
+pub use shutdown::Shutdown;
